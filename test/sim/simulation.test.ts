@@ -1,7 +1,8 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Replica } from '../../src/raft/runtime/replica.js';
 import { Simulation, type SimulationResult } from './simulation.js';
 
 const SECONDS = 8;
@@ -41,6 +42,16 @@ describe('the simulator', () => {
     },
     TIMEOUT_MS,
   );
+
+  it('reports what the product throws as a violation, with where it was thrown', async () => {
+    const tick = vi.spyOn(Replica.prototype, 'tick').mockImplementation(() => {
+      throw new Error('out of the blue');
+    });
+    onTestFinished(() => tick.mockRestore());
+    const { violation, trace } = await run(3);
+    expect(violation).toMatch(/out of the blue.*replica-host\.ts/s);
+    expect(trace.at(-1)).toMatch(/VIOLATION .*out of the blue/);
+  });
 
   it.each([11, 12, 13, 14, 15, 16])(
     'finds nothing wrong with the store under seed %i',

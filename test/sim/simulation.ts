@@ -65,7 +65,7 @@ import { ShortLists } from './short-lists.js';
 import { SimHttp } from './sim-http.js';
 import { addressOf, SimNode } from './sim-node.js';
 import { SmallBatches } from './small-batches.js';
-import { Trace } from './trace.js';
+import { CHECKOUT, Trace } from './trace.js';
 import { Workload, type WorkloadStats } from './workload.js';
 
 export interface SimulationOptions {
@@ -235,7 +235,8 @@ export class Simulation {
   #fail(what: string): void {
     if (this.#violation !== null) return;
     this.#violation = `${this.#scheduler.now_ms.toFixed(0)} ms: ${what}`;
-    this.#trace.add('VIOLATION', what);
+    // Stacks name the checkout, which a trace must not.
+    this.#trace.add('VIOLATION', what.replaceAll(CHECKOUT, '.'));
   }
 
   async run(): Promise<SimulationResult> {

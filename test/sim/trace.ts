@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { SimScheduler } from './fakes/clock.js';
 
 const TAIL_LINES = 200;
-const CHECKOUT = process.cwd();
+export const CHECKOUT = process.cwd();
 
 export class Trace {
   readonly #scheduler: SimScheduler;
