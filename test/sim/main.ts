@@ -128,9 +128,9 @@ async function many(next: () => number | undefined, from: number): Promise<numbe
       operations += result.operations.ok;
       if (result.violation !== null) fail(result.seed, result.violation);
     },
-    hung: ({ seed }, limit_ms) => {
+    lost: ({ seed }, why) => {
       done++;
-      fail(seed, `no end after ${limit_ms / 1000} s`);
+      fail(seed, why);
     },
   });
   const wall_s = (performance.now() - started) / 1000;

@@ -5,11 +5,13 @@
  *
  * `mutants.json` has the seed that found each the last time. That one runs first: where it still finds something, no other need run.
  */
-import { spawn, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readFlags, whole } from '../command-line.js';
+import { runJobs } from './pool.js';
+import { seedsToTry } from './seeds-to-try.js';
 
 const flags = readFlags(
   {
@@ -32,11 +34,6 @@ const patches = join(import.meta.dirname, 'mutants');
 const FOUND = join(import.meta.dirname, 'mutants.json');
 const COPIED = ['src', 'test', 'package.json', 'tsconfig.json'];
 
-interface Seeds {
-  readonly from: number;
-  readonly seeds: number;
-}
-
 interface Verdict {
   /** null: survived. */
   readonly seed: number | null;
@@ -57,7 +54,6 @@ function mutated(name: string): string {
   const copy = mkdtempSync(join(tmpdir(), `quorate-${name}-`));
   const needed = (path: string): boolean => !path.startsWith(join(root, 'test/mutation'));
   for (const part of COPIED) cpSync(join(root, part), join(copy, part), { recursive: true, filter: needed });
-  symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'));
   const applied = spawnSync('patch', ['-p1', '--fuzz=0', '-i', join(patches, `${name}.patch`)], {
     cwd: copy,
     encoding: 'utf8',
@@ -68,39 +64,23 @@ function mutated(name: string): string {
 }
 
 /** Runs seeds on the copy until one fails. */
-function hunt(copy: string, { from, seeds }: Seeds, jobs: number): Promise<Verdict> {
-  const limits = Object.entries({ seeds, from, jobs, seconds: flags.seconds }).flatMap(([name, value]) => [
-    `--${name}`,
-    `${value}`,
-  ]);
-  const child = spawn(process.execPath, ['--import', 'tsx', 'test/sim/main.ts', '--first', '--fresh', ...limits], {
-    cwd: copy,
-    stdio: ['ignore', 'pipe', 'inherit'],
+async function hunt(copy: string, seeds: number[], workers: number): Promise<Verdict> {
+  let verdict: Verdict = { seed: null, seeds: 0, violation: '' };
+  const ended = (seed: number, violation: string | null): void => {
+    const first = verdict.seed === null && violation !== null ? { seed, violation: violation.split('\n')[0]! } : {};
+    verdict = { ...verdict, ...first, seeds: verdict.seeds + 1 };
+  };
+  await runJobs({
+    root: copy,
+    workers,
+    next: () => {
+      const seed = verdict.seed === null ? seeds.shift() : undefined;
+      return seed === undefined ? undefined : { seed, seconds: flags.seconds, only: null };
+    },
+    done: ({ result }) => ended(result.seed, result.violation),
+    lost: ({ seed }, why) => ended(seed, why),
   });
-  let output = '';
-  child.stdout.on('data', (text) => {
-    output += text;
-  });
-  return new Promise((resolve, reject) => {
-    child.on('error', reject);
-    child.on('close', (code) => {
-      const ran = /^(\d+) seeds, /m.exec(output);
-      const found = /^seed (\d+): (.*)$/m.exec(output);
-      if (ran === null || (code !== 0) !== (found !== null))
-        return reject(new Error(`the simulator ended with ${code}:\n${output}`));
-      resolve({ seed: found === null ? null : Number(found[1]), seeds: Number(ran[1]), violation: found?.[2] ?? '' });
-    });
-  });
-}
-
-/** The seed that found it the last time, if it is one of these, and then all of them. */
-async function huntAgain(name: string, copy: string, budget: Seeds, jobs: number): Promise<Verdict> {
-  const last = found[name];
-  if (last !== undefined && last >= budget.from && last < budget.from + budget.seeds) {
-    const verdict = await hunt(copy, { from: last, seeds: 1 }, 1);
-    if (verdict.seed !== null) return verdict;
-  }
-  return hunt(copy, budget, jobs);
+  return verdict;
 }
 
 async function judge(name: string, jobs: number): Promise<'caught' | 'survived' | 'broken'> {
@@ -108,7 +88,7 @@ async function judge(name: string, jobs: number): Promise<'caught' | 'survived' 
   try {
     copy = mutated(name);
     const budget = { from: flags.from, seeds: flags.seeds ?? budgetOf(name) };
-    const { seed, seeds, violation } = await huntAgain(name, copy, budget, jobs);
+    const { seed, seeds, violation } = await hunt(copy, seedsToTry(name, budget, found), jobs);
     if (seed === null) {
       console.log(`${name}: SURVIVED ${seeds} seeds`);
       return 'survived';

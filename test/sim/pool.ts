@@ -1,5 +1,6 @@
 /** Seeds run side by side, each process taking the next one as soon as it is done with the last. */
-import { type ChildProcess, fork } from 'node:child_process';
+import { fork } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
@@ -27,19 +28,23 @@ const CACHE = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'q
 const HANGS_MS = 300_000;
 
 export interface JobsOptions {
+  /** The checkout whose simulator and product are run; this one unless told. */
+  readonly root?: string;
   readonly workers: number;
   /** Gives one job after the other, and undefined at the end. */
   readonly next: () => Job | undefined;
   readonly done: (report: Report) => void;
-  /** This job was ended: it would not have ended by itself. */
-  readonly hung: (job: Job, limit_ms: number) => void;
+  /** This job has no report: its process has died over it, or had to be ended. Another one takes the next. */
+  readonly lost: (job: Job, why: string) => void;
 }
 
+/** Rejects where a worker cannot be built or does not start: that says nothing of any seed. */
 export async function runJobs(options: JobsOptions): Promise<void> {
   mkdirSync(CACHE, { recursive: true });
-  const bundle = join(CACHE, `worker-${process.pid}.mjs`);
+  const bundle = join(CACHE, `worker-${randomUUID()}.mjs`);
   try {
-    await build({ ...WORKER_BUNDLE, outfile: bundle, sourcemap: 'inline' });
+    const absWorkingDir = options.root ?? WORKER_BUNDLE.absWorkingDir;
+    await build({ ...WORKER_BUNDLE, absWorkingDir, outfile: bundle, sourcemap: 'inline' });
     await Promise.all(Array.from({ length: options.workers }, () => work(bundle, options)));
   } finally {
     rmSync(bundle, { force: true });
@@ -48,39 +53,33 @@ export async function runJobs(options: JobsOptions): Promise<void> {
 
 /** Until there are no more jobs. */
 async function work(bundle: string, options: JobsOptions): Promise<void> {
-  for (let job = options.next(); job !== undefined; job = options.next()) {
-    const hung = await workUntilHung(bundle, job, options);
-    if (hung === null) return;
-    options.hung(hung, HANGS_MS);
-  }
+  for (let job = options.next(); job !== undefined; job = options.next()) await workInOneProcess(bundle, job, options);
 }
 
-function workUntilHung(bundle: string, first: Job, { next, done }: JobsOptions): Promise<Job | null> {
+function workInOneProcess(bundle: string, first: Job, { next, done, lost }: JobsOptions): Promise<void> {
   return new Promise((resolve, reject) => {
-    const child: ChildProcess = fork(bundle, { execArgv: ['--enable-source-maps', ...WORKER_FLAGS] });
+    const child = fork(bundle, { execArgv: ['--enable-source-maps', ...WORKER_FLAGS] });
     let watchdog: NodeJS.Timeout | undefined;
+    let current: Job | undefined;
     const more = (job: Job | undefined): void => {
       clearTimeout(watchdog);
-      if (job === undefined) {
-        child.disconnect();
-        resolve(null);
-        return;
-      }
-      watchdog = setTimeout(() => {
-        resolve(job);
-        child.kill('SIGKILL');
-      }, HANGS_MS);
+      current = job;
+      if (job === undefined) return child.disconnect();
+      watchdog = setTimeout(() => child.kill('SIGKILL'), HANGS_MS);
       child.send(job);
     };
-    child.on('message', (report: Report) => {
-      done(report);
+    child.on('message', (message: Report | 'ready') => {
+      if (message === 'ready') return more(first);
+      done(message);
       more(next());
     });
     child.on('error', reject);
-    child.on('exit', (code) => {
+    child.on('exit', (code, signal) => {
       clearTimeout(watchdog);
-      if (code !== 0 && code !== null) reject(new Error(`a worker ended with ${code}`));
+      const why = child.killed ? `no end after ${HANGS_MS / 1000} s` : `its process ended with ${signal ?? code}`;
+      if (current !== undefined) lost(current, why);
+      else if (code !== 0) return reject(new Error(`a worker failed outside of any seed: ${why}`));
+      resolve();
     });
-    more(first);
   });
 }

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { Acknowledged } from './acknowledged.js';
 import type { Fault } from './faults.js';
 import { compiled, simulatedModules, totalOf } from './ledger.js';
+import { seedsToTry } from './seeds-to-try.js';
 import { type Attempt, shrink } from './shrink.js';
 
 describe('shrinking a failing seed', () => {
@@ -26,6 +27,18 @@ describe('shrinking a failing seed', () => {
 
   it('keeps at least one fault: without any there is nothing to be seen', async () => {
     expect((await shrink(all, needs()))?.faults).toEqual(['shuttle']);
+  });
+});
+
+describe('the seeds that a mutant is tried with', () => {
+  const found = { a: 4, b: 4, c: 3, d: 5, late: 9 };
+
+  it('begin with the one that has found it, and go on with those that have found most', () => {
+    expect(seedsToTry('d', { from: 1, seeds: 5 }, found)).toEqual([5, 4, 3, 1, 2]);
+  });
+
+  it('are those of its budget, whichever has found it before', () => {
+    expect(seedsToTry('late', { from: 2, seeds: 3 }, found)).toEqual([4, 3, 2]);
   });
 });
 

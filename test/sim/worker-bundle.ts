@@ -9,7 +9,7 @@ const ROOT = join(import.meta.dirname, '..', '..');
 
 export const WORKER_BUNDLE = {
   absWorkingDir: ROOT,
-  entryPoints: [join(import.meta.dirname, 'worker.ts')],
+  entryPoints: ['test/sim/worker.ts'],
   bundle: true,
   platform: 'node',
   format: 'esm',

@@ -28,3 +28,4 @@ process.on('message', (job: Job) => {
   void carryOut(job).then((report) => process.send?.(report));
 });
 process.on('disconnect', () => process.exit(0));
+process.send?.('ready');
