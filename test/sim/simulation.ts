@@ -25,6 +25,7 @@ import { SimRandom } from './fakes/random.js';
 import type { SimEngine } from './fakes/sim-engine-handle.js';
 import { drawFaults, type Fault } from './faults.js';
 import { FinalVerification } from './final-verification.js';
+import { AgreedTime } from './invariants/agreed-time.js';
 import { AppliedIsDurable } from './invariants/applied-is-durable.js';
 import { AskedOnce } from './invariants/asked-once.js';
 import { Books } from './invariants/books.js';
@@ -183,6 +184,11 @@ export class Simulation {
         late_ms: () => this.#lateFrames_ms(),
       }),
       new SlowLeaders((id) => this.#node(id).paused),
+      new AgreedTime({
+        true_ms: () => SIM_EPOCH_ms + this.#scheduler.now_ms,
+        clocks_ms: () => this.#nodes.flatMap(({ clock }) => (clock === null ? [] : [clock.wall_ms()])),
+        drift_ms: () => this.#parted_ms(),
+      }),
       this.#fullLeaders,
       new ChangesGoOn(),
       new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
@@ -312,8 +318,12 @@ export class Simulation {
    */
   #expiryTolerance_ms(): number {
     if (this.#faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
-    const parted_ms = this.#faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#scheduler.now_ms : 0;
-    return 300 + parted_ms;
+    return 300 + this.#parted_ms();
+  }
+
+  /** By how much clocks may have parted by their rates alone. */
+  #parted_ms(): number {
+    return this.#faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#scheduler.now_ms : 0;
   }
 
   /** What production code throws where nobody catches it is a violation too. */

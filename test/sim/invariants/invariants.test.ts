@@ -1,9 +1,10 @@
 /** Each of these invariants is shown a cluster in which it does not hold: a check that cannot fail is no check. */
 import { describe, expect, it } from 'vitest';
-import type { KvCommand, KvResult } from '../../../src/kv/store/index.js';
+import { type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type LogWrite, type RecoveredGroup, type Replica } from '../../../src/raft/index.js';
 import type { SlotRanges } from '../../../src/shardctrl/index.js';
 import { DurableLog } from '../fakes/durable-log.js';
+import { AgreedTime } from './agreed-time.js';
 import { AppliedIsDurable } from './applied-is-durable.js';
 import { BoundedQueues } from './bounded-queues.js';
 import { ChangesGoOn } from './changes-go-on.js';
@@ -117,6 +118,24 @@ describe('F37: leaders with a slow disk give way', () => {
     asleep = false;
     expect(look(invariant, 3_100)).toBeNull();
     expect(look(invariant, 6_000)).not.toBeNull();
+  });
+});
+
+describe('F13: no clock decides alone', () => {
+  const machine = new KvStateMachine();
+  const looks = (clocks_ms: readonly number[], clock_ms: number): string | null => {
+    Object.defineProperty(machine, 'clock_ms', { value: clock_ms, configurable: true });
+    const invariant = new AgreedTime({ true_ms: () => 10_000, clocks_ms: () => clocks_ms, drift_ms: () => 0 });
+    return ask(invariant, view({ machine }));
+  };
+
+  it('lets shards keep to the median, and follow two that are ahead', () => {
+    expect(looks([10_000, 30_000, 9_000], 10_700)).toBeNull();
+    expect(looks([10_000, 30_000, 15_000], 15_700)).toBeNull();
+  });
+
+  it('notices a shard that follows the only one that is ahead', () => {
+    expect(looks([10_000, 30_000, 9_000], 29_000)).toMatch(/s1 on n1 is 19000 ms ahead/);
   });
 });
 

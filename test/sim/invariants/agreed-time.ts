@@ -1,0 +1,42 @@
+/**
+ * No node's clock decides alone: what shards call the time, by which keys expire, runs ahead of true time no further than two nodes'
+ * clocks have ever done, but for the distance that leaders may keep from the median (F13, F64).
+ */
+import { KvStateMachine } from '../../../src/kv/store/index.js';
+import { type ClusterState, type Invariant, nameOf } from './invariant.js';
+
+/** 500 ms from the median, and what half a round trip of at most 500 ms hides. */
+const DISTANCE_MS = 750;
+
+export interface AgreedTimeOptions {
+  /** Since 1970. */
+  readonly true_ms: () => number;
+  readonly clocks_ms: () => readonly number[];
+  /** How far clocks that run at different rates may have parted since leaders heard of them. */
+  readonly drift_ms: () => number;
+}
+
+export class AgreedTime implements Invariant {
+  readonly name = 'no clock decides alone';
+  readonly #options: AgreedTimeOptions;
+  /** The second most of what clocks have been ahead at any time. */
+  #ahead_ms = 0;
+
+  constructor(options: AgreedTimeOptions) {
+    this.#options = options;
+  }
+
+  check({ changed }: ClusterState): string | null {
+    const { clocks_ms, drift_ms, true_ms } = this.#options;
+    const now_ms = true_ms();
+    const [, second = now_ms] = [...clocks_ms()].sort((a, b) => b - a);
+    this.#ahead_ms = Math.max(this.#ahead_ms, second - now_ms);
+    const most_ms = now_ms + this.#ahead_ms + DISTANCE_MS + drift_ms();
+    for (const { node, group, replica } of changed) {
+      const { machine } = replica;
+      if (machine instanceof KvStateMachine && machine.clock_ms > most_ms)
+        return `${nameOf(group)} on ${node} is ${machine.clock_ms - now_ms} ms ahead, two clocks never more than ${this.#ahead_ms.toFixed(0)} ms`;
+    }
+    return null;
+  }
+}
