@@ -1,0 +1,20 @@
+/** What those have of a simulation who look at its cluster once the faults are over. */
+import type { ClusterView } from './cluster-view.js';
+import type { SimScheduler } from './fakes/clock.js';
+import type { SimNetwork } from './fakes/network.js';
+import type { SimRandom } from './fakes/random.js';
+
+/** Whatever is to come about in calm has so long. */
+export const CALM_LIMIT_MS = 60_000;
+
+export interface Run {
+  readonly cluster: ClusterView;
+  readonly scheduler: SimScheduler;
+  readonly network: SimNetwork;
+  /** To be forked, not drawn from. */
+  readonly random: SimRandom;
+  /** Lets time go by, all invariants watching. False: the limit has passed, or something is violated. */
+  readonly until: (condition: () => boolean, limit_ms: number) => Promise<boolean>;
+  /** Only the first violation counts. */
+  readonly fail: (what: string) => void;
+}
