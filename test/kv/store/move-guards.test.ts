@@ -2,7 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import type { KvCommand } from '../../../src/kv/store/index.js';
 import type { SlotRanges } from '../../../src/shardctrl/index.js';
-import { EVERYTHING, put } from './support/commands.js';
+import { put } from './support/commands.js';
+import { A, shardAfter } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
 import { exportAll, keysIn, moveSlots, purge } from './support/moves.js';
 
@@ -15,7 +16,7 @@ const KEYS = keysIn(SLOTS, 12);
 
 async function owner(): Promise<Machine> {
   const shard = await Machine.create();
-  await shard.run({ kind: 'init', slots: EVERYTHING });
+  await shard.run({ kind: 'init', slots: [[0, 300]] });
   for (const key of KEYS) await shard.run(put(key, `value of ${key}`));
   return shard;
 }
@@ -187,18 +188,21 @@ function command(column: Column, move: number, shard: Machine): KvCommand {
 
 async function answersOf(situation: Situation, move: number): Promise<Row> {
   const cells: string[] = [];
+  let shard = await SITUATIONS[situation]();
   for (const column of COLUMNS) {
-    const shard = await SITUATIONS[situation]();
     const before = shard.machine.stateHash();
     const result = await shard.run(command(column, move, shard));
     const changed = shard.machine.stateHash() !== before;
     cells.push(`${result.kind}${changed ? '*' : ''}`);
+    // A shard that nothing has changed is still in the situation.
+    if (!changed && result.kind !== 'frozen') continue;
     await shard.reopen();
-    const repeated = await shard.run(command(column, move, shard));
-    if (changed || result.kind === 'frozen') {
-      expect(repeated, `${column} repeated`).toEqual(result);
-    }
+    expect(await shard.run(command(column, move, shard)), `${column} repeated`).toEqual(result);
+    shard = await SITUATIONS[situation]();
   }
+  const hash = shard.machine.stateHash();
+  await shard.reopen();
+  expect(shard.machine.stateHash()).toBe(hash);
   return cells.join(' ');
 }
 
@@ -216,4 +220,32 @@ describe('F55 F56 F57 F60: guards of a move', () => {
       });
     }
   }
+});
+
+it('a late Bar of an earlier round leaves the later one barred', async () => {
+  const shard = await after(await importer(), bar(2), bar(1));
+  expect(await shard.run(command('install2', MOVE, shard))).toEqual({ kind: 'round_over' });
+});
+
+// Of the slots of the table some have records and some have none, and the refusal of either kind is that of all.
+describe('a slot that moves alone', () => {
+  const move = { move: MOVE, slots: A };
+
+  it('takes no page while it is owned, though it is empty', async () => {
+    const shard = await shardAfter();
+    expect(await shard.run({ kind: 'page', ...move, records: [] })).toEqual({ kind: 'busy' });
+  });
+
+  it('is not purged before it is given away, and neither frozen nor thawed afterwards', async () => {
+    const shard = await shardAfter(
+      put('{a}', 'v'),
+      { kind: 'begin_export', ...move },
+      { kind: 'freeze', round: 1, ...move },
+    );
+    expect(await shard.machine.purgePass(MOVE, A).next(9)).toBeNull();
+    await shard.run({ kind: 'delete', ...move });
+    for (const kind of ['freeze', 'thaw'] as const) {
+      expect(await shard.run({ kind, round: 1, ...move })).toEqual({ kind: 'stale' });
+    }
+  });
 });

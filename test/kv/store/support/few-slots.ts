@@ -1,0 +1,31 @@
+/** A shard of two slots, those of the keys `{a}…` and `{b}…`: made in a moment. */
+import type { KvCommand } from '../../../../src/kv/store/index.js';
+import { tableRows } from '../../../../src/kv/store/slot-table.js';
+import { type SlotRanges, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
+import { Machine } from './machine.js';
+
+export const slotsOfKeys = (...keys: readonly string[]): SlotRanges =>
+  slotsOf(keys.map((key) => slotOfKey(Buffer.from(key))));
+
+export const A: SlotRanges = slotsOfKeys('{a}');
+export const B: SlotRanges = slotsOfKeys('{b}');
+/** `B` is the lower one. */
+export const BOTH: SlotRanges = slotsOfKeys('{a}', '{b}');
+
+export const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
+
+export async function shardAfter(...commands: readonly KvCommand[]): Promise<Machine> {
+  const shard = await Machine.create();
+  shard.apply({ kind: 'init', slots: BOTH });
+  for (const command of commands) shard.apply(command);
+  await shard.endRound();
+  return shard;
+}
+
+/** Flips a bit in the first row of a table; `at` counts from the end where it is negative. */
+export async function rot(shard: Machine, table: number, at = -1): Promise<void> {
+  const [row] = await tableRows(shard.engine, table);
+  const value = Buffer.from(row!.value);
+  value[at < 0 ? value.length + at : at]! ^= 1;
+  await shard.engine.write([{ key: row!.key, value }]);
+}
