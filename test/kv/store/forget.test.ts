@@ -1,0 +1,101 @@
+/** Which notes of moves go, and which stay. How very many of them go: notes.test.ts. */
+import { describe, expect, it } from 'vitest';
+import { DamagedState, type KvCommand } from '../../../src/kv/store/index.js';
+import { Table } from '../../../src/kv/store/key-layout.js';
+import { tableRows } from '../../../src/kv/store/slot-table.js';
+import { del, put, token } from './support/commands.js';
+import { A, B, BOTH, rot, shardAfter, times } from './support/few-slots.js';
+import { Machine } from './support/machine.js';
+import { exportSince, freeze, importPages } from './support/moves.js';
+
+const BEGIN: KvCommand = { kind: 'begin_export', move: 7, slots: BOTH };
+const UNDO: KvCommand = { kind: 'unfreeze', move: 7, slots: BOTH };
+const ABORT: KvCommand = { kind: 'abort_import', move: 7, slots: BOTH };
+const ALL: KvCommand = { kind: 'forget', rows: [] };
+
+const notes = async ({ engine }: Machine): Promise<Buffer[]> =>
+  [...(await tableRows(engine, Table.Noted)), ...(await tableRows(engine, Table.Tombstone))].map(({ key }) => key);
+
+/** So many keys of each slot have come and gone. */
+function exporting(count = 1): Promise<Machine> {
+  const keys = times(count, (i) => [`{a}${i}`, `{b}${i}`]).flat();
+  return shardAfter(...keys.map((key) => put(key, 'v')), BEGIN, ...keys.map((key) => del(key)));
+}
+
+async function frozen(count = 1): Promise<Machine> {
+  const shard = await exporting(count);
+  await freeze(shard, 7, BOTH);
+  return shard;
+}
+
+async function importing(count = 1): Promise<Machine> {
+  const shard = await Machine.create();
+  await importPages(shard, 7, BOTH, await exportSince(await exporting(count), BOTH, 0, 1 << 20));
+  return shard;
+}
+
+describe.each([
+  ['exported', exporting, UNDO],
+  ['frozen', frozen, UNDO],
+  ['imported', importing, ABORT],
+])('notes of slots that are %s', (_, make, end) => {
+  it('stay whatever a late command says, and go with the end of the move', async () => {
+    const shard = await make();
+    expect(shard.machine.notesLeft(9)).toBeNull();
+    await shard.run({ kind: 'forget', rows: await notes(shard) });
+    await shard.run(ALL);
+    expect(await notes(shard)).toHaveLength(2);
+    await shard.run(end);
+    expect(await notes(shard)).toEqual([]);
+    // Other replicas may have kept theirs.
+    expect(shard.machine.notesLeft(9)).toEqual(ALL);
+    await shard.run(ALL);
+    expect(shard.machine.notesLeft(9)).toBeNull();
+  });
+
+  it('go at most a thousand at once, of all slots together; the others by commands that may come twice', async () => {
+    const shard = await make(501);
+    await shard.run(end);
+    const piece = shard.machine.notesLeft(100)!;
+    for (const command of [piece, piece]) await shard.run(command);
+    expect(await notes(shard)).toHaveLength(401);
+    expect(shard.machine.purged(A)).toBe(false);
+    for (const command of [ALL, piece]) await shard.run(command);
+    expect(await notes(shard)).toEqual([]);
+    expect(shard.machine.stateHash()).toBe((await Machine.restoredFrom(shard)).machine.stateHash());
+  });
+});
+
+describe('a source that restarts', () => {
+  it('tells the same changes, and of later ones those alone', async () => {
+    const shard = await shardAfter(BEGIN, put('{b}', 'v', { idempotency: token('t', 1) }));
+    const pages = await exportSince(shard, B, 0);
+    await shard.reopen();
+    expect(await exportSince(shard, B, 0)).toEqual(pages);
+    const note = shard.machine.newestNote;
+    await shard.run(put('{b}', 'again'));
+    expect((await exportSince(shard, BOTH, note)).flat()).toHaveLength(1);
+  });
+
+  it('F38: does not open with a note that has rotted or is cut short', async () => {
+    const shard = await exporting();
+    await rot(shard, Table.Noted);
+    await expect(shard.reopen()).rejects.toThrow(DamagedState);
+    expect(shard.machine.rowFault((await notes(shard))[0]!, Buffer.alloc(3))).toContain('checksum');
+  });
+});
+
+it('notes of a move that is over go while another one is under way', async () => {
+  const shard = await exporting(501);
+  await shard.run(UNDO);
+  await shard.run({ kind: 'begin_export', move: 8, slots: B });
+  expect(shard.machine.notesLeft(9)?.rows).toHaveLength(9);
+});
+
+it('F30: a replica that has lost a note has another state hash', async () => {
+  const shard = await exporting();
+  const hash = shard.machine.stateHash();
+  await shard.engine.write([{ key: (await notes(shard))[0]!, value: null }]);
+  await shard.reopen();
+  expect(shard.machine.stateHash()).not.toBe(hash);
+});
