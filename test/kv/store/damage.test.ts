@@ -101,7 +101,7 @@ describe('F35: a row that is streamed to another replica', () => {
       const shard = await filled();
       for await (const flip of flips(shard, table)) {
         const [row] = await shard.engine.range({ gte: Buffer.from([table]), lt: Buffer.from([table + 1]), limit: 1 });
-        expect(shard.machine.rowFault(row!.key, row!.value), flip).not.toBeNull();
+        expect(shard.machine.rowFault(row!.key, row!.value), flip).toBeTypeOf('string');
       }
     },
   );
@@ -120,4 +120,17 @@ describe('opening', () => {
     await shard.engine.write([{ key: Buffer.from([0x01]), value: null }]);
     await expect(new KvStateMachine().open(shard.engine, NOT_ROWS)).rejects.toThrow('no meta row');
   });
+});
+
+it('F38: a meta row that is cut short is damage, by the code that the runtime knows it by', async () => {
+  const shard = await Machine.create();
+  await shard.engine.write([{ key: Buffer.of(0x01), value: Buffer.of(1, 0) }]);
+  await expect(shard.reopen()).rejects.toMatchObject({ name: 'DamagedState', code: 'DAMAGED_STATE' });
+});
+
+it('an entry that is no command is no damage: it is answered, and changes nothing', async () => {
+  const shard = await Machine.create();
+  const hash = shard.machine.stateHash();
+  expect(shard.applyBytes(Buffer.alloc(0))).toMatchObject({ kind: 'malformed' });
+  expect(shard.machine.stateHash()).toBe(hash);
 });

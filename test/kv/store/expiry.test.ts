@@ -1,8 +1,9 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import type { Condition, KvResult } from '../../../src/kv/store/index.js';
-import { Table, timeOfExpiry } from '../../../src/kv/store/key-layout.js';
+import { type Condition, DamagedState, IDEMPOTENCY_LIFE_MS, type KvResult } from '../../../src/kv/store/index.js';
+import { keyExpiryKey, Table, timeOfExpiry } from '../../../src/kv/store/key-layout.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
+import { A } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
 import { freeze } from './support/moves.js';
 
@@ -207,5 +208,56 @@ describe('expiry', () => {
     shard.now_ms += 1_000_000;
     expect(await due()).toBeNull();
     expect(reads).toBe(last);
+  });
+});
+
+describe('what is due', () => {
+  const remembered = (key: string, ttl_ms = 0) => put(key, 'v', { ttl_ms, idempotency: token('t', 1) });
+
+  it.each([
+    ['a key', put('a', 'v', { ttl_ms: IDEMPOTENCY_LIFE_MS })],
+    ['an idempotency record', remembered('a')],
+  ])('is found when its time comes, however often it was looked for since a restart: %s', async (_, write) => {
+    await shard.run(write);
+    await shard.reopen();
+    expect([await due(), await due()]).toEqual([null, null]);
+    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    expect([shard.machine.mayBeDue(shard.now_ms - 1), shard.machine.mayBeDue(shard.now_ms)]).toEqual([false, true]);
+    expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
+  });
+
+  it('comes up to the limit, keys and idempotency records together', async () => {
+    for (const key of ['a', 'b']) await shard.run(remembered(key, 1));
+    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    for (const limit of [1, 2, 3, 4]) {
+      const { keys, idempotency } = (await due(limit))!;
+      expect(keys.length + idempotency.length).toBe(limit);
+    }
+  });
+
+  it('F64: stays if its slot is frozen before the command is applied', async () => {
+    await shard.run(remembered('{a}', 1));
+    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    const late = (await due())!;
+    await shard.run({ kind: 'begin_export', move: 7, slots: A });
+    const { digest } = await freeze(shard, 7, A);
+    expect(await shard.run(late)).toEqual({ kind: 'expired', keys: 0 });
+    expect(shard.machine.sums(A).digest).toBe(digest);
+  });
+
+  it('F50: goes once, and the same command again leaves an idempotency key that was used anew', async () => {
+    await shard.run(remembered('a'));
+    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    const command = (await due())!;
+    await shard.run(command);
+    expect(await shard.run(command)).toEqual({ kind: 'expired', keys: 0 });
+    const first = await shard.run(remembered('a'));
+    await shard.run(command);
+    expect(await shard.run(remembered('a'))).toEqual(first);
+  });
+
+  it('F38: is damage where its row cannot be read', async () => {
+    await shard.engine.write([{ key: keyExpiryKey(1, Buffer.from('a')), value: Buffer.alloc(1) }]);
+    await expect(due()).rejects.toThrow(DamagedState);
   });
 });

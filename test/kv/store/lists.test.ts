@@ -1,7 +1,9 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { ListPage, ListRequest } from '../../../src/kv/store/index.js';
+import { DamagedState, type ListPage, type ListRequest } from '../../../src/kv/store/index.js';
+import { Table } from '../../../src/kv/store/key-layout.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put } from './support/commands.js';
+import { rot } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
 import { exportAll, freeze, importPages, install } from './support/moves.js';
 
@@ -118,5 +120,30 @@ describe('list', () => {
     await install(to, 1, EVERYTHING, receipt);
     expect(await importing).toEqual({ items: [], served: [], next: null });
     expect((await ask({ limit: 1_000 })).items.length).toBe(400);
+  });
+});
+
+describe('a page of a list', () => {
+  it('ends with the item whose key and value reach its bytes', async () => {
+    for (const key of ['a', 'b', 'c', 'd']) await shard.run(put(key, 'four'));
+    expect(names(await ask({ maxBytes: 10 }))).toEqual(['a', 'b']);
+    expect(names(await ask({ maxBytes: 11 }))).toEqual(['a', 'b', 'c']);
+  });
+
+  it('of a shard that has applied nothing is empty, and speaks for no slot', async () => {
+    shard = await Machine.create();
+    expect(await ask()).toEqual({ items: [], served: [], next: null });
+  });
+
+  it.each([
+    ['the states of slots', Table.Control, -1, false],
+    ['the head of a record, if only keys are asked for', Table.Record, 20, true],
+    ['a value', Table.Record, -1, false],
+  ])('F38: finds damage in %s, and leaves no snapshot open', async (_, table, at, keysOnly) => {
+    await shard.run(put('a', 'value'));
+    await ask();
+    await rot(shard, table, at);
+    await expect(ask({ keysOnly })).rejects.toThrow(DamagedState);
+    expect(shard.engines.openSnapshots('shard')).toBe(0);
   });
 });

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { KvStateMachine } from '../../../src/kv/store/index.js';
 import { type SlotRanges, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, put, token } from './support/commands.js';
+import { A, B, shardAfter } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
 import { keysIn } from './support/moves.js';
 
@@ -82,6 +83,17 @@ describe('a shard is asked', () => {
     await made.run({ kind: 'freeze', move: 7, round: 1, slots: MOVING });
     expect(machine.totals().keys).toBe(1);
     expect(machine.slotStats(everything)).toEqual(stats);
+  });
+
+  it('about single slots: what they hold, how many are frozen and in which round, and that an empty one has not gone', async () => {
+    const { machine } = await shardAfter(
+      put('{a}', 'v'),
+      { kind: 'begin_export', move: 7, slots: B },
+      { kind: 'freeze', move: 7, round: 3, slots: B },
+    );
+    expect(machine.totals()).toEqual({ keys: 1, bytes: machine.sums(A).bytes });
+    expect([machine.countIn(SlotState.Frozen), machine.freezeRoundOf(slotOf('{b}'))]).toEqual([1, 3]);
+    expect(machine.purged(B)).toBe(false);
   });
 
   it('what has changed since a note, while slots are exported', async () => {
