@@ -245,6 +245,16 @@ describe('what is due', () => {
     expect(shard.machine.sums(A).digest).toBe(digest);
   });
 
+  it('F64: is found from the earliest on once its slot is served again', async () => {
+    for (const ttl_ms of [1, 2]) await shard.run(put(`{a}${ttl_ms}`, 'v', { ttl_ms }));
+    await shard.run({ kind: 'begin_export', move: 7, slots: A });
+    await freeze(shard, 7, A);
+    shard.now_ms += 2;
+    expect([await due(), await due()]).toEqual([null, null]);
+    await shard.run({ kind: 'unfreeze', move: 7, slots: A });
+    expect((await due())?.keys).toHaveLength(2);
+  });
+
   it('F50: goes once, and the same command again leaves an idempotency key that was used anew', async () => {
     await shard.run(remembered('a'));
     shard.now_ms += IDEMPOTENCY_LIFE_MS;

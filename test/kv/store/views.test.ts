@@ -75,9 +75,23 @@ describe('a mark', () => {
     });
     const stop = shard.machine.expectMark('y', () => indexes.push(-1));
     stop();
+    expect(['x', 'y'].map((name) => shard.machine.expectsMark(name))).toEqual([true, false]);
     for (const name of ['y', 'x', 'x']) await shard.run({ kind: 'mark', token: name });
     expect(indexes).toEqual([shard.index - 1]);
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
+  });
+
+  it('gives no view where the rows have come to their end', async () => {
+    const shard = await Machine.create();
+    const none = () => undefined;
+    await shard.machine.open(shard.engine, {
+      get: none,
+      peek: none,
+      put: none,
+      delete: none,
+      view: (taken) => taken(null),
+    });
+    await expect(mark(shard)).rejects.toThrow('no view was taken');
   });
 
   it('is nothing to a machine that replays it', async () => {
@@ -105,7 +119,7 @@ describe('a view of sound rows', () => {
     const shard = await filled();
     const view = await mark(shard);
     const before = shard.machine.sums(EVERYTHING);
-    await shard.run(put('later', 'x'));
+    await shard.run(put('later', 'x', { idempotency: token('t', 1) }));
     await shard.run(del('a'));
     expect(view.expected).toEqual(before);
     const report = await view.read(FULL, AT_ONCE);

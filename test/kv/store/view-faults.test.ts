@@ -1,0 +1,138 @@
+/** Views of a small shard: the rarer kinds of damage, and readings that are broken off. */
+import { describe, expect, it, vi } from 'vitest';
+import type { MarkedView, Pace, ViewRequest } from '../../../src/kv/store/index.js';
+import { recordKey, slotIndexKey, Table } from '../../../src/kv/store/key-layout.js';
+import { encodeRecord } from '../../../src/kv/store/record-codec.js';
+import { tableRows } from '../../../src/kv/store/slot-table.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { put, token } from './support/commands.js';
+import { A, BOTH, rot, shardAfter, times } from './support/few-slots.js';
+import type { Machine } from './support/machine.js';
+import { AT_ONCE, FULL, mark, reported } from './support/views.js';
+
+const KEY = Buffer.from('{a}');
+const SLOT = slotOfKey(KEY);
+const NOTHING = Buffer.alloc(0);
+
+const holding = (value = 'v'): Promise<Machine> => shardAfter(put('{a}', value, { idempotency: token('t', 1) }));
+const found = async (shard: Machine, request: ViewRequest = FULL): Promise<string[]> =>
+  (await reported(shard, request)).findings.map(({ kind, detail }) => `${kind}: ${detail}`);
+const listed = async (shard: Machine) => (await (await mark(shard)).list(A, AT_ONCE))!;
+
+describe('F38: a view names', () => {
+  it('an idempotency record that has rotted, once, and does not list it', async () => {
+    const shard = await holding();
+    await rot(shard, Table.Idempotency);
+    expect((await reported(shard)).findings).toMatchObject([{ kind: 'rotten', slots: A }]);
+    expect((await listed(shard)).records).toMatchObject([{ token: '', state: 'present' }]);
+  });
+
+  it.each([
+    ['head', 20, 0],
+    ['value', -1, 1],
+  ])('a record whose %s has rotted in its listing', async (_, at, revision) => {
+    const shard = await holding();
+    await rot(shard, Table.Record, at);
+    expect((await listed(shard)).records[0]).toMatchObject({ key: KEY, token: '', state: 'rotten', revision });
+  });
+
+  it.each([Table.SlotIndex, Table.Idempotency, Table.KeyExpiry, Table.IdempotencyExpiry])(
+    'a row of table %i whose key is cut short',
+    async (table) => {
+      const shard = await holding();
+      await shard.engine.write([{ key: Buffer.of(table, 0), value: NOTHING }]);
+      const { findings } = await reported(shard);
+      expect(findings).toMatchObject([{ kind: 'rotten', slots: [], detail: expect.stringMatching(/\w/) }]);
+    },
+  );
+
+  it('a record that says it is of another slot', async () => {
+    const shard = await holding();
+    const fields = { slot: 5, contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 };
+    await shard.engine.write([{ key: recordKey(KEY), value: encodeRecord(KEY, fields, NOTHING) }]);
+    const { findings } = await reported(shard);
+    expect(findings[0]).toMatchObject({ kind: 'rotten', slots: A, detail: 'the record says that its slot is 5' });
+  });
+
+  it('an index that has another key in the place of the right one', async () => {
+    const shard = await holding();
+    await shard.engine.write([
+      { key: slotIndexKey(SLOT, KEY), value: null },
+      { key: slotIndexKey(SLOT, Buffer.from('{a}2')), value: NOTHING },
+    ]);
+    expect(await reported(shard)).toMatchObject({
+      findings: [{ kind: 'index', detail: 'rows of its index are those of other keys' }],
+      odd: A,
+    });
+  });
+
+  it.each([
+    ['a record of another size', Table.Record, 'longer', /^records: \d+ bytes on disk/],
+    ['stored sums of another value', Table.SumsJournal, 'w', /^state: .* with another digest$/],
+  ])('%s', async (_, table, value, finding) => {
+    const [shard, other] = [await holding(), await holding(value)];
+    await shard.engine.write(await tableRows(other.engine, table));
+    expect(await found(shard)).toEqual([expect.stringMatching(finding)]);
+  });
+
+  it('a clock that is not stored', async () => {
+    const shard = await holding();
+    const meta = await tableRows(shard.engine, Table.Meta);
+    shard.now_ms++;
+    await shard.run({ kind: 'expire', keys: [], idempotency: [] });
+    await shard.engine.write(meta);
+    expect(await found(shard)).toEqual([expect.stringMatching(/^state: .* clock/)]);
+  });
+
+  it('notes of a slot that should have gone, and notes that are not stored', async () => {
+    const shard = await shardAfter({ kind: 'begin_export', move: 7, slots: A }, put('{a}', 'v'));
+    expect(await found(shard, { records: true, gone: A })).toEqual([
+      expect.stringMatching(/exporting.*notes of a move/),
+    ]);
+    const [note] = await tableRows(shard.engine, Table.Noted);
+    await shard.engine.write([{ key: note!.key, value: null }]);
+    expect(await found(shard)).toEqual([expect.stringMatching(/^state: receipts or notes/)]);
+  });
+
+  it('what is left of a slot, though the index has lost it and the state has rotted', async () => {
+    const shard = await holding();
+    await shard.engine.write([{ key: slotIndexKey(SLOT, KEY), value: null }]);
+    await rot(shard, Table.Control);
+    expect(await found(shard, { records: true, gone: A })).toContain('remains: records on disk: 2');
+  });
+});
+
+describe('a view', () => {
+  it.each<[string, (view: MarkedView, pace: Pace) => Promise<unknown>]>([
+    ['report', (view, pace) => view.read({ records: true, gone: BOTH }, pace)],
+    ['listing', (view, pace) => view.list(BOTH, pace)],
+  ])('gives no half of a %s, after whichever page the pace ends it', async (_, read) => {
+    const shard = await holding();
+    let pages = 0;
+    await read(await mark(shard), async (bytes) => bytes === 0 || ++pages > 0);
+    expect(pages).toBeGreaterThan(2);
+    for (let last = 1; last <= pages; last++) {
+      let page = 0;
+      expect(await read(await mark(shard), async (bytes) => bytes === 0 || ++page !== last)).toBeNull();
+    }
+  });
+
+  it('asks the pace while it hashes the state, though it reads no record', async () => {
+    const view = await mark(await holding());
+    expect(await view.read({ records: false, gone: [] }, async () => false)).toBeNull();
+  });
+
+  it('takes an error that says nothing about the rows for no finding', async () => {
+    const shard = await holding();
+    const range = () => Promise.reject(new Error('closed'));
+    vi.spyOn(shard.engine, 'snapshot').mockReturnValue({ range, close: async () => {} });
+    await expect(reported(shard, { records: false, gone: [] })).rejects.toThrow('closed');
+  });
+
+  it('lists as many idempotency records as keys where there are too many, and calls none of the others missing', async () => {
+    const shard = await shardAfter(...times(2_002, (i) => put(`{a}${i}`, 'v', { idempotency: token('t', 1) })));
+    const { records, complete } = await listed(shard);
+    expect([records.length, complete]).toEqual([4_000, false]);
+    expect(records.filter(({ state }) => state !== 'present')).toEqual([]);
+  });
+});
