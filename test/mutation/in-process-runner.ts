@@ -53,10 +53,13 @@ interface DryRun {
 class InProcessRunner {
   static readonly inject = ['options'] as const;
   private readonly paths: readonly string[];
+  /** Parts of the names of tests that are left out. */
+  private readonly slow: readonly string[];
   private loadedFor: 'dry run' | 'mutants' | null = null;
   private seen: DryRun = { durations: {}, hits: {} };
 
-  constructor(options: { readonly testPaths: readonly string[] }) {
+  constructor(options: { readonly testPaths: readonly string[]; readonly slowTests: readonly string[] }) {
+    this.slow = options.slowTests;
     this.paths = options.testPaths;
   }
 
@@ -68,7 +71,7 @@ class InProcessRunner {
     await this.load('dry run');
     const run = new Run();
     const results = [];
-    for (const test of tests()) {
+    for (const test of this.tests()) {
       const startedAt = performance.now();
       instrumentation.currentTestId = test.id;
       const failure = await run.failureOf(test);
@@ -94,7 +97,12 @@ class InProcessRunner {
     try {
       await this.load('mutants');
     } catch (error) {
-      return { status: 'killed', killedBy: tests().map(({ id }) => id), failureMessage: String(error), nrOfTests: 0 };
+      return {
+        status: 'killed',
+        killedBy: this.tests().map(({ id }) => id),
+        failureMessage: String(error),
+        nrOfTests: 0,
+      };
     }
     const { ran, killed } = await this.firstFailure(testFilter, activeMutant.id);
     instrumentation.hitCount = undefined;
@@ -105,6 +113,10 @@ class InProcessRunner {
     return { status: 'killed', killedBy: [killed.by.id], failureMessage: killed.failure.message, nrOfTests: ran };
   }
 
+  private tests(): readonly Test[] {
+    return tests().filter(({ name }) => !this.slow.some((part) => name.includes(part)));
+  }
+
   /** The quickest tests first: most mutants are noticed by many. */
   private async firstFailure(
     filter: readonly string[] | undefined,
@@ -112,7 +124,7 @@ class InProcessRunner {
   ): Promise<{ ran: number; killed: { by: Test; failure: Error } | 'endless' | null }> {
     const { durations, hits } = this.seen;
     const wanted = filter && new Set(filter);
-    const order = tests()
+    const order = this.tests()
       .filter(({ id }) => wanted === undefined || wanted.has(id))
       .sort((a, b) => (durations[a.id] ?? 0) - (durations[b.id] ?? 0));
     const run = new Run();
@@ -171,5 +183,8 @@ function testFiles(path: string): readonly string[] {
 export const strykerPlugins = [{ kind: 'TestRunner', name: 'in-process', injectableClass: InProcessRunner }];
 export const strykerValidationSchema = {
   type: 'object',
-  properties: { testPaths: { type: 'array', items: { type: 'string' } } },
+  properties: {
+    testPaths: { type: 'array', items: { type: 'string' } },
+    slowTests: { type: 'array', items: { type: 'string' } },
+  },
 };

@@ -27,6 +27,7 @@ const named = rest.filter((arg) => !arg.startsWith('--'));
 /** All but the door of the room, unless the scope lists them; in its order. */
 const files =
   scope.files ??
+  (scope.testsOf && Object.keys(scope.testsOf)) ??
   readdirSync(join(root, scope.folder))
     .filter((file) => file.endsWith('.ts') && file !== 'index.ts')
     .sort();
@@ -41,7 +42,8 @@ function mutate(file) {
     JSON.stringify({
       ...readJson(join(here, 'stryker.json')),
       mutate: [`${scope.folder}/${file}`],
-      testPaths: scope.tests,
+      testPaths: scope.testsOf?.[file]?.map((test) => `${scope.testFolder}/${test}.test.ts`) ?? scope.tests,
+      slowTests: scope.slowTests ?? [],
       plugins: [join(here, 'in-process-runner.ts')],
       incrementalFile: relative(root, join(reports, 'incremental.json')),
       jsonReporter: { fileName: join(reports, 'mutation.json') },
