@@ -7,6 +7,7 @@ import { KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRange } from '../../src/raft/index.js';
 import type { SimRandom } from './fakes/random.js';
 import { SimEngine } from './fakes/sim-engine-handle.js';
+import { type StandIn, standIn, withStandIns } from './stand-in.js';
 
 const LIKELIHOOD = 0.3;
 /** Of a read: some rows, and not so few that a state takes long to send. */
@@ -24,28 +25,32 @@ export class ShortLists {
     this.#reads = !this.#pages && random.fork('reads').chance(LIKELIHOOD);
   }
 
-  /** One simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { listPage } = KvStateMachine.prototype;
-    const { snapshot } = SimEngine.prototype;
-    const random = this.#random;
-    if (this.#pages)
-      KvStateMachine.prototype.listPage = function (this: KvStateMachine, request) {
-        return listPage.call(this, { ...request, maxBytes: Math.min(request.maxBytes, random.int(1, 400)) });
-      };
-    if (this.#reads)
-      SimEngine.prototype.snapshot = function (this: SimEngine) {
-        const { range, close } = snapshot.call(this);
-        return { range: (wish) => range(shortened(wish)), close };
-      };
-    try {
-      return await run();
-    } finally {
-      SimEngine.prototype.snapshot = snapshot;
-      KvStateMachine.prototype.listPage = listPage;
-    }
+  during<T>(run: () => Promise<T>): Promise<T> {
+    if (this.#pages) return withStandIns(run, [shortPages(this.#random)]);
+    return this.#reads ? withStandIns(run, [shortReads()]) : run();
   }
 }
+
+const shortPages = (random: SimRandom): StandIn =>
+  standIn(
+    KvStateMachine.prototype,
+    'listPage',
+    (listPage) =>
+      function (this: KvStateMachine, request) {
+        return listPage.call(this, { ...request, maxBytes: Math.min(request.maxBytes, random.int(1, 400)) });
+      },
+  );
+
+const shortReads = (): StandIn =>
+  standIn(
+    SimEngine.prototype,
+    'snapshot',
+    (snapshot) =>
+      function (this: SimEngine) {
+        const { range, close } = snapshot.call(this);
+        return { range: (wish) => range(shortened(wish)), close };
+      },
+  );
 
 const shortened = (wish: EngineRange): EngineRange =>
   wish.maxBytes === undefined ? wish : { ...wish, maxBytes: Math.min(wish.maxBytes, READ_BYTES) };

@@ -10,6 +10,7 @@ import {
   decodeControllerCommand,
   encodeControllerCommand,
 } from '../../../src/shardctrl/index.js';
+import { standIn, withStandIns } from '../stand-in.js';
 
 /** The controller's own drivers propose none of these, but for a member's new address. */
 const ASKED: ReadonlySet<string> = new Set([
@@ -31,37 +32,36 @@ export class AskedOnce {
     this.#failed = failed;
   }
 
-  /** One simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { apply } = ControllerStateMachine.prototype;
-    const { propose } = ControllerCaller.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    ControllerCaller.prototype.propose = async function (
-      this: ControllerCaller,
-      command: ControllerCommand,
-      timeout_ms,
-    ) {
-      const what = textOf(encodeControllerCommand(command, 0));
-      self.#count(what, 1);
-      const answer = await propose.call(this, command, timeout_ms);
-      if (answer.kind === 'unavailable') self.#count(what, -1);
-      return answer;
-    };
-    ControllerStateMachine.prototype.apply = function (this: ControllerStateMachine, entry: Entry) {
-      const result = apply.call(this, entry);
-      if (entry.kind === EntryKind.Command && entry.index > self.#index) {
-        self.#index = entry.index;
-        const what = textOf(entry.data);
-        if (what !== null && !self.#isNewAddress(what)) self.#count(what, -1);
-      }
-      return result;
-    };
-    try {
-      return await run();
-    } finally {
-      ControllerStateMachine.prototype.apply = apply;
-      ControllerCaller.prototype.propose = propose;
-    }
+    return withStandIns(run, [
+      standIn(
+        ControllerCaller.prototype,
+        'propose',
+        (propose) =>
+          async function (this: ControllerCaller, command: ControllerCommand, timeout_ms) {
+            const what = textOf(encodeControllerCommand(command, 0));
+            self.#count(what, 1);
+            const answer = await propose.call(this, command, timeout_ms);
+            if (answer.kind === 'unavailable') self.#count(what, -1);
+            return answer;
+          },
+      ),
+      standIn(
+        ControllerStateMachine.prototype,
+        'apply',
+        (apply) =>
+          function (this: ControllerStateMachine, entry: Entry) {
+            const result = apply.call(this, entry);
+            if (entry.kind === EntryKind.Command && entry.index > self.#index) {
+              self.#index = entry.index;
+              const what = textOf(entry.data);
+              if (what !== null && !self.#isNewAddress(what)) self.#count(what, -1);
+            }
+            return result;
+          },
+      ),
+    ]);
   }
 
   /** Nobody has asked for it: its leader has seen that a member's address is not that of the map any more. */

@@ -41,6 +41,7 @@ import {
   type SlotSums,
   shardName,
 } from '../../../src/shardctrl/index.js';
+import { standIn, withStandIns } from '../stand-in.js';
 import type { Place } from './guards-table.js';
 import { arrivedFault, begunFault, ownersFault, reshardFault } from './shares.js';
 
@@ -116,23 +117,27 @@ export class Books {
   }
 
   /** Listens while `run` runs; one simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { apply } = ControllerStateMachine.prototype;
-    const { start } = PlanDriver.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    PlanDriver.prototype.start = function (this: PlanDriver) {
-      self.newDriver();
-      return start.call(this);
-    };
-    ControllerStateMachine.prototype.apply = function (this: ControllerStateMachine, entry: Entry) {
-      return self.#entry(this, entry, () => apply.call(this, entry));
-    };
-    try {
-      return await run();
-    } finally {
-      ControllerStateMachine.prototype.apply = apply;
-      PlanDriver.prototype.start = start;
-    }
+    return withStandIns(run, [
+      standIn(
+        PlanDriver.prototype,
+        'start',
+        (start) =>
+          function (this: PlanDriver) {
+            self.newDriver();
+            return start.call(this);
+          },
+      ),
+      standIn(
+        ControllerStateMachine.prototype,
+        'apply',
+        (apply) =>
+          function (this: ControllerStateMachine, entry: Entry) {
+            return self.#entry(this, entry, () => apply.call(this, entry));
+          },
+      ),
+    ]);
   }
 
   /** What was measured before is not known any more: also where the same node drives on, after a leadership that it kept. */

@@ -9,6 +9,7 @@
  */
 import { type Entry, EntryKind, index, type Progress } from '../../../src/raft/index.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
+import { standIn, withStandIns } from '../stand-in.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from './invariant.js';
 
 export interface QueueLimits {
@@ -135,28 +136,29 @@ export class BoundedQueues implements Invariant {
   }
 
   /** Stands in front of each replica's reads while `run` runs: how many wait there? One simulation at a time in a process. */
-  async countingReads<T>(now_ms: () => number, failed: (what: string) => void, run: () => Promise<T>): Promise<T> {
-    const { read } = Replica.prototype;
+  countingReads<T>(now_ms: () => number, failed: (what: string) => void, run: () => Promise<T>): Promise<T> {
     const { peaks } = this;
     const reads = this.#reads;
-    Replica.prototype.read = function (this: Replica, waiter): void {
-      const waiting = reads.get(this) ?? new Set();
-      reads.set(this, waiting);
-      const own = { asked_ms: now_ms() };
-      const answered = (how: 'ready' | 'refused'): void => {
-        waiting.delete(own);
-        if (how === 'refused') peaks.refusedReads++;
-        waiter[how]();
-      };
-      waiting.add(own);
-      read.call(this, { ready: () => answered('ready'), refused: () => answered('refused') });
-      if (waiting.size > READS_MAX)
-        failed(`queues are bounded: ${waiting.size} reads wait at a replica of ${nameOf(this.group)}`);
-    };
-    try {
-      return await run();
-    } finally {
-      Replica.prototype.read = read;
-    }
+    return withStandIns(run, [
+      standIn(
+        Replica.prototype,
+        'read',
+        (read) =>
+          function (this: Replica, waiter): void {
+            const waiting = reads.get(this) ?? new Set();
+            reads.set(this, waiting);
+            const own = { asked_ms: now_ms() };
+            const answered = (how: 'ready' | 'refused'): void => {
+              waiting.delete(own);
+              if (how === 'refused') peaks.refusedReads++;
+              waiter[how]();
+            };
+            waiting.add(own);
+            read.call(this, { ready: () => answered('ready'), refused: () => answered('refused') });
+            if (waiting.size > READS_MAX)
+              failed(`queues are bounded: ${waiting.size} reads wait at a replica of ${nameOf(this.group)}`);
+          },
+      ),
+    ]);
   }
 }

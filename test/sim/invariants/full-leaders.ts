@@ -3,6 +3,7 @@
  * waits for that disk (F36): else the shard goes on refusing what they could take.
  */
 import { Replica } from '../../../src/raft/runtime/replica.js';
+import { standIn, withStandIns } from '../stand-in.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from './invariant.js';
 import { QuorumPace } from './quorum-pace.js';
 import { overhearing } from './refusals.js';
@@ -30,20 +31,21 @@ export class FullLeaders implements Invariant {
   }
 
   /** Listens to all proposals while `run` runs; one simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { propose } = Replica.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    Replica.prototype.propose = function (this: Replica, data, waiter) {
-      const heard = (reason: string): void => {
-        if (reason === 'disk_full') self.refused(this);
-      };
-      propose.call(this, data, overhearing(waiter, heard));
-    };
-    try {
-      return await run();
-    } finally {
-      Replica.prototype.propose = propose;
-    }
+    return withStandIns(run, [
+      standIn(
+        Replica.prototype,
+        'propose',
+        (propose) =>
+          function (this: Replica, data, waiter) {
+            const heard = (reason: string): void => {
+              if (reason === 'disk_full') self.refused(this);
+            };
+            propose.call(this, data, overhearing(waiter, heard));
+          },
+      ),
+    ]);
   }
 
   refused(replica: Pick<Replica, 'term'>): void {

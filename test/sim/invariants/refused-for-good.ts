@@ -5,6 +5,7 @@
 import type { GroupId, ProposalWaiter } from '../../../src/raft/index.js';
 import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
+import { standIn, withStandIns } from '../stand-in.js';
 import { nameOf } from './invariant.js';
 import { overhearing } from './refusals.js';
 
@@ -22,27 +23,30 @@ export class RefusedForGood {
   readonly #places = new WeakMap<ProposalWaiter, Place>();
   readonly #refused: Place[] = [];
 
-  /** One simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { propose } = Replica.prototype;
-    const { add } = PendingProposals.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    Replica.prototype.propose = function (this: Replica, data, waiter) {
-      const listener = self.#listener(waiter);
-      self.#groups.set(listener, this.group);
-      propose.call(this, data, listener);
-    };
-    PendingProposals.prototype.add = function (this: PendingProposals, index, term, waiter) {
-      const group = self.#groups.get(waiter);
-      if (group !== undefined) self.#places.set(waiter, { group, index, term });
-      add.call(this, index, term, waiter);
-    };
-    try {
-      return await run();
-    } finally {
-      Replica.prototype.propose = propose;
-      PendingProposals.prototype.add = add;
-    }
+    return withStandIns(run, [
+      standIn(
+        Replica.prototype,
+        'propose',
+        (propose) =>
+          function (this: Replica, data, waiter) {
+            const listener = self.#listener(waiter);
+            self.#groups.set(listener, this.group);
+            propose.call(this, data, listener);
+          },
+      ),
+      standIn(
+        PendingProposals.prototype,
+        'add',
+        (add) =>
+          function (this: PendingProposals, index, term, waiter) {
+            const group = self.#groups.get(waiter);
+            if (group !== undefined) self.#places.set(waiter, { group, index, term });
+            add.call(this, index, term, waiter);
+          },
+      ),
+    ]);
   }
 
   #listener(waiter: ProposalWaiter): ProposalWaiter {

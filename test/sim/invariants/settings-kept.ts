@@ -4,6 +4,7 @@
  */
 import { type Entry, EntryKind } from '../../../src/raft/index.js';
 import { type CheckedCommand, ControllerStateMachine, decodeControllerCommand } from '../../../src/shardctrl/index.js';
+import { standIn, withStandIns } from '../stand-in.js';
 
 type Settings = ReturnType<ControllerStateMachine['settings']>;
 
@@ -14,25 +15,25 @@ export class SettingsKept {
     this.#failed = failed;
   }
 
-  /** One simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { apply } = ControllerStateMachine.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const failed = this.#failed;
-    ControllerStateMachine.prototype.apply = function (this: ControllerStateMachine, entry: Entry) {
-      const before = this.settings();
-      const result = apply.call(this, entry);
-      const after = this.settings();
-      if (after !== before) {
-        const wrong = changeFault(before, after, entry);
-        if (wrong !== null) failed(`settings: ${wrong} at index ${entry.index}`);
-      }
-      return result;
-    };
-    try {
-      return await run();
-    } finally {
-      ControllerStateMachine.prototype.apply = apply;
-    }
+    return withStandIns(run, [
+      standIn(
+        ControllerStateMachine.prototype,
+        'apply',
+        (apply) =>
+          function (this: ControllerStateMachine, entry: Entry) {
+            const before = this.settings();
+            const result = apply.call(this, entry);
+            const after = this.settings();
+            if (after !== before) {
+              const wrong = changeFault(before, after, entry);
+              if (wrong !== null) failed(`settings: ${wrong} at index ${entry.index}`);
+            }
+            return result;
+          },
+      ),
+    ]);
   }
 }
 

@@ -11,6 +11,7 @@
 import { type KvCommand, type KvResult, KvStateMachine, type LookupResult } from '../../../src/kv/store/index.js';
 import type { Entry, StateEngine, ViewableRows } from '../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
+import { standIn, withStandIns } from '../stand-in.js';
 import { type Counters, CountersGrow } from './counters-grow.js';
 import { NOWHERE, type Place } from './guards-table.js';
 import { nameOf } from './invariant.js';
@@ -64,26 +65,35 @@ export class Verdicts {
   }
 
   /** Listens while `run` runs; one simulation at a time in a process. */
-  async during<T>(run: () => Promise<T>): Promise<T> {
-    const { open, apply, lookup } = KvStateMachine.prototype;
+  during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    KvStateMachine.prototype.open = function (this: KvStateMachine, engine: StateEngine, rows: ViewableRows) {
-      self.opened(this, (engine as StateEngine & { readonly name?: string }).name ?? '');
-      return open.call(this, engine, rows);
-    };
-    KvStateMachine.prototype.apply = function (this: KvStateMachine, entry: Entry) {
-      return self.applied(this, entry, () => apply.call(this, entry));
-    };
-    KvStateMachine.prototype.lookup = function (this: KvStateMachine, key: Uint8Array) {
-      return self.read(this, key, lookup.call(this, key));
-    };
-    try {
-      return await run();
-    } finally {
-      KvStateMachine.prototype.open = open;
-      KvStateMachine.prototype.apply = apply;
-      KvStateMachine.prototype.lookup = lookup;
-    }
+    return withStandIns(run, [
+      standIn(
+        KvStateMachine.prototype,
+        'open',
+        (open) =>
+          function (this: KvStateMachine, engine: StateEngine, rows: ViewableRows) {
+            self.opened(this, (engine as StateEngine & { readonly name?: string }).name ?? '');
+            return open.call(this, engine, rows);
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'apply',
+        (apply) =>
+          function (this: KvStateMachine, entry: Entry) {
+            return self.applied(this, entry, () => apply.call(this, entry));
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'lookup',
+        (lookup) =>
+          function (this: KvStateMachine, key: Uint8Array) {
+            return self.read(this, key, lookup.call(this, key));
+          },
+      ),
+    ]);
   }
 
   opened(machine: object, engine: string): void {
