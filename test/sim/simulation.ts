@@ -24,7 +24,9 @@ import { Books } from './invariants/books.js';
 import { BoundedQueues } from './invariants/bounded-queues.js';
 import { ChangesGoOn } from './invariants/changes-go-on.js';
 import { CommittedLog } from './invariants/committed-log.js';
+import { CompleteReads } from './invariants/complete-reads.js';
 import { ConfirmedIsHeld } from './invariants/confirmed-is-held.js';
+import { ConfirmedReads } from './invariants/confirmed-reads.js';
 import { DeleteAfterInstall } from './invariants/delete-after-install.js';
 import { DurableMajority } from './invariants/durable-majority.js';
 import { ElectionSafety } from './invariants/election-safety.js';
@@ -39,6 +41,7 @@ import { LogMatching } from './invariants/log-matching.js';
 import { OldMaps } from './invariants/old-maps.js';
 import { OneEffect } from './invariants/one-effect.js';
 import { OneOwner } from './invariants/one-owner.js';
+import { OwnTermCommits } from './invariants/own-term-commits.js';
 import { Promotions } from './invariants/promotions.js';
 import { RefusedForGood } from './invariants/refused-for-good.js';
 import { ReplicaIds } from './invariants/replica-ids.js';
@@ -119,6 +122,7 @@ export class Simulation {
     always: [
       new ElectionSafety(),
       new LeaderAppendOnly(),
+      new OwnTermCommits(),
       this.#committed,
       new DurableMajority((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
       new AppliedIsDurable((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
@@ -239,6 +243,11 @@ export class Simulation {
     const smallBatches = new SmallBatches(this.#random.fork('small batches'));
     const listeners = [
       asked,
+      new ConfirmedReads((what) => this.#fail(what)),
+      new CompleteReads(
+        (group) => this.#committed.last(group)?.index ?? 0,
+        (what) => this.#fail(what),
+      ),
       settings,
       this.#refused,
       this.#fullLeaders,

@@ -20,6 +20,7 @@ import { LeadersStepDown } from './leaders-step-down.js';
 import { OldMaps } from './old-maps.js';
 import { OneEffect } from './one-effect.js';
 import { OneOwner } from './one-owner.js';
+import { OwnTermCommits } from './own-term-commits.js';
 import { Promotions } from './promotions.js';
 import { ReplicaIds } from './replica-ids.js';
 import { SettledMembers } from './settled-members.js';
@@ -32,6 +33,19 @@ function ask(invariant: Invariant, seen: ReplicaView): string | null {
   const state: ClusterState = { now_ms: 0, replicas: [seen], changed: [seen] };
   return invariant.check(state);
 }
+
+describe('F2: leaders commit in their own term', () => {
+  it.each([
+    [10, null],
+    [9, expect.stringContaining('in term 3, and has committed up to entry 9 of term 2')],
+  ])('one whose own entries begin at 10 goes from 8 to %i', (commit, verdict) => {
+    const replica = { role: 'leader', term: 3, commit: 8, termAt: (at: number) => (at < 10 ? 2 : 3) };
+    const invariant = new OwnTermCommits();
+    expect(ask(invariant, view(replica))).toBeNull();
+    replica.commit = commit;
+    expect(ask(invariant, view(replica))).toEqual(verdict);
+  });
+});
 
 describe('leader append-only', () => {
   const replica = { role: 'leader', term: 3, lastIndex: 10, terms: new Map([[10, 3]]) };
