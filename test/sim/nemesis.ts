@@ -600,6 +600,7 @@ export class Nemesis {
     this.#muffle.end();
     this.#headless.end();
     this.#rift.end();
+    this.#roster.end();
     this.#snapshotRace.end();
     this.#midStep.end();
     this.#disks.end();

@@ -51,6 +51,9 @@ const DRAINS = 0.2;
 /** In some runs, until there are no more nodes than replicas, and beyond: what is asked for then must be refused (F41). */
 const DRAINS_TO_THE_LAST = 0.6;
 const GOES_AGAIN = 0.4;
+/** In so many runs members are taken out of their shard and put back in while they hear nothing. */
+const COMEBACKS = 0.3;
+const COMEBACK_PACE_MS = 500;
 /** As few as may lose one. */
 const MEMBERS_MIN = 3;
 
@@ -63,11 +66,14 @@ export class RosterNemesis {
   readonly #turns: SimRandom;
   /** Where two go at a time, neither is a place for what the other one holds. null: one after the other. */
   readonly #pairs: SimRandom | null;
+  /** null: none in this run. */
+  readonly #comebacks: SimRandom | null;
   /** Shards that are about to be retired, and whose members were to change all the same. */
   readonly #dying = new Set<GroupId>();
   #drains = 0;
   #rebuildAfter_ms: number | null = null;
   #awayUntil_ms = 0;
+  #calm = false;
 
   constructor(options: RosterNemesisOptions) {
     this.#options = options;
@@ -78,9 +84,12 @@ export class RosterNemesis {
     this.#turns = options.random.fork('turns');
     const pairs = options.random.fork('pairs');
     this.#pairs = pairs.chance(0.4) ? pairs : null;
+    const comebacks = options.random.fork('comebacks');
+    this.#comebacks = comebacks.chance(COMEBACKS) && !options.harm ? comebacks : null;
   }
 
   begin(): void {
+    if (this.#comebacks?.chance(0.5) && this.#comeback(this.#comebacks)) return;
     if (this.#rebuilds !== null) this.#rebuild(this.#rebuilds);
     const late = this.#options.nodes.find((node) => !node.started);
     if (late !== undefined && this.#random.chance(0.4)) {
@@ -109,6 +118,31 @@ export class RosterNemesis {
     if (hosts.length === 0) return;
     // One at a time: of the loss of two no shard of three recovers.
     this.#sendAway(random.pick(hosts), random.between(...AWAY_MS));
+  }
+
+  /** It wakes up as a member still, but under another replica's id than the one that it has (F24). False: not now. */
+  #comeback(random: SimRandom): boolean {
+    const { nodes, scheduler } = this.#options;
+    const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MEMBERS_MIN) ?? [];
+    if (shards.length === 0 || scheduler.now_ms < this.#awayUntil_ms) return false;
+    const shard = random.pick(shards);
+    const { node, replica } = random.pick(shard.members);
+    this.#sendAway(nodes.find(({ id }) => id === node)!, DEAF_MS[1]);
+    const until_ms = this.#awayUntil_ms;
+    const step = (): void => {
+      const now = newestMap(nodes)?.shards.find(({ id }) => id === shard.id);
+      if (now === undefined || this.#calm || scheduler.now_ms >= until_ms) return;
+      const member = [...now.members, ...now.joining].find((one) => one.node === node);
+      if (member === undefined) this.#askForChange(now, [node], [], random);
+      else if (member.replica === replica) this.#askForChange(now, [], [node], random);
+      scheduler.after(COMEBACK_PACE_MS, step);
+    };
+    step();
+    return true;
+  }
+
+  end(): void {
+    this.#calm = true;
   }
 
   #sendAway(node: SimNode, away_ms: number): void {
@@ -170,9 +204,12 @@ export class RosterNemesis {
     const spare = (members.length > MEMBERS_MIN || given !== null) && !this.#options.harm;
     const goes = given !== null || this.#random.chance(0.7);
     const remove = (spare || add.length > 0) && goes ? [this.#random.pick(members)] : [];
-    if (add.length + remove.length === 0) return;
+    if (add.length + remove.length > 0) this.#askForChange(shard, add, remove, this.#random);
+  }
+
+  #askForChange(shard: ShardEntry, add: string[], remove: string[], random: SimRandom): void {
     const what = `change s${shard.id} by +${add} -${remove}`;
-    this.#ask(what, (admin) => admin.changeMembers(`s${shard.id}`, { add, remove }, TIMEOUT_MS));
+    this.#ask(what, (admin) => admin.changeMembers(`s${shard.id}`, { add, remove }, TIMEOUT_MS), undefined, random);
   }
 
   /**

@@ -41,6 +41,7 @@ import { LogMatching } from './invariants/log-matching.js';
 import { OldMaps } from './invariants/old-maps.js';
 import { OneEffect } from './invariants/one-effect.js';
 import { OneOwner } from './invariants/one-owner.js';
+import { OutdatedReplicas } from './invariants/outdated-replicas.js';
 import { OwnTermCommits } from './invariants/own-term-commits.js';
 import { Promotions } from './invariants/promotions.js';
 import { RefusedForGood } from './invariants/refused-for-good.js';
@@ -155,6 +156,10 @@ export class Simulation {
       }),
       this.#fullLeaders,
       new ChangesGoOn(),
+      new OutdatedReplicas({
+        mapOf: (id) => this.#cluster.node(id).node?.maps.map ?? null,
+        reaches: (from, to) => this.#cluster.reaches(from, to),
+      }),
       new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
       this.#fresh,
     ],

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type LogWrite, type RecoveredGroup, type Replica } from '../../../src/raft/index.js';
-import type { SlotRanges } from '../../../src/shardctrl/index.js';
+import type { ShardMap, SlotRanges } from '../../../src/shardctrl/index.js';
 import { DurableLog } from '../fakes/durable-log.js';
 import { AgreedTime } from './agreed-time.js';
 import { AppliedIsDurable } from './applied-is-durable.js';
@@ -20,6 +20,7 @@ import { LeadersStepDown } from './leaders-step-down.js';
 import { OldMaps } from './old-maps.js';
 import { OneEffect } from './one-effect.js';
 import { OneOwner } from './one-owner.js';
+import { OutdatedReplicas } from './outdated-replicas.js';
 import { OwnTermCommits } from './own-term-commits.js';
 import { Promotions } from './promotions.js';
 import { ReplicaIds } from './replica-ids.js';
@@ -44,6 +45,25 @@ describe('F2: leaders commit in their own term', () => {
     expect(ask(invariant, view(replica))).toBeNull();
     replica.commit = commit;
     expect(ask(invariant, view(replica))).toEqual(verdict);
+  });
+});
+
+describe('F24: outdated replicas make room', () => {
+  const map = { shards: [{ id: 1, joining: [{ node: 'n1', replica: 17 }] }] } as unknown as ShardMap;
+  const afterLong = (id: number, reached: boolean): string | null => {
+    const invariant = new OutdatedReplicas({ mapOf: (node) => (node === 'n1' ? map : null), reaches: () => reached });
+    const replicas = [view({ id }), { ...view({ leads: true }, 0), node: 'n2' }];
+    expect(invariant.check({ now_ms: 0, replicas, changed: [] })).toBeNull();
+    return invariant.check({ now_ms: 16_000, replicas, changed: [] });
+  };
+
+  it('lets a node keep the one that its map means, and another while it cannot ask', () => {
+    expect(afterLong(17, true)).toBeNull();
+    expect(afterLong(3, false)).toBeNull();
+  });
+
+  it('notices one that stays', () => {
+    expect(afterLong(3, true)).toMatch(/n1 keeps replica 3 of s1/);
   });
 });
 
