@@ -27,18 +27,23 @@ import { CommittedLog } from './invariants/committed-log.js';
 import { CompleteReads } from './invariants/complete-reads.js';
 import { ConfirmedIsHeld } from './invariants/confirmed-is-held.js';
 import { ConfirmedReads } from './invariants/confirmed-reads.js';
+import { overhearingCores } from './invariants/core-listener.js';
 import { DeleteAfterInstall } from './invariants/delete-after-install.js';
 import { DurableMajority } from './invariants/durable-majority.js';
+import { ElectedByQuorum } from './invariants/elected-by-quorum.js';
+import { ElectionRestriction } from './invariants/election-restriction.js';
 import { ElectionSafety } from './invariants/election-safety.js';
 import { EpochsGrow } from './invariants/epochs-grow.js';
 import { EqualState } from './invariants/equal-state.js';
 import { ForgottenIsDurable } from './invariants/forgotten-is-durable.js';
 import { FreshStates } from './invariants/fresh-states.js';
 import { FullLeaders } from './invariants/full-leaders.js';
+import { LaterTermsAreTold } from './invariants/later-terms-are-told.js';
 import { LeaderAppendOnly } from './invariants/leader-append-only.js';
 import { LeadersStepDown } from './invariants/leaders-step-down.js';
 import { LogMatching } from './invariants/log-matching.js';
 import { OldMaps } from './invariants/old-maps.js';
+import { OneChangeAtATime } from './invariants/one-change-at-a-time.js';
 import { OneEffect } from './invariants/one-effect.js';
 import { OneOwner } from './invariants/one-owner.js';
 import { OutdatedReplicas } from './invariants/outdated-replicas.js';
@@ -50,6 +55,7 @@ import { SettingsKept } from './invariants/settings-kept.js';
 import { SettledMembers } from './invariants/settled-members.js';
 import { SlotsCovered } from './invariants/slots-covered.js';
 import { SlowLeaders } from './invariants/slow-leaders.js';
+import { StableIsDurable } from './invariants/stable-is-durable.js';
 import { Verdicts } from './invariants/verdicts.js';
 import { Watch } from './invariants/watch.js';
 import { LastRequests } from './last-requests.js';
@@ -138,6 +144,7 @@ export class Simulation {
     often: [
       new EqualState(),
       new LogMatching(),
+      new StableIsDurable((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
       new ConfirmedIsHeld({
         forgetful: (id) => this.#cluster.node(id).harm === 'old',
         lost: (id) => this.#cluster.node(id).unreliable,
@@ -242,36 +249,7 @@ export class Simulation {
       trace: this.#trace,
       failed: (what) => this.#fail(what),
     });
-    const asked = new AskedOnce((what) => this.#fail(what));
-    const shortLists = new ShortLists(this.#random.fork('short lists'));
-    const settings = new SettingsKept((what) => this.#fail(what));
-    const smallBatches = new SmallBatches(this.#random.fork('small batches'));
-    const listeners = [
-      asked,
-      new ConfirmedReads((what) => this.#fail(what)),
-      new CompleteReads(
-        (group) => this.#committed.last(group)?.index ?? 0,
-        (what) => this.#fail(what),
-      ),
-      settings,
-      this.#refused,
-      this.#fullLeaders,
-      this.#books,
-      this.#verdicts,
-      shortLists,
-      smallBatches,
-    ];
-    const play = listeners.reduce<() => Promise<void>>(
-      (run, listener) => () => listener.during(run),
-      () => this.#play(http, workload),
-    );
-    await this.#guarded(() =>
-      this.#queues.countingReads(
-        () => this.#scheduler.now_ms,
-        (what) => this.#fail(what),
-        play,
-      ),
-    );
+    await this.#guarded(() => this.#overheard(() => this.#play(http, workload)));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
@@ -290,6 +268,30 @@ export class Simulation {
       trace: this.#trace.lines,
       digest: this.#trace.digest(),
     };
+  }
+
+  /** With all who stand in front of the product's methods. */
+  #overheard(play: () => Promise<void>): Promise<void> {
+    const failed = (what: string): void => this.#fail(what);
+    const rules = [ConfirmedReads, ElectionRestriction, ElectedByQuorum, LaterTermsAreTold, OneChangeAtATime].map(
+      (Rule) => new Rule(failed),
+    );
+    const listeners = [
+      new AskedOnce(failed),
+      new CompleteReads((group) => this.#committed.last(group)?.index ?? 0, failed),
+      new SettingsKept(failed),
+      this.#refused,
+      this.#fullLeaders,
+      this.#books,
+      this.#verdicts,
+      new ShortLists(this.#random.fork('short lists')),
+      new SmallBatches(this.#random.fork('small batches')),
+    ];
+    const heard = listeners.reduce<() => Promise<void>>(
+      (run, listener) => () => listener.during(run),
+      () => overhearingCores(rules, play),
+    );
+    return this.#queues.countingReads(() => this.#scheduler.now_ms, failed, heard);
   }
 
   #lateFrames_ms(): number {

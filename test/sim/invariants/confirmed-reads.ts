@@ -3,8 +3,8 @@
  * such a word of a quorum, a follower of the leader. A history shows the lack of it only where the office changed hands in just that
  * moment; this sees it at any read.
  */
-import { type ConfState, type Message, MessageType, RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { standIn, withStandIns } from '../stand-in.js';
+import { type ConfState, type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.js';
+import { type CoreListener, isQuorum } from './core-listener.js';
 
 type Core = Pick<RaftCore, 'id' | 'conf'>;
 
@@ -24,7 +24,7 @@ const isAnswer = ({ type }: Message): boolean =>
 const wordsOf = ({ type, from, to, term, logTerm, context }: Message): string =>
   `${type} ${from} ${to} ${term} ${logTerm} ${context}`;
 
-export class ConfirmedReads {
+export class ConfirmedReads implements CoreListener {
   readonly #failed: (what: string) => void;
   readonly #knowledge = new WeakMap<Core, Knowledge>();
   /** When an answer in these words was sent last: of several that read alike, any counts as the newest. */
@@ -33,40 +33,6 @@ export class ConfirmedReads {
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
-  }
-
-  during<T>(run: () => Promise<T>): Promise<T> {
-    const self = this;
-    return withStandIns(run, [
-      standIn(
-        RaftCore.prototype,
-        'readIndex',
-        (readIndex) =>
-          function (this: RaftCore, context) {
-            self.asked(this, context);
-            return readIndex.call(this, context);
-          },
-      ),
-      standIn(
-        RaftCore.prototype,
-        'step',
-        (step) =>
-          function (this: RaftCore, message) {
-            self.heard(this, message);
-            step.call(this, message);
-          },
-      ),
-      standIn(
-        RaftCore.prototype,
-        'ready',
-        (ready) =>
-          function (this: RaftCore) {
-            const output = ready.call(this);
-            self.said(this, output);
-            return output;
-          },
-      ),
-    ]);
   }
 
   /** A question that is repeated is as old as it was. */
@@ -101,10 +67,8 @@ export class ConfirmedReads {
   #granted(core: Core, question: number | string): void {
     const { asked, confirmed, answered, conf } = this.#of(core);
     const since = asked.get(question) ?? Number.POSITIVE_INFINITY;
-    const vouches = ({ id }: { readonly id: number }): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
-    const isQuorum = ({ voters, outgoing }: ConfState): boolean =>
-      [voters, outgoing].every((half) => half.length === 0 || 2 * half.filter(vouches).length > half.length);
-    if (answered < since && !isQuorum(core.conf) && !isQuorum(conf))
+    const vouches = (id: number): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
+    if (answered < since && !isQuorum(core.conf, vouches) && !isQuorum(conf, vouches))
       this.#failed(`reads are confirmed: replica ${core.id} grants one without a later word of a quorum or its leader`);
   }
 

@@ -27,6 +27,7 @@ import { ReplicaIds } from './replica-ids.js';
 import { SettledMembers } from './settled-members.js';
 import { SlotsCovered } from './slots-covered.js';
 import { SlowLeaders } from './slow-leaders.js';
+import { StableIsDurable } from './stable-is-durable.js';
 
 const view = (replica: unknown, group = 1): ReplicaView => ({ node: 'n1', group, replica: replica as Replica });
 
@@ -64,6 +65,15 @@ describe('F24: outdated replicas make room', () => {
 
   it('notices one that stays', () => {
     expect(afterLong(3, true)).toMatch(/n1 keeps replica 3 of s1/);
+  });
+});
+
+describe('F9: stable is durable', () => {
+  it('notices an entry that counts as synced because the one that it has replaced was', () => {
+    const seen = view({ applied: 5, lastIndex: 9, status: () => ({ stableIndex: 8 }), termAt: () => 3 });
+    const onDisk = (held: number) => new StableIsDurable((_node, _group, _index, term) => term === held);
+    expect(ask(onDisk(3), seen)).toBeNull();
+    expect(ask(onDisk(2), seen)).toMatch(/n1 takes entry 8 of s1, of term 3, for synced/);
   });
 });
 

@@ -1,0 +1,51 @@
+/**
+ * Rules of Raft that are judged by what a consensus core is told and what it answers. Most breaches of them do harm only where several
+ * other things go wrong in the same moment: the breach itself comes about far more often.
+ */
+import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
+import { standIn, withStandIns } from '../stand-in.js';
+
+/** A core is one life of one replica. */
+export interface CoreListener {
+  /** It is about to be asked for a ReadIndex. */
+  asked?(core: RaftCore, context: number): void;
+  /** It is about to be given this message. */
+  heard?(core: RaftCore, message: Message): void;
+  said(core: RaftCore, ready: Ready): void;
+}
+
+export const overhearingCores = <T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> =>
+  withStandIns(run, [
+    standIn(
+      RaftCore.prototype,
+      'readIndex',
+      (readIndex) =>
+        function (this: RaftCore, context) {
+          for (const listener of listeners) listener.asked?.(this, context);
+          return readIndex.call(this, context);
+        },
+    ),
+    standIn(
+      RaftCore.prototype,
+      'step',
+      (step) =>
+        function (this: RaftCore, message) {
+          for (const listener of listeners) listener.heard?.(this, message);
+          step.call(this, message);
+        },
+    ),
+    standIn(
+      RaftCore.prototype,
+      'ready',
+      (ready) =>
+        function (this: RaftCore) {
+          const output = ready.call(this);
+          for (const listener of listeners) listener.said(this, output);
+          return output;
+        },
+    ),
+  ]);
+
+/** A majority of each half of a joint configuration (section 4.3). Not the product's own count: that is what is judged. */
+export const isQuorum = ({ voters, outgoing }: ConfState, counts: (id: number) => boolean): boolean =>
+  [voters, outgoing].every((half) => half.length === 0 || 2 * half.filter(({ id }) => counts(id)).length > half.length);

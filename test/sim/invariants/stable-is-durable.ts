@@ -1,0 +1,24 @@
+/** What a replica takes for synced is on its disk, also where entries were replaced while a sync was under way (F9). */
+import type { Holds } from './durable-majority.js';
+import { type ClusterState, type Invariant, nameOf } from './invariant.js';
+
+export class StableIsDurable implements Invariant {
+  readonly name = 'stable is durable';
+  readonly #holds: Holds;
+
+  constructor(holds: Holds) {
+    this.#holds = holds;
+  }
+
+  check({ replicas }: ClusterState): string | null {
+    for (const { node, group, replica } of replicas) {
+      // What is applied has an invariant of its own.
+      if (replica.applied === replica.lastIndex) continue;
+      const { stableIndex } = replica.status();
+      const term = stableIndex > replica.applied ? replica.termAt(stableIndex) : null;
+      if (term !== null && !this.#holds(node, group, stableIndex, term))
+        return `${node} takes entry ${stableIndex} of ${nameOf(group)}, of term ${term}, for synced, which its disk may lose`;
+    }
+    return null;
+  }
+}
