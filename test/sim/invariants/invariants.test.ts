@@ -70,10 +70,15 @@ describe('F24: outdated replicas make room', () => {
 
 describe('F9: stable is durable', () => {
   it('notices an entry that counts as synced because the one that it has replaced was', () => {
-    const seen = view({ applied: 5, lastIndex: 9, status: () => ({ stableIndex: 8 }), termAt: () => 3 });
+    const seen = view({ applied: 5, lastIndex: 9, status: () => ({ firstIndex: 8, stableIndex: 8 }), termAt: () => 3 });
     const onDisk = (held: number) => new StableIsDurable((_node, _group, _index, term) => term === held);
     expect(ask(onDisk(3), seen)).toBeNull();
     expect(ask(onDisk(2), seen)).toMatch(/n1 takes entry 8 of s1, of term 3, for synced/);
+  });
+
+  it('does not take a snapshot that replaces a longer log for an entry', () => {
+    const seen = view({ applied: 5, lastIndex: 8, status: () => ({ firstIndex: 9, stableIndex: 8 }), termAt: () => 3 });
+    expect(ask(new StableIsDurable(() => false), seen)).toBeNull();
   });
 });
 

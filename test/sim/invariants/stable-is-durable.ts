@@ -14,8 +14,10 @@ export class StableIsDurable implements Invariant {
     for (const { node, group, replica } of replicas) {
       // What is applied has an invariant of its own.
       if (replica.applied === replica.lastIndex) continue;
-      const { stableIndex } = replica.status();
-      const term = stableIndex > replica.applied ? replica.termAt(stableIndex) : null;
+      const { stableIndex, firstIndex } = replica.status();
+      // Before the first entry is a snapshot. Until that is synced the mark is of the log that it replaces, and nothing goes by it.
+      if (stableIndex <= replica.applied || stableIndex < firstIndex) continue;
+      const term = replica.termAt(stableIndex);
       if (term !== null && !this.#holds(node, group, stableIndex, term))
         return `${node} takes entry ${stableIndex} of ${nameOf(group)}, of term ${term}, for synced, which its disk may lose`;
     }
