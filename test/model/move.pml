@@ -38,6 +38,9 @@
 #ifndef LATE
 #define LATE 1         /* 1: nothing of an ended move may change a shard (invariant 5 of resharding.md) */
 #endif
+#ifndef ANY
+#define ANY 0          /* 1: any command of an ended move may come, sent or not, and none may be taken. What was sent need not be kept then: far fewer states */
+#endif
 #ifndef ENDS
 #define ENDS 1         /* 0: what a run ends in is not judged, only what happens on the way */
 #endif
@@ -409,6 +412,25 @@ inline purge(s, m) {
   printf("%d: purge for %d\n", s, m); invariants()
 }
 
+#define ended(m) (pm[m] == DONE || pm[m] == CANC)
+#define takenInRound(r) (doFreeze(S, m, r) || doThaw(S, m, r) || doBar(D, m, r) || doInstall(D, m, r))
+#define anyTaken (doBegin(S, m) || doOpen(D, m) || doJoin(D, m) || doAbort(D, m) || doUnfreeze(S, m) || doDelete(S, m) || \
+                  takenInRound(1) || takenInRound(2) || takenInRound(LAST))
+/* Purges stay on their way: they may take left-overs of any move. */
+inline endAs(how) {
+  pm[m] = how;
+#if ANY
+  cmd[m] = cmd[m] & (cPu | cPl); rep[m] = 0; thw[m] = 0; pg[m] = 0;
+  fzs[m*2] = 0; fzs[m*2+1] = 0; ins[m*2] = 0; ins[m*2+1] = 0;
+#if ALONE
+  aln[m] = 0;
+#endif
+#if COPIED
+  dl[m] = 0;
+#endif
+#endif
+}
+
 proctype Move(byte m) {
 end:
   do
@@ -421,8 +443,11 @@ end:
   :: d_step { ((rep[m] & rIn) || (!G_PB_PROOF && (cmd[m] & cIn))) && ((rep[m] & rFz) || (thw[m] & tFrozen)) &&
               (pm[m] == RUN || pm[m] == CXL || (!G_PB_CUR && pm[m] > PUB && own == frm[m])) ->
        epoch = (pm[m] < PUB -> epoch + 1 : epoch); pm[m] = (pm[m] < PUB -> PUB : pm[m]); own = D; will[m] = 0; printf("ctl: publish %d\n", m) }
-  :: d_step { (rep[m] & rDe) && pm[m] == PUB && st[S] == NONE && clean(S) -> pm[m] = DONE; printf("ctl: %d done\n", m) }
-  :: d_step { (rep[m] & rUn) && ((rep[m] & rAb) || !(cmd[m] & cNf)) && (pm[m] == CXL || (pm[m] == RUN && canc[m])) -> pm[m] = CANC; printf("ctl: %d aborted\n", m) }
+  :: d_step { (rep[m] & rDe) && pm[m] == PUB && st[S] == NONE && clean(S) -> endAs(DONE); printf("ctl: %d done\n", m) }
+  :: d_step { (rep[m] & rUn) && ((rep[m] & rAb) || !(cmd[m] & cNf)) && (pm[m] == CXL || (pm[m] == RUN && canc[m])) -> endAs(CANC); printf("ctl: %d aborted\n", m) }
+#if ANY
+  :: d_step { ended(m) && anyTaken -> printf("a command of %d would be taken\n", m); MUST(LATE_EFFECT, 0) }
+#endif
 
   /* ---- driver: what it may send ---- */
   :: d_step { pm[m] == RUN && !(cmd[m] & cBE) -> cmd[m] = cmd[m] | cBE }
@@ -597,7 +622,6 @@ end:
   od
 }
 
-#define ended(m) (pm[m] == DONE || pm[m] == CANC)
 proctype Judge() {
   timeout ->
     MUST(STUCK, ended(1));

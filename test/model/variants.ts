@@ -54,16 +54,18 @@ const BOUNDS: readonly Variant[] = [
   holds('1 move, 3 writes, complete copies', { M: 1, W: 3, SCR: 1, LAG: 1, COPIED: 1 }, 'dfs', QUICK),
   holds('1 move, 2 writes, undone by its source', { M: 1, W: 2, LAG: 1, ALONE: 1, SHAPE: 1 }, 'dfs', QUICK),
   holds('2 moves, no run goes on for ever', { M: 2, W: 2 }, 'cycles', QUICK),
-  holds('2 moves, 2 writes, crashes', { M: 2, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1 }),
-  holds('3 moves, 2 writes', { M: 3, W: 2 }),
+  holds('2 moves, 2 writes, crashes', { M: 2, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
+  holds('3 moves, 2 writes', { M: 3, W: 2, ANY: 1 }, 'dfs', QUICK),
   holds('2 moves, 3 writes', { M: 2, W: 3, LAG: 1 }),
   holds('1 move, 3 writes, many crashes', { M: 1, W: 3, DCR: 2, SCR: 1, LAG: 2, OLDLAG: 1, SHAPE: 1 }),
   holds('2 moves, very old copies', { M: 2, W: 2, SCR: 1, LAG: 1, OLDLAG: 1 }),
-  holds('2 moves, complete copies', { M: 2, W: 2, SCR: 1, LAG: 1, COPIED: 1 }),
+  holds('2 moves, complete copies', { M: 2, W: 2, SCR: 1, LAG: 1, COPIED: 1, ANY: 1 }),
   holds('1 move, a thaw, crashes', { M: 1, W: 2, DCR: 1, SCR: 1, LAG: 1, THAW: 1, SHAPE: 1 }),
   holds('2 moves, thaws', { M: 2, W: 2, THAW: 1 }),
   holds('2 moves, the first undone by its source', { M: 2, W: 2, ALONE: 1 }),
   holds('1 move, a thaw, crashes, undone by its source', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1, ALONE: 1 }),
+  holds('3 moves, 2 writes, crashes', { M: 3, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
+  holds('3 moves, thaws, undone by their sources', { M: 3, W: 2, THAW: 1, ALONE: 3, ANY: 1 }),
   holds('2 moves, crashes, no run goes on for ever', { M: 2, W: 2, SCR: 1, LAG: 1 }, 'cycles'),
   holds('a thaw, crashes, no run goes on for ever', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1 }, 'cycles'),
 ];
@@ -156,4 +158,22 @@ const BACKED_UP: readonly Variant[] = (
   ] satisfies Variant[]
 ).map((variant) => ({ ...variant, quick: false }));
 
-export const VARIANTS: readonly Variant[] = [...BOUNDS, ...DROPPED, ...BACKED_UP];
+/** Bounds that keep no messages of ended moves (`ANY`) miss none of the guards against those. */
+const AGAINST_ANY: readonly Variant[] = [
+  'BE_FLOOR',
+  'PG_FLOOR',
+  'PG_MOVE',
+  'FZ_MOVE',
+  'IN_MOVE',
+  'BA_MOVE',
+  'TH_MOVE',
+  'AB_MOVE',
+  'UN_MOVE',
+  'DE_MOVE',
+].map((guard) => ({
+  ...without(guard, 'LATE_EFFECT', { ...LATE, ENDS: 0, ANY: 1 }),
+  name: `without ${guard}, anything comes late`,
+  quick: false,
+}));
+
+export const VARIANTS: readonly Variant[] = [...BOUNDS, ...DROPPED, ...AGAINST_ANY, ...BACKED_UP];
