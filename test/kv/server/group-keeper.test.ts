@@ -103,6 +103,15 @@ describe('the replicas of a node', () => {
     expect(maps.epoch).toBe(9);
   });
 
+  it('go where it is the answer of the controller that tells of their retirement (F59)', async () => {
+    const { scheduler, maps, controller, log, publish } = world();
+    await publish(mapOf(1, [1]));
+    controller.newest = { map: mapOf(3, []), retired: [1] };
+    maps.offer(mapOf(2, [1], ['n2', 'n3']), []);
+    await scheduler.runFor(1_000);
+    expect(log.at(-1)).toBe('remove 1');
+  });
+
   it('wait for the controller, and are made once it answers', async () => {
     const { scheduler, maps, controller, log } = world();
     maps.offer(mapOf(3, [1]), []);
