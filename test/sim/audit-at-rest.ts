@@ -3,10 +3,12 @@ import { IDEMPOTENCY_LIFE_MS, type KvStateMachine } from '../../src/kv/store/ind
 import type { EngineRow } from '../../src/raft/index.js';
 import { type ControllerStateMachine, eachSlot, groupsOf } from '../../src/shardctrl/index.js';
 import { SIM_EPOCH_ms } from './fakes/clock.js';
+import type { SimEngine } from './fakes/sim-engine-handle.js';
 import { FinalVerification } from './final-verification.js';
 import { handOver } from './hand-overs.js';
 import type { BoundedQueues } from './invariants/bounded-queues.js';
 import type { CommittedLog } from './invariants/committed-log.js';
+import { overdueKey } from './invariants/expired-keys.js';
 import { leaderOf, nameOf, type ReplicaView } from './invariants/invariant.js';
 import type { OldMaps } from './invariants/old-maps.js';
 import type { RefusedForGood } from './invariants/refused-for-good.js';
@@ -48,6 +50,8 @@ export async function auditAtRest(run: AuditedRun): Promise<void> {
     const wrong = oldMaps.recall(replica.machine as ControllerStateMachine);
     if (wrong !== null) fail(`${wrong} (${node})`);
   }
+  // Where clocks go wrong nobody can tell when a key was due.
+  if (run.clocksAreTrue) await nothingOverdue(run);
   await handOver(run);
   if (!(await quiet(run))) return fail(`a shard that nobody uses does not come to rest`);
   askTheOwners(run);
@@ -146,7 +150,7 @@ async function logIsShort(
 }
 
 async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
-  const { until, fail, verdicts, clocksAreTrue } = run;
+  const { until, fail, verdicts } = run;
   const { node, group, replica } = view;
   const { applied } = replica;
   let rows: readonly EngineRow[] | null = null;
@@ -163,20 +167,20 @@ async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
   if (replica.applied !== applied) return readRows(run, view);
   const machine = replica.machine as KvStateMachine;
   const wrong = faultAtRest(rows!, machine, (slot) => verdicts.placeOf(group, slot));
-  if (wrong !== null) return fail(`rows at rest: s${group} on ${node}: ${wrong}`);
-  // Where clocks go wrong nobody can tell when a key was due.
-  if (clocksAreTrue) await nothingOverdue(run, view);
+  if (wrong !== null) fail(`rows at rest: s${group} on ${node}: ${wrong}`);
 }
 
-/** What has had its time goes from the disk, whoever asks for it. */
-async function nothingOverdue({ scheduler, until, fail }: Run, { node, group, replica }: ReplicaView): Promise<void> {
-  const by_ms = SIM_EPOCH_ms + scheduler.now_ms - OVERDUE_MS;
-  let due: object | null | undefined;
-  void (replica.machine as KvStateMachine).dueKeys(by_ms, 1).then((found) => {
-    due = found;
-  });
-  await until(() => due !== undefined, CALM_LIMIT_MS);
-  if (due !== null) fail(`s${group} on ${node} has kept for ${OVERDUE_MS} ms what was due: ${JSON.stringify(due)}`);
+/** What has had its time goes from the disk, whoever asks for it. Before any hand-over: a new leader looks at all rows anew. */
+async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise<void> {
+  const by_ms = Math.floor(SIM_EPOCH_ms + scheduler.now_ms - OVERDUE_MS);
+  const kept = (): string[] =>
+    cluster.replicas().flatMap(({ node, group, replica }) => {
+      const key =
+        group !== 0 && cluster.isSound(cluster.node(node)) ? overdueKey(replica.engine as SimEngine, by_ms) : null;
+      return key === null ? [] : [`s${group} on ${node} keeps ${key}`];
+    });
+  if (kept().length > 0 && !(await until(() => kept().length === 0, OVERDUE_MS)))
+    fail(`long after its time ${kept().join(', ')}`);
 }
 
 /** The product's own word on it. */

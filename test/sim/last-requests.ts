@@ -21,7 +21,8 @@ export interface LastRequestsOptions {
 
 /** Many times what a disk needs that takes 150 ms for each sync. */
 const TIMEOUT_MS = 3_000;
-const TTL_MS = 300;
+/** The second must not be forgotten over the first. */
+const TTLS_MS = [300, 700] as const;
 /** Where clocks are wrong a key may live for longer. */
 const GONE_MS = 30_000;
 const EVERY_MS = 200;
@@ -44,8 +45,8 @@ export class LastRequests {
   begin(): void {
     const { failed, nodes, random, shards } = this.#options;
     const running = shards.map(async (shard) => {
-      const key = NAMES.find((name) => containsSlot(shard.slots, slotOfKey(name)));
-      if (key !== undefined) await this.#outlast(shard, key, random.pick(nodes).id);
+      const keys = NAMES.filter((name) => containsSlot(shard.slots, slotOfKey(name))).slice(0, TTLS_MS.length);
+      await Promise.all(keys.map((key, i) => this.#outlast(shard, key, TTLS_MS[i]!, random.pick(nodes).id)));
     });
     Promise.all(running)
       .catch((error: unknown) => failed(`in a calm cluster ${(error as Error).message}`))
@@ -54,11 +55,11 @@ export class LastRequests {
       });
   }
 
-  async #outlast({ id, members }: ShardMap['shards'][number], key: Buffer, asked: string): Promise<void> {
+  async #outlast({ id, members }: ShardMap['shards'][number], key: Buffer, ttl: number, asked: string): Promise<void> {
     const { http, nodes, random } = this.#options;
     const client = http.client({ endpoints: [`http://${asked}:80`], timeout_ms: TIMEOUT_MS, direct: false, random });
     try {
-      await client.put(key, 'last', { ttl: TTL_MS }).catch((error: unknown) => {
+      await client.put(key, 'last', { ttl }).catch((error: unknown) => {
         throw new Error(`${asked} refuses a write to ${shardName(id)}: ${(error as Error).message}`);
       });
     } finally {
@@ -76,7 +77,7 @@ export class LastRequests {
       if (outcome.kind === 'missing') return;
       if (outcome.kind === 'failed') throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
       if (scheduler.now_ms > end_ms)
-        throw new Error(`${node.id} still has ${key}, which was to live for ${TTL_MS} ms, after ${GONE_MS} ms`);
+        throw new Error(`${node.id} still has ${key}, which was to live for less than a second, after ${GONE_MS} ms`);
       await new Promise<void>((resolve) => scheduler.after(EVERY_MS, resolve));
     }
   }

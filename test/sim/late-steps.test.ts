@@ -61,6 +61,11 @@ describe('late steps', () => {
     expect(found.filter((step) => step.startsWith('freeze'))).toEqual([]);
   });
 
+  it('repeat the Freeze of each later round once, where there are heirs', async () => {
+    const applied = [1, 2, 2, 3].map((round): [number, KvCommand, KvResult] => [2, freeze(round), frozen]);
+    expect(await late(['heir'], ...applied)).toEqual(['freeze 2', 'freeze 3']);
+  });
+
   it('bring no others in their wake, and are none where it is not in the seed', async () => {
     const again = Array.from({ length: 50 }, (): [number, KvCommand, KvResult] => [2, bar(1), { kind: 'ok' }]);
     expect((await late(['late_step'], ...again)).length).toBeLessThanOrEqual(1);

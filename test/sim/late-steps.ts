@@ -65,14 +65,20 @@ export class LateSteps {
   /** Sent, or not, to whoever imports: by the digest it is clear that they do no harm, whenever they come. */
   readonly #installs = new Map<number, Install>();
   #mortals: Mortal[] = [];
+  /** Where leaders change between rounds, and answers get lost with them, the Freeze of each later round comes twice. */
+  readonly #echoes: boolean;
+  /** By move, the latest round whose Freeze has come twice. */
+  readonly #echoed = new Map<number, number>();
 
   constructor(options: LateStepsOptions) {
     this.#options = options;
     this.#likelihood = options.faults.has('late_step') ? options.random.between(0.2, 0.8) : 0;
+    this.#echoes = options.faults.has('heir');
   }
 
   /** A shard has applied a command, which nobody had applied before. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
+    if (this.#echoes && command.kind === 'freeze' && answer.kind === 'frozen') this.#echo(group, command);
     if (this.#likelihood === 0) return;
     if (command.kind === 'put' && command.ttl_ms > 0 && answer.kind === 'stored')
       this.#mortals.push({ ...command, ...answer, due_ms: this.#options.scheduler.now_ms + command.ttl_ms });
@@ -88,6 +94,15 @@ export class LateSteps {
     if (this.#options.random.chance(this.#likelihood)) this.#follow(group, command, kept);
     kept.push(command);
     if (kept.length > KEPT_MAX) kept.shift();
+  }
+
+  /** Its answer must be of this round, not of one that was thawed (F56). */
+  #echo(group: number, freeze: Freeze): void {
+    if (freeze.round <= (this.#echoed.get(freeze.move) ?? 1)) return;
+    this.#echoed.set(freeze.move, freeze.round);
+    this.#options.scheduler.after(0, () =>
+      this.#propose(group, freeze, `freeze of move ${freeze.move}, round ${freeze.round},`),
+    );
   }
 
   #expire(group: number, { slots }: Freeze): void {

@@ -38,6 +38,8 @@ export interface SimClientOptions {
   readonly random: SimRandom;
 }
 
+type SentListener = (request: HttpRequest, response: Promise<HttpResponse>) => void;
+
 const LATE_MAX_MS = 9_000;
 
 export class SimHttp {
@@ -47,6 +49,7 @@ export class SimHttp {
   readonly faults: HttpFaults = { loss: 0, delayMax_ms: 1, late: 0 };
   readonly #lateness: SimRandom;
   #brokenUntil_ms = 0;
+  #onSent: SentListener = () => {};
 
   constructor(scheduler: SimScheduler, nodes: ReadonlyMap<string, HttpHost>, random: SimRandom) {
     this.#scheduler = scheduler;
@@ -69,8 +72,19 @@ export class SimHttp {
     });
   }
 
-  readonly send: HttpSend = (request) =>
-    new Promise((resolve, reject) => {
+  /** Told of each request that anybody sends. */
+  onSent(listener: SentListener): void {
+    this.#onSent = listener;
+  }
+
+  readonly send: HttpSend = (request) => {
+    const response = this.#carry(request);
+    this.#onSent(request, response);
+    return response;
+  };
+
+  #carry(request: HttpRequest): Promise<HttpResponse> {
+    return new Promise((resolve, reject) => {
       const timer = this.#scheduler.after(request.timeout_ms, () => reject(new Error('timed out')));
       const settle = (act: () => void): void => {
         this.#scheduler.after(this.#delay(), () => {
@@ -111,6 +125,7 @@ export class SimHttp {
         });
       });
     });
+  }
 
   /** Connections break before nodes have answered, for so long. */
   breakOff(for_ms: number): void {

@@ -14,6 +14,7 @@ import { ProcessGone } from './fakes/process-gone.js';
 import type { SimRandom } from './fakes/random.js';
 import { type EnginesCopy, NO_ROOM, SimEngines } from './fakes/sim-engine.js';
 import { foundAfterPowerCut, SimLog, type SimLogOptions } from './fakes/sim-log.js';
+import { syncedFault } from './invariants/synced-as-said.js';
 import { SHORT_PAUSE_MS } from './nemesis.js';
 import type { Trace } from './trace.js';
 
@@ -453,7 +454,17 @@ export class SimNode {
   #newDisk(name: string): SimDisk {
     const { id, random, failed } = this.#options;
     const syncedAgain = (): void => failed(`${id} has synced again after a sync that failed (F33)`);
-    return new SimDisk({ random: random.fork(name), name: id, syncedAgain, removed: () => this.#segmentGone() });
+    const writing = (bytes: Uint8Array, offset: number, unsyncedFrom: number): void => {
+      const wrong = syncedFault(bytes, offset, unsyncedFrom);
+      if (wrong !== null) failed(`synced as said: on ${id} ${wrong}`);
+    };
+    return new SimDisk({
+      random: random.fork(name),
+      name: id,
+      syncedAgain,
+      writing,
+      removed: () => this.#segmentGone(),
+    });
   }
 
   /** A segment has gone: what it held is nobody's any more, or lies elsewhere, durably (F32). */

@@ -35,22 +35,29 @@ import { ElectionRestriction } from './invariants/election-restriction.js';
 import { ElectionSafety } from './invariants/election-safety.js';
 import { EpochsGrow } from './invariants/epochs-grow.js';
 import { EqualState } from './invariants/equal-state.js';
+import { ExpiredAreNotListed } from './invariants/expired-keys.js';
 import { ForgottenIsDurable } from './invariants/forgotten-is-durable.js';
 import { FreshStates } from './invariants/fresh-states.js';
 import { FullLeaders } from './invariants/full-leaders.js';
+import { LaggardsAreAsked } from './invariants/laggards-are-asked.js';
 import { LaterTermsAreTold } from './invariants/later-terms-are-told.js';
 import { LeaderAppendOnly } from './invariants/leader-append-only.js';
 import { LeadersStepDown } from './invariants/leaders-step-down.js';
 import { LogMatching } from './invariants/log-matching.js';
+import { NoCopyWhileFrozen } from './invariants/no-copy-while-frozen.js';
 import { OldMaps } from './invariants/old-maps.js';
 import { OneChangeAtATime } from './invariants/one-change-at-a-time.js';
 import { OneEffect } from './invariants/one-effect.js';
 import { OneOwner } from './invariants/one-owner.js';
 import { OutdatedReplicas } from './invariants/outdated-replicas.js';
+import { OwnMarks } from './invariants/own-marks.js';
 import { OwnTermCommits } from './invariants/own-term-commits.js';
 import { Promotions } from './invariants/promotions.js';
+import { RefusedCandidates } from './invariants/refused-candidates.js';
 import { RefusedForGood } from './invariants/refused-for-good.js';
 import { ReplicaIds } from './invariants/replica-ids.js';
+import { SentOnce } from './invariants/sent-once.js';
+import { ServedAfterRefusal } from './invariants/served-after-refusal.js';
 import { SettingsKept } from './invariants/settings-kept.js';
 import { SettledMembers } from './invariants/settled-members.js';
 import { SlotsCovered } from './invariants/slots-covered.js';
@@ -58,6 +65,7 @@ import { SlowLeaders } from './invariants/slow-leaders.js';
 import { StableIsDurable } from './invariants/stable-is-durable.js';
 import { Verdicts } from './invariants/verdicts.js';
 import { Watch } from './invariants/watch.js';
+import { giveLastOrder } from './last-orders.js';
 import { LastRequests } from './last-requests.js';
 import { Nemesis } from './nemesis.js';
 import { newestMap } from './newest-map.js';
@@ -120,6 +128,9 @@ export class Simulation {
     reaches: (from, to) => this.#cluster.reaches(from, to),
     asleep: (id) => this.#cluster.node(id).paused,
   });
+  readonly #refused = new RefusedForGood((replica, reason) => {
+    if (reason === 'disk_full') this.#fullLeaders.refused(replica);
+  });
   readonly #settled = new SettledMembers((id, group, index) => this.#cluster.node(id).knows(group, index));
   readonly #fresh = new FreshStates({
     asleep: (id) => this.#cluster.node(id).paused,
@@ -162,6 +173,7 @@ export class Simulation {
         drift_ms: () => this.#parted_ms(),
       }),
       this.#fullLeaders,
+      this.#refused,
       new ChangesGoOn(),
       new OutdatedReplicas({
         mapOf: (id) => this.#cluster.node(id).node?.maps.map ?? null,
@@ -184,9 +196,8 @@ export class Simulation {
   });
   readonly #verdicts: Verdicts = new Verdicts(
     (what) => this.#fail(what),
-    [new OneEffect(), new DeleteAfterInstall(), this.#books],
+    [new OneEffect(), new DeleteAfterInstall(), new ServedAfterRefusal(), this.#books],
   );
-  readonly #refused = new RefusedForGood();
   readonly #epochs = new EpochsGrow();
   #violation: string | null = null;
   /** Replicas have come or gone. */
@@ -235,6 +246,8 @@ export class Simulation {
   async run(): Promise<SimulationResult> {
     const nodes = this.#nodes;
     const http = new SimHttp(this.#scheduler, new Map(nodes.map((node) => [node.id, node])), this.#random);
+    const sentOnce = new SentOnce((what) => this.#fail(what));
+    http.onSent((request, response) => sentOnce.sent(request, response));
     const history = new HistoryRecorder(() => this.#scheduler.now_ms);
     const workload = new Workload({
       scheduler: this.#scheduler,
@@ -273,15 +286,28 @@ export class Simulation {
   /** With all who stand in front of the product's methods. */
   #overheard(play: () => Promise<void>): Promise<void> {
     const failed = (what: string): void => this.#fail(what);
-    const rules = [ConfirmedReads, ElectionRestriction, ElectedByQuorum, LaterTermsAreTold, OneChangeAtATime].map(
-      (Rule) => new Rule(failed),
-    );
+    const rules = [
+      ConfirmedReads,
+      ElectionRestriction,
+      ElectedByQuorum,
+      LaterTermsAreTold,
+      OneChangeAtATime,
+      RefusedCandidates,
+      LaggardsAreAsked,
+    ].map((Rule) => new Rule(failed));
     const listeners = [
       new AskedOnce(failed),
-      new CompleteReads((group) => this.#committed.last(group)?.index ?? 0, failed),
+      new OwnMarks(failed),
+      new NoCopyWhileFrozen(failed),
+      new ExpiredAreNotListed(
+        (machine) =>
+          this.#watch.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
+            | SimEngine
+            | undefined,
+        failed,
+      ),
       new SettingsKept(failed),
       this.#refused,
-      this.#fullLeaders,
       this.#books,
       this.#verdicts,
       new ShortLists(this.#random.fork('short lists')),
@@ -291,7 +317,8 @@ export class Simulation {
       (run, listener) => () => listener.during(run),
       () => overhearingCores(rules, play),
     );
-    return this.#queues.countingReads(() => this.#scheduler.now_ms, failed, heard);
+    const complete = new CompleteReads((group) => this.#committed.last(group)?.index ?? 0, failed);
+    return this.#queues.countingReads(() => this.#scheduler.now_ms, failed, complete, heard);
   }
 
   #lateFrames_ms(): number {
@@ -416,7 +443,7 @@ export class Simulation {
     };
     await auditAtRest(run);
     if (this.#violation === null) await this.#serveAll(http);
-    if (this.#violation === null) await stopInOrder(run);
+    if (this.#violation === null && !(await giveLastOrder(run))) await stopInOrder(run);
   }
 
   async #serveAll(http: SimHttp): Promise<void> {

@@ -12,6 +12,23 @@ export function standIn<T, K extends keyof T>(prototype: T, name: K, wrap: (orig
   };
 }
 
+/** `heard` is told of each call first. */
+export function before<K extends string, T extends Record<K, (...args: never[]) => unknown>>(
+  prototype: T,
+  name: K,
+  heard: (this: T, ...args: Parameters<T[K]>) => void,
+): StandIn {
+  return standIn(
+    prototype,
+    name,
+    (original) =>
+      function (this: T, ...args: Parameters<T[K]>) {
+        heard.apply(this, args);
+        return original.apply(this, args);
+      } as T[K],
+  );
+}
+
 /** They stand for as long as `run` runs. One simulation at a time in a process. */
 export async function withStandIns<T>(run: () => Promise<T>, standIns: readonly StandIn[]): Promise<T> {
   try {

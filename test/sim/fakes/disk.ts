@@ -21,6 +21,8 @@ export interface SimDiskOptions {
   readonly syncedAgain?: () => void;
   /** A process has removed a file. */
   readonly removed?: () => void;
+  /** A process is about to write to a file that is synced below `unsyncedFrom`, which may be Infinity. */
+  readonly writing?: (bytes: Uint8Array, offset: number, unsyncedFrom: number) => void;
 }
 
 /** What a process did to a file since its last sync, and what was there before, so that it can be taken back. */
@@ -48,6 +50,13 @@ class SimFile {
 
   bytes(): Buffer {
     return this.#content.subarray(0, this.length);
+  }
+
+  get unsyncedFrom(): number {
+    return this.changes.reduce(
+      (least, change) => Math.min(least, change.kind === 'write' ? change.offset : change.length),
+      Number.POSITIVE_INFINITY,
+    );
   }
 
   /** As of the last sync: a copy. */
@@ -156,6 +165,7 @@ export class SimDisk implements LogFiles {
   nearlyFull = false;
   readonly #syncedAgain: () => void;
   readonly #removed: () => void;
+  readonly #writing: SimDiskOptions['writing'];
   #syncFailure: Error | null = null;
   /** In this life of the process. */
   #syncFailed = false;
@@ -172,6 +182,7 @@ export class SimDisk implements LogFiles {
     this.directory = options.name ?? 'sim-disk';
     this.#syncedAgain = options.syncedAgain ?? (() => {});
     this.#removed = options.removed ?? (() => {});
+    this.#writing = options.writing;
   }
 
   /** Grows with each crash; files opened before it are dead. */
@@ -389,6 +400,7 @@ export class SimDisk implements LogFiles {
   }
 
   #write(file: SimFile, bytes: Uint8Array, offset: number): void {
+    this.#writing?.(bytes, offset, file.unsyncedFrom);
     const growth = Math.max(0, offset + bytes.length - file.length);
     const room = Math.max(0, this.#capacityBytes - this.usedBytes());
     if (growth <= room) {

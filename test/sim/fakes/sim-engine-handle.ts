@@ -72,6 +72,11 @@ export class SimEngine implements StateEngine {
     return this.#disk.durable(key);
   }
 
+  /** For who watches a simulation: the first row of a range, at once, and be it unreadable. */
+  first(gte: Buffer, lt: Buffer): EngineRow | undefined {
+    return readRange(this.#disk.rows, { gte, lt, limit: 1 }).rows[0];
+  }
+
   /** For who watches a simulation: tells whose engine it is. */
   get name(): string {
     return this.#name;

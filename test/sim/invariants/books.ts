@@ -287,6 +287,7 @@ export class Books {
     const plan = machine.plan(course.id);
     if (plan === null) return `plan ${course.id} is not there`;
     if (this.#moving.has(plan.id)) return `plan ${plan.id} is another now: what it has moved is forgotten`;
+    if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to where they are`;
     if (plan.moves.length > 0) this.#moving.add(plan.id);
     const { asked, before } = course;
     if (plan.max_pause_ms === SHOWN_ONLY_PAUSE_MS) return `plan ${plan.id} was only to be shown`;

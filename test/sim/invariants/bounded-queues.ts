@@ -10,6 +10,7 @@
 import { type Entry, EntryKind, index, type Progress } from '../../../src/raft/index.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { standIn, withStandIns } from '../stand-in.js';
+import type { CompleteReads } from './complete-reads.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from './invariant.js';
 
 export interface QueueLimits {
@@ -135,8 +136,13 @@ export class BoundedQueues implements Invariant {
     return null;
   }
 
-  /** Stands in front of each replica's reads while `run` runs: how many wait there? One simulation at a time in a process. */
-  countingReads<T>(now_ms: () => number, failed: (what: string) => void, run: () => Promise<T>): Promise<T> {
+  /** Stands in front of each replica's reads while `run` runs: how many wait there? `complete` judges what they are served from. */
+  countingReads<T>(
+    now_ms: () => number,
+    failed: (what: string) => void,
+    complete: CompleteReads,
+    run: () => Promise<T>,
+  ): Promise<T> {
     const { peaks } = this;
     const reads = this.#reads;
     return withStandIns(run, [
@@ -148,9 +154,11 @@ export class BoundedQueues implements Invariant {
             const waiting = reads.get(this) ?? new Set();
             reads.set(this, waiting);
             const own = { asked_ms: now_ms() };
+            const served = complete.asked(this);
             const answered = (how: 'ready' | 'refused'): void => {
               waiting.delete(own);
               if (how === 'refused') peaks.refusedReads++;
+              else served();
               waiter[how]();
             };
             waiting.add(own);

@@ -1,7 +1,5 @@
 /** A read is served from a state that has all that anybody had committed when it was asked for (F10, F11), whichever keys that was about. */
 import type { GroupId } from '../../../src/raft/index.js';
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { standIn, withStandIns } from '../stand-in.js';
 import { nameOf } from './invariant.js';
 
 export class CompleteReads {
@@ -11,25 +9,6 @@ export class CompleteReads {
   constructor(committed: (group: GroupId) => number, failed: (what: string) => void) {
     this.#committed = committed;
     this.#failed = failed;
-  }
-
-  during<T>(run: () => Promise<T>): Promise<T> {
-    const self = this;
-    return withStandIns(run, [
-      standIn(
-        Replica.prototype,
-        'read',
-        (read) =>
-          function (this: Replica, waiter) {
-            const served = self.asked(this);
-            const ready = (): void => {
-              served();
-              waiter.ready();
-            };
-            read.call(this, { ready, refused: () => waiter.refused() });
-          },
-      ),
-    ]);
   }
 
   /** What it returns is to be called when the read is served. */

@@ -3,7 +3,7 @@
  * other things go wrong in the same moment: the breach itself comes about far more often.
  */
 import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { standIn, withStandIns } from '../stand-in.js';
+import { before, standIn, withStandIns } from '../stand-in.js';
 
 /** A core is one life of one replica. */
 export interface CoreListener {
@@ -11,27 +11,27 @@ export interface CoreListener {
   asked?(core: RaftCore, context: number): void;
   /** It is about to be given this message. */
   heard?(core: RaftCore, message: Message): void;
+  /** It has taken a change of members that was found due under the configuration of this index. */
+  tookChange?(core: RaftCore, seenAt: number | null): void;
   said(core: RaftCore, ready: Ready): void;
 }
 
 export const overhearingCores = <T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> =>
   withStandIns(run, [
+    before(RaftCore.prototype, 'readIndex', function (context) {
+      for (const listener of listeners) listener.asked?.(this, context);
+    }),
+    before(RaftCore.prototype, 'step', function (message) {
+      for (const listener of listeners) listener.heard?.(this, message);
+    }),
     standIn(
       RaftCore.prototype,
-      'readIndex',
-      (readIndex) =>
-        function (this: RaftCore, context) {
-          for (const listener of listeners) listener.asked?.(this, context);
-          return readIndex.call(this, context);
-        },
-    ),
-    standIn(
-      RaftCore.prototype,
-      'step',
-      (step) =>
-        function (this: RaftCore, message) {
-          for (const listener of listeners) listener.heard?.(this, message);
-          step.call(this, message);
+      'proposeConfChange',
+      (propose) =>
+        function (this: RaftCore, change, seenAt) {
+          const result = propose.call(this, change, seenAt);
+          if (result.ok) for (const listener of listeners) listener.tookChange?.(this, seenAt ?? null);
+          return result;
         },
     ),
     standIn(

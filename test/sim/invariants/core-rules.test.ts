@@ -3,20 +3,29 @@ import { EntryKind, type Message, MessageType, type RaftCore, type Ready } from 
 import type { CoreListener } from './core-listener.js';
 import { ElectedByQuorum } from './elected-by-quorum.js';
 import { ElectionRestriction } from './election-restriction.js';
+import { LaggardsAreAsked } from './laggards-are-asked.js';
 import { LaterTermsAreTold } from './later-terms-are-told.js';
 import { OneChangeAtATime } from './one-change-at-a-time.js';
+import { RefusedCandidates } from './refused-candidates.js';
 
 type Rule = new (failed: (what: string) => void) => CoreListener;
 
-/** Replica 1, in term 5, hears these messages and then says that. */
-function holds(Rule: Rule, state: object, heard: readonly object[], said: object): boolean {
+/** What it hears, and then says. */
+type Turn = readonly [heard: readonly object[], said: object];
+
+/** Of replica 1, in term 5. */
+function holdsOver(Rule: Rule, state: object, turns: readonly Turn[]): boolean {
   const failed: string[] = [];
   const rule = new Rule((what) => failed.push(what));
   const core = { id: 1, term: 5, ...state } as RaftCore;
-  for (const message of heard) rule.heard?.(core, message as Message);
-  rule.said(core, { messages: [], messagesAfterAppend: [], entries: [], ...said } as unknown as Ready);
+  for (const [heard, said] of turns) {
+    for (const message of heard) rule.heard?.(core, message as Message);
+    rule.said(core, { messages: [], messagesAfterAppend: [], entries: [], ...said } as unknown as Ready);
+  }
   return failed.length === 0;
 }
+
+const holds = (Rule: Rule, state: object, ...turn: Turn): boolean => holdsOver(Rule, state, [turn]);
 
 describe('rules that a core is held to', () => {
   it.each([
@@ -61,4 +70,45 @@ describe('rules that a core is held to', () => {
       may,
     );
   });
+
+  it('takes no change that was meant for other members', () => {
+    const failed: string[] = [];
+    const rule = new OneChangeAtATime((what) => failed.push(what));
+    for (const seenAt of [null, 7, 4]) rule.tookChange({ id: 1, confIndex: 7 } as RaftCore, seenAt);
+    expect(failed).toEqual([expect.stringContaining('meant for those of 4')]);
+  });
+
+  it.each([
+    [{ term: 5, reject: false }, true],
+    [{ term: 4, reject: true }, true],
+    [{ term: 5, reject: true }, false],
+  ])('after the answer %j it may ask for votes again: %s', (answer, may) => {
+    const asks = { messagesAfterAppend: [{ type: MessageType.Vote }] };
+    const heard = [{ type: MessageType.VoteResponse, from: 2, ...answer }];
+    expect(
+      holdsOver(RefusedCandidates, { role: 'candidate' }, [
+        [heard, asks],
+        [[], asks],
+      ]),
+    ).toBe(may);
+  });
+
+  it.each([
+    [9, 1_000, false, true],
+    [8, 2, false, true],
+    [8, 1_000, true, true],
+    [8, 1_000, false, false],
+  ])(
+    'one who has %i of 9 entries answers after %i ticks, and is sent an Append: %s. That will do: %s',
+    (match, logTerm, sent, may) => {
+      const progress = [{ id: 2, state: 'replicate', match, next: 10 }];
+      const state = { role: 'leader', firstIndex: 1, lastIndex: 9, status: () => ({ progress }) };
+      const append = { type: MessageType.Append, to: 2, term: 5 };
+      const turns: Turn[] = [
+        [[], { messages: [append, { type: MessageType.Heartbeat, to: 2, term: 5, logTerm }] }],
+        [[{ type: MessageType.HeartbeatResponse, from: 2, term: 5 }], { messages: sent ? [append] : [] }],
+      ];
+      expect(holdsOver(LaggardsAreAsked, state, turns)).toBe(may);
+    },
+  );
 });

@@ -2,11 +2,9 @@
  * A leader that has refused somebody because its disk is full gives way where a majority has room without it, also where nothing of its group
  * waits for that disk (F36): else the shard goes on refusing what they could take.
  */
-import { Replica } from '../../../src/raft/runtime/replica.js';
-import { standIn, withStandIns } from '../stand-in.js';
+import type { Replica } from '../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from './invariant.js';
 import { QuorumPace } from './quorum-pace.js';
-import { overhearing } from './refusals.js';
 
 /** To find out that the others commit what this disk does not hold takes two election timeouts of 1 s, by clocks that may be slow. */
 const LIMIT_MS = 3_500;
@@ -23,6 +21,8 @@ export class FullLeaders implements Invariant {
   readonly #options: FullLeadersOptions;
   /** The term in which it last refused anything for that reason. */
   readonly #refused = new WeakMap<Replica, number>();
+  /** Where its log ended then, if nothing of it waited for the disk: only a further entry can show that others do better. */
+  readonly #idleAt = new WeakMap<Replica, number>();
   readonly #since = new WeakMap<Replica, { readonly term: number; readonly since_ms: number }>();
   readonly #pace = new QuorumPace();
 
@@ -30,31 +30,23 @@ export class FullLeaders implements Invariant {
     this.#options = options;
   }
 
-  /** Listens to all proposals while `run` runs; one simulation at a time in a process. */
-  during<T>(run: () => Promise<T>): Promise<T> {
-    const self = this;
-    return withStandIns(run, [
-      standIn(
-        Replica.prototype,
-        'propose',
-        (propose) =>
-          function (this: Replica, data, waiter) {
-            const heard = (reason: string): void => {
-              if (reason === 'disk_full') self.refused(this);
-            };
-            propose.call(this, data, overhearing(waiter, heard));
-          },
-      ),
-    ]);
-  }
-
-  refused(replica: Pick<Replica, 'term'>): void {
-    this.#refused.set(replica as Replica, replica.term);
+  /** It has refused a proposal because its disk is full. */
+  refused(replica: Replica): void {
+    const { term, stableIndex, lastIndex, transferTo } = replica.status();
+    this.#refused.set(replica, term);
+    if (stableIndex === lastIndex && transferTo === 0) this.#idleAt.set(replica, lastIndex);
+    else this.#idleAt.delete(replica);
   }
 
   check({ now_ms, replicas }: ClusterState): string | null {
     for (const view of replicas) {
       const { node, group, replica } = view;
+      if (
+        replica.isLeader &&
+        this.#refused.get(replica) === replica.term &&
+        this.#idleAt.get(replica) === replica.lastIndex
+      )
+        return `${node} refuses writes to ${nameOf(group)}, and does not find out whether others have room`;
       const known = this.#since.get(replica);
       const slack = replica.role === 'leader' ? this.#pace.slack(replica, now_ms) : 1;
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);

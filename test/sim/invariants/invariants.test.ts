@@ -221,7 +221,7 @@ describe('leaders with a full disk', () => {
 
   it('have some time to find out that the others have room', () => {
     expect(look(0, 9_000)).toBeNull();
-    invariant.refused(members[0]!);
+    invariant.refused(view(members[0]).replica);
     expect(look(10_000, 13_500)).toBeNull();
     expect(look(13_600, 13_600)).toMatch(/n1 has led s1 for 3600 ms with a full disk/);
   });

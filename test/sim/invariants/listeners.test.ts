@@ -84,7 +84,7 @@ describe('what operators have set', () => {
 
 describe('a proposal that was refused', () => {
   it('must not be committed later, in the term in which it was made', async () => {
-    const refused = new RefusedForGood();
+    const refused = new RefusedForGood(() => {});
     const { propose } = Replica.prototype;
     const told: string[] = [];
     Replica.prototype.propose = function (this: Replica, _data, waiter) {

@@ -1,13 +1,13 @@
 /**
  * Whoever is told that his proposal was refused may make it again: so it must never be committed, whatever the leader that took it has
- * missed since (F50). Listens to all proposals while a simulation runs.
+ * missed since (F50). And nobody waits for an entry that the replica has gone past: whatever he was told later would be a guess. Listens
+ * to all proposals while a simulation runs.
  */
-import type { GroupId, ProposalWaiter } from '../../../src/raft/index.js';
+import type { GroupId, ProposalRefusal, ProposalWaiter } from '../../../src/raft/index.js';
 import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { standIn, withStandIns } from '../stand-in.js';
-import { nameOf } from './invariant.js';
-import { overhearing } from './refusals.js';
+import { type ClusterState, type Invariant, isWhole, nameOf } from './invariant.js';
 
 interface Place {
   readonly group: GroupId;
@@ -18,10 +18,16 @@ interface Place {
 /** Of the entry that is committed there; undefined: none is yet. */
 export type TermAt = (group: GroupId, index: number) => number | undefined;
 
-export class RefusedForGood {
-  readonly #groups = new WeakMap<ProposalWaiter, GroupId>();
-  readonly #places = new WeakMap<ProposalWaiter, Place>();
+export class RefusedForGood implements Invariant {
+  readonly name = 'proposals are answered in their turn';
+  readonly #onRefusal: (replica: Replica, reason: ProposalRefusal) => void;
+  /** Those that are not answered yet; `place` once they are in the log. */
+  readonly #open = new Map<ProposalWaiter, { readonly replica: Replica; place: Place | null }>();
   readonly #refused: Place[] = [];
+
+  constructor(onRefusal: (replica: Replica, reason: ProposalRefusal) => void) {
+    this.#onRefusal = onRefusal;
+  }
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
@@ -31,9 +37,7 @@ export class RefusedForGood {
         'propose',
         (propose) =>
           function (this: Replica, data, waiter) {
-            const listener = self.#listener(waiter);
-            self.#groups.set(listener, this.group);
-            propose.call(this, data, listener);
+            propose.call(this, data, self.#listener(this, waiter));
           },
       ),
       standIn(
@@ -41,20 +45,44 @@ export class RefusedForGood {
         'add',
         (add) =>
           function (this: PendingProposals, index, term, waiter) {
-            const group = self.#groups.get(waiter);
-            if (group !== undefined) self.#places.set(waiter, { group, index, term });
+            const open = self.#open.get(waiter);
+            if (open !== undefined) open.place = { group: open.replica.group, index, term };
             add.call(this, index, term, waiter);
           },
       ),
     ]);
   }
 
-  #listener(waiter: ProposalWaiter): ProposalWaiter {
-    const listener = overhearing(waiter, () => {
-      const place = this.#places.get(listener);
-      if (place !== undefined) this.#refused.push(place);
-    });
+  #listener(replica: Replica, waiter: ProposalWaiter): ProposalWaiter {
+    const listener: ProposalWaiter = {
+      applied: (result, index) => {
+        this.#open.delete(listener);
+        waiter.applied(result, index);
+      },
+      refused: (reason) => {
+        const place = this.#open.get(listener)?.place ?? null;
+        this.#open.delete(listener);
+        if (place !== null) this.#refused.push(place);
+        this.#onRefusal(replica, reason);
+        waiter.refused(reason);
+      },
+      unknown: () => {
+        this.#open.delete(listener);
+        waiter.unknown();
+      },
+    };
+    this.#open.set(listener, { replica, place: null });
     return listener;
+  }
+
+  check({ replicas }: ClusterState): string | null {
+    for (const { replica, place } of this.#open.values()) {
+      if (place === null || place.index > replica.applied || !isWhole(replica)) continue;
+      const node = replicas.find((view) => view.replica === replica)?.node;
+      if (node !== undefined)
+        return `somebody waits at ${node} for entry ${place.index} of ${nameOf(place.group)}, which has come to ${replica.applied}`;
+    }
+    return null;
   }
 
   /** At the end: what is wrong, or null. */

@@ -19,24 +19,36 @@ export class SettledMembers implements Invariant {
   readonly name = 'a group needs none of those that were its members only before';
   readonly #knows: Knows;
   readonly #newest = new Map<number, Configuration>();
+  /** Groups whose latest change no leader has called settled yet. */
+  readonly #unproven = new Set<number>();
   readonly #seen = new WeakMap<Replica, number>();
 
   constructor(knows: Knows) {
     this.#knows = knows;
   }
 
-  /** Only takes note: whoever lets members go asks for `missing`. */
-  check({ changed }: ClusterState): null {
-    for (const { group, replica } of changed) {
-      const { conf, confIndex: since } = replica;
-      if (this.#seen.get(replica) === since || !isWhole(replica)) continue;
-      this.#seen.set(replica, since);
-      const known = this.#newest.get(group);
-      if (conf.outgoing.length > 0 || (known !== undefined && known.since >= since)) continue;
-      if (known !== undefined && JSON.stringify(known.voters) === JSON.stringify(conf.voters)) continue;
-      this.#newest.set(group, { since, voters: conf.voters });
+  /** A leader's word that it is over is judged here; whoever lets members go asks for `missing`. */
+  check({ changed }: ClusterState): string | null {
+    for (const { node, group, replica } of changed) {
+      this.#note(group, replica);
+      if (!this.#unproven.has(group) || !replica.confSettled || replica.conf.outgoing.length > 0) continue;
+      if (replica.confIndex < this.#newest.get(group)!.since) continue;
+      this.#unproven.delete(group);
+      const missing = this.missing(group);
+      if (missing !== null) return `${node} calls a change settled: ${missing}`;
     }
     return null;
+  }
+
+  #note(group: number, replica: Replica): void {
+    const { conf, confIndex: since } = replica;
+    if (this.#seen.get(replica) === since || !isWhole(replica)) return;
+    this.#seen.set(replica, since);
+    const known = this.#newest.get(group);
+    if (conf.outgoing.length > 0 || (known !== undefined && known.since >= since)) return;
+    if (known !== undefined && JSON.stringify(known.voters) === JSON.stringify(conf.voters)) return;
+    this.#newest.set(group, { since, voters: conf.voters });
+    if (known !== undefined) this.#unproven.add(group);
   }
 
   /** What is missing until the group can do with any majority of its members; null: nothing. */

@@ -1,0 +1,104 @@
+/**
+ * Some runs end with an order that has to be carried out. Amid faults these are seldom possible, and one that gets stuck is set going again by
+ * the next crash or the next map: here nothing else happens.
+ */
+import type { AdminService, Answer } from '../../src/kv/server/index.js';
+import { formatSlots, groupOf, normalizeSlots, type ShardMap, shardName } from '../../src/shardctrl/index.js';
+import type { SimRandom } from './fakes/random.js';
+import { newestLeaderOf } from './invariants/invariant.js';
+import { newestMap } from './newest-map.js';
+import { CALM_LIMIT_MS, type Run } from './run.js';
+
+const LIKELIHOOD = 0.3;
+/** Where there are nodes enough, which is seldom. */
+const TWO_DRAINS = 0.6;
+const TIMEOUT_MS = 5_000;
+/** Several questions to the controller come to nothing meanwhile. */
+const CUT_OFF_MS = 3_000;
+/** What takes longer ends when the node is back. */
+const MERGE_MS = 15_000;
+/** The controller may have begun something by itself, or be changing its leader. */
+const EXPECTED: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'outcome_unknown', 'unavailable']);
+
+type Order = (run: Run, map: ShardMap, random: SimRandom) => Promise<void>;
+
+/** False: there is none in this run. */
+export async function giveLastOrder(run: Run): Promise<boolean> {
+  const { cluster, fail, until } = run;
+  const map = newestMap(cluster.nodes)!;
+  const random = run.random.fork('last order');
+  const order = map.nodes.every(({ id }) => cluster.node(id).harm === 'none') ? drawOrder(map, random) : null;
+  if (order === null) return false;
+  await order(run, map, random);
+  const done = (): boolean => cluster.healthy() && cluster.planOver() && cluster.untidy().length === 0;
+  if (!(await until(done, CALM_LIMIT_MS)))
+    fail(`the last order, ${order.name}, is not carried out: ${cluster.describe()}`);
+  return true;
+}
+
+function drawOrder({ nodes, shards }: ShardMap, random: SimRandom): Order | null {
+  const needed = Math.max(3, ...shards.map(({ members }) => members.length));
+  if (nodes.length >= needed + 2 && random.chance(TWO_DRAINS)) return drainTwo;
+  if (!random.chance(LIKELIHOOD)) return null;
+  return shards.every(({ members }) => members.length >= 3) && random.chance(0.5) ? dismissAndCutOff : gather;
+}
+
+/** The emptiest node would be the best place for what the fullest holds, were it not to go, too. */
+async function drainTwo(run: Run, { nodes, shards }: ShardMap): Promise<void> {
+  const load = (id: string): number => shards.filter(({ members }) => members.some(({ node }) => node === id)).length;
+  const ids = nodes.map(({ id }) => id).sort((a, b) => load(a) - load(b));
+  await ask(run, (admin) => [ids.at(-1)!, ids[0]!].map((id) => admin.removeNode(id, TIMEOUT_MS)));
+}
+
+/** One slot of each shard goes to one of them, which has its own already (F58). */
+async function gather(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
+  const owners = shards.filter(({ slots }) => slots.length > 0);
+  const slots = formatSlots(normalizeSlots(owners.map(({ slots: [range] }) => [range![0], range![0]])));
+  const to = shardName(random.pick(owners).id);
+  await ask(run, (admin) => [admin.move({ slots, to, dry_run: false }, TIMEOUT_MS)]);
+}
+
+/**
+ * A node learns that it is a member no longer, and cannot have that confirmed for a while. No later map reminds it; or the shard is retired
+ * meanwhile, which it hears while it still asks (F59).
+ */
+async function dismissAndCutOff(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
+  const { cluster, fail, network, until } = run;
+  const shard = shards.at(-1)!;
+  const { node } = random.pick(shard.members);
+  const { maps } = cluster.node(node).node!;
+  const knows = (): boolean => !groupOf(maps.map!, shard.id)?.members.some((member) => member.node === node);
+  const forget = maps.onChange(() => {
+    if (knows()) network.isolate(node, cluster.nodes);
+  });
+  const begun = await ask(run, (admin) => [
+    admin.changeMembers(shardName(shard.id), { add: [], remove: [node] }, TIMEOUT_MS),
+  ]);
+  if (begun && !(await until(knows, CALM_LIMIT_MS))) fail(`${node} stays a member of ${shardName(shard.id)}`);
+  forget();
+  await until(() => false, CUT_OFF_MS);
+  if (shards.length > 1 && random.chance(0.5)) {
+    await ask(run, (admin) => [
+      admin.reshard({ shards: shards.length - 1, dry_run: false, max_pause_ms: TIMEOUT_MS }, TIMEOUT_MS),
+    ]);
+    await until(() => newestMap(cluster.nodes)!.shards.length < shards.length, MERGE_MS);
+  }
+  network.heal();
+}
+
+/** All at once, at the controller's leader. True: all have been taken. */
+async function ask(
+  { cluster, fail, until }: Run,
+  calls: (admin: AdminService) => Promise<Answer<unknown>>[],
+): Promise<boolean> {
+  const leader = newestLeaderOf(cluster.replicas(), 0);
+  if (leader === undefined) return false;
+  const { clock, node } = cluster.node(leader.node);
+  const answers: Answer<unknown>[] = [];
+  clock!.run(() => void Promise.all(calls(node!.admin)).then((all) => answers.push(...all)));
+  if (!(await until(() => answers.length > 0, CALM_LIMIT_MS))) fail('the last order is not answered');
+  for (const answer of answers)
+    if (!answer.ok && !EXPECTED.has(answer.error.code))
+      fail(`the last order is refused with ${answer.error.code}: ${answer.error.detail}`);
+  return answers.every(({ ok }) => ok);
+}
