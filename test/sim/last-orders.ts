@@ -45,17 +45,26 @@ function drawOrder({ nodes, shards }: ShardMap, random: SimRandom): Order | null
 
 /** The emptiest node would be the best place for what the fullest holds, were it not to go, too. */
 async function drainTwo(run: Run, { nodes, shards }: ShardMap): Promise<void> {
+  const { cluster, fail, until } = run;
   const load = (id: string): number => shards.filter(({ members }) => members.some(({ node }) => node === id)).length;
   const ids = nodes.map(({ id }) => id).sort((a, b) => load(a) - load(b));
-  await ask(run, (admin) => [ids.at(-1)!, ids[0]!].map((id) => admin.removeNode(id, TIMEOUT_MS)));
+  const leaving = [ids.at(-1)!, ids[0]!];
+  if (!(await ask(run, (admin) => leaving.map((id) => admin.removeNode(id, TIMEOUT_MS))))) return;
+  const left = (id: string): boolean => cluster.gone().includes(id) && cluster.node(id).engines.length === 0;
+  if (!(await until(() => leaving.every(left), CALM_LIMIT_MS)))
+    fail(`${leaving} have not both left, with nothing on their disks: ${cluster.describe()}`);
 }
 
-/** One slot of each shard goes to one of them, which has its own already (F58). */
+/** One slot of each shard goes to one of them, which has its own already (F58). Then all do, by keys, of which most have none. */
 async function gather(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
   const owners = shards.filter(({ slots }) => slots.length > 0);
   const slots = formatSlots(normalizeSlots(owners.map(({ slots: [range] }) => [range![0], range![0]])));
   const to = shardName(random.pick(owners).id);
   await ask(run, (admin) => [admin.move({ slots, to, dry_run: false }, TIMEOUT_MS)]);
+  if (random.chance(0.5) && (await run.until(() => run.cluster.planOver(), CALM_LIMIT_MS)))
+    await ask(run, (admin) => [
+      admin.reshard({ shards: 1, by: 'keys', dry_run: false, max_pause_ms: TIMEOUT_MS }, TIMEOUT_MS),
+    ]);
 }
 
 /**

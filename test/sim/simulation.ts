@@ -40,11 +40,13 @@ import { ForgottenIsDurable } from './invariants/forgotten-is-durable.js';
 import { FreshStates } from './invariants/fresh-states.js';
 import { FullLeaders } from './invariants/full-leaders.js';
 import { LaggardsAreAsked } from './invariants/laggards-are-asked.js';
+import { LaterTermsAreLearned } from './invariants/later-terms-are-learned.js';
 import { LaterTermsAreTold } from './invariants/later-terms-are-told.js';
 import { LeaderAppendOnly } from './invariants/leader-append-only.js';
 import { LeadersStepDown } from './invariants/leaders-step-down.js';
 import { LogMatching } from './invariants/log-matching.js';
 import { NoCopyWhileFrozen } from './invariants/no-copy-while-frozen.js';
+import { NoFresherThanHeard } from './invariants/no-fresher-than-heard.js';
 import { OldMaps } from './invariants/old-maps.js';
 import { OneChangeAtATime } from './invariants/one-change-at-a-time.js';
 import { OneEffect } from './invariants/one-effect.js';
@@ -65,6 +67,7 @@ import { SlowLeaders } from './invariants/slow-leaders.js';
 import { StableIsDurable } from './invariants/stable-is-durable.js';
 import { Verdicts } from './invariants/verdicts.js';
 import { Watch } from './invariants/watch.js';
+import { WorthyAreNotRefused } from './invariants/worthy-are-not-refused.js';
 import { giveLastOrder } from './last-orders.js';
 import { LastRequests } from './last-requests.js';
 import { Nemesis } from './nemesis.js';
@@ -136,6 +139,10 @@ export class Simulation {
     asleep: (id) => this.#cluster.node(id).paused,
     late_ms: () => this.#lateFrames_ms(),
   });
+  readonly #heard = new NoFresherThanHeard({
+    now_ms: () => this.#scheduler.now_ms,
+    keepsTime: (id) => !this.#cluster.node(id).paused && this.#cluster.node(id).slept_ms === 0,
+  });
   readonly #watch = new Watch({
     always: [
       new ElectionSafety(),
@@ -181,6 +188,7 @@ export class Simulation {
       }),
       new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
       this.#fresh,
+      this.#heard,
     ],
     often_ms: SLOW_CHECK_MS,
   });
@@ -294,6 +302,8 @@ export class Simulation {
       OneChangeAtATime,
       RefusedCandidates,
       LaggardsAreAsked,
+      LaterTermsAreLearned,
+      WorthyAreNotRefused,
     ].map((Rule) => new Rule(failed));
     const listeners = [
       new AskedOnce(failed),
@@ -308,6 +318,7 @@ export class Simulation {
       ),
       new SettingsKept(failed),
       this.#refused,
+      this.#heard,
       this.#books,
       this.#verdicts,
       new ShortLists(this.#random.fork('short lists')),
@@ -315,7 +326,7 @@ export class Simulation {
     ];
     const heard = listeners.reduce<() => Promise<void>>(
       (run, listener) => () => listener.during(run),
-      () => overhearingCores(rules, play),
+      () => overhearingCores([...rules, this.#heard], play),
     );
     const complete = new CompleteReads((group) => this.#committed.last(group)?.index ?? 0, failed);
     return this.#queues.countingReads(() => this.#scheduler.now_ms, failed, complete, heard);

@@ -242,7 +242,7 @@ export class Books {
       });
     }
     if (result.kind === 'published' && command.kind === 'publish' && batch?.phase !== 'published')
-      return this.#published(command.move, command.receipt);
+      return this.#published(command.move, command.receipt) ?? forgivenFault(machine, batch);
     if (result.kind === 'batch_started') return this.#started();
     if (result.kind === 'change_started' && command.kind === 'change_members' && command.replicas !== null)
       this.#replicas.set(result.change, command.replicas);
@@ -279,6 +279,9 @@ export class Books {
       return `${due} replicas were asked for, ${found?.replicas} are kept`;
     if (found !== undefined && found.joining.length > 0)
       return `nothing changes any more, and ${JSON.stringify(found.joining)} are still to join`;
+    const first = group.members[0]?.replica;
+    if (found !== undefined && found.members.findIndex(({ replica }) => replica === first) > 0)
+      return `replica ${first} was to lead, and is still a member: now it is ${found.members[0]!.replica}`;
     return areOthers(machine, group) ? this.#options.unsettled(group.id) : null;
   }
 
@@ -429,6 +432,12 @@ const asksForPlan = (command: CheckedCommand): command is PlanCommand =>
 
 const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: Batch): number =>
   machine.plan(plan)?.moves.find(({ id }) => id === planMove)?.failures ?? 0;
+
+/** Only failures in a row end a plan. */
+function forgivenFault(machine: ControllerStateMachine, batch: Batch | undefined): string | null {
+  const failures = batch === undefined ? 0 : failuresOf(machine, batch);
+  return failures === 0 ? null : `${failures} attempts that failed before still count`;
+}
 
 function failuresFault({ reason }: Batch, before: number, after: number): string | null {
   const due = reason === DRIVER_ENDED ? before : before + 1;

@@ -4,9 +4,11 @@ import type { CoreListener } from './core-listener.js';
 import { ElectedByQuorum } from './elected-by-quorum.js';
 import { ElectionRestriction } from './election-restriction.js';
 import { LaggardsAreAsked } from './laggards-are-asked.js';
+import { LaterTermsAreLearned } from './later-terms-are-learned.js';
 import { LaterTermsAreTold } from './later-terms-are-told.js';
 import { OneChangeAtATime } from './one-change-at-a-time.js';
 import { RefusedCandidates } from './refused-candidates.js';
+import { WorthyAreNotRefused } from './worthy-are-not-refused.js';
 
 type Rule = new (failed: (what: string) => void) => CoreListener;
 
@@ -69,6 +71,24 @@ describe('rules that a core is held to', () => {
     expect(holds(OneChangeAtATime, { role: 'leader', appliedIndex, entriesFrom }, [], { entries: log.slice(1) })).toBe(
       may,
     );
+  });
+
+  it.each([
+    [{ type: MessageType.PreVoteResponse, reject: false }, true],
+    [{ type: MessageType.Vote }, true],
+    [{ type: MessageType.PreVoteResponse, reject: true }, false],
+  ])('after %j of term 6 it may stay in its own: %s', (message, may) => {
+    expect(holds(LaterTermsAreLearned, {}, [{ ...message, term: 6 }], {})).toBe(may);
+  });
+
+  it.each([
+    [9, 6, true],
+    [10, 5, true],
+    [10, 6, false],
+  ])('with 10 entries it may refuse one with %i who asks about term %i: %s', (index, term, may) => {
+    const request = { type: MessageType.PreVote, from: 2, term, index, logTerm: 4 };
+    const messages = [{ type: MessageType.PreVoteResponse, to: 2, reject: true }];
+    expect(holds(WorthyAreNotRefused, { lastIndex: 10, termAt: () => 4 }, [request], { messages })).toBe(may);
   });
 
   it('takes no change that was meant for other members', () => {

@@ -2,6 +2,12 @@
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.js';
 import type { CoreListener } from './core-listener.js';
 
+/** The log of who asks for a vote is at least as good as this core's. */
+export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean {
+  const lastTerm = core.termAt(core.lastIndex) ?? 0;
+  return logTerm > lastTerm || (logTerm === lastTerm && index >= core.lastIndex);
+}
+
 export class ElectionRestriction implements CoreListener {
   readonly #failed: (what: string) => void;
   /** Candidates, each with its term, whose log was good enough when they asked. */
@@ -11,10 +17,9 @@ export class ElectionRestriction implements CoreListener {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, { type, from, term, index, logTerm }: Message): void {
-    if (type !== MessageType.Vote && type !== MessageType.PreVote) return;
-    const lastTerm = core.termAt(core.lastIndex) ?? 0;
-    if (logTerm < lastTerm || (logTerm === lastTerm && index < core.lastIndex)) return;
+  heard(core: RaftCore, request: Message): void {
+    const { type, from, term } = request;
+    if ((type !== MessageType.Vote && type !== MessageType.PreVote) || !isUpToDate(core, request)) return;
     this.#worthy.set(core, (this.#worthy.get(core) ?? new Set<string>()).add(`${from} ${term}`));
   }
 

@@ -6,7 +6,7 @@
 import type { GroupId, ProposalRefusal, ProposalWaiter } from '../../../src/raft/index.js';
 import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
-import { standIn, withStandIns } from '../stand-in.js';
+import { before, standIn, withStandIns } from '../stand-in.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from './invariant.js';
 
 interface Place {
@@ -24,6 +24,8 @@ export class RefusedForGood implements Invariant {
   /** Those that are not answered yet; `place` once they are in the log. */
   readonly #open = new Map<ProposalWaiter, { readonly replica: Replica; place: Place | null }>();
   readonly #refused: Place[] = [];
+  /** Since the last look. */
+  readonly #stopped: Replica[] = [];
 
   constructor(onRefusal: (replica: Replica, reason: ProposalRefusal) => void) {
     this.#onRefusal = onRefusal;
@@ -40,6 +42,9 @@ export class RefusedForGood implements Invariant {
             propose.call(this, data, self.#listener(this, waiter));
           },
       ),
+      before(Replica.prototype, 'stop', function () {
+        self.#stopped.push(this);
+      }),
       standIn(
         PendingProposals.prototype,
         'add',
@@ -76,6 +81,9 @@ export class RefusedForGood implements Invariant {
   }
 
   check({ replicas }: ClusterState): string | null {
+    const owing = this.#stopped.splice(0).find(({ unanswered }) => unanswered > 0);
+    if (owing !== undefined)
+      return `a replica of ${nameOf(owing.group)} has stopped, and ${owing.unanswered} wait for it`;
     for (const { replica, place } of this.#open.values()) {
       if (place === null || place.index > replica.applied || !isWhole(replica)) continue;
       const node = replicas.find((view) => view.replica === replica)?.node;

@@ -123,7 +123,12 @@ export function begunFault({ before, after, asked }: Reshard): string | null {
     if (shardOf(before, id) !== undefined) continue;
     const wrong = members.find(({ node }) => asked.excludeNodes.includes(node));
     if (wrong !== undefined) return `${shardName(id)} is made on ${wrong.node}, which is excluded`;
-    const crowded = crowdFault(before, members, [...asked.excludeNodes, ...asked.downNodes, ...before.draining]);
+    const barred = [...asked.excludeNodes, ...asked.downNodes, ...before.draining];
+    const down = members.find(({ node }) => asked.downNodes.includes(node));
+    const spare = before.nodes.find((one) => !barred.includes(one.id) && members.every(({ node }) => node !== one.id));
+    if (down !== undefined && spare !== undefined)
+      return `${shardName(id)} is made on ${down.node}, which is down, and not on ${spare.id}`;
+    const crowded = crowdFault(before, members, barred);
     if (crowded !== null) return `${shardName(id)} is made with ${crowded}`;
   }
   return null;

@@ -1,0 +1,69 @@
+/**
+ * A follower calls its state no fresher than the newest heartbeat that it has had, by when that was sent (F12). `fresh-states.ts` sees a
+ * heartbeat that counts for more only where it was seconds under way, and something was committed meanwhile.
+ */
+import { type Message, MessageType } from '../../../src/raft/core/index.js';
+import { Replica } from '../../../src/raft/runtime/replica.js';
+import { CLOCK_RATE_OFF } from '../cluster-shape.js';
+import { before, withStandIns } from '../stand-in.js';
+import type { CoreListener } from './core-listener.js';
+import { type ClusterState, type Invariant, nameOf } from './invariant.js';
+
+/** Nodes look at their clocks once a tick. */
+const TOLERANCE_MS = 300;
+
+export interface NoFresherThanHeardOptions {
+  readonly now_ms: () => number;
+  /** It runs, and its clocks have never stood still. */
+  readonly keepsTime: (node: string) => boolean;
+}
+
+/** By its term and the tick of that term. Where groups have the same the later one counts, which excuses more. */
+const nameOfBeat = ({ term, logTerm: tick }: Message): number => term * 2 ** 20 + tick;
+
+export class NoFresherThanHeard implements Invariant, CoreListener {
+  readonly name = 'a state is no fresher than what was heard';
+  readonly #options: NoFresherThanHeardOptions;
+  readonly #sent_ms = new Map<number, number>();
+  readonly #heard_ms = new WeakMap<object, number>();
+
+  constructor(options: NoFresherThanHeardOptions) {
+    this.#options = options;
+  }
+
+  during<T>(run: () => Promise<T>): Promise<T> {
+    const self = this;
+    return withStandIns(run, [
+      before(Replica.prototype, 'step', function (_from, message) {
+        self.arrives(this, message);
+      }),
+    ]);
+  }
+
+  said(_core: unknown, { messages }: { readonly messages: readonly Message[] }): void {
+    for (const message of messages)
+      if (message.type === MessageType.Heartbeat) this.#sent_ms.set(nameOfBeat(message), this.#options.now_ms());
+  }
+
+  arrives(replica: Pick<Replica, 'role'>, message: Message): void {
+    // What it learns as a leader it still knows afterwards.
+    if (replica.role === 'leader') this.#heard_ms.set(replica, this.#options.now_ms());
+    else if (message.type === MessageType.Heartbeat)
+      this.#heard_ms.set(
+        replica,
+        Math.max(this.#heard_ms.get(replica) ?? 0, this.#sent_ms.get(nameOfBeat(message)) ?? 0),
+      );
+  }
+
+  check({ now_ms, replicas }: ClusterState): string | null {
+    for (const { node, group, replica } of replicas) {
+      const silent_ms = now_ms - (this.#heard_ms.get(replica) ?? now_ms);
+      const least_ms = silent_ms * (1 - CLOCK_RATE_OFF) - TOLERANCE_MS;
+      if (least_ms <= 0 || replica.role === 'leader' || !this.#options.keepsTime(node)) continue;
+      const age_ms = replica.staleness_ms();
+      if (age_ms < least_ms)
+        return `${node} calls its state of ${nameOf(group)} ${age_ms.toFixed(0)} ms old: its newest heartbeat was sent ${silent_ms.toFixed(0)} ms ago`;
+    }
+    return null;
+  }
+}
