@@ -7,67 +7,17 @@ import { HistoryRecorder } from '../checker/history.js';
 import { registerModel } from '../checker/register-model.js';
 import { checkLinearizable } from '../checker/wgl.js';
 import { type AuditedRun, auditAtRest } from './audit-at-rest.js';
-import { CLOCK_RATE_OFF, type ClusterShape, drawShape } from './cluster-shape.js';
-import { ClusterView } from './cluster-view.js';
+import { type ClusterShape, drawShape } from './cluster-shape.js';
+import type { ClusterView } from './cluster-view.js';
 import { planEarly } from './early-plan.js';
-import { SIM_EPOCH_ms, SimScheduler } from './fakes/clock.js';
-import { CALM, SimNetwork } from './fakes/network.js';
+import { SimScheduler } from './fakes/clock.js';
+import { SimNetwork } from './fakes/network.js';
 import { ProcessGone } from './fakes/process-gone.js';
 import { SimRandom } from './fakes/random.js';
-import type { SimEngine } from './fakes/sim-engine-handle.js';
 import { drawFaults, type Fault } from './faults.js';
 import { stopInOrder } from './hand-overs.js';
-import { AgreedTime } from './invariants/agreed-time.js';
-import { AppliedIsDurable } from './invariants/applied-is-durable.js';
-import { AskedOnce } from './invariants/asked-once.js';
-import { Books } from './invariants/books.js';
-import { BoundedQueues } from './invariants/bounded-queues.js';
-import { ChangesGoOn } from './invariants/changes-go-on.js';
-import { CommittedLog } from './invariants/committed-log.js';
-import { CompleteReads } from './invariants/complete-reads.js';
-import { ConfirmedIsHeld } from './invariants/confirmed-is-held.js';
-import { ConfirmedReads } from './invariants/confirmed-reads.js';
-import { overhearingCores } from './invariants/core-listener.js';
-import { DeleteAfterInstall } from './invariants/delete-after-install.js';
-import { DurableMajority } from './invariants/durable-majority.js';
-import { ElectedByQuorum } from './invariants/elected-by-quorum.js';
-import { ElectionRestriction } from './invariants/election-restriction.js';
-import { ElectionSafety } from './invariants/election-safety.js';
-import { EpochsGrow } from './invariants/epochs-grow.js';
-import { EqualState } from './invariants/equal-state.js';
-import { ExpiredAreNotListed } from './invariants/expired-keys.js';
-import { ForgottenIsDurable } from './invariants/forgotten-is-durable.js';
-import { FreshStates } from './invariants/fresh-states.js';
-import { FullLeaders } from './invariants/full-leaders.js';
-import { LaggardsAreAsked } from './invariants/laggards-are-asked.js';
-import { LaterTermsAreLearned } from './invariants/later-terms-are-learned.js';
-import { LaterTermsAreTold } from './invariants/later-terms-are-told.js';
-import { LeaderAppendOnly } from './invariants/leader-append-only.js';
-import { LeadersStepDown } from './invariants/leaders-step-down.js';
-import { LogMatching } from './invariants/log-matching.js';
-import { NoCopyWhileFrozen } from './invariants/no-copy-while-frozen.js';
-import { NoFresherThanHeard } from './invariants/no-fresher-than-heard.js';
-import { OldMaps } from './invariants/old-maps.js';
-import { OneChangeAtATime } from './invariants/one-change-at-a-time.js';
-import { OneEffect } from './invariants/one-effect.js';
-import { OneOwner } from './invariants/one-owner.js';
-import { OutdatedReplicas } from './invariants/outdated-replicas.js';
-import { OwnMarks } from './invariants/own-marks.js';
-import { OwnTermCommits } from './invariants/own-term-commits.js';
-import { Promotions } from './invariants/promotions.js';
-import { RefusedCandidates } from './invariants/refused-candidates.js';
-import { RefusedForGood } from './invariants/refused-for-good.js';
-import { ReplicaIds } from './invariants/replica-ids.js';
+import { Invariants } from './invariants/all.js';
 import { SentOnce } from './invariants/sent-once.js';
-import { ServedAfterRefusal } from './invariants/served-after-refusal.js';
-import { SettingsKept } from './invariants/settings-kept.js';
-import { SettledMembers } from './invariants/settled-members.js';
-import { SlotsCovered } from './invariants/slots-covered.js';
-import { SlowLeaders } from './invariants/slow-leaders.js';
-import { StableIsDurable } from './invariants/stable-is-durable.js';
-import { Verdicts } from './invariants/verdicts.js';
-import { Watch } from './invariants/watch.js';
-import { WorthyAreNotRefused } from './invariants/worthy-are-not-refused.js';
 import { giveLastOrder } from './last-orders.js';
 import { LastRequests } from './last-requests.js';
 import { Nemesis } from './nemesis.js';
@@ -105,8 +55,6 @@ export interface SimulationResult {
 const START_LIMIT_MS = 60_000;
 /** In so many runs a plan is asked for as soon as there is a map. */
 const EARLY_PLAN = 0.15;
-/** Invariants that cost more than a few comparisons are looked at this often. */
-const SLOW_CHECK_MS = 100;
 /** By how much a stale read may be older than it says: what a leader may not know yet for an election timeout, clocks that run apart. */
 const STALE_TOLERANCE_MS = 2_000;
 
@@ -121,92 +69,9 @@ export class Simulation {
   readonly #network: SimNetwork;
   readonly #nodes: readonly SimNode[];
   readonly #faults: Set<Fault>;
-  readonly #committed = new CommittedLog();
   readonly #shape: ClusterShape;
   readonly #cluster: ClusterView;
-  readonly #queues = new BoundedQueues(() => this.#shape.raft);
-  readonly #oldMaps = new OldMaps();
-  readonly #fullLeaders = new FullLeaders({
-    full: (id) => this.#cluster.node(id).full,
-    reaches: (from, to) => this.#cluster.reaches(from, to),
-    asleep: (id) => this.#cluster.node(id).paused,
-  });
-  readonly #refused = new RefusedForGood((replica, reason) => {
-    if (reason === 'disk_full') this.#fullLeaders.refused(replica);
-  });
-  readonly #settled = new SettledMembers((id, group, index) => this.#cluster.node(id).knows(group, index));
-  readonly #fresh = new FreshStates({
-    asleep: (id) => this.#cluster.node(id).paused,
-    late_ms: () => this.#lateFrames_ms(),
-  });
-  readonly #heard = new NoFresherThanHeard({
-    now_ms: () => this.#scheduler.now_ms,
-    keepsTime: (id) => !this.#cluster.node(id).paused && this.#cluster.node(id).slept_ms === 0,
-  });
-  readonly #watch = new Watch({
-    always: [
-      new ElectionSafety(),
-      new LeaderAppendOnly(),
-      new OwnTermCommits(),
-      this.#committed,
-      new DurableMajority((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
-      new AppliedIsDurable((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
-      new OneOwner(),
-      new SlotsCovered(),
-      this.#oldMaps,
-      new ReplicaIds(),
-      this.#settled,
-      new Promotions(),
-      this.#queues,
-    ],
-    often: [
-      new EqualState(),
-      new LogMatching(),
-      new StableIsDurable((id, group, index, term) => this.#cluster.node(id).holds(group, index, term)),
-      new ConfirmedIsHeld({
-        forgetful: (id) => this.#cluster.node(id).harm === 'old',
-        lost: (id) => this.#cluster.node(id).unreliable,
-      }),
-      new LeadersStepDown({
-        reaches: (from, to) => this.#cluster.reaches(from, to),
-        asleep: (id) => this.#cluster.node(id).paused,
-        awakeSince_ms: (id) => this.#cluster.node(id).clock?.awakeSince_ms ?? 0,
-        late_ms: () => this.#lateFrames_ms(),
-      }),
-      new SlowLeaders((id) => this.#cluster.node(id).paused),
-      new AgreedTime({
-        true_ms: () => SIM_EPOCH_ms + this.#scheduler.now_ms,
-        clocks_ms: () => this.#nodes.flatMap(({ clock }) => (clock === null ? [] : [clock.wall_ms()])),
-        drift_ms: () => this.#parted_ms(),
-      }),
-      this.#fullLeaders,
-      this.#refused,
-      new ChangesGoOn(),
-      new OutdatedReplicas({
-        mapOf: (id) => this.#cluster.node(id).node?.maps.map ?? null,
-        reaches: (from, to) => this.#cluster.reaches(from, to),
-      }),
-      new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
-      this.#fresh,
-      this.#heard,
-    ],
-    often_ms: SLOW_CHECK_MS,
-  });
-  readonly #books: Books = new Books({
-    now_ms: () => this.#scheduler.now_ms,
-    placeOf: (group, slot) => this.#verdicts.placeOf(group, slot),
-    isBlank: (group) => this.#verdicts.isBlank(group),
-    reclaims: (group) => this.#nodes.reduce((sum, node) => sum + node.reclaims(group), 0),
-    unsettled: (group) => this.#settled.missing(group),
-    failed: (what) => this.#fail(what),
-    clocksDiffer: () => this.#faults.has('clock_rate'),
-    slept_ms: () => this.#nodes.reduce((sum, node) => sum + node.slept_ms, 0),
-  });
-  readonly #verdicts: Verdicts = new Verdicts(
-    (what) => this.#fail(what),
-    [new OneEffect(), new DeleteAfterInstall(), new ServedAfterRefusal(), this.#books],
-  );
-  readonly #epochs = new EpochsGrow();
+  readonly #invariants: Invariants;
   #violation: string | null = null;
   /** Replicas have come or gone. */
   #stale = true;
@@ -223,7 +88,15 @@ export class Simulation {
       for (const fault of this.#faults) if (!options.only.includes(fault)) this.#faults.delete(fault);
     this.#shape = drawShape(this.#random, this.#faults);
     this.#nodes = this.#shape.nodes.map((drawn) => this.#makeNode(drawn));
-    this.#cluster = new ClusterView(this.#nodes, this.#network, this.#watch);
+    this.#invariants = new Invariants({
+      scheduler: this.#scheduler,
+      network: this.#network,
+      nodes: this.#nodes,
+      faults: this.#faults,
+      limits: this.#shape.raft,
+      failed: (what) => this.#fail(what),
+    });
+    this.#cluster = this.#invariants.cluster;
   }
 
   #makeNode(drawn: ClusterShape['nodes'][number]): SimNode {
@@ -264,13 +137,16 @@ export class Simulation {
       endpoints: nodes.filter((node) => node.founder).map((node) => `http://${node.id}:80`),
       random: this.#random,
       history,
-      early_ms: () => this.#expiryTolerance_ms(),
+      early_ms: () => this.#invariants.expiryTolerance_ms(),
       late_ms: STALE_TOLERANCE_MS,
       rotten: () => nodes.some((node) => node.harm === 'rotten'),
       trace: this.#trace,
       failed: (what) => this.#fail(what),
     });
-    await this.#guarded(() => this.#overheard(() => this.#play(http, workload)));
+    const lists = new ShortLists(this.#random.fork('short lists'));
+    const batches = new SmallBatches(this.#random.fork('small batches'));
+    const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
+    await this.#guarded(() => batches.during(() => lists.during(play)));
     workload.close();
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
@@ -289,66 +165,6 @@ export class Simulation {
       trace: this.#trace.lines,
       digest: this.#trace.digest(),
     };
-  }
-
-  /** With all who stand in front of the product's methods. */
-  #overheard(play: () => Promise<void>): Promise<void> {
-    const failed = (what: string): void => this.#fail(what);
-    const rules = [
-      ConfirmedReads,
-      ElectionRestriction,
-      ElectedByQuorum,
-      LaterTermsAreTold,
-      OneChangeAtATime,
-      RefusedCandidates,
-      LaggardsAreAsked,
-      LaterTermsAreLearned,
-      WorthyAreNotRefused,
-    ].map((Rule) => new Rule(failed));
-    const listeners = [
-      new AskedOnce(failed),
-      new OwnMarks(failed),
-      new NoCopyWhileFrozen(failed),
-      new ExpiredAreNotListed(
-        (machine) =>
-          this.#watch.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
-            | SimEngine
-            | undefined,
-        failed,
-      ),
-      new SettingsKept(failed),
-      this.#refused,
-      this.#heard,
-      this.#books,
-      this.#verdicts,
-      new ShortLists(this.#random.fork('short lists')),
-      new SmallBatches(this.#random.fork('small batches')),
-    ];
-    const heard = listeners.reduce<() => Promise<void>>(
-      (run, listener) => () => listener.during(run),
-      () => overhearingCores([...rules, this.#heard], play),
-    );
-    const complete = new CompleteReads((group) => this.#committed.last(group)?.index ?? 0, failed);
-    return this.#queues.countingReads(() => this.#scheduler.now_ms, failed, complete, heard);
-  }
-
-  #lateFrames_ms(): number {
-    return this.#faults.has('duplicate') || this.#faults.has('reorder') ? CALM.reorder_ms : 0;
-  }
-
-  /**
-   * Leaders' clocks are at most half a second from the median of what the nodes last said (architecture decision 8). Where
-   * rates differ they part more and more; and where only two of three nodes have been heard, the slower one is believed until the third
-   * is (cluster-clock.ts).
-   */
-  #expiryTolerance_ms(): number {
-    if (this.#faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
-    return 300 + this.#parted_ms();
-  }
-
-  /** By how much clocks may have parted by their rates alone. */
-  #parted_ms(): number {
-    return this.#faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#scheduler.now_ms : 0;
   }
 
   /** What production code throws where nobody catches it is a violation too. */
@@ -399,23 +215,15 @@ export class Simulation {
       renewAt: (node, slots) => workload.renewAt(node, slots),
       renewElsewhere: (nodes, slots) => workload.renewElsewhere(nodes, slots),
       leaders: () => this.#cluster.replicas().filter((view) => view.replica.role === 'leader'),
-      committed: (group) => this.#committed.last(group),
+      committed: (group) => this.#invariants.committed.last(group),
       replicas: this.#shape.replicas,
       trace: this.#trace,
       failed: (what) => this.#fail(what),
-      // What it says then of how old its states are must not be of before.
-      awoke: () => {
-        const wrong = this.#fresh.check({
-          now_ms: this.#scheduler.now_ms,
-          replicas: this.#cluster.replicas(),
-          changed: [],
-        });
-        if (wrong !== null) this.#fail(`${this.#fresh.name}: ${wrong}`);
-      },
+      awoke: () => this.#invariants.awoke(),
     });
     this.#nemesis = nemesis;
-    this.#verdicts.onApplied((group, command, answer) => nemesis.applied(command, answer, group));
-    this.#watch.onLeader((view, what) => nemesis.leads(view, what));
+    this.#invariants.verdicts.onApplied((group, command, answer) => nemesis.applied(command, answer, group));
+    this.#invariants.watch.onLeader((view, what) => nemesis.leads(view, what));
     nemesis.start();
     const end_ms = this.#scheduler.now_ms + this.#options.seconds * 1000;
     await this.#until(() => this.#scheduler.now_ms >= end_ms, this.#options.seconds * 1000 + 1);
@@ -444,11 +252,11 @@ export class Simulation {
       until: (condition, limit_ms) => this.#until(condition, limit_ms),
       fail: (what) => this.#fail(what),
       seed: this.#options.seed,
-      committed: this.#committed,
-      refused: this.#refused,
-      oldMaps: this.#oldMaps,
-      queues: this.#queues,
-      verdicts: this.#verdicts,
+      committed: this.#invariants.committed,
+      refused: this.#invariants.refused,
+      oldMaps: this.#invariants.oldMaps,
+      queues: this.#invariants.queues,
+      verdicts: this.#invariants.verdicts,
       snapshotLogBytes: this.#shape.raft.snapshotLogBytes,
       clocksAreTrue: !this.#faults.has('wall_jump') && !this.#faults.has('clock_rate'),
     };
@@ -499,7 +307,7 @@ export class Simulation {
     if (this.#scheduler.now_ms < this.#nextMilestone_ms) return;
     this.#nextMilestone_ms = this.#scheduler.now_ms + 1_000;
     const { delivered, lost, duplicated, reordered, resets } = this.#network.stats;
-    const logs = this.#watch.replicas.map(
+    const logs = this.#invariants.watch.replicas.map(
       ({ node, group, replica }) => `${node}/${group} ${replica.role} ${replica.term}:${replica.lastIndex}`,
     );
     const frames = `${delivered} frames, ${lost} lost, ${duplicated} repeated, ${reordered} late, ${resets} resets`;
@@ -509,9 +317,8 @@ export class Simulation {
   #check(): void {
     if (this.#stale) {
       this.#stale = false;
-      this.#watch.refresh(this.#nodes);
+      this.#invariants.watch.refresh(this.#nodes);
     }
-    const wrong = this.#watch.check(this.#scheduler.now_ms) ?? this.#epochs.check(this.#nodes);
-    if (wrong !== null) this.#fail(wrong);
+    this.#invariants.check();
   }
 }
