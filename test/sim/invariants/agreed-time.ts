@@ -11,7 +11,8 @@ const DISTANCE_MS = 750;
 export interface AgreedTimeOptions {
   /** Since 1970. */
   readonly true_ms: () => number;
-  readonly clocks_ms: () => readonly number[];
+  /** Of each node, always in the same order; null while it is down. */
+  readonly clocks_ms: () => readonly (number | null)[];
   /** How far clocks that run at different rates may have parted since leaders heard of them. */
   readonly drift_ms: () => number;
 }
@@ -19,8 +20,8 @@ export interface AgreedTimeOptions {
 export class AgreedTime implements Invariant {
   readonly name = 'no clock decides alone';
   readonly #options: AgreedTimeOptions;
-  /** The second most of what clocks have been ahead at any time. */
-  #ahead_ms = 0;
+  /** The most that each clock has been ahead. Not at the same time: what a node has said counts for a while. */
+  #leads_ms: readonly number[] = [];
 
   constructor(options: AgreedTimeOptions) {
     this.#options = options;
@@ -29,13 +30,13 @@ export class AgreedTime implements Invariant {
   check({ changed }: ClusterState): string | null {
     const { clocks_ms, drift_ms, true_ms } = this.#options;
     const now_ms = true_ms();
-    const [, second = now_ms] = [...clocks_ms()].sort((a, b) => b - a);
-    this.#ahead_ms = Math.max(this.#ahead_ms, second - now_ms);
-    const most_ms = now_ms + this.#ahead_ms + DISTANCE_MS + drift_ms();
+    this.#leads_ms = clocks_ms().map((clock_ms, i) => Math.max(this.#leads_ms[i] ?? 0, (clock_ms ?? now_ms) - now_ms));
+    const [, ahead_ms = 0] = [...this.#leads_ms].sort((a, b) => b - a);
+    const most_ms = now_ms + ahead_ms + DISTANCE_MS + drift_ms();
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
       if (machine instanceof KvStateMachine && machine.clock_ms > most_ms)
-        return `${nameOf(group)} on ${node} is ${machine.clock_ms - now_ms} ms ahead, two clocks never more than ${this.#ahead_ms.toFixed(0)} ms`;
+        return `${nameOf(group)} on ${node} is ${machine.clock_ms - now_ms} ms ahead, two clocks never more than ${ahead_ms.toFixed(0)} ms`;
     }
     return null;
   }

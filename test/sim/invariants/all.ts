@@ -137,7 +137,7 @@ export class Invariants {
       new SlowLeaders((id) => this.cluster.node(id).paused),
       new AgreedTime({
         true_ms: () => SIM_EPOCH_ms + this.#options.scheduler.now_ms,
-        clocks_ms: () => this.#options.nodes.flatMap(({ clock }) => (clock === null ? [] : [clock.wall_ms()])),
+        clocks_ms: () => this.#options.nodes.map(({ clock }) => clock?.wall_ms() ?? null),
         drift_ms: () => this.#parted_ms(),
       }),
       this.#fullLeaders,
