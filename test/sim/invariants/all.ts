@@ -24,10 +24,11 @@ import { ElectionRestriction } from './election-restriction.js';
 import { ElectionSafety } from './election-safety.js';
 import { EpochsGrow } from './epochs-grow.js';
 import { EqualState } from './equal-state.js';
-import { ExpiredAreNotListed } from './expired-keys.js';
+import { ExpiredKeys } from './expired-keys.js';
 import { ForgottenIsDurable } from './forgotten-is-durable.js';
 import { FreshStates } from './fresh-states.js';
 import { FullLeaders } from './full-leaders.js';
+import { KnownLeftovers } from './known-leftovers.js';
 import { LaggardsAreAsked } from './laggards-are-asked.js';
 import { LaterTermsAreLearned } from './later-terms-are-learned.js';
 import { LaterTermsAreTold } from './later-terms-are-told.js';
@@ -118,6 +119,7 @@ export class Invariants {
       new ReplicaIds(),
       this.#settled,
       new Promotions(),
+      new KnownLeftovers(),
       this.queues,
     ],
     often: [
@@ -196,7 +198,7 @@ export class Invariants {
       new AskedOnce(failed),
       new OwnMarks(failed),
       new NoCopyWhileFrozen(failed),
-      new ExpiredAreNotListed(
+      new ExpiredKeys(
         (machine) =>
           this.watch.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
             | SimEngine

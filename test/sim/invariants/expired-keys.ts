@@ -2,6 +2,7 @@
 import { KvStateMachine } from '../../../src/kv/store/index.js';
 import { keyExpiryKey, META_KEY, subjectOfExpiry, Table, tableStart } from '../../../src/kv/store/key-layout.js';
 import { decodeMeta } from '../../../src/kv/store/store-state.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import { standIn, withStandIns } from '../stand-in.js';
 
@@ -13,9 +14,11 @@ export function overdueKey(rows: Rows, by_ms: number): string | null {
   return row === undefined ? null : subjectOfExpiry(row.key).toString();
 }
 
-export class ExpiredAreNotListed {
+export class ExpiredKeys {
   readonly #rowsOf: (machine: KvStateMachine) => Rows | undefined;
   readonly #failed: (what: string) => void;
+  /** How many searches for what is due are under way. */
+  readonly #searches = new WeakMap<KvStateMachine, number>();
 
   constructor(rowsOf: (machine: KvStateMachine) => Rows | undefined, failed: (what: string) => void) {
     this.#rowsOf = rowsOf;
@@ -31,15 +34,49 @@ export class ExpiredAreNotListed {
         (listPage) =>
           function (this: KvStateMachine, request) {
             const page = listPage.call(this, request);
-            void self.listing(this, page);
+            void self.#listing(this, page);
             return page;
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'dueKeys',
+        (dueKeys) =>
+          function (this: KvStateMachine, now_ms, limit) {
+            const found = dueKeys.call(this, now_ms, limit);
+            self.#searching(this, found);
+            return found;
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'mayBeDue',
+        (mayBeDue) =>
+          function (this: KvStateMachine, now_ms) {
+            const may = mayBeDue.call(this, now_ms);
+            if (!may) self.#nothingDue(this, now_ms);
+            return may;
           },
       ),
     ]);
   }
 
+  #searching(machine: KvStateMachine, search: Promise<unknown>): void {
+    const count = (by: number): void => void this.#searches.set(machine, (this.#searches.get(machine) ?? 0) + by);
+    count(1);
+    void Promise.allSettled([search]).then(() => count(-1));
+  }
+
+  /** What a leader overlooks the next one finds: at the end nothing shows of it. */
+  #nothingDue(machine: KvStateMachine, now_ms: number): void {
+    const rows = (this.#searches.get(machine) ?? 0) > 0 ? undefined : this.#rowsOf(machine);
+    const key = rows === undefined ? null : overdueKey(rows, now_ms);
+    if (key !== null && machine.serves(slotOfKey(Buffer.from(key))))
+      this.#failed(`expiry: ${key} is due, and its shard does not look for it`);
+  }
+
   /** A page is of the rows as they are when it is asked for, and of the clock among them. */
-  async listing(machine: KvStateMachine, page: ReturnType<KvStateMachine['listPage']>): Promise<void> {
+  async #listing(machine: KvStateMachine, page: ReturnType<KvStateMachine['listPage']>): Promise<void> {
     const meta = this.#rowsOf(machine)?.first(META_KEY, tableStart(Table.Meta + 1));
     // A failure is for the one who has asked.
     const found = await page.catch(() => null);

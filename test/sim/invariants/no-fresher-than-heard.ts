@@ -46,8 +46,9 @@ export class NoFresherThanHeard implements Invariant, CoreListener {
   }
 
   arrives(replica: Pick<Replica, 'role'>, message: Message): void {
-    // What it learns as a leader it still knows afterwards.
-    if (replica.role === 'leader') this.#heard_ms.set(replica, this.#options.now_ms());
+    // What it learns as a leader, by the votes for it too, it still knows afterwards.
+    if (replica.role === 'leader' || message.type === MessageType.VoteResponse)
+      this.#heard_ms.set(replica, this.#options.now_ms());
     else if (message.type === MessageType.Heartbeat)
       this.#heard_ms.set(
         replica,
