@@ -3,7 +3,7 @@
  * the next crash or the next map: here nothing else happens.
  */
 import type { AdminService, Answer } from '../../src/kv/server/index.js';
-import { formatSlots, groupOf, normalizeSlots, type ShardMap, shardName } from '../../src/shardctrl/index.js';
+import { formatSlots, normalizeSlots, type ShardMap, shardName } from '../../src/shardctrl/index.js';
 import type { SimRandom } from './fakes/random.js';
 import { newestLeaderOf } from './invariants/invariant.js';
 import { newestMap } from './newest-map.js';
@@ -27,7 +27,7 @@ export async function giveLastOrder(run: Run): Promise<boolean> {
   const { cluster, fail, until } = run;
   const map = newestMap(cluster.nodes)!;
   const random = run.random.fork('last order');
-  const order = map.nodes.every(({ id }) => cluster.node(id).harm === 'none') ? drawOrder(map, random) : null;
+  const order = drawOrder(run, map, random);
   if (order === null) return false;
   await order(run, map, random);
   const done = (): boolean => cluster.healthy() && cluster.planOver() && cluster.untidy().length === 0;
@@ -36,11 +36,40 @@ export async function giveLastOrder(run: Run): Promise<boolean> {
   return true;
 }
 
-function drawOrder({ nodes, shards }: ShardMap, random: SimRandom): Order | null {
+function drawOrder(run: Run, map: ShardMap, random: SimRandom): Order | null {
+  const { nodes, shards } = map;
+  if (damagedReplicas(run, map).length > 0) return dismissDamaged;
+  if (nodes.some(({ id }) => run.cluster.node(id).harm !== 'none')) return null;
   const needed = Math.max(3, ...shards.map(({ members }) => members.length));
   if (nodes.length >= needed + 2 && random.chance(TWO_DRAINS)) return drainTwo;
   if (!random.chance(LIKELIHOOD)) return null;
   return shards.every(({ members }) => members.length >= 3) && random.chance(0.5) ? dismissAndCutOff : gather;
+}
+
+/** Of shards that can do without them. */
+const damagedReplicas = ({ cluster }: Run, { shards }: ShardMap): { readonly shard: number; readonly node: string }[] =>
+  shards.flatMap(({ id: shard, members }) =>
+    members.flatMap(({ node }) =>
+      members.length >= 3 && cluster.node(node).node?.host.unopened().includes(shard) ? [{ shard, node }] : [],
+    ),
+  );
+
+/** What an operator does about a replica that could not be opened (F34). Its node has to be rid of it then. */
+async function dismissDamaged(run: Run, map: ShardMap, random: SimRandom): Promise<void> {
+  const { shard, node } = random.pick(damagedReplicas(run, map));
+  await dismiss(run, shard, node);
+}
+
+const isDismissed = ({ cluster }: Run, shard: number, node: string): boolean =>
+  !cluster.node(node).node!.maps.membersOf(shard).includes(node);
+
+/** Until the node knows of it. */
+async function dismiss(run: Run, shard: number, node: string): Promise<void> {
+  const begun = await ask(run, (admin) => [
+    admin.changeMembers(shardName(shard), { add: [], remove: [node] }, TIMEOUT_MS),
+  ]);
+  if (begun && !(await run.until(() => isDismissed(run, shard, node), CALM_LIMIT_MS)))
+    run.fail(`${node} stays a member of ${shardName(shard)}`);
 }
 
 /** The emptiest node would be the best place for what the fullest holds, were it not to go, too. */
@@ -72,18 +101,13 @@ async function gather(run: Run, { shards }: ShardMap, random: SimRandom): Promis
  * meanwhile, which it hears while it still asks (F59).
  */
 async function dismissAndCutOff(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
-  const { cluster, fail, network, until } = run;
+  const { cluster, network, until } = run;
   const shard = shards.at(-1)!;
   const { node } = random.pick(shard.members);
-  const { maps } = cluster.node(node).node!;
-  const knows = (): boolean => !groupOf(maps.map!, shard.id)?.members.some((member) => member.node === node);
-  const forget = maps.onChange(() => {
-    if (knows()) network.isolate(node, cluster.nodes);
+  const forget = cluster.node(node).node!.maps.onChange(() => {
+    if (isDismissed(run, shard.id, node)) network.isolate(node, cluster.nodes);
   });
-  const begun = await ask(run, (admin) => [
-    admin.changeMembers(shardName(shard.id), { add: [], remove: [node] }, TIMEOUT_MS),
-  ]);
-  if (begun && !(await until(knows, CALM_LIMIT_MS))) fail(`${node} stays a member of ${shardName(shard.id)}`);
+  await dismiss(run, shard.id, node);
   forget();
   await until(() => false, CUT_OFF_MS);
   if (shards.length > 1 && random.chance(0.5)) {
