@@ -1,35 +1,74 @@
-import { describe, expect, it } from 'vitest';
+/**
+ * What idle groups cost, counted and not timed: in a process that other test files have used, the same work has taken four times the CPU.
+ * The share of a core that real nodes take is held to its limit by `npm run bench:idle`.
+ */
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { World } from './world.js';
 
 const GROUPS = Array.from({ length: 100 }, (_, i) => i + 1);
 const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
 const SECONDS = 10;
-/** Of one core. Real nodes have sockets as well: what is measured here is what groups cost. */
-const CPU_SHARE_MAX = 0.05;
+const MESSAGE_BYTES_MAX = 80;
+
+/** All three nodes together, for each heartbeat's time. */
+interface IdleWork {
+  /** Timers, turns and arrivals: whatever wakes a process. */
+  readonly events: number;
+  readonly frames: number;
+  readonly bytes: number;
+  /** Of replicas through their Ready loops. */
+  readonly passes: number;
+  /** Appends to the log, and whatever is asked of an engine. */
+  readonly diskOperations: number;
+}
+
+async function idleWork(): Promise<IdleWork> {
+  const world = new World('idle');
+  for (const node of world.nodes) await world.run(node.start());
+  for (const group of GROUPS) {
+    const create = world.nodes.map(({ host }, i) => host.create(group, i + 1, MEMBERS, group % 3 === i));
+    await world.run(Promise.all(create));
+  }
+  const led = (group: number): boolean => world.nodes.some(({ host }) => host.get(group)?.leads === true);
+  await world.until(() => GROUPS.every(led));
+  await world.scheduler.runFor(2_000);
+
+  const steps = world.scheduler.steps;
+  const sends = world.nodes.map(({ life }) => vi.spyOn(life!.transport, 'send'));
+  const passes = world.nodes.flatMap(({ host }) => GROUPS.map((group) => vi.spyOn(host.get(group)!, 'pass')));
+  const disks = world.nodes.flatMap((node) => [vi.spyOn(node.life!.log, 'append'), vi.spyOn(node, 'engineDelay_ms')]);
+  await world.scheduler.runFor(SECONDS * 1_000);
+
+  const heartbeats = (SECONDS * 1_000) / world.settings.heartbeat_ms;
+  const frames = sends.flatMap(({ mock }) => mock.calls.map(([, , frame]) => frame));
+  const work = {
+    events: (world.scheduler.steps - steps) / heartbeats,
+    frames: frames.length / heartbeats,
+    bytes: frames.reduce((sum, { length }) => sum + length, 0) / heartbeats,
+    passes: passes.reduce((sum, { mock }) => sum + mock.calls.length, 0) / heartbeats,
+    diskOperations: disks.reduce((sum, { mock }) => sum + mock.calls.length, 0) / heartbeats,
+  };
+  await world.end();
+  return work;
+}
+
+// Vitest keeps every spy, and its calls, for as long as the process lives.
+afterEach(() => {
+  vi.clearAllMocks();
+  vi.restoreAllMocks();
+});
 
 describe('F46 a hundred idle groups on three nodes', () => {
-  it('share their frames, write nothing, and cost next to no CPU', async () => {
-    const world = new World('idle');
-    for (const node of world.nodes) await world.run(node.start());
-    for (const group of GROUPS) {
-      const create = world.nodes.map(({ host }, i) => host.create(group, i + 1, MEMBERS, group % 3 === i));
-      await world.run(Promise.all(create));
-    }
-    const led = (group: number): boolean => world.nodes.some(({ host }) => host.get(group)?.leads === true);
-    await world.until(() => GROUPS.every(led));
-    await world.scheduler.runFor(2_000);
-
-    const delivered = world.network.stats.delivered;
-    const written = world.nodes.map(({ appends }) => appends.length);
-    const cpu = process.cpuUsage();
-    await world.scheduler.runFor(SECONDS * 1_000);
-    const used = process.cpuUsage(cpu);
-    expect(world.nodes.map(({ appends }) => appends.length)).toEqual(written);
-    // To each of two peers from each of three nodes, at each tick: one frame of heartbeats, one of answers.
-    const ticks = (SECONDS * 1_000) / (world.settings.heartbeat_ms / 2);
-    expect(world.network.stats.delivered - delivered).toBeLessThanOrEqual(6 * 2 * (ticks + 1));
-    const share = (used.user + used.system) / 1_000_000 / (SECONDS * world.nodes.length);
-    expect(share).toBeLessThan(CPU_SHARE_MAX);
-    await world.end();
+  it('share their frames and timers, touch no disk, and do nothing but a round of heartbeats', async () => {
+    const { events, frames, bytes, passes, diskOperations } = await idleWork();
+    expect(diskOperations).toBe(0);
+    // To each of two peers from each of three nodes, at each of two ticks: one frame of heartbeats, one of answers.
+    expect(frames).toBeLessThanOrEqual(2 * 3 * 2 * 2);
+    // Each of the six ticks, and each frame that arrives, is followed by one turn at most.
+    expect(events).toBeLessThanOrEqual(2 * (6 + frames));
+    // Of each group two heartbeats and two answers.
+    expect(bytes).toBeLessThanOrEqual(GROUPS.length * 4 * MESSAGE_BYTES_MAX);
+    // The leader's for sending, and one for each message that arrives.
+    expect(passes).toBeLessThanOrEqual(GROUPS.length * (1 + 4));
   });
 });
