@@ -12,6 +12,7 @@ import { overdueKey } from './invariants/expired-keys.js';
 import { leaderOf, nameOf, type ReplicaView } from './invariants/invariant.js';
 import type { OldMaps } from './invariants/old-maps.js';
 import type { RefusedForGood } from './invariants/refused-for-good.js';
+import { unnoticedRot } from './invariants/rot-is-noticed.js';
 import { faultAtRest } from './invariants/rows-at-rest.js';
 import type { Verdicts } from './invariants/verdicts.js';
 import { newestMap } from './newest-map.js';
@@ -61,6 +62,7 @@ export async function auditAtRest(run: AuditedRun): Promise<void> {
     await logIsShort(run, view);
     if (view.group !== 0) await readRows(run, view);
   }
+  await rotIsNoticed(run);
   // It reads all that the invariants have just read: in every other seed, so that there is time for more of them.
   if (run.seed % 2 === 0) await verify(run);
 }
@@ -168,6 +170,13 @@ async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
   const machine = replica.machine as KvStateMachine;
   const wrong = faultAtRest(rows!, machine, (slot) => verdicts.placeOf(group, slot));
   if (wrong !== null) fail(`rows at rest: s${group} on ${node}: ${wrong}`);
+}
+
+/** A log that is busy has a tail that may be torn: there has to be a moment in which it has none. */
+async function rotIsNoticed({ cluster, random, until, fail }: Run): Promise<void> {
+  const node = random.fork('node that rots').pick(cluster.nodes.filter((one) => cluster.isSound(one)));
+  const fault = (): string | null => unnoticedRot(node.logFiles(), random.fork('rot'));
+  if (fault() !== null && !(await until(() => fault() === null, QUIET_MS))) fail(`${node.id}: ${fault()}`);
 }
 
 /** What has had its time goes from the disk, whoever asks for it. Before any hand-over: a new leader looks at all rows anew. */

@@ -99,6 +99,11 @@ export class ClusterView {
     return machine.runningPlan() === null && machine.changes().length === 0 && machine.map()?.draining.length === 0;
   }
 
+  /** It serves, and has nothing left to do. */
+  inOrder(): boolean {
+    return this.healthy() && this.planOver() && this.untidy().length === 0;
+  }
+
   /** Every replica of a group has applied the same. */
   agree(): boolean {
     const byGroup = new Map<number, number>();

@@ -3,8 +3,8 @@ import { MessageType } from '../../src/raft/core/index.js';
 import type { Message } from '../../src/raft/index.js';
 import { nameOf, type ReplicaView } from './invariants/invariant.js';
 import { without } from './raft-frames.js';
-
 import type { Run } from './run.js';
+import type { SimNode } from './sim-node.js';
 
 /** An election timeout, by a clock that may be slow. */
 const GIVEN_UP_MS = 1_200;
@@ -54,8 +54,8 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
     fail(`${leader.node} was to hand ${nameOf(leader.group)} over to ${heir.node}: not done in ${HAND_OVER_MS} ms`);
 }
 
-/** Whoever is asked to stop hands over all that it leads before it does: nobody waits for an election. */
-export async function stopInOrder({ cluster, random, until, fail }: Run): Promise<void> {
+/** Whoever is asked to stop hands over all that it leads before it does: nobody waits for an election. null: nobody was asked. */
+export async function stopInOrder({ cluster, random, until, fail }: Run): Promise<SimNode | null> {
   const views = cluster.replicas();
   const mayLead = ({ node, replica }: ReplicaView): boolean =>
     replica.damage === null && cluster.isSound(cluster.node(node));
@@ -64,14 +64,14 @@ export async function stopInOrder({ cluster, random, until, fail }: Run): Promis
   const leaders = views.filter((view) => view.replica.leads && mayLead(view));
   // Where somebody is missing, who is left may not be able to elect anybody.
   const isWhole = (leader: ReplicaView): boolean => heirsOf(leader).length === leader.replica.members.length - 1;
-  if (leaders.length === 0 || !leaders.every(isWhole)) return;
+  if (leaders.length === 0 || !leaders.every(isWhole)) return null;
   const { node } = random.fork('stop').pick(leaders);
   const led = leaders.flatMap((view) => (view.node === node && heirsOf(view).length > 0 ? [view.group] : []));
   let stopped = false;
   cluster.node(node).stop(() => {
     stopped = true;
   });
-  if (!(await until(() => stopped, STOP_MS))) return fail(`${node} does not stop within ${STOP_MS} ms`);
+  if (!(await until(() => stopped, STOP_MS))) fail(`${node} does not stop within ${STOP_MS} ms`);
   const orphans = (): readonly number[] => {
     const successors = cluster.replicas().filter(({ replica }) => replica.isLeader);
     return led.filter((group) => successors.every((view) => view.group !== group));
@@ -79,4 +79,5 @@ export async function stopInOrder({ cluster, random, until, fail }: Run): Promis
   // An heir that has more than its share may be handing on what it got.
   if (!(await until(() => orphans().length === 0, HAND_OVER_MS)))
     fail(`${node} has stopped, and nobody leads ${orphans().map(nameOf).join(', ')}`);
+  return cluster.node(node);
 }

@@ -2,23 +2,19 @@
  * Some runs end with an order that has to be carried out. Amid faults these are seldom possible, and one that gets stuck is set going again by
  * the next crash or the next map: here nothing else happens.
  */
-import type { AdminService, Answer } from '../../src/kv/server/index.js';
 import { formatSlots, normalizeSlots, type ShardMap, shardName } from '../../src/shardctrl/index.js';
+import { ask, TIMEOUT_MS } from './ask-the-controller.js';
 import type { SimRandom } from './fakes/random.js';
-import { newestLeaderOf } from './invariants/invariant.js';
 import { newestMap } from './newest-map.js';
 import { CALM_LIMIT_MS, type Run } from './run.js';
 
 const LIKELIHOOD = 0.3;
 /** Where there are nodes enough, which is seldom. */
 const TWO_DRAINS = 0.6;
-const TIMEOUT_MS = 5_000;
 /** Several questions to the controller come to nothing meanwhile. */
 const CUT_OFF_MS = 3_000;
 /** What takes longer ends when the node is back. */
 const MERGE_MS = 15_000;
-/** The controller may have begun something by itself, or be changing its leader. */
-const EXPECTED: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'outcome_unknown', 'unavailable']);
 
 type Order = (run: Run, map: ShardMap, random: SimRandom) => Promise<void>;
 
@@ -30,8 +26,7 @@ export async function giveLastOrder(run: Run): Promise<boolean> {
   const order = drawOrder(run, map, random);
   if (order === null) return false;
   await order(run, map, random);
-  const done = (): boolean => cluster.healthy() && cluster.planOver() && cluster.untidy().length === 0;
-  if (!(await until(done, CALM_LIMIT_MS)))
+  if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
     fail(`the last order, ${order.name}, is not carried out: ${cluster.describe()}`);
   return true;
 }
@@ -117,21 +112,4 @@ async function dismissAndCutOff(run: Run, { shards }: ShardMap, random: SimRando
     await until(() => newestMap(cluster.nodes)!.shards.length < shards.length, MERGE_MS);
   }
   network.heal();
-}
-
-/** All at once, at the controller's leader. True: all have been taken. */
-async function ask(
-  { cluster, fail, until }: Run,
-  calls: (admin: AdminService) => Promise<Answer<unknown>>[],
-): Promise<boolean> {
-  const leader = newestLeaderOf(cluster.replicas(), 0);
-  if (leader === undefined) return false;
-  const { clock, node } = cluster.node(leader.node);
-  const answers: Answer<unknown>[] = [];
-  clock!.run(() => void Promise.all(calls(node!.admin)).then((all) => answers.push(...all)));
-  if (!(await until(() => answers.length > 0, CALM_LIMIT_MS))) fail('the last order is not answered');
-  for (const answer of answers)
-    if (!answer.ok && !EXPECTED.has(answer.error.code))
-      fail(`the last order is refused with ${answer.error.code}: ${answer.error.detail}`);
-  return answers.every(({ ok }) => ok);
 }

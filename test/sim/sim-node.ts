@@ -430,6 +430,11 @@ export class SimNode {
     this.#knownPeers = new Map();
   }
 
+  /** Its log as it is written, synced or not. */
+  logFiles(): DiskCopy {
+    return this.#disk.copy();
+  }
+
   copy(): NodeCopy {
     return { disk: this.#disk.copy(), engines: this.#engines.copy(), clusterId: this.#clusterId };
   }

@@ -16,10 +16,12 @@ import { ProcessGone } from './fakes/process-gone.js';
 import { SimRandom } from './fakes/random.js';
 import { drawFaults, type Fault } from './faults.js';
 import { stopInOrder } from './hand-overs.js';
+import { giveImpossibleOrders } from './impossible-orders.js';
 import { Invariants } from './invariants/all.js';
 import { SentOnce } from './invariants/sent-once.js';
 import { giveLastOrder } from './last-orders.js';
 import { LastRequests } from './last-requests.js';
+import { stayAway } from './long-absence.js';
 import { Nemesis } from './nemesis.js';
 import { newestMap } from './newest-map.js';
 import { CALM_LIMIT_MS } from './run.js';
@@ -262,7 +264,9 @@ export class Simulation {
     };
     await auditAtRest(run);
     if (this.#violation === null) await this.#serveAll(http);
-    if (this.#violation === null && !(await giveLastOrder(run))) await stopInOrder(run);
+    const stopped = this.#violation === null && !(await giveLastOrder(run)) ? await stopInOrder(run) : null;
+    if (this.#violation === null && stopped !== null) await stayAway(run, stopped);
+    if (this.#violation === null) await giveImpossibleOrders(run);
   }
 
   async #serveAll(http: SimHttp): Promise<void> {

@@ -17,7 +17,7 @@ import type {
   Term,
 } from '../../../src/raft/index.js';
 import { openInProcessLog } from '../../../src/raft/log/index.js';
-import { SimDisk } from './disk.js';
+import { type DiskCopy, SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
 import { never } from './process-gone.js';
 
@@ -41,9 +41,13 @@ const RETRY_FULL_MS = 100;
 const SEGMENT_BYTES = 64 * 1024;
 
 /** What a process would find in the log if the power went now, with nothing kept that was not synced. Changes nothing. */
-export function foundAfterPowerCut(disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
-  const left = new SimDisk({ random, name: `${disk.directory} after a power cut` });
-  left.putBack(disk.leastLeft());
+export const foundAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> =>
+  foundIn(disk.leastLeft(), random);
+
+/** What a process would find in a log of these files. Changes nothing; throws as `openInProcessLog` does. */
+export function foundIn(copy: DiskCopy, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
+  const left = new SimDisk({ random, name: 'copy' });
+  left.putBack(copy);
   return openInProcessLog({
     files: left.view(),
     segmentBytes: SEGMENT_BYTES,

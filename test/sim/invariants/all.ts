@@ -7,6 +7,7 @@ import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import type { Fault } from '../faults.js';
 import type { SimNode } from '../sim-node.js';
 import { AgreedTime } from './agreed-time.js';
+import { AnswersHaveAWay } from './answers-have-a-way.js';
 import { AppliedIsDurable } from './applied-is-durable.js';
 import { AskedOnce } from './asked-once.js';
 import { Books } from './books.js';
@@ -54,6 +55,9 @@ import { SettledMembers } from './settled-members.js';
 import { SlotsCovered } from './slots-covered.js';
 import { SlowLeaders } from './slow-leaders.js';
 import { StableIsDurable } from './stable-is-durable.js';
+import { StampsKeepTime } from './stamps-keep-time.js';
+import { TrueAbsences } from './true-absences.js';
+import { UnknownStaysUnknown } from './unknown-stays-unknown.js';
 import { Verdicts } from './verdicts.js';
 import { Watch } from './watch.js';
 import { WorthyAreNotRefused } from './worthy-are-not-refused.js';
@@ -138,7 +142,7 @@ export class Invariants {
       }),
       new SlowLeaders((id) => this.cluster.node(id).paused),
       new AgreedTime({
-        true_ms: () => SIM_EPOCH_ms + this.#options.scheduler.now_ms,
+        true_ms: () => this.#true_ms(),
         clocks_ms: () => this.#options.nodes.map(({ clock }) => clock?.wall_ms() ?? null),
         drift_ms: () => this.#parted_ms(),
       }),
@@ -163,7 +167,7 @@ export class Invariants {
     unsettled: (group) => this.#settled.missing(group),
     failed: (what) => this.#options.failed(what),
     clocksDiffer: () => this.#options.faults.has('clock_rate'),
-    slept_ms: () => this.#options.nodes.reduce((sum, node) => sum + node.slept_ms, 0),
+    slept_ms: () => this.#slept_ms(),
   });
   readonly verdicts: Verdicts = new Verdicts(
     (what) => this.#options.failed(what),
@@ -206,6 +210,15 @@ export class Invariants {
         failed,
       ),
       new SettingsKept(failed),
+      new UnknownStaysUnknown(failed),
+      new AnswersHaveAWay(failed),
+      new TrueAbsences(() => this.#options.scheduler.now_ms, failed),
+      new StampsKeepTime({
+        true_ms: () => this.#true_ms(),
+        slept_ms: () => this.#slept_ms(),
+        early_ms: () => this.expiryTolerance_ms(),
+        failed,
+      }),
       this.refused,
       this.#heard,
       this.#books,
@@ -217,6 +230,14 @@ export class Invariants {
     );
     const complete = new CompleteReads((group) => this.committed.last(group)?.index ?? 0, failed);
     return this.queues.countingReads(() => this.#options.scheduler.now_ms, failed, complete, heard);
+  }
+
+  #true_ms(): number {
+    return SIM_EPOCH_ms + this.#options.scheduler.now_ms;
+  }
+
+  #slept_ms(): number {
+    return this.#options.nodes.reduce((sum, node) => sum + node.slept_ms, 0);
   }
 
   #lateFrames_ms(): number {
