@@ -11,6 +11,11 @@ import { before, standIn, withStandIns } from '../stand-in.js';
 const PACE_MIN = 0.5 * (1 - CLOCK_RATE_OFF);
 /** Stamps are whole milliseconds. */
 const ROUNDING_MS = 2;
+/**
+ * A sleep of up to a second is not noticed (clock-parting.ts). What the others have said of the time is behind by as much then, and a leader's own
+ * clock may be half a second from that (architecture decision 8).
+ */
+const UNNOTICED_SLEEP_MS = 500;
 
 export interface StampsKeepTimeOptions {
   /** Since 1970. */
@@ -61,10 +66,10 @@ export class StampsKeepTime {
 
   proposed(command: Buffer): void {
     if (!needsTime(command)) return;
-    const { early_ms, failed, true_ms } = this.#options;
+    const { early_ms, failed, slept_ms, true_ms } = this.#options;
     const decoded = decodeCommand(command);
     const behind_ms = 'stamp_ms' in decoded ? true_ms() - decoded.stamp_ms : 0;
-    if (behind_ms > early_ms())
+    if (behind_ms > early_ms() + Math.min(slept_ms(), UNNOTICED_SLEEP_MS))
       failed(`stamps keep time: a time to live is counted from ${behind_ms.toFixed(0)} ms ago`);
   }
 }
