@@ -568,10 +568,14 @@ export class SimNode {
     const { failed, random, scheduler, trace } = this.#options;
     trace.add(this.id, 'stops, as asked');
     this.onCrash(ended);
-    const limit = scheduler.after(STOP_LIMIT_MS, () => {
-      if (this.#life === life && !life.clock.paused && !this.#doomed)
-        failed(`${this.id} was asked to stop, and has not within ${STOP_LIMIT_MS} ms`);
-    });
+    const look = (): void => {
+      if (this.#life !== life || this.#doomed) return;
+      // A process that was paused has all of its time from when it goes on.
+      const left_ms = life.clock.paused ? STOP_LIMIT_MS : life.clock.awakeSince_ms + STOP_LIMIT_MS - scheduler.now_ms;
+      if (left_ms >= 1) limit = scheduler.after(left_ms, look);
+      else failed(`${this.id} was asked to stop, and has not within ${STOP_LIMIT_MS} ms`);
+    };
+    let limit = scheduler.after(STOP_LIMIT_MS, look);
     const over = (): void => {
       limit.cancel();
       if (this.#life === life) this.crash(random.fork(`stop-${this.#lives}`).chance(0.5) ? 'kill' : 'power-cut');
