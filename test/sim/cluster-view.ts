@@ -75,7 +75,7 @@ export class ClusterView {
   #damagedAndGone(gone: readonly string[]): readonly string[] {
     return this.nodes.flatMap(({ id, node, harm }) => {
       const map = node?.maps.map ?? null;
-      if (node === null || map === null || harm !== 'rotten' || gone.includes(id)) return [];
+      if (node === null || map === null || harm === 'wiped' || harm === 'old' || gone.includes(id)) return [];
       const due = groupsOn(map, id);
       const lost = node.host.unopened().filter((group) => !due.includes(group));
       return lost.map((group) => `${id} still has the damage of ${nameOf(group)}, which it is rid of`);

@@ -535,6 +535,9 @@ export class SimNode {
     if (text === 'a verification has ended') return true;
     // One that has left is told so.
     if (/not_admitted: .* has left/.test(text)) return true;
+    // It has to be removed again (cluster-view.ts).
+    if (/^replica is damaged and does not serve: the state is at index 0,/.test(text))
+      if (this.#durable.at(-1)!.goesFromFullDisk(fields['group'] as GroupId)) return true;
     switch (this.#harm) {
       case 'rotten':
         return /damage|corrupt/.test(text);

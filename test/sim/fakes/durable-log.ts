@@ -34,6 +34,8 @@ export class DurableLog {
   readonly #outlived = new WeakSet<LogWrite>();
   /** They may go any time now, and were durable when others counted on them. */
   readonly #removed = new Set<GroupId>();
+  /** Of those, the ones that the log has not said it has forgotten; true: it was full meanwhile. */
+  readonly #going = new Map<GroupId, boolean>();
 
   /** A write is on its way: it may reach the disk, whether or not anybody hears of it. */
   asked(write: LogWrite): void {
@@ -64,7 +66,23 @@ export class DurableLog {
 
   removed(group: GroupId): void {
     this.#removed.add(group);
+    this.#going.set(group, this.goesFromFullDisk(group));
     for (const write of this.#pending) if (write.group === group) this.#outlived.add(write);
+  }
+
+  /** The removal was acknowledged. */
+  forgotten(group: GroupId): void {
+    this.#going.delete(group);
+  }
+
+  /** What is being removed waits for room. */
+  full(): void {
+    for (const group of this.#going.keys()) this.#going.set(group, true);
+  }
+
+  /** Then its state goes first, to make room, and the log may be found to name a replica without one (F36). */
+  goesFromFullDisk(group: GroupId): boolean {
+    return this.#going.get(group) === true;
   }
 
   /** A member that has left may remove what was rightly counted on as long as it was one. */
@@ -98,6 +116,7 @@ export class DurableLog {
     const losses = this.#losses(recovered);
     for (const id of new Set([...this.#groups.keys(), ...recovered.keys()])) {
       const found = recovered.get(id);
+      if (found === undefined) this.#going.delete(id);
       if (losses.has(id)) continue;
       if (found === undefined) this.#retire(id);
       else this.#groups.set(id, asDurable(found));

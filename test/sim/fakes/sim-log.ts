@@ -85,6 +85,7 @@ export class SimLog implements LogStorage {
         const unlessCrashed = (): void => {
           if (this.#alive()) run();
         };
+        if (step === 'retry') this.#durable.full();
         if (step === 'write') clock.soon(unlessCrashed);
         else clock.after(step === 'retry' ? RETRY_FULL_MS : this.#draw(random), unlessCrashed);
       },
@@ -135,7 +136,13 @@ export class SimLog implements LogStorage {
   remove(group: GroupId): Promise<void> {
     if (!this.#alive()) return never();
     this.#durable.removed(group);
-    return this.#log.remove(group);
+    if (this.full) this.#durable.full();
+    const promise = this.#log.remove(group);
+    promise.then(
+      () => this.#durable.forgotten(group),
+      () => {},
+    );
+    return promise;
   }
 
   onFailure(listener: (error: Error) => void): void {
