@@ -47,6 +47,8 @@ export class FullLeaders implements Invariant {
         this.#idleAt.get(replica) === replica.lastIndex
       )
         return `${node} refuses writes to ${nameOf(group)}, and does not find out whether others have room`;
+      // Where the disk is full anew, it takes somebody new to ask.
+      if (!this.#options.full(node)) this.#refused.delete(replica);
       const known = this.#since.get(replica);
       const slack = replica.role === 'leader' ? this.#pace.slack(replica, now_ms) : 1;
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);
