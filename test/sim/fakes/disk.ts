@@ -31,6 +31,13 @@ type Change = (
   | { readonly kind: 'truncate'; readonly length: number }
 ) & { readonly lengthBefore: number; readonly before: Buffer };
 
+/** Bytes that are written as they were, such as the beginning of a block that goes to the disk again, no power cut can change. */
+function firstChanged(change: Change): number {
+  if (change.kind === 'truncate') return change.length;
+  const first = change.bytes.findIndex((byte, i) => byte !== change.before[i]);
+  return first < 0 ? Number.POSITIVE_INFINITY : change.offset + first;
+}
+
 const NOTHING = Buffer.alloc(0);
 /** What a file system writes as a whole: the least that ext4 can have. */
 const BLOCK_BYTES = 1024;
@@ -53,10 +60,7 @@ class SimFile {
   }
 
   get unsyncedFrom(): number {
-    return this.changes.reduce(
-      (least, change) => Math.min(least, change.kind === 'write' ? change.offset : change.length),
-      Number.POSITIVE_INFINITY,
-    );
+    return this.changes.reduce((least, change) => Math.min(least, firstChanged(change)), Number.POSITIVE_INFINITY);
   }
 
   /** As of the last sync: a copy. */
