@@ -375,14 +375,22 @@ export class Books {
     this.#course = null;
     const plan = machine.plan(id);
     if (plan === null || course?.id !== id) return `plan ${id} did not run`;
-    return sumsFault(machine, plan) ?? endFault(machine.map()!, plan, course) ?? this.#spaceFault(plan, course);
+    return (
+      sumsFault(machine, plan) ?? endFault(machine.map()!, plan, course) ?? this.#spaceFault(machine, plan, course)
+    );
   }
 
-  /** Of a plan that nobody has ended. Shards that are retired lose their files as a whole. */
-  #spaceFault({ id, moves, reason, retiring, status }: PlanState, { reclaims }: Course): string | null {
+  /**
+   * Of a plan that nobody has ended. Shards that are retired lose their files as a whole. So does a member that leaves, which is
+   * all that is due where the others are away.
+   */
+  #spaceFault(machine: ControllerStateMachine, plan: PlanState, { before, reclaims }: Course): string | null {
+    const { id, moves, reason, retiring, status } = plan;
     if (status !== 'done' || reason !== null) return null;
     for (const { from, moved } of moves) {
       if (moved.length === 0 || retiring.includes(from)) continue;
+      const members = membersOf(machine, from).map(({ replica }) => replica);
+      if (groupOf(before, from)?.members.some(({ replica }) => !members.includes(replica))) continue;
       if (this.#options.reclaims(from) <= (reclaims.get(from) ?? 0))
         return `${shardName(from)} was not told to give back the space of what plan ${id} has moved`;
     }
