@@ -16,4 +16,6 @@ export const WORKER_BUNDLE = {
   packages: 'external',
   target: 'node20',
   logLevel: 'error',
+  // As globals they are looked up at each use, `Buffer` through a getter.
+  banner: { js: "import { Buffer } from 'node:buffer'; import { setImmediate } from 'node:timers';" },
 } as const satisfies BuildOptions;

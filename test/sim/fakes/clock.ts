@@ -32,7 +32,11 @@ const BATCH = 32;
 const STEPS_IN_A_MOMENT_MAX = 300_000;
 
 export class SimScheduler {
+  /** What was asked for a later time. */
   readonly #heap: SimEvent[] = [];
+  /** What was asked for the present moment, from `#soonAt` on: about half of all events, and in order as they come. */
+  readonly #soon: SimEvent[] = [];
+  #soonAt = 0;
   #now_ms = 0;
   #seq = 0;
   #running = false;
@@ -53,7 +57,8 @@ export class SimScheduler {
   /** At `at_ms`, or now if that is past. */
   at(at_ms: number, run: () => void): Timer {
     const event = new SimEvent(Math.max(at_ms, this.#now_ms), this.#seq++, run);
-    this.#push(event);
+    if (at_ms <= this.#now_ms) this.#soon.push(event);
+    else this.#push(event);
     return event;
   }
 
@@ -122,7 +127,8 @@ export class SimScheduler {
   }
 
   #step(): void {
-    const event = this.#pop();
+    const event = this.#peek()!;
+    if (event === this.#heap[0]) this.#pop();
     if (event.at_ms > this.#now_ms) this.#moment = this.steps;
     else if (this.steps - this.#moment > STEPS_IN_A_MOMENT_MAX)
       throw new Error('time stands still: a loop without an end');
@@ -133,10 +139,24 @@ export class SimScheduler {
     run();
   }
 
-  // ----------------------------------------------------------------------------------------------------------- binary heap
-
   /** The next event that was not cancelled. */
   #peek(): SimEvent | null {
+    const soon = this.#peekSoon();
+    const later = this.#peekHeap();
+    return soon === null || (later !== null && before(later, soon)) ? later : soon;
+  }
+
+  #peekSoon(): SimEvent | null {
+    const soon = this.#soon;
+    for (; this.#soonAt < soon.length; this.#soonAt++) if (soon[this.#soonAt]!.run !== null) return soon[this.#soonAt]!;
+    // Not by setting its length, which gives the memory back each time.
+    for (; this.#soonAt > 0; this.#soonAt--) soon.pop();
+    return null;
+  }
+
+  // ----------------------------------------------------------------------------------------------------------- binary heap
+
+  #peekHeap(): SimEvent | null {
     while (this.#heap.length > 0) {
       const top = this.#heap[0]!;
       if (top.run !== null) return top;

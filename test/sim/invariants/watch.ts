@@ -158,8 +158,9 @@ export class Watch {
   }
 
   #ask(invariants: readonly Invariant[], now_ms: number, changed: readonly ReplicaView[]): string | null {
+    const state = { now_ms, replicas: this.#views, changed };
     for (const invariant of invariants) {
-      const wrong = invariant.check({ now_ms, replicas: this.#views, changed });
+      const wrong = invariant.check(state);
       if (wrong !== null) return `${invariant.name}: ${wrong}`;
     }
     return null;
