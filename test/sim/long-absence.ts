@@ -31,7 +31,7 @@ export async function stayAway(run: Run, node: SimNode): Promise<void> {
 }
 
 async function comeBack({ cluster, fail, until }: Run, node: SimNode): Promise<boolean> {
-  node.start().catch((error: Error) => fail(`${node.id} does not start: ${error.stack}`));
+  node.start();
   const back = await until(() => cluster.inOrder(), CALM_LIMIT_MS);
   if (!back) fail(`no order after ${node.id} has come back: ${cluster.describe()}`);
   return back;

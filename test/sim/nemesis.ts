@@ -438,10 +438,7 @@ export class Nemesis {
   }
 
   revive(node: SimNode): void {
-    if (!node.up)
-      node
-        .start()
-        .catch((error: unknown) => this.#options.failed(`${node.id} does not start: ${(error as Error).stack}`));
+    if (!node.up) node.start();
   }
 
   /** A node that leads something, if there is one: its absence is felt. */

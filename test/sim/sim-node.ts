@@ -233,7 +233,12 @@ export class SimNode {
     return () => this.#crashListeners.delete(run);
   }
 
-  async start(): Promise<void> {
+  /** Returns before the process serves. Nothing happens where one runs; the run fails where it does not come up. */
+  start(): void {
+    this.#start().catch((error: Error) => this.#options.failed(`${this.id} does not start: ${error.stack}`));
+  }
+
+  async #start(): Promise<void> {
     const { id, scheduler, network, random, trace, raft, journal, clockRate } = this.#options;
     const { bootstrap, founders, joins } = this.#options;
     const address = founders.get(id) ?? addressOf(id);

@@ -186,7 +186,7 @@ export class Simulation {
   }
 
   async #play(http: SimHttp, workload: Workload): Promise<void> {
-    for (const node of this.#nodes) if (node.founder) await this.#start(node);
+    for (const node of this.#nodes) if (node.founder) node.start();
     const early = this.#random.fork('early plan');
     if (early.chance(EARLY_PLAN)) {
       const node = early.pick(this.#nodes.filter(({ founder }) => founder));
@@ -281,11 +281,6 @@ export class Simulation {
     });
     last.begin();
     if (!(await this.#until(() => last.over, CALM_LIMIT_MS))) this.#fail('the last requests are not answered');
-  }
-
-  #start(node: SimNode): Promise<void> {
-    void node.start().catch((error: unknown) => this.#fail(`${node.id} does not start: ${(error as Error).stack}`));
-    return Promise.resolve();
   }
 
   /** Runs, checking at every step, until the condition holds (true), the limit passes or something is violated (false). */
