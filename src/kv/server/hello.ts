@@ -99,7 +99,7 @@ export class HelloService {
   readonly #begun_ms: number;
   #watched_ms: number;
   /** How long the nodes that are down have been so while this one watched. */
-  #down_ms: ReadonlyMap<NodeId, number> = new Map();
+  #down_ms = new Map<NodeId, number>();
   #timer: Timer | null = null;
   #closed = false;
 
@@ -168,6 +168,8 @@ export class HelloService {
         ? before
         : { healthySince_ms: clock.wall_ms(), healthyFrom_ms: heard_ms };
     this.#heard.set(from, { hello, heard_ms, healthySince_ms, healthyFrom_ms });
+    // Not left to the next round: this process may stand still before it, for so long that they seem down again.
+    for (const node of this.#down_ms.keys()) if (this.state(node) !== 'down') this.#down_ms.delete(node);
     if (roundTrip_ms !== null) clusterClock.heard(from, hello.wall_ms, roundTrip_ms);
     // It is back, or we are: its time is asked for at once, for a leader may wait for it. Not while a question is under way:
     // two nodes whose answers take too long to count would have each other ask for ever.

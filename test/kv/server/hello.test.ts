@@ -128,6 +128,18 @@ describe('how long a node has been down', () => {
     expect(hello.state('n2')).toBe('down');
     expect(hello.downFor_ms('n2')).toBeLessThan(13_000);
   });
+
+  it('does not go on with an absence that has ended just before the one that watches stood still (seed 18067)', async () => {
+    const { scheduler, clock, hello, hear } = lonely();
+    await scheduler.runFor(60_500);
+    expect(hello.downFor_ms('n2')).toBeGreaterThan(45_000);
+    hear();
+    clock.pause();
+    await scheduler.runFor(14_000);
+    clock.resume();
+    await scheduler.runFor(100);
+    expect([hello.state('n2'), hello.downFor_ms('n2')]).toEqual(['down', 0]);
+  });
 });
 
 describe('what nodes tell each other', () => {
