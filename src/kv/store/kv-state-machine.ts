@@ -154,7 +154,7 @@ export class KvStateMachine implements StateMachine {
     const { control } = this.#opened.slots;
     if (Buffer.compare(this.#servedAt, control.state) !== 0) {
       this.#servedAt.set(control.state);
-      this.#served = slotsWhere((slot) => control.serves(slot));
+      this.#served = control.served();
     }
     return this.#served;
   }
@@ -190,7 +190,7 @@ export class KvStateMachine implements StateMachine {
   slotsInState(wanted: SlotState): SlotRanges {
     const { slots } = this.#opened;
     if (slots.countIn(wanted) === 0) return NO_SLOTS;
-    return slotsWhere((slot) => slots.control.state[slot] === wanted);
+    return slotsWhere(slots.control.state, (state) => state === wanted);
   }
 
   /** Slots that have records although they are at NONE (an import was aborted): to be purged. */

@@ -6,8 +6,9 @@
  *
  * `crc` is the CRC32C of the block's number and of what follows. A block that was never touched has no row.
  */
-import { MoveOutcome, SLOT_COUNT, SlotState } from '../../shardctrl/index.js';
+import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState } from '../../shardctrl/index.js';
 import { crc32cOf } from './checksum.js';
+import { slotsWhere } from './slot-sets.js';
 
 export const BLOCK_SLOTS = 256;
 export const BLOCKS: number = SLOT_COUNT / BLOCK_SLOTS;
@@ -32,6 +33,10 @@ export class SlotControl {
 
   serves(slot: number): boolean {
     return isServed(this.state[slot]!);
+  }
+
+  served(): SlotRanges {
+    return slotsWhere(this.state, isServed);
   }
 
   #same(a: number, b: number): boolean {

@@ -10,7 +10,7 @@ import { BLOCK_SLOTS, SlotControl, servedInBlock } from '../../../src/kv/store/s
 import { slotsWhere } from '../../../src/kv/store/slot-sets.js';
 import { decodeMeta } from '../../../src/kv/store/store-state.js';
 import type { StateRows } from '../../../src/raft/index.js';
-import { containsSlot, MoveOutcome, SlotState, slotsOf } from '../../../src/shardctrl/index.js';
+import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../src/shardctrl/index.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 /** Doubles, little-endian. */
@@ -218,18 +218,20 @@ describe('the meta row', () => {
 });
 
 describe('sets of slots made from a test', () => {
-  it('hold those for which it holds, between the bounds', () => {
+  const isOdd = (state: number): boolean => state % 2 === 1;
+
+  it('hold those for whose state it holds, in ranges that go over several states', () => {
     fc.assert(
-      fc.property(fc.uniqueArray(fc.nat(30), { maxLength: 30, size: 'max' }), fc.nat(30), fc.nat(30), (some, a, b) => {
-        const [from, to] = [Math.min(a, b), Math.max(a, b)];
-        const wanted = slotsOf(some);
-        const found = slotsWhere((slot) => containsSlot(wanted, slot), from, to);
-        expect(found).toEqual(slotsOf(some.filter((slot) => slot >= from && slot <= to)));
+      fc.property(fc.array(fc.nat(5), { maxLength: 30, size: 'max' }), fc.boolean(), (some, atTheEnd) => {
+        const from = atTheEnd ? SLOT_COUNT - some.length : 0;
+        const states = new Uint8Array(SLOT_COUNT);
+        states.set(some, from);
+        expect(slotsWhere(states, isOdd)).toEqual(slotsOf(some.flatMap((state, i) => (isOdd(state) ? from + i : []))));
       }),
       { seed: 2, numRuns: 100 },
     );
-    expect(slotsWhere(() => true)).toEqual([[0, 16_383]]);
-    expect(slotsWhere((slot) => slot === 16_383)).toEqual([[16_383, 16_383]]);
+    expect(slotsWhere(new Uint8Array(SLOT_COUNT), () => true)).toEqual([[0, 16_383]]);
+    expect(slotsWhere(new Uint8Array(SLOT_COUNT).fill(1, 16_383), isOdd)).toEqual([[16_383, 16_383]]);
   });
 });
 

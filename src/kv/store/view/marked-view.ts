@@ -18,7 +18,6 @@ import {
 import { DamagedState } from '../damaged-state.js';
 import { idempotencyStart, slotIndexKey } from '../key-layout.js';
 import { BLOCK_SLOTS, BLOCKS } from '../slot-control.js';
-import { slotsWhere } from '../slot-sets.js';
 import { type SlotArrays, sumsOf } from '../slot-sums.js';
 import { type Finding, Findings } from './findings.js';
 import { isAborted, judgeRecords, judgeStored, remainsFault, wasAborted } from './judge-view.js';
@@ -105,7 +104,7 @@ export class MarkedView {
 
   #report(stateHash: string, { shown, count }: Findings, blocks: ViewReport['blocks'], odd: SlotRanges): ViewReport {
     const { index, control } = this.#kept;
-    const served = slotsWhere((slot) => control.serves(slot));
+    const served = control.served();
     return { index, stateHash, served, blocks, findings: shown, findingCount: count, odd };
   }
 
