@@ -241,7 +241,7 @@ export class Nemesis {
       ...options,
       random: random.fork('roster'),
       harm: options.faults.has('members_harm'),
-      revive: (node) => this.revive(node),
+      revive: (node) => node.start(),
     });
     this.#planOptions = new PlanOptions({
       ...options,
@@ -256,7 +256,7 @@ export class Nemesis {
     this.#midStep = new MidStep({
       ...options,
       random: random.fork('mid step'),
-      revive: (node) => this.revive(node),
+      revive: (node) => node.start(),
     });
     const { faults, network, http } = options;
     network.setFaults(networkFaults(faults, random));
@@ -429,16 +429,12 @@ export class Nemesis {
   }
 
   #reviveWithin(node: SimNode, limit_ms: number): void {
-    this.#options.scheduler.after(this.#random.between(1, limit_ms), () => this.revive(node));
+    this.#options.scheduler.after(this.#random.between(1, limit_ms), () => node.start());
   }
 
   /** Its process has ended by itself. */
   ended(node: SimNode): void {
     this.#disks.ended(node);
-  }
-
-  revive(node: SimNode): void {
-    if (!node.up) node.start();
   }
 
   /** A node that leads something, if there is one: its absence is felt. */
@@ -627,7 +623,7 @@ export class Nemesis {
       node.engineFailures = 0;
       node.setSyncLatency(null);
       if (node.doomed) node.crash('kill');
-      this.revive(node);
+      node.start();
     }
     this.#auditor.end();
     if (this.#actsByItself) this.#switchOff.begin();

@@ -389,8 +389,7 @@ export class Books {
     if (status !== 'done' || reason !== null) return null;
     for (const { from, moved } of moves) {
       if (moved.length === 0 || retiring.includes(from)) continue;
-      const members = membersOf(machine, from).map(({ replica }) => replica);
-      if (groupOf(before, from)?.members.some(({ replica }) => !members.includes(replica))) continue;
+      if (anyHasLeft(groupOf(before, from)?.members ?? [], membersOf(machine, from))) continue;
       if (this.#options.reclaims(from) <= (reclaims.get(from) ?? 0))
         return `${shardName(from)} was not told to give back the space of what plan ${id} has moved`;
     }
@@ -429,10 +428,13 @@ function groupChanged(machine: ControllerStateMachine, change: number): ChangedG
   return { change, givenUp: givenUp !== null, id, members: membersOf(machine, id) };
 }
 
+const anyHasLeft = (before: readonly ShardMember[], now: readonly ShardMember[]): boolean =>
+  before.some(({ replica }) => !now.some((member) => member.replica === replica));
+
 /** Also where somebody has only come: after a restart under the old configuration, two of three that had been two elect nobody. */
 function areOthers(machine: ControllerStateMachine, { id, members }: ChangedGroup): boolean {
-  const now = membersOf(machine, id).map(({ replica }) => replica);
-  return now.length !== members.length || members.some(({ replica }) => !now.includes(replica));
+  const now = membersOf(machine, id);
+  return now.length !== members.length || anyHasLeft(members, now);
 }
 
 const asksForPlan = (command: CheckedCommand): command is PlanCommand =>
