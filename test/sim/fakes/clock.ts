@@ -34,7 +34,7 @@ const STEPS_IN_A_MOMENT_MAX = 300_000;
 export class SimScheduler {
   /** What was asked for a later time. */
   readonly #heap: SimEvent[] = [];
-  /** What was asked for the present moment, from `#soonAt` on: about half of all events, and in order as they come. */
+  /** What was asked for the present moment, from `#soonAt` on: in order as it comes, so it needs no heap. */
   readonly #soon: SimEvent[] = [];
   #soonAt = 0;
   #now_ms = 0;
