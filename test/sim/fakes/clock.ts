@@ -27,7 +27,9 @@ class SimEvent implements Timer {
   }
 }
 
-const BATCH = 32;
+/** Batches grow from the one to the other: what a short run leaves over is queued for nothing. */
+const BATCH_MIN = 32;
+const BATCH_MAX = 1024;
 /** Far more than all nodes ever do in one moment: somebody asks again and again without any time going by. */
 const STEPS_IN_A_MOMENT_MAX = 300_000;
 
@@ -117,12 +119,12 @@ export class SimScheduler {
           reject(error);
         }
       };
-      const batch = (): void => {
+      const batch = (size: number): void => {
         if (ended) return;
-        for (let i = 0; i < BATCH; i++) setImmediate(step);
-        setImmediate(batch);
+        for (let i = 0; i < size; i++) setImmediate(step);
+        setImmediate(batch, Math.min(2 * size, BATCH_MAX));
       };
-      batch();
+      batch(BATCH_MIN);
     });
   }
 
