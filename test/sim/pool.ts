@@ -7,10 +7,6 @@ import { build } from 'esbuild';
 import type { Job, Report } from './worker.js';
 import { WORKER_BUNDLE } from './worker-bundle.js';
 
-/** What is tuned beyond the collector's threads and sizes was measured on Node 24 only. */
-const TUNED = Number.parseInt(process.versions.node, 10) >= 24;
-const SEMI_SPACE_MB = TUNED ? 64 : 32;
-
 /**
  * A collector that works on many threads at once saves time where cores are idle, and costs CPU; here each core has its
  * worker. A young generation that is larger than usual is collected less often, and an old one that may be large from the
@@ -18,25 +14,14 @@ const SEMI_SPACE_MB = TUNED ? 64 : 32;
  *
  * Replicas that open and disks that are copied make some 100 MB of buffers a seed. Node collects everything for each 64 MB of them,
  * however little of the heap is in use: an eighth of the time. Node 24 can be told to count them as a part of the heap.
- * Nobody minds a worker's pauses, so it need not mark in steps, which slows down its writes meanwhile.
  */
 const WORKER_FLAGS = [
   '--single-threaded-gc',
-  `--min-semi-space-size=${SEMI_SPACE_MB}`,
-  `--max-semi-space-size=${SEMI_SPACE_MB}`,
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
   '--initial-heap-size=400',
-  ...(TUNED
-    ? ['--external-memory-accounted-in-global-limit', '--no-incremental-marking', '--use-largepages=silent']
-    : []),
+  ...(Number.parseInt(process.versions.node, 10) < 24 ? [] : ['--external-memory-accounted-in-global-limit']),
 ];
-/** Keeps those buffers on huge pages, and their memory for the next seed. Any C library but glibc ignores it. */
-const MALLOC_TUNABLES = [
-  'glibc.malloc.hugetlb=1',
-  `glibc.malloc.mmap_threshold=${32 * 2 ** 20}`,
-  `glibc.malloc.trim_threshold=${2 ** 30}`,
-  `glibc.malloc.top_pad=${64 * 2 ** 20}`,
-];
-const WORKER_ENV = TUNED ? { GLIBC_TUNABLES: MALLOC_TUNABLES.join(':') } : {};
 const CACHE = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'quorate-sim');
 
 /** A seed takes seconds; one that takes so long has run into a loop that simulated time cannot end. */
@@ -73,10 +58,7 @@ async function work(bundle: string, options: JobsOptions): Promise<void> {
 
 function workInOneProcess(bundle: string, first: Job, { next, done, lost }: JobsOptions): Promise<void> {
   return new Promise((resolve, reject) => {
-    const child = fork(bundle, {
-      env: { ...WORKER_ENV, ...process.env },
-      execArgv: ['--enable-source-maps', ...WORKER_FLAGS],
-    });
+    const child = fork(bundle, { execArgv: ['--enable-source-maps', ...WORKER_FLAGS] });
     let watchdog: NodeJS.Timeout | undefined;
     let current: Job | undefined;
     const more = (job: Job | undefined): void => {

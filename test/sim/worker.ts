@@ -17,9 +17,6 @@ export interface Report {
   readonly cpu_ms: number;
 }
 
-// Frames and rows are many and small: fewer pools are made for them.
-Buffer.poolSize = 64 * 1024;
-
 async function carryOut({ seed, seconds, only }: Job): Promise<Report> {
   const before = process.cpuUsage();
   const simulation = new Simulation({ seed, seconds, keepTrace: false, ...(only === null ? {} : { only }) });

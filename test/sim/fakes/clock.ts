@@ -27,9 +27,7 @@ class SimEvent implements Timer {
   }
 }
 
-/** Batches grow from the one to the other: what a short run leaves over is queued for nothing. */
-const BATCH_MIN = 32;
-const BATCH_MAX = 1024;
+const BATCH = 32;
 /** Far more than all nodes ever do in one moment: somebody asks again and again without any time going by. */
 const STEPS_IN_A_MOMENT_MAX = 300_000;
 
@@ -119,12 +117,12 @@ export class SimScheduler {
           reject(error);
         }
       };
-      const batch = (size: number): void => {
+      const batch = (): void => {
         if (ended) return;
-        for (let i = 0; i < size; i++) setImmediate(step);
-        setImmediate(batch, Math.min(2 * size, BATCH_MAX));
+        for (let i = 0; i < BATCH; i++) setImmediate(step);
+        setImmediate(batch);
       };
-      batch(BATCH_MIN);
+      batch();
     });
   }
 
