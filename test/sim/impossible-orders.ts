@@ -1,4 +1,4 @@
-/** The last thing in every run: what cannot be, or would leave data on one disk, is asked for. None of it may be taken. */
+/** At the end of every run: what cannot be, or would leave data on one disk, is asked for. None of it may be taken. */
 import type { AdminService, Answer } from '../../src/kv/server/index.js';
 import { type ShardMap, shardName } from '../../src/shardctrl/index.js';
 import { answersOf, TIMEOUT_MS } from './ask-the-controller.js';

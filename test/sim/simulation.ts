@@ -10,6 +10,7 @@ import { type AuditedRun, auditAtRest } from './audit-at-rest.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
 import type { ClusterView } from './cluster-view.js';
 import { planEarly } from './early-plan.js';
+import { playEpilogues } from './epilogues/all.js';
 import { SimScheduler } from './fakes/clock.js';
 import { SimNetwork } from './fakes/network.js';
 import { ProcessGone } from './fakes/process-gone.js';
@@ -267,6 +268,7 @@ export class Simulation {
     const stopped = this.#violation === null && !(await giveLastOrder(run)) ? await stopInOrder(run) : null;
     if (this.#violation === null && stopped !== null) await stayAway(run, stopped);
     if (this.#violation === null) await giveImpossibleOrders(run);
+    await playEpilogues({ ...run, http }, () => this.#violation === null);
   }
 
   async #serveAll(http: SimHttp): Promise<void> {

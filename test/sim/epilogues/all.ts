@@ -1,0 +1,29 @@
+/** Every epilogue there is. Each is drawn by itself: a new one changes nothing for the seeds that do not draw it. */
+import { CALM_LIMIT_MS } from '../run.js';
+import type { Epilogue, Stage } from './epilogue.js';
+
+const EPILOGUES: readonly Epilogue[] = [
+  // The log.
+
+  // Consensus and the runtime.
+
+  // The controller.
+
+  // The store, the server and the client.
+];
+
+/** `isQuiet`: nothing has been violated so far. */
+export async function playEpilogues(stage: Stage, isQuiet: () => boolean): Promise<void> {
+  for (const { name, likelihood, play } of EPILOGUES) {
+    const random = stage.random.fork(`epilogue ${name}`);
+    if (!random.chance(likelihood)) continue;
+    if (isQuiet()) await restoreOrder(stage, name);
+    if (isQuiet()) await play(stage, random);
+  }
+}
+
+async function restoreOrder({ cluster, until, fail }: Stage, next: string): Promise<void> {
+  for (const node of cluster.nodes) if (!node.up && cluster.isSound(node)) node.start();
+  if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+    fail(`no order before the epilogue "${next}": ${cluster.describe()}`);
+}
