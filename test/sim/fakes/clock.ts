@@ -9,6 +9,7 @@
  * timers, I/O and threads would end at a time of their own.
  */
 import type { Clock, Timer } from '../../../src/raft/index.js';
+import { EventHeap } from './event-heap.js';
 
 class SimEvent implements Timer {
   readonly at_ms: number;
@@ -33,7 +34,7 @@ const STEPS_IN_A_MOMENT_MAX = 300_000;
 
 export class SimScheduler {
   /** What was asked for a later time. */
-  readonly #heap: SimEvent[] = [];
+  readonly #heap = new EventHeap<SimEvent>();
   /** What was asked for the present moment, from `#soonAt` on: in order as it comes, so it needs no heap. */
   readonly #soon: SimEvent[] = [];
   #soonAt = 0;
@@ -58,7 +59,7 @@ export class SimScheduler {
   at(at_ms: number, run: () => void): Timer {
     const event = new SimEvent(Math.max(at_ms, this.#now_ms), this.#seq++, run);
     if (at_ms <= this.#now_ms) this.#soon.push(event);
-    else this.#push(event);
+    else this.#heap.push(event);
     return event;
   }
 
@@ -68,7 +69,7 @@ export class SimScheduler {
 
   /** Runs everything up to and including `at_ms`. Rejects with what an event throws. */
   async runUntil(at_ms: number): Promise<void> {
-    await this.#run(() => (this.#peek()?.at_ms ?? Number.POSITIVE_INFINITY) <= at_ms);
+    await this.#run(() => true, at_ms);
     this.#now_ms = Math.max(this.#now_ms, at_ms);
   }
 
@@ -85,15 +86,14 @@ export class SimScheduler {
     let done = false;
     await this.#run(() => {
       done = !condition();
-      const next = this.#peek();
-      return !done && next !== null && next.at_ms <= until_ms;
-    });
+      return !done;
+    }, until_ms);
     if (!done && until_ms < Number.POSITIVE_INFINITY) this.#now_ms = Math.max(this.#now_ms, until_ms);
     return done;
   }
 
-  /** Resolves the first time `more` says no, rejects with what an event throws. */
-  #run(more: () => boolean): Promise<void> {
+  /** Resolves the first time `more` says no, or nothing is due up to `until_ms`. Rejects with what an event throws. */
+  #run(more: () => boolean, until_ms: number): Promise<void> {
     if (this.#running) throw new Error('invariant: the scheduler runs already');
     this.#running = true;
     return new Promise<void>((resolve, reject) => {
@@ -106,8 +106,9 @@ export class SimScheduler {
       const step = (): void => {
         if (ended) return;
         try {
-          if (more()) {
-            this.#step();
+          const event = more() ? this.#peek() : null;
+          if (event !== null && event.at_ms <= until_ms) {
+            this.#step(event);
             return;
           }
           end();
@@ -126,9 +127,8 @@ export class SimScheduler {
     });
   }
 
-  #step(): void {
-    const event = this.#peek()!;
-    if (event === this.#heap[0]) this.#pop();
+  #step(event: SimEvent): void {
+    if (event === this.#heap.top) this.#heap.pop();
     if (event.at_ms > this.#now_ms) this.#moment = this.steps;
     else if (this.steps - this.#moment > STEPS_IN_A_MOMENT_MAX)
       throw new Error('time stands still: a loop without an end');
@@ -154,46 +154,10 @@ export class SimScheduler {
     return null;
   }
 
-  // ----------------------------------------------------------------------------------------------------------- binary heap
-
   #peekHeap(): SimEvent | null {
-    while (this.#heap.length > 0) {
-      const top = this.#heap[0]!;
-      if (top.run !== null) return top;
-      this.#pop();
-    }
-    return null;
-  }
-
-  #push(event: SimEvent): void {
     const heap = this.#heap;
-    let at = heap.length;
-    heap.push(event);
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      if (!before(event, heap[parent]!)) break;
-      heap[at] = heap[parent]!;
-      at = parent;
-    }
-    heap[at] = event;
-  }
-
-  #pop(): SimEvent {
-    const heap = this.#heap;
-    const top = heap[0]!;
-    const last = heap.pop()!;
-    if (heap.length === 0) return top;
-    let at = 0;
-    for (;;) {
-      let child = 2 * at + 1;
-      if (child >= heap.length) break;
-      if (child + 1 < heap.length && before(heap[child + 1]!, heap[child]!)) child++;
-      if (!before(heap[child]!, last)) break;
-      heap[at] = heap[child]!;
-      at = child;
-    }
-    heap[at] = last;
-    return top;
+    while (heap.top?.run === null) heap.pop();
+    return heap.top;
   }
 }
 
