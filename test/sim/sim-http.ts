@@ -92,7 +92,7 @@ export class SimHttp {
           act();
         });
       };
-      const url = new URL(request.url);
+      const url = placeOf(request.url);
       const late_ms = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
       this.#scheduler.after(this.#delay() + late_ms, () => {
         // Lines that are still down when it gets calm take what they hold with them.
@@ -141,18 +141,38 @@ export class SimHttp {
   }
 }
 
-async function answer(node: ClusterNode, request: HttpRequest, url: URL): Promise<HttpResponse> {
-  const path = request.url.slice(request.url.indexOf('/', 8));
+interface Place {
+  readonly hostname: string;
+  /** With the query. */
+  readonly path: string;
+}
+
+/** All nodes listen at port 80. */
+function placeOf(url: string): Place {
+  const [, hostname, path] = /^http:\/\/([^:/]+)(?::80)?(\/.*)$/s.exec(url) ?? [];
+  if (hostname === undefined || path === undefined) throw new Error(`${url} is no address of a simulated node`);
+  return { hostname, path };
+}
+
+/** A name that is made anew has to be looked up among all strings before it can be a key. */
+const LOWER_CASE = new Map<string, string>();
+
+function lowerCase(name: string): string {
+  if (!LOWER_CASE.has(name)) LOWER_CASE.set(name, name.toLowerCase());
+  return LOWER_CASE.get(name)!;
+}
+
+async function answer(node: ClusterNode, request: HttpRequest, { hostname, path }: Place): Promise<HttpResponse> {
   if (path === '/v1/cluster') return json(node, await node.admin.cluster(1_000));
-  if (url.pathname === '/v1/cluster/map') return json(node, await node.admin.map(null, null, 1_000));
+  if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map(null, null, 1_000));
   const response = await handleApi(node.kv, {
     method: request.method,
     url: path,
-    headers: { ...request.headers, host: url.host },
+    headers: { ...request.headers, host: hostname },
     body: Buffer.from(request.body ?? Buffer.alloc(0)),
   });
   const headers: Record<string, string> = {};
-  for (const [name, value] of Object.entries(response.headers)) headers[name.toLowerCase()] = String(value);
+  for (const name in response.headers) headers[lowerCase(name)] = String(response.headers[name]);
   return { status: response.status, headers, body: response.body };
 }
 

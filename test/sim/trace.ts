@@ -22,8 +22,7 @@ export class Trace {
     if (what.includes(CHECKOUT)) throw new Error(`a trace names the checkout: ${what}`);
     const line = `${this.#scheduler.now_ms.toFixed(3)} ${who} ${what}`;
     this.count++;
-    this.#hash.update(line);
-    this.#hash.update('\n');
+    this.#hash.update(`${line}\n`);
     this.#lines.push(line);
     if (!this.#keepAll && this.#lines.length > 2 * TAIL_LINES) this.#lines.splice(0, TAIL_LINES);
   }

@@ -75,10 +75,26 @@ class SimFile {
     return image;
   }
 
+  /** The same for who only reads it. Most files have not changed since their last sync: those are not copied. */
+  durableToRead(): Buffer {
+    if (this.changes.length > 0 || this.#unwritten.size > 0) return this.durable();
+    this.#shared = true;
+    return this.bytes();
+  }
+
+  /** A copy of what there is of these. */
+  read(from: number, end: number): Buffer {
+    const length = Math.min(end, this.length) - from;
+    if (length <= 0) return NOTHING;
+    const bytes = Buffer.allocUnsafe(length);
+    this.#content.copy(bytes, 0, from, from + length);
+    return bytes;
+  }
+
   write(bytes: Uint8Array, offset: number): void {
     const end = offset + bytes.length;
     this.#touch(offset, end);
-    const before = Buffer.from(this.bytes().subarray(offset, end));
+    const before = this.read(offset, end);
     this.#reserve(end);
     this.#content.set(bytes, offset);
     this.changes.push({ kind: 'write', offset, bytes: Buffer.from(bytes), lengthBefore: this.length, before });
@@ -87,7 +103,7 @@ class SimFile {
 
   truncate(length: number): void {
     this.#touch(length, this.length);
-    const before = Buffer.from(this.bytes().subarray(length));
+    const before = this.read(length, this.length);
     this.#reserve(length);
     this.#content.fill(0, Math.min(length, this.length), this.#content.length);
     this.changes.push({ kind: 'truncate', length, lengthBefore: this.length, before });
@@ -118,7 +134,7 @@ class SimFile {
       if (before === undefined) continue;
       this.#unwritten.delete(block);
       const offset = block * BLOCK_BYTES;
-      const bytes = Buffer.from(this.bytes().subarray(offset, offset + BLOCK_BYTES));
+      const bytes = this.read(offset, offset + BLOCK_BYTES);
       this.changes.push({ kind: 'write', offset, bytes, lengthBefore: this.length, before });
     }
   }
@@ -241,7 +257,7 @@ export class SimDisk implements LogFiles {
 
   /** The least that a power cut would leave of it now: what is synced, and no name of what was removed. */
   leastLeft(): DiskCopy {
-    return new Map([...this.#files].map(([name, file]) => [name, file.durable()]));
+    return new Map([...this.#files].map(([name, file]) => [name, file.durableToRead()]));
   }
 
   /** The copy, and nothing else, is what is there, durably (F26). No process may run. */
@@ -382,11 +398,7 @@ export class SimDisk implements LogFiles {
     return {
       sizeBytes: () => alive().length,
       read: (offset, length) => {
-        const bytes = Buffer.from(
-          alive()
-            .bytes()
-            .subarray(offset, offset + length),
-        );
+        const bytes = alive().read(offset, offset + length);
         this.bytesRead += bytes.length;
         return bytes;
       },

@@ -55,12 +55,14 @@ export class DurableLog {
       this.#groups.set(id, group);
     }
     if (hardState !== null) {
-      const { term, vote, commit } = hardState;
-      Object.assign(group, { term, vote, commit });
+      group.term = hardState.term;
+      group.vote = hardState.vote;
+      group.commit = hardState.commit;
     }
     const first = entries[0];
     if (first === undefined) return;
-    group.terms.length = Math.max(0, Math.min(group.terms.length, first.index - 1 - group.base));
+    const kept = Math.max(0, first.index - 1 - group.base);
+    if (kept < group.terms.length) group.terms.length = kept;
     for (const entry of entries) group.terms.push(entry.term);
   }
 
@@ -161,10 +163,9 @@ export class DurableLog {
   }
 
   holds(id: GroupId, index: number, term: number): boolean {
-    const former = this.#former.flatMap((one) => (one.id === id ? [one.group] : []));
+    const has = ({ base, terms }: DurableGroup): boolean => index <= base || terms[index - base - 1] === term;
     const now = this.#groups.get(id);
-    const books = now === undefined ? former : [now, ...former];
-    return books.some(({ base, terms }) => index <= base || terms[index - base - 1] === term);
+    return (now !== undefined && has(now)) || this.#former.some((one) => one.id === id && has(one.group));
   }
 }
 

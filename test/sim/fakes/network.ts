@@ -94,7 +94,9 @@ const RECALLED_MAX = 6;
 /** Half of those that come again are among so many of the last: they are the most likely to be of the same move. */
 const RECENT = 4;
 
-interface Direction {
+export interface Direction {
+  readonly from: NodeId;
+  readonly to: NodeId;
   readonly random: SimRandom;
   /** Where in the range of delays this link lies. */
   readonly share: number;
@@ -223,7 +225,16 @@ export class SimNetwork {
   // ------------------------------------------------------------------------------------- for transports and connections
 
   blocked(a: NodeId, b: NodeId): boolean {
-    return this.#deadHosts.has(a) || this.#deadHosts.has(b) || this.#direction(a, b).blocked;
+    return this.isCut(this.#direction(a, b));
+  }
+
+  /** For who asks at every frame, and keeps the answer. */
+  direction(a: NodeId, b: NodeId): Readonly<Direction> {
+    return this.#direction(a, b);
+  }
+
+  isCut({ from, to, blocked }: Readonly<Direction>): boolean {
+    return blocked || (this.#deadHosts.size > 0 && (this.#deadHosts.has(from) || this.#deadHosts.has(to)));
   }
 
   endpointAt(address: string): SimTransport | null {
@@ -314,13 +325,12 @@ export class SimNetwork {
   }
 
   delay_ms(a: NodeId, b: NodeId): number {
-    const { random, share } = this.#direction(a, b);
-    const { delayMin_ms, delayMax_ms } = this.#faults;
-    return (delayMin_ms + share * (delayMax_ms - delayMin_ms)) * (0.5 + random.next());
+    return this.delayOf_ms(this.#direction(a, b));
   }
 
-  randomOf(a: NodeId, b: NodeId): SimRandom {
-    return this.#direction(a, b).random;
+  delayOf_ms({ random, share }: Readonly<Direction>): number {
+    const { delayMin_ms, delayMax_ms } = this.#faults;
+    return (delayMin_ms + share * (delayMax_ms - delayMin_ms)) * (0.5 + random.next());
   }
 
   /** For the jitter of a node's own back-off. */
@@ -332,7 +342,7 @@ export class SimNetwork {
     const known = this.#directions.get(a)?.get(b);
     if (known !== undefined) return known;
     const random = this.#random.fork(`${a}>${b}`);
-    const direction: Direction = { random, share: random.next(), blocked: false, dials_ms: 0 };
+    const direction: Direction = { from: a, to: b, random, share: random.next(), blocked: false, dials_ms: 0 };
     const from = this.#directions.get(a) ?? new Map<NodeId, Direction>();
     this.#directions.set(a, from.set(b, direction));
     return direction;

@@ -4,7 +4,7 @@
  */
 import { Channel, type Timer } from '../../../src/raft/index.js';
 import { DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
-import type { SimNetwork } from './network.js';
+import type { Direction, SimNetwork } from './network.js';
 import type { SimTransport } from './sim-transport.js';
 
 const FRAME_OVERHEAD_BYTES = 64;
@@ -22,6 +22,8 @@ interface Ends {
 
 export class SimConnection {
   readonly #network: SimNetwork;
+  readonly #forth: Readonly<Direction>;
+  readonly #back: Readonly<Direction>;
   readonly from: SimTransport;
   readonly to: SimTransport;
   readonly fromShown: Identity;
@@ -39,6 +41,8 @@ export class SimConnection {
 
   constructor({ network, from, to, fromShown, toShown }: Ends) {
     this.#network = network;
+    this.#forth = network.direction(from.self, to.self);
+    this.#back = network.direction(to.self, from.self);
     this.from = from;
     this.to = to;
     this.fromShown = fromShown;
@@ -55,7 +59,7 @@ export class SimConnection {
     this.#watchStall();
     const network = this.#network;
     const { faults, stats } = network;
-    const random = network.randomOf(this.from.self, this.to.self);
+    const { random } = this.#forth;
     const unordered = faults.unordered.includes(channel);
     if (random.chance(faults.reset)) {
       stats.resets++;
@@ -75,7 +79,7 @@ export class SimConnection {
     const arrival_ms =
       heldUp_ms === null
         ? this.#arrival_ms(channel, held || late, held ? HELD_MS : faults.reorder_ms)
-        : network.scheduler.now_ms + heldUp_ms + network.delay_ms(this.from.self, this.to.self);
+        : network.scheduler.now_ms + heldUp_ms + network.delayOf_ms(this.#forth);
     this.#at(arrival_ms, () => {
       this.#inFlight_bytes[channel]! -= bytes;
       if (!lost) this.#deliver(channel, frame);
@@ -93,16 +97,15 @@ export class SimConnection {
   #torn(channel: Channel, frame: Uint8Array): Uint8Array {
     const { faults } = this.#network;
     if (channel !== Channel.Rpc || faults.torn === 0) return frame;
-    const random = this.#network.randomOf(this.from.self, this.to.self);
+    const { random } = this.#forth;
     return random.chance(faults.torn) ? (faults.tear(frame, random) ?? frame) : frame;
   }
 
   /** In the channel's order, or `late`: past those that follow. */
   #arrival_ms(channel: Channel, late: boolean, late_ms: number): number {
     const network = this.#network;
-    const [a, b] = [this.from.self, this.to.self];
-    const at_ms = network.scheduler.now_ms + network.delay_ms(a, b);
-    if (late) return at_ms + network.randomOf(a, b).between(0, late_ms);
+    const at_ms = network.scheduler.now_ms + network.delayOf_ms(this.#forth);
+    if (late) return at_ms + this.#forth.random.between(0, late_ms);
     this.#lastArrival_ms[channel] = Math.max(at_ms, this.#lastArrival_ms[channel]!);
     return this.#lastArrival_ms[channel];
   }
@@ -110,7 +113,7 @@ export class SimConnection {
   #at(at_ms: number, arrive: () => void): void {
     const network = this.#network;
     network.scheduler.at(at_ms, () => {
-      if (this.#stuck.length > 0 || network.blocked(this.from.self, this.to.self)) this.#stuck.push(arrive);
+      if (this.#stuck.length > 0 || network.isCut(this.#forth)) this.#stuck.push(arrive);
       else arrive();
     });
   }
@@ -128,7 +131,7 @@ export class SimConnection {
     }
     this.#network.stats.delivered++;
     this.to.clock.run(() => {
-      if (this.toOpen) this.to.receive(this, channel, Buffer.from(frame.buffer, frame.byteOffset, frame.byteLength));
+      if (this.toOpen) this.to.receive(this, channel, asBuffer(frame));
     });
   }
 
@@ -136,10 +139,9 @@ export class SimConnection {
   unblock(): void {
     if (this.#stuck.length === 0 || this.#draining) return;
     this.#draining = true;
-    const [a, b] = [this.from.self, this.to.self];
-    this.#network.scheduler.after(this.#network.delay_ms(a, b), () => {
+    this.#network.scheduler.after(this.#network.delayOf_ms(this.#forth), () => {
       this.#draining = false;
-      if (this.#network.blocked(a, b)) return;
+      if (this.#network.isCut(this.#forth)) return;
       const stuck = this.#stuck;
       this.#stuck = [];
       for (const arrive of stuck) arrive();
@@ -185,10 +187,12 @@ export class SimConnection {
   }
 
   #silent(): boolean {
-    const [a, b] = [this.from.self, this.to.self];
-    return this.#network.blocked(a, b) || this.#network.blocked(b, a) || this.to.clock.paused;
+    return this.#network.isCut(this.#forth) || this.#network.isCut(this.#back) || this.to.clock.paused;
   }
 }
+
+const asBuffer = (bytes: Uint8Array): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 function limitOf(channel: Channel): number {
   const { raft_bytes, rpc_bytes, snapshot_bytes } = DEFAULT_LIMITS.queue;
