@@ -12,6 +12,7 @@ import { Replica } from '../../../src/raft/runtime/replica.js';
 import { standIn, withStandIns } from '../stand-in.js';
 import type { CompleteReads } from './complete-reads.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from './invariant.js';
+import { WaitingReads } from './waiting-reads.js';
 
 export interface QueueLimits {
   readonly maxInflightMessages: number;
@@ -52,8 +53,7 @@ export class BoundedQueues implements Invariant {
   /** By group: the biggest entry that a leader has had, and how far that was looked at. */
   readonly #biggest = new Map<number, { bytes: number; seen: number }>();
   #next_ms = 0;
-  /** When each read was asked that still waits, the oldest first. */
-  readonly #reads = new WeakMap<Replica, Set<{ readonly asked_ms: number }>>();
+  readonly #reads = new WeakMap<Replica, WaitingReads>();
   /** The fullest that each has been, for the test that anything fills them at all. */
   readonly peaks = { inflightMessages: 0, inflightBytes: 0, uncommittedBytes: 0, refusedReads: 0 };
 
@@ -132,8 +132,16 @@ export class BoundedQueues implements Invariant {
 
   /** When the oldest read was asked that still waits at this replica; null: none does. */
   oldestRead_ms(replica: Replica): number | null {
-    for (const { asked_ms } of this.#reads.get(replica) ?? []) return asked_ms;
-    return null;
+    return this.#reads.get(replica)?.oldest_ms ?? null;
+  }
+
+  #readsAt(replica: Replica): WaitingReads {
+    let reads = this.#reads.get(replica);
+    if (reads === undefined) {
+      reads = new WaitingReads(() => this.peaks.refusedReads++);
+      this.#reads.set(replica, reads);
+    }
+    return reads;
   }
 
   /** Stands in front of each replica's reads while `run` runs: how many wait there? `complete` judges what they are served from. */
@@ -143,28 +151,17 @@ export class BoundedQueues implements Invariant {
     complete: CompleteReads,
     run: () => Promise<T>,
   ): Promise<T> {
-    const { peaks } = this;
-    const reads = this.#reads;
+    const self = this;
     return withStandIns(run, [
       standIn(
         Replica.prototype,
         'read',
         (read) =>
           function (this: Replica, waiter): void {
-            const waiting = reads.get(this) ?? new Set();
-            reads.set(this, waiting);
-            const own = { asked_ms: now_ms() };
-            const served = complete.asked(this);
-            const answered = (how: 'ready' | 'refused'): void => {
-              waiting.delete(own);
-              if (how === 'refused') peaks.refusedReads++;
-              else served();
-              waiter[how]();
-            };
-            waiting.add(own);
-            read.call(this, { ready: () => answered('ready'), refused: () => answered('refused') });
-            if (waiting.size > READS_MAX)
-              failed(`queues are bounded: ${waiting.size} reads wait at a replica of ${nameOf(this.group)}`);
+            const waiting = self.#readsAt(this);
+            read.call(this, waiting.add(now_ms(), waiter, complete.asked(this)));
+            if (waiting.count > READS_MAX)
+              failed(`queues are bounded: ${waiting.count} reads wait at a replica of ${nameOf(this.group)}`);
           },
       ),
     ]);
