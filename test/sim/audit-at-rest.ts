@@ -1,7 +1,7 @@
 /** What must hold of a cluster that has come to rest: of its owners, members, logs and rows. */
 import { IDEMPOTENCY_LIFE_MS, type KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRow } from '../../src/raft/index.js';
-import { type ControllerStateMachine, eachSlot, groupsOf } from '../../src/shardctrl/index.js';
+import { type ControllerStateMachine, groupsOf } from '../../src/shardctrl/index.js';
 import { SIM_EPOCH_ms } from './fakes/clock.js';
 import type { SimEngine } from './fakes/sim-engine-handle.js';
 import { FinalVerification } from './final-verification.js';
@@ -121,9 +121,11 @@ function askTheOwners({ cluster, fail }: Run): void {
   const newest = newestMap(nodes);
   for (const { id, node } of nodes) {
     for (const shard of newest?.shards ?? []) {
-      for (const slot of eachSlot(shard.slots)) {
-        const asked = node!.maps.ownerOf(slot);
-        if (asked !== shard.id) return fail(`${id} asks s${asked} for slot ${slot}, which s${shard.id} owns`);
+      for (const [first, last] of shard.slots) {
+        for (let slot = first; slot <= last; slot++) {
+          const asked = node!.maps.ownerOf(slot);
+          if (asked !== shard.id) return fail(`${id} asks s${asked} for slot ${slot}, which s${shard.id} owns`);
+        }
       }
     }
   }

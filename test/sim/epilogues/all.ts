@@ -4,11 +4,8 @@ import type { Epilogue, Stage } from './epilogue.js';
 
 const EPILOGUES: readonly Epilogue[] = [
   // The log.
-
   // Consensus and the runtime.
-
   // The controller.
-
   // The store, the server and the client.
 ];
 

@@ -16,14 +16,23 @@ export interface CoreListener {
   said(core: RaftCore, ready: Ready): void;
 }
 
-export const overhearingCores = <T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> =>
-  withStandIns(run, [
+export function overhearingCores<T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> {
+  // Bound once: looking them up in objects of a dozen classes, for each message, costs as much as most of them do.
+  const hearers = listeners.flatMap((listener) => listener.heard?.bind(listener) ?? []);
+  const readers = listeners.map((listener) => listener.said.bind(listener));
+  return withStandIns(run, [
     before(RaftCore.prototype, 'readIndex', function (context) {
       for (const listener of listeners) listener.asked?.(this, context);
     }),
-    before(RaftCore.prototype, 'step', function (message) {
-      for (const listener of listeners) listener.heard?.(this, message);
-    }),
+    standIn(
+      RaftCore.prototype,
+      'step',
+      (step) =>
+        function (this: RaftCore, message) {
+          for (const heard of hearers) heard(this, message);
+          return step.call(this, message);
+        },
+    ),
     standIn(
       RaftCore.prototype,
       'proposeConfChange',
@@ -40,11 +49,12 @@ export const overhearingCores = <T>(listeners: readonly CoreListener[], run: () 
       (ready) =>
         function (this: RaftCore) {
           const output = ready.call(this);
-          for (const listener of listeners) listener.said(this, output);
+          for (const said of readers) said(this, output);
           return output;
         },
     ),
   ]);
+}
 
 /** A majority of each half of a joint configuration (section 4.3). Not the product's own count: that is what is judged. */
 export const isQuorum = ({ voters, outgoing }: ConfState, counts: (id: number) => boolean): boolean =>

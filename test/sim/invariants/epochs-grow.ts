@@ -12,11 +12,16 @@ export interface MapHolder {
 
 export class EpochsGrow {
   readonly #watched = new WeakSet<object>();
+  /** Of each holder, as of the last look, which is after every step. */
+  readonly #nodes: MapHolder['node'][] = [];
   #wrong: string | null = null;
 
   /** null: holds. */
   check(holders: readonly MapHolder[]): string | null {
-    for (const { id, node } of holders) {
+    for (let i = 0; i < holders.length; i++) {
+      const { id, node } = holders[i]!;
+      if (node === this.#nodes[i]) continue;
+      this.#nodes[i] = node;
       if (node === null || this.#watched.has(node.maps)) continue;
       this.#watched.add(node.maps);
       this.#watch(id, node.maps);

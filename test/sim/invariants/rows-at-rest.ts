@@ -86,10 +86,12 @@ class Sheet {
       const fault = this.#control.decodeBlock(key[1]!, value);
       if (fault !== null) this.#wrong.push(fault);
     }
+    let before = NOWHERE;
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const place = placeOf(slot);
-      // Most slots have never been here.
-      if (place === NOWHERE && this.#control.state[slot] === SlotState.None && this.#control.isUnmoved(slot)) continue;
+      // Neighbours mostly have had the same fate.
+      if (slot > 0 && place === before && this.#saysAsBefore(slot)) continue;
+      before = place;
       const { state, outcome, move, floor, freezeRound, barredRound } = place;
       const due = [STATES[state], OUTCOMES[outcome], move, floor, freezeRound, barredRound];
       const control = this.#control;
@@ -106,6 +108,18 @@ class Sheet {
         return;
       }
     }
+  }
+
+  #saysAsBefore(slot: number): boolean {
+    const { state, outcome, move, floor, freezeRound, barredRound } = this.#control;
+    return (
+      state[slot] === state[slot - 1] &&
+      outcome[slot] === outcome[slot - 1] &&
+      move[slot] === move[slot - 1] &&
+      floor[slot] === floor[slot - 1] &&
+      freezeRound[slot] === freezeRound[slot - 1] &&
+      barredRound[slot] === barredRound[slot - 1]
+    );
   }
 
   #slot(slot: number, what: string): Slot {

@@ -4,7 +4,7 @@
  * left, and what its digest is, it asks the machine.
  */
 import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../src/kv/store/index.js';
-import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../src/shardctrl/index.js';
+import { SLOT_COUNT, type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../src/shardctrl/index.js';
 import {
   type Cell,
   cell,
@@ -46,17 +46,16 @@ export const STATES: Readonly<Record<PlaceState, SlotState>> = {
 const REFUSALS: ReadonlySet<string> = new Set(['stale', 'busy', 'round_over']);
 
 export class SlotReference {
-  readonly #places = new Map<number, Place>();
+  readonly #places = new Array<Place>(SLOT_COUNT).fill(NOWHERE);
   /** What the last accepted Freeze and Install of a move were answered. */
   readonly #receipts = new Map<string, string>();
 
   placeOf(slot: number): Place {
-    return this.#places.get(slot) ?? NOWHERE;
+    return this.#places[slot] ?? NOWHERE;
   }
 
   isBlank(): boolean {
-    for (const { state } of this.#places.values()) if (state !== 'none') return false;
-    return true;
+    return this.#places.every(({ state }) => state === 'none');
   }
 
   /** To be asked before the command is applied; costs something for pages and installs only. */
@@ -100,23 +99,18 @@ export class SlotReference {
   }
 
   #init(slots: SlotRanges, answer: KvResult): string | null {
-    const places = [...each(slots)].map((slot) => this.placeOf(slot));
+    const places = each(slots).map((slot) => this.placeOf(slot));
     const due = places.every(({ state, floor }) => state === places[0]!.state && floor === 0) ? 'ok' : 'stale';
     if (due !== answer.kind) return `answered ${answer.kind}, the table says ${due}`;
     if (due === 'ok') {
       const owned: Place = { ...NOWHERE, state: 'own' };
-      for (const slot of each(slots)) this.#places.set(slot, owned);
+      for (const slot of each(slots)) this.#places[slot] = owned;
     }
     return null;
   }
 
   #step(command: MoveCommand, answer: KvResult, before: Before): string | null {
-    const round = 'round' in command ? command.round : 0;
-    const cells: [slot: number, cell: Cell][] = [];
-    for (const slot of each(command.slots)) {
-      const purged = !before.filled.has(slot);
-      cells.push([slot, cell(this.placeOf(slot), { kind: command.kind, move: command.move, round, purged })]);
-    }
+    const cells = this.#cells(command, before);
     const { answer: due, next } = cells[0]![1];
     if (cells.some(([, other]) => other.answer !== due || (other.next === null) !== (next === null))) {
       return REFUSALS.has(answer.kind) ? null : `slots out of step, answered ${answer.kind}: it must be refused`;
@@ -125,11 +119,29 @@ export class SlotReference {
       return answer.kind === 'mismatch' ? null : `answered ${answer.kind}, but digests differ`;
     }
     if (due !== answer.kind) {
-      const [slot] = cells[0]!;
+      const slot = cells[0]![0][0]!;
       return `answered ${answer.kind}, the table says ${due} (slot ${slot} is at ${JSON.stringify(this.placeOf(slot))})`;
     }
-    for (const [slot, { next: place }] of cells) if (place !== null) this.#places.set(slot, place);
+    for (const [slots, { next: place }] of cells)
+      if (place !== null) for (const slot of slots) this.#places[slot] = place;
     return this.#receipt(command, answer, next !== null);
+  }
+
+  /** Neighbours that stand alike share one cell, and then the place that it gives them. */
+  #cells(command: MoveCommand, { filled }: Before): [slots: number[], cell: Cell][] {
+    const round = 'round' in command ? command.round : 0;
+    const cells: [slots: number[], cell: Cell][] = [];
+    let place: Place | null = null;
+    let purged = false;
+    for (const slot of each(command.slots)) {
+      if (this.placeOf(slot) !== place || !filled.has(slot) !== purged) {
+        place = this.placeOf(slot);
+        purged = !filled.has(slot);
+        cells.push([[], cell(place, { kind: command.kind, move: command.move, round, purged })]);
+      }
+      cells[cells.length - 1]![0].push(slot);
+    }
+    return cells;
   }
 
   /** A repetition is told what the first was told. */
@@ -145,27 +157,32 @@ export class SlotReference {
   /** PURGING ends where nothing is left, and only in a batch of its own move. */
   #endPurge(slots: SlotRanges, move: number, machine: MachineView): void {
     const filled = new Set(machine.slotStats(slots).map(({ slot }) => slot));
+    const ended = new Map<Place, Place>();
     for (const slot of each(slots)) {
       const place = this.placeOf(slot);
       if (place.state !== 'purging' || place.move !== move || filled.has(slot)) continue;
-      this.#places.set(slot, { ...place, state: 'none', move: 0 });
+      if (!ended.has(place)) ended.set(place, { ...place, state: 'none', move: 0 });
+      this.#places[slot] = ended.get(place)!;
     }
   }
 
   #compare(slots: SlotRanges, machine: MachineView): string | null {
     for (const slot of each(slots)) {
       const { state, move, floor } = this.placeOf(slot);
+      if (machine.stateOf(slot) === STATES[state] && machine.moveOf(slot) === move && machine.floorOf(slot) === floor)
+        continue;
       const found = [machine.stateOf(slot), machine.moveOf(slot), machine.floorOf(slot)];
       const due = [STATES[state], move, floor];
-      if (found.some((value, i) => value !== due[i]))
-        return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${due.join(', ')}`;
+      return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${due.join(', ')}`;
     }
     return null;
   }
 }
 
-function* each(slots: SlotRanges): Generator<number, void, void> {
-  for (const [first, last] of slots) for (let slot = first; slot <= last; slot++) yield slot;
+function each(slots: SlotRanges): number[] {
+  const all: number[] = [];
+  for (const [first, last] of slots) for (let slot = first; slot <= last; slot++) all.push(slot);
+  return all;
 }
 
 function describe(command: Exclude<KvCommand, { readonly key: Uint8Array }>): string {

@@ -139,6 +139,7 @@ export class Watch {
   /** What is violated, or null. */
   check(now_ms: number): string | null {
     const changed = this.#moved();
+    if (changed === null && now_ms < this.#next_ms) return null;
     for (const view of changed ?? []) {
       if (view.elected) this.#onLeader(view, 'elected');
       else if (view.campaigns) this.#onLeader(view, 'campaigns');
