@@ -3,7 +3,7 @@
  * `ControllerStateMachine.apply` while a simulation runs, and is told of every command of a move that a shard applies.
  *
  *   a plan begins  not what was only to be shown, nor by itself where that is not allowed, nor in place of one that has moved something; its
- *                  weights and places are those asked for
+ *                  weights and places are those asked for, and its sources own what they are to give
  *   start_batch    not while the plan is paused or ends
  *   publish        what its receipt says is what the source was frozen with and the destination has installed (invariant 8); nothing else
  *                  of that source was frozen meanwhile, unless it was to be thawed or undone by then (F62)
@@ -43,7 +43,7 @@ import {
 } from '../../../src/shardctrl/index.js';
 import { standIn, withStandIns } from '../stand-in.js';
 import type { Place } from './guards-table.js';
-import { arrivedFault, begunFault, ownersFault, reshardFault } from './shares.js';
+import { arrivedFault, begunFault, ownersFault, reshardFault, sourcesFault } from './shares.js';
 
 export interface BooksOptions {
   readonly now_ms: () => number;
@@ -296,7 +296,9 @@ export class Books {
     if (plan.max_pause_ms === SHOWN_ONLY_PAUSE_MS) return `plan ${plan.id} was only to be shown`;
     if (asked.kind === 'balance' && asked.auto && !machine.settings().balance.auto)
       return `plan ${plan.id} balances by itself, which nobody has allowed`;
-    const wrong = asked.kind === 'reshard' ? begunFault({ before, after: machine.map()!, asked }) : null;
+    const wrong =
+      sourcesFault(before, plan.moves) ??
+      (asked.kind === 'reshard' ? begunFault({ before, after: machine.map()!, asked }) : null);
     if (wrong !== null) return wrong;
     // There was nothing to do: that must be true.
     if (plan.status === 'done') return endFault(machine.map()!, plan, course);

@@ -14,7 +14,15 @@ import {
   unionSlots,
 } from '../../../src/shardctrl/index.js';
 import { MemoryController } from '../../shardctrl/memory-controller.js';
-import { begunFault, ownersFault, type Reshard, type ReshardCommand, reshardFault, shownFault } from './shares.js';
+import {
+  begunFault,
+  ownersFault,
+  type Reshard,
+  type ReshardCommand,
+  reshardFault,
+  shownFault,
+  sourcesFault,
+} from './shares.js';
 
 const COMMAND: ReshardCommand = {
   kind: 'reshard',
@@ -87,6 +95,13 @@ describe('what has changed hands', () => {
     expect(ownersFault(before, before, moves)).toMatch('slot 0 is with s1');
     expect(ownersFault(before, moved(after, [move(2, 1, 9_000, 9_000)]), moves)).toMatch('slot 9000 is with s1');
     expect(ownersFault(before, after, [...moves, ...moves])).toMatch('slot 0 has moved from s1, it was with s2');
+  });
+
+  it('is taken only from who owns it, and once', () => {
+    const before = mapOf({ 1: FIRST, 2: SECOND });
+    expect(sourcesFault(before, [move(1, 2, 0, 9), move(2, 1, HALF, HALF)])).toBeNull();
+    expect(sourcesFault(before, [move(1, 2, HALF - 1, HALF)])).toMatch(`s1 is to give ${HALF},`);
+    expect(sourcesFault(before, [move(1, 2, 0, 9), move(1, 2, 9, 10)])).toMatch('s1 is to give 9,');
   });
 });
 

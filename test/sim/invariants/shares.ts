@@ -2,7 +2,7 @@
  * What a plan has to come to, by what was asked for and by the map of before. Said once more without the product's planner:
  * which slots go is for the planner to say, but not this.
  *
- *   any plan   what its moves have brought about is all that has changed hands
+ *   any plan   it takes slots only from who owns them; what its moves have brought about is all that has changed hands
  *   reshard    as many shards as were asked for, with the weights that were asked for; what is excluded has what it had; shards
  *              that are made keep away from excluded nodes, and their replicas from each other; no slot has moved that has not
  *              come to another shard. And of what is shared out among the others, by weight:
@@ -29,6 +29,7 @@ import {
   type SlotMove,
   type SlotRanges,
   shardName,
+  subtractSlots,
 } from '../../../src/shardctrl/index.js';
 
 export type ReshardCommand = Extract<CheckedCommand, { kind: 'reshard' }>;
@@ -76,6 +77,18 @@ function ownersOf({ shards }: ShardMap): Int32Array {
   const owners = new Int32Array(SLOT_COUNT);
   for (const { id, slots } of shards) for (const [first, last] of slots) owners.fill(id, first, last + 1);
   return owners;
+}
+
+/** As soon as it is begun: a move takes only what its source owns, and no other move takes that. */
+export function sourcesFault(before: ShardMap, moves: readonly SlotMove[]): string | null {
+  const left = new Map(before.shards.map(({ id, slots }) => [id, slots]));
+  for (const { from, slots } of moves) {
+    const owned = left.get(from) ?? NO_SLOTS;
+    const foreign = subtractSlots(slots, owned);
+    if (foreign.length > 0) return `${shardName(from)} is to give ${formatSlots(foreign)}, which it does not have`;
+    left.set(from, subtractSlots(owned, slots));
+  }
+  return null;
 }
 
 export function ownersFault(
