@@ -13,13 +13,16 @@ export const HEADER_BYTES = 11;
 export const requestedMethod = (frame: Uint8Array): number | null =>
   frame[KIND_AT] === REQUEST ? frame[METHOD_AT]! : null;
 
+/** Of a request whose arguments are packed (json-rpc.ts). */
+export const bodyOf = (frame: Uint8Array): unknown => unpack(Buffer.from(frame.subarray(HEADER_BYTES)));
+
 /** The command to install what this move has copied, of any of its rounds, on its way from shard to shard. */
 export const isInstallOf = (frame: Uint8Array, move: number): boolean => isStepOf(frame, move, ['install']);
 
 /** A step of this move, of one of these kinds, on its way to its destination. */
 export function isStepOf(frame: Uint8Array, move: number, kinds: readonly KvCommand['kind'][]): boolean {
   if (requestedMethod(frame) !== Method.Page) return false;
-  const { commands } = unpack(Buffer.from(frame.subarray(HEADER_BYTES))) as { commands: readonly Uint8Array[] };
+  const { commands } = bodyOf(frame) as { commands: readonly Uint8Array[] };
   return commands.some((bytes) => {
     const decoded = decodeCommand(bytes);
     if (!('command' in decoded)) return false;

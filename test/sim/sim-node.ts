@@ -120,6 +120,8 @@ export class SimNode {
   #slept_ms = 0;
   #lives = 0;
   #relocations = 0;
+  /** null: those that it began with. */
+  #labels: SimNodeOptions['labels'] | null = null;
   readonly #crashListeners = new Set<() => void>();
   /** The next failure to go on is what was asked for. */
   #doomed = false;
@@ -279,8 +281,9 @@ export class SimNode {
       if (alive()) this.#endItself(error);
     };
     log.onFailure(fatal);
+    const labels = this.#labels ?? this.#options.labels;
     const setup: NodeSetup = {
-      self: { id, http: `${id}:80`, peer: address, labels: this.#options.labels, incarnation: this.#incarnation },
+      self: { id, http: `${id}:80`, peer: address, labels, incarnation: this.#incarnation },
       clusterId: this.#clusterId,
       bootstrap: joins === null ? { ...bootstrap, nodes: new Map(founders) } : null,
       join: joins?.map((founder) => founders.get(founder)!) ?? [],
@@ -563,6 +566,13 @@ export class SimNode {
     founders.set(this.id, address);
     trace.add('nemesis', `${this.id} moves to ${address}`);
     this.crash('kill');
+  }
+
+  /** It is started again, and says that it stands elsewhere. */
+  relabel(labels: SimNodeOptions['labels']): void {
+    this.#labels = labels;
+    this.crash('kill');
+    this.start();
   }
 
   /**

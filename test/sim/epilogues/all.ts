@@ -1,11 +1,26 @@
 /** Every epilogue there is. Each is drawn by itself: a new one changes nothing for the seeds that do not draw it. */
 import { CALM_LIMIT_MS } from '../run.js';
+import { absentHeir } from './absent-heir.js';
+import { drainAmongNeighbours } from './drain-among-neighbours.js';
+import { drainToAvoided } from './drain-to-avoided.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { lateBalance } from './late-balance.js';
+import { lateLearner } from './late-learner.js';
+import { namedLeader } from './named-leader.js';
+import { slowNewcomer } from './slow-newcomer.js';
 
 const EPILOGUES: readonly Epilogue[] = [
   // The log.
   // Consensus and the runtime.
   // The controller.
+  lateBalance,
+  namedLeader,
+  slowNewcomer,
+  lateLearner,
+  absentHeir,
+  drainAmongNeighbours,
+  drainToAvoided,
+
   // The store, the server and the client.
 ];
 
