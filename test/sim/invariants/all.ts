@@ -5,6 +5,7 @@ import { SIM_EPOCH_ms, type SimScheduler } from '../fakes/clock.js';
 import { CALM, type SimNetwork } from '../fakes/network.js';
 import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import type { Fault } from '../faults.js';
+import { newestMap } from '../newest-map.js';
 import type { SimNode } from '../sim-node.js';
 import { AgreedTime } from './agreed-time.js';
 import { AnswersHaveAWay } from './answers-have-a-way.js';
@@ -38,6 +39,7 @@ import { LeadersStepDown } from './leaders-step-down.js';
 import { LogMatching } from './log-matching.js';
 import { NoCopyWhileFrozen } from './no-copy-while-frozen.js';
 import { NoFresherThanHeard } from './no-fresher-than-heard.js';
+import { NoSecondBeginning } from './no-second-beginning.js';
 import { OldMaps } from './old-maps.js';
 import { OneChangeAtATime } from './one-change-at-a-time.js';
 import { OneEffect } from './one-effect.js';
@@ -212,6 +214,7 @@ export class Invariants {
       new SettingsKept(failed),
       new UnknownStaysUnknown(failed),
       new AnswersHaveAWay(failed),
+      new NoSecondBeginning(() => newestMap(this.#options.nodes), failed),
       new TrueAbsences(() => this.#options.scheduler.now_ms, failed),
       new StampsKeepTime({
         true_ms: () => this.#true_ms(),
