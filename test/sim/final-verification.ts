@@ -12,6 +12,8 @@ export interface FinalVerificationOptions {
   /** One of those whose receipts are kept; null: there is none. */
   readonly plan: string | null;
   readonly nodes: readonly SimNode[];
+  /** Only this one; missing: all. */
+  readonly shard?: number;
 }
 
 const TIMEOUT_MS = 10_000;
@@ -28,9 +30,9 @@ export class FinalVerification {
   }
 
   begin(): void {
-    const { node, plan } = this.#options;
+    const { node, plan, shard } = this.#options;
     const admin = node.node!.admin;
-    const shards = node.node!.maps.map!.shards.map(({ id }) => `s${id}`);
+    const shards = shard === undefined ? node.node!.maps.map!.shards.map(({ id }) => `s${id}`) : [`s${shard}`];
     const clock = node.clock!;
     const look = (id: string): void => {
       void admin.verification(id, TIMEOUT_MS).then((answer) => {
@@ -45,6 +47,10 @@ export class FinalVerification {
         else this.#refusal = answer.error.detail;
       });
     });
+  }
+
+  get refused(): boolean {
+    return this.#refusal !== null;
   }
 
   get over(): boolean {

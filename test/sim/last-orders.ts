@@ -59,7 +59,7 @@ const isDismissed = ({ cluster }: Run, shard: number, node: string): boolean =>
   !cluster.node(node).node!.maps.membersOf(shard).includes(node);
 
 /** Until the node knows of it. */
-async function dismiss(run: Run, shard: number, node: string): Promise<void> {
+export async function dismiss(run: Run, shard: number, node: string): Promise<void> {
   const begun = await ask(run, (admin) => [
     admin.changeMembers(shardName(shard), { add: [], remove: [node] }, TIMEOUT_MS),
   ]);

@@ -177,6 +177,10 @@ export class SimNode {
     return this.#options.joins;
   }
 
+  get raft(): RaftSettings {
+    return this.#options.raft;
+  }
+
   get founder(): boolean {
     return this.joins === null;
   }
@@ -235,12 +239,12 @@ export class SimNode {
     return () => this.#crashListeners.delete(run);
   }
 
-  /** Returns before the process serves. Nothing happens where one runs; the run fails where it does not come up. */
-  start(): void {
-    this.#start().catch((error: Error) => this.#options.failed(`${this.id} does not start: ${error.stack}`));
+  /** Returns before the process serves. Nothing happens where one runs; the run fails where it does not come up. `settings`: of this life only. */
+  start(settings: Partial<RaftSettings> = {}): void {
+    this.#start(settings).catch((error: Error) => this.#options.failed(`${this.id} does not start: ${error.stack}`));
   }
 
-  async #start(): Promise<void> {
+  async #start(settings: Partial<RaftSettings>): Promise<void> {
     const { id, scheduler, network, random, trace, raft, journal, clockRate } = this.#options;
     const { bootstrap, founders, joins } = this.#options;
     const address = founders.get(id) ?? addressOf(id);
@@ -288,7 +292,7 @@ export class SimNode {
       bootstrap: joins === null ? { ...bootstrap, nodes: new Map(founders) } : null,
       join: joins?.map((founder) => founders.get(founder)!) ?? [],
       knownPeers: this.#knownPeers,
-      raft,
+      raft: { ...raft, ...settings },
       maxOperations: 10_000,
       inflightBytes: 64 * 1024 * 1024,
       journal,

@@ -1,17 +1,32 @@
 /** Every epilogue there is. Each is drawn by itself: a new one changes nothing for the seeds that do not draw it. */
 import { CALM_LIMIT_MS } from '../run.js';
 import { absentHeir } from './absent-heir.js';
+import { cancelledSlowCopy } from './cancelled-slow-copy.js';
 import { drainAmongNeighbours } from './drain-among-neighbours.js';
 import { drainToAvoided } from './drain-to-avoided.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { lateBalance } from './late-balance.js';
 import { lateLearner } from './late-learner.js';
+import { latePurges } from './late-purges.js';
+import { lostOrders } from './lost-orders.js';
 import { namedLeader } from './named-leader.js';
+import { overtakenLeader } from './overtaken-leader.js';
 import { slowNewcomer } from './slow-newcomer.js';
+import { snapshotOverBacklog } from './snapshot-over-backlog.js';
+import { startWithOldMap } from './start-with-old-map.js';
+import { verifiedWhileStalled } from './verified-while-stalled.js';
 
 const EPILOGUES: readonly Epilogue[] = [
   // The log.
   // Consensus and the runtime.
+  overtakenLeader,
+  verifiedWhileStalled,
+  snapshotOverBacklog,
+  cancelledSlowCopy,
+  latePurges,
+  lostOrders,
+  startWithOldMap,
+
   // The controller.
   lateBalance,
   namedLeader,

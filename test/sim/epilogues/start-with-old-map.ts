@@ -1,0 +1,45 @@
+/**
+ * A node is dismissed from a shard while its replica of the controller gets no entries: it hears of it from others, and removes its replica.
+ * Then it starts again, with the map of its own log, in which it is still a member. It must not make anything of that (F59;
+ * `invariants/no-second-beginning.ts`).
+ */
+import { MessageType } from '../../../src/raft/core/index.js';
+import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
+import { nameOf } from '../invariants/invariant.js';
+import { dismiss } from '../last-orders.js';
+import { newestMap } from '../newest-map.js';
+import { without } from '../raft-frames.js';
+import { CALM_LIMIT_MS } from '../run.js';
+import type { Epilogue } from './epilogue.js';
+import { wholeShards } from './whole-shards.js';
+
+/** It asks for the map every second, and then has it confirmed. */
+const REMOVAL_MS = 3_000;
+/** Enough to start, and to make a replica. */
+const START_MS = 500;
+
+export const startWithOldMap: Epilogue = {
+  name: 'start with an old map',
+  likelihood: 0.05,
+  async play(stage, random) {
+    const { cluster, network, until, fail } = stage;
+    const { members } = newestMap(cluster.nodes)!.controller;
+    const follows = (id: string): boolean => cluster.node(id).node?.host.get(CONTROLLER_GROUP)?.role === 'follower';
+    const places = wholeShards(stage, 3).flatMap(({ followers }) => followers.filter(({ node }) => follows(node)));
+    if (places.length === 0 || members.length < 3) return;
+    const { node: id, group } = random.pick(places);
+    const node = cluster.node(id);
+    network.filterRaft((frame, _from, to) =>
+      to === id ? without(frame, CONTROLLER_GROUP, ({ type }) => type === MessageType.Append) : frame,
+    );
+    await dismiss(stage, group, id);
+    if (await until(() => node.node?.host.knows(group) === false, REMOVAL_MS)) {
+      node.crash(random.pick(['kill', 'power-cut'] as const));
+      node.start();
+      await until(() => false, START_MS);
+    }
+    network.filterRaft(null);
+    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+      fail(`no order after ${id} has started with a map that gives it ${nameOf(group)}: ${cluster.describe()}`);
+  },
+};

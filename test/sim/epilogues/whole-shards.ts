@@ -1,0 +1,26 @@
+/** Where a scene takes a member away, or holds it up, all others must be there: it is played on shards that lack nothing. */
+import type { ShardMap } from '../../../src/shardctrl/index.js';
+import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
+import { newestMap } from '../newest-map.js';
+import type { Run } from '../run.js';
+
+export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
+  readonly leader: ReplicaView;
+  readonly followers: readonly ReplicaView[];
+}
+
+/** Those that have slots, and so many members at least. None where a disk of the cluster has been harmed. */
+export function wholeShards({ cluster }: Run, membersMin: number): readonly WholeShard[] {
+  const { nodes, shards } = newestMap(cluster.nodes)!;
+  const machines = nodes.map(({ id }) => cluster.node(id));
+  if (machines.some(({ node, harm, doomed }) => node === null || harm !== 'none' || doomed)) return [];
+  const views = cluster.replicas();
+  return shards.flatMap(({ id, slots, members }) => {
+    const leader = newestLeaderOf(views, id);
+    if (leader === undefined || slots.length === 0 || members.length < membersMin) return [];
+    const followers = views.filter(
+      (view) => view.group === id && view !== leader && members.some(({ node }) => node === view.node),
+    );
+    return followers.length === members.length - 1 ? [{ id, slots, leader, followers }] : [];
+  });
+}
