@@ -14,6 +14,8 @@ import { ProcessGone } from './fakes/process-gone.js';
 import type { SimRandom } from './fakes/random.js';
 import { type EnginesCopy, NO_ROOM, SimEngines } from './fakes/sim-engine.js';
 import { foundAfterPowerCut, SimLog, type SimLogOptions } from './fakes/sim-log.js';
+import { strangeDisk } from './invariants/known-disks.js';
+import { BIRTH_SYNCS, powerCutFault, WATCHED_BIRTHS } from './invariants/survives-power-cuts.js';
 import { syncedFault } from './invariants/synced-as-said.js';
 import { SHORT_PAUSE_MS } from './nemesis.js';
 import type { Trace } from './trace.js';
@@ -136,6 +138,8 @@ export class SimNode {
   readonly #busyShare: number;
   /** How likely it is that there is no room for an engine that is to be made. */
   engineFailures = 0;
+  /** Is shown what is about to be written to its log. */
+  logTap: ((bytes: Uint8Array, offset: number) => void) | null = null;
 
   constructor(options: SimNodeOptions) {
     this.id = options.id;
@@ -278,6 +282,10 @@ export class SimNode {
       admit: (peer) => this.#life?.node?.admit(peer.node) ?? null,
       clock,
     });
+    transport.onPeer((peer, event) => {
+      const wrong = strangeDisk(this.#knownPeers, peer, event);
+      if (wrong !== null) this.#options.failed(`disks are known: ${id} ${wrong}`);
+    });
     const life: { -readonly [K in keyof Life]: Life[K] } = { clock, transport, log, node: null };
     this.#life = life;
     const alive = (): boolean => this.#life === life;
@@ -408,6 +416,22 @@ export class SimNode {
     this.#life?.log.setSyncLatency(min_ms ?? most_ms / 4, most_ms);
   }
 
+  /** From now on its log takes this long from one step to the next. */
+  slowLogDown(pause_ms: number): void {
+    if (this.#life !== null) this.#life.log.pause_ms = pause_ms;
+  }
+
+  /** So much of a group's log it keeps before it compacts. */
+  get snapshotLogBytes(): number {
+    return this.#options.raft.snapshotLogBytes;
+  }
+
+  /** The run fails where a power cut, with this luck, would do its log any harm now. Nothing else comes of it. */
+  imaginePowerCut(random: SimRandom): void {
+    const wrong = this.unreliable ? null : powerCutFault(this.#disk, this.#durable.at(-1)!, random);
+    if (wrong !== null) this.#options.failed(`after a power cut the log of ${this.id} ${wrong}`);
+  }
+
   /**
    * Bits flip at rest: in the log of a process that is down, in rows also under one that runs (F34, F38). Of a block nothing can be read
    * any more. `eligible` says which rows may be hit.
@@ -474,12 +498,18 @@ export class SimNode {
     const writing = (bytes: Uint8Array, offset: number, unsyncedFrom: number): void => {
       const wrong = syncedFault(bytes, offset, unsyncedFrom);
       if (wrong !== null) failed(`synced as said: on ${id} ${wrong}`);
+      this.logTap?.(bytes, offset);
     };
+    const luck = random.fork('imagined power cuts');
+    const watched = luck.chance(WATCHED_BIRTHS);
     return new SimDisk({
       random: random.fork(name),
       name: id,
       syncedAgain,
       writing,
+      syncing: () => {
+        if (watched && this.#disk.syncs < BIRTH_SYNCS) this.imaginePowerCut(luck);
+      },
       removed: () => this.#segmentGone(),
     });
   }

@@ -19,6 +19,8 @@ export interface SimDiskOptions {
   readonly name?: string;
   /** A process has synced once more after a sync that failed, which it must never rely on (F33). */
   readonly syncedAgain?: () => void;
+  /** A process is about to sync a file: a power cut would find more to lose than at any time since the last sync. */
+  readonly syncing?: () => void;
   /** A process has removed a file. */
   readonly removed?: () => void;
   /** A process is about to write to a file that is synced below `unsyncedFrom`, which may be Infinity. */
@@ -184,6 +186,7 @@ export class SimDisk implements LogFiles {
   /** What the file system says to who asks before it writes. */
   nearlyFull = false;
   readonly #syncedAgain: () => void;
+  readonly #syncing: SimDiskOptions['syncing'];
   readonly #removed: () => void;
   readonly #writing: SimDiskOptions['writing'];
   #syncFailure: Error | null = null;
@@ -201,6 +204,7 @@ export class SimDisk implements LogFiles {
     this.#sectorBytes = options.sectorBytes ?? 512;
     this.directory = options.name ?? 'sim-disk';
     this.#syncedAgain = options.syncedAgain ?? (() => {});
+    this.#syncing = options.syncing;
     this.#removed = options.removed ?? (() => {});
     this.#writing = options.writing;
   }
@@ -294,16 +298,27 @@ export class SimDisk implements LogFiles {
   /** A power cut. */
   crash(): void {
     this.#newGeneration();
-    const after = new Map<string, SimFile>();
-    for (const name of new Set([...this.#names.keys(), ...this.#files.keys()])) {
-      const before = this.#names.get(name);
-      const now = this.#files.get(name);
-      const file = before === now || this.#chance(0.5) ? now : before;
-      if (file !== undefined) after.set(name, file);
-    }
+    const after = this.#namesLeft(this);
     for (const file of new Set(after.values())) file.reset(this.#survivors(file));
     this.#files = after;
     this.#names = new Map(after);
+  }
+
+  /** What a power cut would leave of it now, by the luck of `random`. Changes nothing. */
+  leftByLuck(random: Random): DiskCopy {
+    const twin = new SimDisk({ random, sectorBytes: this.#sectorBytes });
+    return new Map([...twin.#namesLeft(this)].map(([name, file]) => [name, twin.#survivors(file)]));
+  }
+
+  #namesLeft(of: SimDisk): Map<string, SimFile> {
+    const after = new Map<string, SimFile>();
+    for (const name of new Set([...of.#names.keys(), ...of.#files.keys()])) {
+      const before = of.#names.get(name);
+      const now = of.#files.get(name);
+      const file = before === now || this.#chance(0.5) ? now : before;
+      if (file !== undefined) after.set(name, file);
+    }
+    return after;
   }
 
   /** The process dies, the machine does not: nothing is lost. */
@@ -428,6 +443,7 @@ export class SimDisk implements LogFiles {
   }
 
   #sync(file: SimFile): void {
+    this.#syncing?.();
     const failure = this.#syncFailure;
     this.#syncFailure = null;
     if (this.#syncFailed) this.#syncedAgain();

@@ -38,7 +38,7 @@ export interface SimLogOptions {
 }
 
 const RETRY_FULL_MS = 100;
-const SEGMENT_BYTES = 64 * 1024;
+export const SEGMENT_BYTES = 64 * 1024;
 
 /** What a process would find in the log if the power went now, with nothing kept that was not synced. Changes nothing. */
 export const foundAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> =>
@@ -65,6 +65,8 @@ export class SimLog implements LogStorage {
   readonly #lost: (what: string) => void;
   #latencyMin_ms: number;
   #latencyMax_ms: number;
+  /** Between two of its steps, such as those in which it copies an old segment. Mostly no time passes there. */
+  pause_ms = 0;
 
   /** Throws as `openInProcessLog` does. */
   constructor(options: SimLogOptions) {
@@ -86,7 +88,8 @@ export class SimLog implements LogStorage {
           if (this.#alive()) run();
         };
         if (step === 'retry') this.#durable.full();
-        if (step === 'write') clock.soon(unlessCrashed);
+        if (step === 'write' && this.pause_ms > 0) clock.after(this.pause_ms, unlessCrashed);
+        else if (step === 'write') clock.soon(unlessCrashed);
         else clock.after(step === 'retry' ? RETRY_FULL_MS : this.#draw(random), unlessCrashed);
       },
     });

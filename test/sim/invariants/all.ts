@@ -51,6 +51,7 @@ import { Promotions } from './promotions.js';
 import { RefusedCandidates } from './refused-candidates.js';
 import { RefusedForGood } from './refused-for-good.js';
 import { ReplicaIds } from './replica-ids.js';
+import { ReserveIsUsed } from './reserve-is-used.js';
 import { ServedAfterRefusal } from './served-after-refusal.js';
 import { SettingsKept } from './settings-kept.js';
 import { SettledMembers } from './settled-members.js';
@@ -84,7 +85,7 @@ export interface InvariantsOptions {
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
   readonly faults: ReadonlySet<Fault>;
-  readonly limits: QueueLimits;
+  readonly limits: QueueLimits & { readonly catchUpLogBytes: number };
   readonly failed: (what: string) => void;
 }
 
@@ -215,6 +216,7 @@ export class Invariants {
       new UnknownStaysUnknown(failed),
       new AnswersHaveAWay(failed),
       new NoSecondBeginning(() => newestMap(this.#options.nodes), failed),
+      new ReserveIsUsed(this.#options.limits.catchUpLogBytes, failed),
       new TrueAbsences(() => this.#options.scheduler.now_ms, failed),
       new StampsKeepTime({
         true_ms: () => this.#true_ms(),
