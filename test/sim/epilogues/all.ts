@@ -1,7 +1,10 @@
 /** Every epilogue there is. Each is drawn by itself: a new one changes nothing for the seeds that do not draw it. */
+
 import { CALM_LIMIT_MS } from '../run.js';
 import { absentHeir } from './absent-heir.js';
+import { busyAndIdle } from './busy-and-idle.js';
 import { cancelledSlowCopy } from './cancelled-slow-copy.js';
+import { deathsAmidARoll } from './deaths-amid-a-roll.js';
 import { drainAmongNeighbours } from './drain-among-neighbours.js';
 import { drainToAvoided } from './drain-to-avoided.js';
 import type { Epilogue, Stage } from './epilogue.js';
@@ -10,6 +13,8 @@ import { lateLearner } from './late-learner.js';
 import { latePurges } from './late-purges.js';
 import { lostOrders } from './lost-orders.js';
 import { namedLeader } from './named-leader.js';
+import { nearlyFull } from './nearly-full.js';
+import { overdueOnFullDisks } from './overdue-on-full-disks.js';
 import { overtakenLeader } from './overtaken-leader.js';
 import { slowNewcomer } from './slow-newcomer.js';
 import { snapshotOverBacklog } from './snapshot-over-backlog.js';
@@ -18,6 +23,11 @@ import { verifiedWhileStalled } from './verified-while-stalled.js';
 
 const EPILOGUES: readonly Epilogue[] = [
   // The log.
+  busyAndIdle,
+  deathsAmidARoll,
+  nearlyFull,
+  overdueOnFullDisks,
+
   // Consensus and the runtime.
   overtakenLeader,
   verifiedWhileStalled,
@@ -35,8 +45,6 @@ const EPILOGUES: readonly Epilogue[] = [
   absentHeir,
   drainAmongNeighbours,
   drainToAvoided,
-
-  // The store, the server and the client.
 ];
 
 /** `isQuiet`: nothing has been violated so far. */
