@@ -12,8 +12,8 @@ export interface FinalVerificationOptions {
   /** One of those whose receipts are kept; null: there is none. */
   readonly plan: string | null;
   readonly nodes: readonly SimNode[];
-  /** Only this one; missing: all. */
-  readonly shard?: number;
+  /** Whose records are compared; missing: all. */
+  readonly shards?: readonly number[];
 }
 
 const TIMEOUT_MS = 10_000;
@@ -30,9 +30,9 @@ export class FinalVerification {
   }
 
   begin(): void {
-    const { node, plan, shard } = this.#options;
+    const { node, plan } = this.#options;
     const admin = node.node!.admin;
-    const shards = shard === undefined ? node.node!.maps.map!.shards.map(({ id }) => `s${id}`) : [`s${shard}`];
+    const shards = (this.#options.shards ?? node.node!.maps.map!.shards.map(({ id }) => id)).map((id) => `s${id}`);
     const clock = node.clock!;
     const look = (id: string): void => {
       void admin.verification(id, TIMEOUT_MS).then((answer) => {
@@ -72,7 +72,7 @@ export class FinalVerification {
   verdict(): string | null {
     const view = this.#view;
     if (view === null) return `the final verification was refused: ${this.#refusal}`;
-    const { shards, plan, state, reason } = view;
+    const { shards, state, reason } = view;
     if (state !== 'done') return `the final verification ${state}: ${reason}`;
     for (const { id, differences, replicas } of shards) {
       const odd = differences.find((one) => !this.#isRot(one));
@@ -80,6 +80,12 @@ export class FinalVerification {
       const missed = replicas.find((replica) => replica.state !== 'read' && !this.#isHarmed(replica.node));
       if (missed !== undefined) return `the final verification of ${id} passed over ${missed.node}: ${missed.detail}`;
     }
+    return this.verdictOnPlan();
+  }
+
+  /** The same, whichever replicas it has reached. */
+  verdictOnPlan(): string | null {
+    const plan = this.#view?.plan;
     const odd = plan?.differences.find((one) => one.nodes.length === 0 || !this.#isRot(one));
     if (odd !== undefined) return `the final verification of plan ${plan?.id}: slots ${odd.slots}: ${odd.detail}`;
     return null;

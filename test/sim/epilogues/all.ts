@@ -5,21 +5,29 @@ import { absentHeir } from './absent-heir.js';
 import { busyAndIdle } from './busy-and-idle.js';
 import { cancelledSlowCopy } from './cancelled-slow-copy.js';
 import { deathsAmidARoll } from './deaths-amid-a-roll.js';
+import { dismissedLeader } from './dismissed-leader.js';
 import { drainAmongNeighbours } from './drain-among-neighbours.js';
 import { drainToAvoided } from './drain-to-avoided.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { hollowShard } from './hollow-shard.js';
 import { lateBalance } from './late-balance.js';
 import { lateLearner } from './late-learner.js';
 import { latePurges } from './late-purges.js';
+import { lateRows } from './late-rows.js';
 import { lostOrders } from './lost-orders.js';
 import { namedLeader } from './named-leader.js';
 import { nearlyFull } from './nearly-full.js';
 import { overdueOnFullDisks } from './overdue-on-full-disks.js';
+import { overtakenBatch } from './overtaken-batch.js';
 import { overtakenLeader } from './overtaken-leader.js';
+import { readsFromOutside } from './reads-from-outside.js';
+import { sleepingClient } from './sleeping-client.js';
 import { slowNewcomer } from './slow-newcomer.js';
 import { snapshotOverBacklog } from './snapshot-over-backlog.js';
 import { startWithOldMap } from './start-with-old-map.js';
+import { vacantSource } from './vacant-source.js';
 import { verifiedWhileStalled } from './verified-while-stalled.js';
+import { writeUponWaking } from './write-upon-waking.js';
 
 const EPILOGUES: readonly Epilogue[] = [
   // The log.
@@ -45,6 +53,17 @@ const EPILOGUES: readonly Epilogue[] = [
   absentHeir,
   drainAmongNeighbours,
   drainToAvoided,
+
+  // The store, the server and the client.
+  lateRows,
+  vacantSource,
+  hollowShard,
+  overtakenBatch,
+  readsFromOutside,
+  dismissedLeader,
+  // These come last: they leave wall clocks far ahead of that of a node that starts.
+  writeUponWaking,
+  sleepingClient,
 ];
 
 /** `isQuiet`: nothing has been violated so far. */

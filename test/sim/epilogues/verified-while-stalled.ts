@@ -34,7 +34,7 @@ export const verifiedWhileStalled: Epilogue = {
     engine.stall();
     for (let writes = random.int(2, 3); writes > 0; writes--) await write();
     const node = cluster.node(leader.node);
-    const verification = new FinalVerification({ node, plan: null, nodes: cluster.nodes, shard: id });
+    const verification = new FinalVerification({ node, plan: null, nodes: cluster.nodes, shards: [id] });
     const unmarked = leader.replica.lastIndex;
     verification.begin();
     await until(() => leader.replica.commit > unmarked, MARK_MS);

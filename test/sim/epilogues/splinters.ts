@@ -1,0 +1,39 @@
+/** Plans that cost next to nothing: new shards get a hundredth each of what one shard has, and no other takes part. */
+import type { ReshardRequest } from '../../../src/kv/server/api.js';
+import { type ControllerStateMachine, countSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
+import { WEIGHT_MIN } from '../../../src/shardctrl/reshard-wish.js';
+import { ask, TIMEOUT_MS } from '../ask-the-controller.js';
+import { newestLeaderOf } from '../invariants/invariant.js';
+import { newestMap } from '../newest-map.js';
+import { CALM_LIMIT_MS } from '../run.js';
+import type { Stage } from './epilogue.js';
+
+export const controllerOf = ({ cluster }: Stage): ControllerStateMachine | undefined =>
+  newestLeaderOf(cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
+
+/** All shards but the one with the most slots. */
+export function bystanders({ shards }: ShardMap): string[] {
+  const [, ...others] = [...shards].sort((a, b) => countSlots(b.slots) - countSlots(a.slots));
+  return others.map(({ id }) => shardName(id));
+}
+
+/** False: it was not begun, or the run has failed. */
+export async function splitOff(stage: Stage, map: ShardMap, count: number, max_pause_ms: number): Promise<boolean> {
+  const retired = controllerOf(stage)?.retired();
+  if (retired === undefined) return false;
+  const next = Math.max(...retired, ...map.shards.map(({ id }) => id)) + 1;
+  const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), WEIGHT_MIN]));
+  const shards = map.shards.length + count;
+  return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms, dry_run: false });
+}
+
+/** False likewise. */
+export async function reshard(stage: Stage, request: ReshardRequest): Promise<boolean> {
+  const { cluster, fail, until } = stage;
+  if (!(await ask(stage, (admin) => [admin.reshard(request, TIMEOUT_MS)]))) return false;
+  const isDone = (): boolean =>
+    newestMap(cluster.nodes)!.shards.length === request.shards && cluster.planOver() && cluster.inOrder();
+  if (await until(isDone, CALM_LIMIT_MS)) return true;
+  fail(`a reshard to ${request.shards} by ${request.by ?? 'slots'} is not carried out: ${cluster.describe()}`);
+  return false;
+}
