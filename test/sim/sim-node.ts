@@ -421,11 +421,6 @@ export class SimNode {
     if (this.#life !== null) this.#life.log.pause_ms = pause_ms;
   }
 
-  /** So much of a group's log it keeps before it compacts. */
-  get snapshotLogBytes(): number {
-    return this.#options.raft.snapshotLogBytes;
-  }
-
   /** The run fails where a power cut, with this luck, would do its log any harm now. Nothing else comes of it. */
   imaginePowerCut(random: SimRandom): void {
     const wrong = this.unreliable ? null : powerCutFault(this.#disk, this.#durable.at(-1)!, random);

@@ -37,7 +37,8 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   if (busy === undefined || sleeper === undefined) return;
   const { key, members } = busy;
   const node = members.find((member) => sleeper.members.includes(member));
-  if (node === undefined || node.snapshotLogBytes < LOG_BYTES.min || node.snapshotLogBytes > LOG_BYTES.max) return;
+  if (node === undefined || node.raft.snapshotLogBytes < LOG_BYTES.min || node.raft.snapshotLogBytes > LOG_BYTES.max)
+    return;
   await lull(stage, sleeper, random);
   const flood = Array.from({ length: FLOOD_SEGMENTS }, () => put(key, SEGMENT_BYTES));
   // That a log is compacted goes to the disk with the write after that.
@@ -65,8 +66,8 @@ async function inRounds(stage: Stage, node: SimNode, rounds: readonly (readonly 
  */
 async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: SimRandom): Promise<void> {
   const asked = random.pick(members);
-  const compacting = put(key, 2 * asked.snapshotLogBytes);
-  const count = Math.min(8, Math.floor(asked.snapshotLogBytes / (SLEEPER_BYTES + AROUND_BYTES)));
+  const compacting = put(key, 2 * asked.raft.snapshotLogBytes);
+  const count = Math.min(8, Math.floor(asked.raft.snapshotLogBytes / (SLEEPER_BYTES + AROUND_BYTES)));
   const small = Array.from({ length: count }, () => put(key, SLEEPER_BYTES));
   if (!(await inRounds(stage, asked, [[compacting], [put(key, 10)], small]))) return;
   const controller = leaderOf(stage.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;

@@ -4,8 +4,8 @@
  */
 import { TIMEOUT_MS } from '../ask-the-controller.js';
 import type { Epilogue } from './epilogue.js';
-import { unharmedMap } from './requests.js';
 import { bystanders, reshard, splitOff } from './splinters.js';
+import { unharmedMap } from './unharmed-map.js';
 
 export const hollowShard: Epilogue = {
   name: 'hollow shard',

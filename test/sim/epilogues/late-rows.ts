@@ -7,7 +7,8 @@ import { shardName } from '../../../src/shardctrl/index.js';
 import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
 import type { Epilogue, Stage } from './epilogue.js';
-import { clientOf, done, keysOf, unharmedMap } from './requests.js';
+import { clientOf, done, keysOf } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 const TTL_MS = [100, 300] as const;
 /** Shards look for what is due ten times a second. */

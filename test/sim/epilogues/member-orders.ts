@@ -7,6 +7,7 @@ import type { SimRandom } from '../fakes/random.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
 import { newestMap } from '../newest-map.js';
 import { CALM_LIMIT_MS, type Run } from '../run.js';
+import { unharmedMap } from './unharmed-map.js';
 
 /** As few as may do without one. */
 export const MEMBERS_MIN = 3;
@@ -23,11 +24,7 @@ export const leaderNodeOf = ({ cluster }: Run, group: GroupId): NodeId | undefin
   newestLeaderOf(cluster.replicas(), group)?.node;
 
 /** Every node of the cluster can be counted on, and the controller can do without any one of them. */
-export function isAllWell(run: Run): boolean {
-  const { nodes, controller } = mapOf(run);
-  const areSound = nodes.map(({ id }) => run.cluster.node(id)).every((n) => n.up && n.harm === 'none' && !n.doomed);
-  return areSound && controller.members.length >= MEMBERS_MIN;
-}
+export const isAllWell = (run: Run): boolean => (unharmedMap(run)?.controller.members.length ?? 0) >= MEMBERS_MIN;
 
 /** null: it was not taken. Replicas are evened out by themselves at any time, after which an order may make no sense any more. */
 export async function order<T>(run: Run, call: (admin: AdminService) => Promise<Answer<T>>): Promise<T | null> {

@@ -3,7 +3,8 @@ import type { HttpRequest } from '../../../src/kv/client/index.js';
 import type { ShardEntry } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../fakes/random.js';
 import type { Stage } from './epilogue.js';
-import { done, PATIENCE_MS, unharmedMap } from './requests.js';
+import { done, PATIENCE_MS } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 export interface Outsider {
   readonly node: string;

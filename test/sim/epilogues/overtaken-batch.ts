@@ -11,8 +11,8 @@ import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { atFirstCutOver } from './cut-overs.js';
 import type { Epilogue, Stage } from './epilogue.js';
-import { unharmedMap } from './requests.js';
 import { controllerOf, splitOff } from './splinters.js';
+import { unharmedMap } from './unharmed-map.js';
 
 /** Enough for disks that take 150 ms for each sync. */
 const PAUSE_MS = [600, 900] as const;

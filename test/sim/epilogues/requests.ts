@@ -2,21 +2,13 @@
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../fakes/random.js';
-import { newestMap } from '../newest-map.js';
-import { CALM_LIMIT_MS } from '../run.js';
+import { CALM_LIMIT_MS, type Run } from '../run.js';
 import type { Stage } from './epilogue.js';
 
 /** Enough for several elections. */
 export const PATIENCE_MS = 20_000;
 /** Of so many names a dozen are in a shard that has a twentieth of the slots. */
 const NAMES = 300;
-
-/** null: a disk of one of its nodes has been harmed, and nobody can tell what that node is still good for. */
-export function unharmedMap({ cluster }: Stage): ShardMap | null {
-  const map = newestMap(cluster.nodes)!;
-  const nodes = map.nodes.map(({ id }) => cluster.node(id));
-  return nodes.every((node) => node.harm === 'none' && !node.doomed && cluster.isSound(node)) ? map : null;
-}
 
 export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id }) => `http://${id}:80`);
 
@@ -32,7 +24,7 @@ export function keysOf({ slots }: ShardEntry, prefix: string, count: number): st
 }
 
 /** Lets time go by until `what` is done. undefined: it is not, and the run has failed. */
-export async function done<T>({ until, fail }: Stage, what: string, work: Promise<T>): Promise<T | undefined> {
+export async function done<T>({ until, fail }: Run, what: string, work: Promise<T>): Promise<T | undefined> {
   const results: T[] = [];
   work.then(
     (result) => results.push(result),

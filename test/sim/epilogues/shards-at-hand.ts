@@ -1,9 +1,10 @@
 /** What scenes about disks begin with: shards whose members are all well, keys of each, and requests that are waited for. */
 import type { KvOutcome, KvRequest } from '../../../src/kv/server/api.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { newestMap } from '../newest-map.js';
-import { CALM_LIMIT_MS, type Run } from '../run.js';
+import type { Run } from '../run.js';
 import type { SimNode } from '../sim-node.js';
+import { done } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 export interface ShardAtHand {
   readonly id: number;
@@ -17,11 +18,10 @@ export interface ShardAtHand {
 export const PATIENCE_MS = 10_000;
 const KEYS = Array.from({ length: 100 }, (_, i) => Buffer.from(`at-hand/${i}`));
 
-/** None where any disk of the cluster has come to harm: then a scene's own fault may be one too many. */
-export function shardsAtHand({ cluster }: Run): readonly ShardAtHand[] {
-  const { nodes, shards } = newestMap(cluster.nodes)!;
-  const isWell = (node: SimNode): boolean => node.harm === 'none' && node.node !== null && cluster.isSound(node);
-  if (!nodes.every(({ id }) => isWell(cluster.node(id)))) return [];
+/** None where any disk of the cluster has come to harm. */
+export function shardsAtHand(run: Run): readonly ShardAtHand[] {
+  const { cluster } = run;
+  const shards = unharmedMap(run)?.shards ?? [];
   return shards.flatMap(({ id, members, slots }) => {
     const [key, otherKey] = KEYS.filter((one) => containsSlot(slots, slotOfKey(one)));
     if (key === undefined || otherKey === undefined) return [];
@@ -54,12 +54,8 @@ export function send(node: SimNode, request: KvRequest, timeout_ms = PATIENCE_MS
 }
 
 /** Lets time go by until it is there. null: something is violated. */
-export async function awaited<T>({ fail, until }: Run, answer: Promise<T>): Promise<T | null> {
-  const answers: T[] = [];
-  void answer.then((value) => answers.push(value));
-  if (!(await until(() => answers.length > 0, CALM_LIMIT_MS))) fail('a request of an epilogue is not answered');
-  return answers[0] ?? null;
-}
+export const awaited = async <T>(run: Run, answer: Promise<T>): Promise<T | null> =>
+  (await done(run, 'a request of an epilogue', answer)) ?? null;
 
 /** One after the other. An office may change hands also in calm: what is then left in doubt is sent again. False: the run has failed. */
 export async function carryOut(

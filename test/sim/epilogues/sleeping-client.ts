@@ -6,7 +6,8 @@ import { type ClientClock, OutcomeUnknown, QuorateClient } from '../../../src/kv
 import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue } from './epilogue.js';
 import { HangingLine, sleepLong } from './long-sleep.js';
-import { clientOf, done, endpointsOf, PATIENCE_MS, unharmedMap } from './requests.js';
+import { clientOf, done, endpointsOf, PATIENCE_MS } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 /** Else it is only its process that stands still, and the monotonic clock goes on. */
 const SLEEPS = 0.8;

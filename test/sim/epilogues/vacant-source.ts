@@ -14,7 +14,8 @@ import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { atFirstCutOver } from './cut-overs.js';
 import type { Epilogue, Stage } from './epilogue.js';
-import { PATIENCE_MS, unharmedMap } from './requests.js';
+import { PATIENCE_MS } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 const SLOTS_MAX = 20;
 const HANDS_OVER = 0.8;

@@ -1,8 +1,8 @@
 /** Where a scene takes a member away, or holds it up, all others must be there: it is played on shards that lack nothing. */
 import type { ShardMap } from '../../../src/shardctrl/index.js';
 import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
-import { newestMap } from '../newest-map.js';
 import type { Run } from '../run.js';
+import { unharmedMap } from './unharmed-map.js';
 
 export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
   readonly leader: ReplicaView;
@@ -10,11 +10,9 @@ export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slo
 }
 
 /** Those that have slots, and so many members at least. None where a disk of the cluster has been harmed. */
-export function wholeShards({ cluster }: Run, membersMin: number): readonly WholeShard[] {
-  const { nodes, shards } = newestMap(cluster.nodes)!;
-  const machines = nodes.map(({ id }) => cluster.node(id));
-  if (machines.some(({ node, harm, doomed }) => node === null || harm !== 'none' || doomed)) return [];
-  const views = cluster.replicas();
+export function wholeShards(run: Run, membersMin: number): readonly WholeShard[] {
+  const shards = unharmedMap(run)?.shards ?? [];
+  const views = run.cluster.replicas();
   return shards.flatMap(({ id, slots, members }) => {
     const leader = newestLeaderOf(views, id);
     if (leader === undefined || slots.length === 0 || members.length < membersMin) return [];

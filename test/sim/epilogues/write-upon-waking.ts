@@ -8,7 +8,8 @@ import { SimClock } from '../fakes/clock.js';
 import { requestedMethod } from '../rpc-frames.js';
 import type { Epilogue } from './epilogue.js';
 import { HangingLine, sleepLong } from './long-sleep.js';
-import { done, endpointsOf, PATIENCE_MS, unharmedMap } from './requests.js';
+import { done, endpointsOf, PATIENCE_MS } from './requests.js';
+import { unharmedMap } from './unharmed-map.js';
 
 /** For so long nobody is asked for the time. */
 const UNASKED_MS = [300, 1_000] as const;
