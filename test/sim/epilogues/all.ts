@@ -5,6 +5,7 @@ import { absentHeir } from './absent-heir.js';
 import { busyAndIdle } from './busy-and-idle.js';
 import { cancelledSlowCopy } from './cancelled-slow-copy.js';
 import { deathsAmidARoll } from './deaths-amid-a-roll.js';
+import { deposedLeaderIsAsked } from './deposed-leader-is-asked.js';
 import { dismissedLeader } from './dismissed-leader.js';
 import { drainAmongNeighbours } from './drain-among-neighbours.js';
 import { drainToAvoided } from './drain-to-avoided.js';
@@ -61,6 +62,7 @@ const EPILOGUES: readonly Epilogue[] = [
   overtakenBatch,
   readsFromOutside,
   dismissedLeader,
+  deposedLeaderIsAsked,
   // These come last: they leave wall clocks far ahead of that of a node that starts.
   writeUponWaking,
   sleepingClient,

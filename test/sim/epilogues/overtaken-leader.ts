@@ -5,9 +5,10 @@
  */
 import { type Message, MessageType } from '../../../src/raft/core/index.js';
 import type { SimRandom } from '../fakes/random.js';
-import { nameOf, newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
+import { nameOf, type ReplicaView } from '../invariants/invariant.js';
 import { without } from '../raft-frames.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { type Absence, overtake, standStill } from './overtaking.js';
 import { SlotWriter } from './slot-writer.js';
 import { type WholeShard, wholeShards } from './whole-shards.js';
 
@@ -15,20 +16,10 @@ import { type WholeShard, wholeShards } from './whole-shards.js';
 const UNCONFIRMED_MS = 1_300;
 /** Disks may need 150 ms for each vote. */
 const VOTES_MS = 900;
-const ELECTION_MS = 5_000;
 /** Some heartbeats. */
 const HEARD_MS = 350;
 /** Votes that are held up ask more of him: he must also know how old they may be. */
 const STANDS_STILL = 0.25;
-
-interface Absence {
-  readonly absent: ReplicaView;
-  /** Lets him go on. */
-  readonly end: () => void;
-}
-
-/** null: it has not come about. */
-type Way = (stage: Stage, shard: WholeShard, random: SimRandom) => Promise<Absence | null>;
 
 export const overtakenLeader: Epilogue = {
   name: 'overtaken leader',
@@ -39,25 +30,24 @@ export const overtakenLeader: Epilogue = {
     const shard = random.pick(shards);
     const writer = SlotWriter.into(stage, shard.slots, random);
     if (writer === null) return;
-    const absence = await (random.chance(STANDS_STILL) ? standStill : holdVotesUp)(stage, shard, random);
+    const absence = random.chance(STANDS_STILL) ? standStill(stage, shard) : await holdVotesUp(stage, shard, random);
     if (absence !== null) {
-      const committed = await overtake(stage, absence.absent, writer);
+      const unconfirmed_ms = stage.scheduler.now_ms + UNCONFIRMED_MS;
+      const successor = await overtake(stage, absence.absent, writer, 'overtaken');
+      if (successor !== null) await stage.until(() => stage.scheduler.now_ms >= unconfirmed_ms, UNCONFIRMED_MS);
       absence.end();
-      if (committed !== null) await hearOut(stage, absence.absent, committed);
+      if (successor !== null) await hearOut(stage, absence.absent, successor.replica.commit);
     }
     stage.network.filterRaft(null);
   },
 };
 
-const standStill: Way = async ({ cluster, network }, { id, leader }) => {
-  const clock = cluster.node(leader.node).clock!;
-  network.filterRaft((frame, _from, to) => (to === leader.node ? without(frame, id, () => true) : frame));
-  clock.pause();
-  return { absent: leader, end: () => clock.resume() };
-};
-
-/** The office is handed to a follower. All vote for him, and from then on his line carries nothing of this group. */
-const holdVotesUp: Way = async ({ cluster, network, until }, { id, leader, followers }, random) => {
+/** The office is handed to a follower. All vote for him, and from then on his line carries nothing of this group. null: it has not come about. */
+async function holdVotesUp(
+  { cluster, network, until }: Stage,
+  { id, leader, followers }: WholeShard,
+  random: SimRandom,
+): Promise<Absence | null> {
   const heir = random.pick(followers);
   const { term } = leader.replica;
   const votes = new Map<string, Message>();
@@ -76,18 +66,6 @@ const holdVotesUp: Way = async ({ cluster, network, until }, { id, leader, follo
     for (const [from, vote] of votes) heir.replica.step(from, vote);
   };
   return { absent: heir, end: () => cluster.node(heir.node).clock!.run(arrive) };
-};
-
-/** The others elect one of them, and take a write. Returns what is committed then; null: they have not got so far. */
-async function overtake(stage: Stage, absent: ReplicaView, writer: SlotWriter): Promise<number | null> {
-  const { cluster, scheduler, until } = stage;
-  const unconfirmed_ms = scheduler.now_ms + UNCONFIRMED_MS;
-  const leader = (): ReplicaView | undefined => newestLeaderOf(cluster.replicas(), absent.group);
-  if (!(await until(() => (leader()?.replica.term ?? 0) > absent.replica.term, ELECTION_MS))) return null;
-  const successor = leader();
-  if (successor === undefined || !(await writer.put(successor.node, 'overtaken', 10))) return null;
-  await until(() => scheduler.now_ms >= unconfirmed_ms, UNCONFIRMED_MS);
-  return successor.replica.commit;
 }
 
 /** Nobody tells him meanwhile what has happened. */

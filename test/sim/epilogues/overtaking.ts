@@ -1,0 +1,35 @@
+/** How others go on without somebody who takes himself for the leader, and has no time to doubt it. */
+import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
+import { without } from '../raft-frames.js';
+import type { Stage } from './epilogue.js';
+import type { SlotWriter } from './slot-writer.js';
+import type { WholeShard } from './whole-shards.js';
+
+const ELECTION_MS = 5_000;
+
+export interface Absence {
+  readonly absent: ReplicaView;
+  /** Lets him go on. He hears nothing of his group until the network's filter is changed. */
+  readonly end: () => void;
+}
+
+/** The leader's process stands still. */
+export function standStill({ cluster, network }: Stage, { id, leader }: WholeShard): Absence {
+  const clock = cluster.node(leader.node).clock!;
+  network.filterRaft((frame, _from, to) => (to === leader.node ? without(frame, id, () => true) : frame));
+  clock.pause();
+  return { absent: leader, end: () => clock.resume() };
+}
+
+/** The others elect one of them, who takes a write of that name. null: they have not got so far. */
+export async function overtake(
+  { cluster, until }: Stage,
+  absent: ReplicaView,
+  writer: SlotWriter,
+  name: string,
+): Promise<ReplicaView | null> {
+  const leader = (): ReplicaView | undefined => newestLeaderOf(cluster.replicas(), absent.group);
+  if (!(await until(() => (leader()?.replica.term ?? 0) > absent.replica.term, ELECTION_MS))) return null;
+  const successor = leader();
+  return successor !== undefined && (await writer.put(successor.node, name, 10)) ? successor : null;
+}
