@@ -10,6 +10,7 @@ import { dismissedLeader } from './dismissed-leader.js';
 import { drainAmongNeighbours } from './drain-among-neighbours.js';
 import { drainToAvoided } from './drain-to-avoided.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { halfABatch } from './half-a-batch.js';
 import { hollowShard } from './hollow-shard.js';
 import { lateBalance } from './late-balance.js';
 import { lateLearner } from './late-learner.js';
@@ -63,6 +64,10 @@ const EPILOGUES: readonly Epilogue[] = [
   readsFromOutside,
   dismissedLeader,
   deposedLeaderIsAsked,
+
+  // The log once more: among the first it would shift the seeds that find those above.
+  halfABatch,
+
   // These come last: they leave wall clocks far ahead of that of a node that starts.
   writeUponWaking,
   sleepingClient,
