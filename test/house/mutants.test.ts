@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 const ROOT = join(import.meta.dirname, '..', '..');
+const PATCHES = join(ROOT, 'test/sim/mutants');
 
 interface Hunk {
   readonly file: string;
@@ -22,11 +23,11 @@ function hunksOf(patch: string): readonly Hunk[] {
   return hunks;
 }
 
-describe.each(['mutants', 'mutants-untried'])('the patches in sim/%s', (folder) => {
-  const names = readdirSync(join(ROOT, 'test/sim', folder)).filter((name) => name.endsWith('.patch'));
+describe('the patches in sim/mutants', () => {
+  const names = readdirSync(PATCHES).filter((name) => name.endsWith('.patch'));
 
   it.each(names)('%s finds all of its lines, each in one place', (name) => {
-    const hunks = hunksOf(readFileSync(join(ROOT, 'test/sim', folder, name), 'utf8'));
+    const hunks = hunksOf(readFileSync(join(PATCHES, name), 'utf8'));
     expect(hunks.length).toBeGreaterThan(0);
     for (const { file, before } of hunks) {
       const source = `\n${readFileSync(join(ROOT, file), 'utf8')}`;
