@@ -68,8 +68,8 @@ export class FinalVerification {
     return this.verdict() !== null && missed.some(({ detail }) => /replaced by a snapshot/.test(detail ?? ''));
   }
 
-  /** What is wrong, or null. */
-  verdict(): string | null {
+  /** What is wrong, or null. `moved`: nodes that have got or lost their replica meanwhile, and need not have been read. */
+  verdict(moved: readonly string[] = []): string | null {
     const view = this.#view;
     if (view === null) return `the final verification was refused: ${this.#refusal}`;
     const { shards, state, reason } = view;
@@ -77,7 +77,9 @@ export class FinalVerification {
     for (const { id, differences, replicas } of shards) {
       const odd = differences.find((one) => !this.#isRot(one));
       if (odd !== undefined) return `the final verification of ${id}: ${odd.kind} on ${odd.nodes}: ${odd.detail}`;
-      const missed = replicas.find((replica) => replica.state !== 'read' && !this.#isHarmed(replica.node));
+      const missed = replicas.find(
+        ({ state, node }) => state !== 'read' && !this.#isHarmed(node) && !moved.includes(node),
+      );
       if (missed !== undefined) return `the final verification of ${id} passed over ${missed.node}: ${missed.detail}`;
     }
     return this.verdictOnPlan();
