@@ -21,17 +21,14 @@ interface Knowledge {
 
 const isAnswer = ({ type }: Message): boolean =>
   type === MessageType.HeartbeatResponse || type === MessageType.ReadIndexResponse;
-
-const mix = (hash: number, word: number): number => Math.imul(hash ^ (hash >>> 15) ^ word, 0x9e3779b1) + 1;
-/** A hash of 30 bits, for every answer to a heartbeat is looked up. Two that collide read alike, which can only excuse. */
-const wordsOf = ({ type, from, to, term, logTerm, context }: Message): number =>
-  mix(mix(mix(mix(mix(mix(0, type), from), to), term), logTerm), context) >>> 2;
+const wordsOf = ({ type, from, to, term, logTerm, context }: Message): string =>
+  `${type} ${from} ${to} ${term} ${logTerm} ${context}`;
 
 export class ConfirmedReads implements CoreListener {
   readonly #failed: (what: string) => void;
   readonly #knowledge = new WeakMap<Core, Knowledge>();
   /** When an answer in these words was sent last: of several that read alike, any counts as the newest. */
-  readonly #sent = new Map<number, number>();
+  readonly #sent = new Map<string, number>();
   #moment = 0;
 
   constructor(failed: (what: string) => void) {
