@@ -2,13 +2,15 @@
  * A plan with a limited rate is cancelled amid a copy, and the same is asked for at a better rate. Such copies go one at a time: one that has
  * ended without an answer must not be in the way of the next (F63), although the same driver stays in office.
  */
+
 import type { KvStateMachine } from '../../../src/kv/store/index.js';
-import { CONTROLLER_GROUP, type ControllerStateMachine, SlotState } from '../../../src/shardctrl/index.js';
+import { SlotState } from '../../../src/shardctrl/index.js';
 import { ask, TIMEOUT_MS } from '../ask-the-controller.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { beginMove, prepareMove, untilMoved } from './slot-move.js';
+import { controllerOf } from './splinters.js';
 
 /** The least that can be asked for: what is written here takes seconds then. */
 const SLOW_BYTES = 1_024;
@@ -37,7 +39,6 @@ export const cancelledSlowCopy: Epilogue = {
 };
 
 async function cancel(stage: Stage): Promise<void> {
-  const leader = newestLeaderOf(stage.cluster.replicas(), CONTROLLER_GROUP);
-  const plan = (leader?.replica.machine as ControllerStateMachine | undefined)?.runningPlan() ?? null;
+  const plan = controllerOf(stage)?.runningPlan() ?? null;
   if (plan !== null) await ask(stage, (admin) => [admin.steerPlan(plan.id, 'cancel', TIMEOUT_MS)]);
 }

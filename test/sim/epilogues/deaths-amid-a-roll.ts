@@ -2,12 +2,13 @@
  * The power fails while a log begins a new segment, and the next process dies while it clears up after that. The third builds on what it finds: no
  * power cut may bring back what the two have left half done (F32). Chance hardly ever strikes twice within so few changes of a disk.
  */
+
 import type { SimRandom } from '../fakes/random.js';
 import { SEGMENT_BYTES } from '../fakes/sim-log.js';
 import { leaderOf } from '../invariants/invariant.js';
-import { CALM_LIMIT_MS } from '../run.js';
 import type { Death, SimNode } from '../sim-node.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { awaitOrder } from './member-orders.js';
 import { carryOut, put, remove, send, shardsAtHand } from './shards-at-hand.js';
 
 /** A follower is sent what it lacks again, and so begins the segment again. */
@@ -23,7 +24,7 @@ const POWER_CUTS = 3;
 export const deathsAmidARoll: Epilogue = { name: 'deaths amid a roll', likelihood: 0.1, play };
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster, fail, until } = stage;
+  const { cluster } = stage;
   const shards = shardsAtHand(stage).filter(({ members }) => members.length > 1);
   if (shards.length === 0) return;
   const { id, key, members } = random.pick(shards);
@@ -32,9 +33,8 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   // No segment has room for it.
   void send(leader, put(key, SEGMENT_BYTES));
   for (let round = 0; round < ROUNDS; round++) if (!(await dieTwice(stage, node, random))) break;
-  if (await until(() => cluster.inOrder(), CALM_LIMIT_MS))
+  if (await awaitOrder(stage, `${node.id} has died amid a new segment`))
     await carryOut(stage, node, [remove(key)], 'after its deaths');
-  else fail(`no order after ${node.id} has died amid a new segment: ${cluster.describe()}`);
 }
 
 /** It runs again afterwards. False: it has begun no segment. */

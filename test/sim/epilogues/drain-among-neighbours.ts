@@ -2,20 +2,16 @@
  * Nodes come to stand in two zones, or on two hosts, and one is drained. For one of its replicas there is a single place away from those
  * that stay: beside the node that goes, and on the one that carries most. No successor stands closer to the others than it has to.
  */
+
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import {
-  CONTROLLER_GROUP,
-  type ControllerStateMachine,
-  groupOf,
-  type MemberChange,
-  type ShardMap,
-} from '../../../src/shardctrl/index.js';
+import { groupOf, type MemberChange, type ShardMap } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../fakes/random.js';
-import { nameOf, newestLeaderOf } from '../invariants/invariant.js';
+import { nameOf } from '../invariants/invariant.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { canSpareANode, drain } from './drain.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { change, mapOf, membersOf, strangersTo } from './member-orders.js';
+import { controllerOf } from './splinters.js';
 
 export const drainAmongNeighbours: Epilogue = { name: 'a drain among neighbours', likelihood: 0.11, play };
 
@@ -61,10 +57,7 @@ async function part(stage: Stage, label: Label, some: readonly NodeId[]): Promis
   return known;
 }
 
-function changesOf({ cluster }: Stage): readonly MemberChange[] {
-  const leader = newestLeaderOf(cluster.replicas(), CONTROLLER_GROUP);
-  return (leader?.replica.machine as ControllerStateMachine | undefined)?.changes() ?? [];
-}
+const changesOf = (stage: Stage): readonly MemberChange[] => controllerOf(stage)?.changes() ?? [];
 
 /** Of the successor of a replica on `leaving`, where all nodes are there. */
 function placeFault(

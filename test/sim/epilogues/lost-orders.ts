@@ -2,6 +2,7 @@
  * A node is asked to stop, and its first orders to take over get lost. It goes on trying for as long as it has time (F15). With the default
  * settings one attempt takes all of that time: so the node is first given a shorter election timeout, as an operator may.
  */
+
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Replica } from '../../../src/raft/index.js';
 import { nameOf, newestLeaderOf } from '../invariants/invariant.js';
@@ -9,6 +10,7 @@ import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { SimNode } from '../sim-node.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { awaitOrder } from './member-orders.js';
 import { wholeShards } from './whole-shards.js';
 
 /** A node has two seconds to hand over: that is five attempts. */
@@ -21,15 +23,14 @@ export const lostOrders: Epilogue = {
   name: 'lost orders',
   likelihood: 0.05,
   async play(stage, random) {
-    const { cluster, until, fail } = stage;
+    const { cluster } = stage;
     const shards = wholeShards(stage, 3);
     if (shards.length === 0) return;
     const { id, followers } = random.pick(shards);
     const node = cluster.node(random.pick(followers).node);
     node.crash('kill');
     node.start({ election_timeout_ms: ELECTION_TIMEOUT_MS });
-    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-      return fail(`no order after ${node.id} has got a shorter election timeout: ${cluster.describe()}`);
+    if (!(await awaitOrder(stage, `${node.id} has got a shorter election timeout`))) return;
     const replica = node.node!.host.get(id);
     if (replica !== undefined && (await takeOffice(stage, node, replica))) await stopUnheard(stage, node, replica);
     // Its next life has the settings of all others again.

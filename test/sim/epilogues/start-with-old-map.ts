@@ -3,14 +3,15 @@
  * Then it starts again, with the map of its own log, in which it is still a member. It must not make anything of that (F59;
  * `invariants/no-second-beginning.ts`).
  */
+
 import { MessageType } from '../../../src/raft/core/index.js';
 import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
 import { nameOf } from '../invariants/invariant.js';
 import { dismiss } from '../last-orders.js';
 import { newestMap } from '../newest-map.js';
 import { without } from '../raft-frames.js';
-import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue } from './epilogue.js';
+import { awaitOrder } from './member-orders.js';
 import { wholeShards } from './whole-shards.js';
 
 /** It asks for the map every second, and then has it confirmed. */
@@ -22,7 +23,7 @@ export const startWithOldMap: Epilogue = {
   name: 'start with an old map',
   likelihood: 0.05,
   async play(stage, random) {
-    const { cluster, network, until, fail } = stage;
+    const { cluster, network, until } = stage;
     const { members } = newestMap(cluster.nodes)!.controller;
     const follows = (id: string): boolean => cluster.node(id).node?.host.get(CONTROLLER_GROUP)?.role === 'follower';
     const places = wholeShards(stage, 3).flatMap(({ followers }) => followers.filter(({ node }) => follows(node)));
@@ -39,7 +40,6 @@ export const startWithOldMap: Epilogue = {
       await until(() => false, START_MS);
     }
     network.filterRaft(null);
-    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-      fail(`no order after ${id} has started with a map that gives it ${nameOf(group)}: ${cluster.describe()}`);
+    await awaitOrder(stage, `${id} has started with a map that gives it ${nameOf(group)}`);
   },
 };

@@ -4,7 +4,7 @@ import type { Replica } from '../../../src/raft/index.js';
 type Waiter = Parameters<Replica['read']>[0];
 
 export class WaitingReads {
-  /** In the order of asking. Those that were answered go as soon as no older one waits. */
+  /** In the order of asking. Those that were answered stay until none waits. */
   #reads: WaitingRead[] = [];
   #oldest = 0;
   count = 0;
