@@ -14,14 +14,18 @@ import { WORKER_BUNDLE } from './worker-bundle.js';
  *
  * Replicas that open and disks that are copied make some 100 MB of buffers a seed. Node collects everything for each 64 MB of them,
  * however little of the heap is in use: an eighth of the time. Node 24 can be told to count them as a part of the heap.
+ *
+ * A seed goes through much code and many buffers, little of them twice in a row: where Linux gives huge pages to who asks, both lie in such.
  */
 const WORKER_FLAGS = [
   '--single-threaded-gc',
   '--min-semi-space-size=32',
   '--max-semi-space-size=32',
   '--initial-heap-size=400',
+  '--use-largepages=silent',
   ...(Number.parseInt(process.versions.node, 10) < 24 ? [] : ['--external-memory-accounted-in-global-limit']),
 ];
+const WORKER_ENVIRONMENT = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1', ...process.env };
 const CACHE = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'quorate-sim');
 
 /** A seed takes seconds; one that takes so long has run into a loop that simulated time cannot end. */
@@ -58,7 +62,7 @@ async function work(bundle: string, options: JobsOptions): Promise<void> {
 
 function workInOneProcess(bundle: string, first: Job, { next, done, lost }: JobsOptions): Promise<void> {
   return new Promise((resolve, reject) => {
-    const child = fork(bundle, { execArgv: ['--enable-source-maps', ...WORKER_FLAGS] });
+    const child = fork(bundle, { execArgv: ['--enable-source-maps', ...WORKER_FLAGS], env: WORKER_ENVIRONMENT });
     let watchdog: NodeJS.Timeout | undefined;
     let current: Job | undefined;
     const more = (job: Job | undefined): void => {
