@@ -1,0 +1,107 @@
+/**
+ * `npm run bench:move-floor`: what LevelDB alone takes of the CPU for each key that moves, with no log, no network and no state machine
+ * around it. No reshard among three replicas on this machine can be faster than that allows: `npm run bench:reshard -- --share 0` is to be
+ * read beside it.
+ *
+ * The rows and their order are those of a move: the leader of the source reads a record for the copy and again for the purge, every replica of
+ * the destination writes it, every replica of the source deletes it and gives its space back.
+ */
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { openLevelEngines } from '../../src/kv/store/engine/index.js';
+import { after, keyOfSlotIndex, recordKey, slotIndexKey } from '../../src/kv/store/key-layout.js';
+import type { EngineOp, StateEngine } from '../../src/raft/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../src/shardctrl/index.js';
+import { readFlags, whole } from '../command-line.js';
+
+const flags = readFlags(
+  { script: 'bench:move-floor', about: 'What LevelDB alone takes for each key that moves.' },
+  { keys: { ...whole('of 100 bytes each in the source, half of which move', 1_000), default: '500000' } },
+);
+const REPLICAS = 3;
+const PAGE_ROWS = 256;
+const NOTHING = Buffer.alloc(0);
+/** The values of `bench:reshard`, behind about as much as a record's head has that cannot be compressed. */
+const record = (): Buffer => Buffer.concat([randomBytes(16), Buffer.alloc(114, 'v')]);
+
+/** `row` null: they are deleted. */
+const rowsOf = (key: Buffer, row: Buffer | null): EngineOp[] => [
+  { key: slotIndexKey(slotOfKey(key), key), value: row === null ? null : NOTHING },
+  { key: recordKey(key), value: row },
+];
+
+async function fill(source: StateEngine): Promise<void> {
+  for (let from = 0; from < flags.keys; from += PAGE_ROWS) {
+    const count = Math.min(PAGE_ROWS, flags.keys - from);
+    const keys = Array.from({ length: count }, (_, i) => Buffer.from(`bench/${(from + i).toString(36)}`));
+    await source.write(keys.flatMap((key) => rowsOf(key, record())));
+  }
+  // What is left to be merged would else be put down to the move.
+  await reclaim(source);
+}
+
+/** The keys of the lower half of the slots, page by page. */
+async function* pagesOf(source: StateEngine): AsyncGenerator<Buffer[]> {
+  for (let gte = slotIndexKey(0); ; ) {
+    const index = await source.range({ gte, lt: slotIndexKey(SLOT_COUNT / 2), limit: PAGE_ROWS });
+    if (index.length === 0) return;
+    yield index.map(({ key }) => keyOfSlotIndex(key));
+    gte = after(index.at(-1)!.key);
+  }
+}
+
+async function read(source: StateEngine): Promise<void> {
+  for await (const keys of pagesOf(source)) await source.getMany(keys.map(recordKey));
+}
+
+async function write(engine: StateEngine, batches: readonly EngineOp[][]): Promise<void> {
+  for (const batch of batches) await engine.write(batch);
+  await engine.flush();
+}
+
+const reclaim = (engine: StateEngine): Promise<void> => engine.reclaim(Buffer.of(0x00), Buffer.of(0xff));
+
+/** Microseconds of all threads, in the kernel too. */
+async function cpuOf(work: () => Promise<void>): Promise<number> {
+  const before = process.cpuUsage();
+  await work();
+  const { user, system } = process.cpuUsage(before);
+  return user + system;
+}
+
+async function measure(source: StateEngine, destination: StateEngine): Promise<void> {
+  await fill(source);
+  const pages: Buffer[][] = [];
+  for await (const keys of pagesOf(source)) pages.push(keys);
+  const moved = pages.reduce((sum, keys) => sum + keys.length, 0);
+  const puts = pages.map((keys) => keys.flatMap((key) => rowsOf(key, record())));
+  const deletes = pages.map((keys) => keys.flatMap((key) => rowsOf(key, null)));
+  const steps = [
+    { name: 'read', times: 2, work: () => read(source) },
+    { name: 'write', times: REPLICAS, work: () => write(destination, puts) },
+    { name: 'delete', times: REPLICAS, work: () => write(source, deletes) },
+    { name: 'reclaim', times: REPLICAS, work: () => reclaim(source) },
+  ];
+  let all_us = 0;
+  for (const { name, times, work } of steps) {
+    const each_us = (await cpuOf(work)) / moved;
+    console.log(`${name.padEnd(8)}${each_us.toFixed(1).padStart(6)} µs a key, ${times} times`);
+    all_us += times * each_us;
+  }
+  const cores = availableParallelism();
+  console.log(
+    `${all_us.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / all_us)} keys/s at most (cores: ${cores})`,
+  );
+}
+
+const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-'));
+try {
+  const engines = await openLevelEngines({ directory });
+  const [source, destination] = [await engines.open('source'), await engines.open('destination')];
+  await measure(source, destination);
+  await Promise.all([source.close(), destination.close()]);
+} finally {
+  rmSync(directory, { recursive: true, force: true });
+}
