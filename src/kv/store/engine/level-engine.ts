@@ -37,6 +37,8 @@ const LONG_READ_MS = 10_000;
 /** For a table and a new log. */
 const ROOM_BYTES = 16 * 1024 * 1024;
 const NO_SYNC = { sync: false };
+/** Many rows at once are asked for by copies and purges, each once and from all over the tables: their blocks would push out those of clients. */
+const PAST_THE_CACHE = { fillCache: false };
 
 export interface LevelEngineOptions {
   /** Cache of uncompressed blocks. */
@@ -110,7 +112,7 @@ export class LevelEngine implements StateEngine {
   }
 
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
-    const lookup = this.#orDamage(this.#commit.then(() => this.#db.getMany(keys as Uint8Array[])));
+    const lookup = this.#orDamage(this.#commit.then(() => this.#db.getMany(keys as Uint8Array[], PAST_THE_CACHE)));
     this.#lookups.add(lookup);
     const ended = (): boolean => this.#lookups.delete(lookup);
     lookup.then(ended, ended);
