@@ -17,6 +17,8 @@ export interface LoadOptions {
   /** Shares of writes and of deletes among all operations. */
   readonly puts?: number;
   readonly deletes?: number;
+  /** Safe clients send this share of their writes and deletes, each of which leaves an idempotency record, and read instead of the others. Default: all. */
+  readonly safeWrites?: number;
   /** Where it writes down what it does; default: one of its own. */
   readonly history?: HistoryRecorder;
 }
@@ -91,10 +93,11 @@ export class Load {
   }
 
   async #loop(name: string, client: QuorateClient | null): Promise<void> {
-    const { keys, pause_ms = 10, puts = 0.6, deletes = 0.05 } = this.#options;
+    const { keys, pause_ms = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
+    const share = client === null ? 1 : safeWrites;
     while (!this.#stopped) {
       const key = keys[Math.floor(Math.random() * keys.length)]!;
-      const chance = Math.random();
+      const chance = Math.random() / share;
       const kind = chance < puts ? 'put' : chance < puts + deletes ? 'delete' : 'get';
       await this.#operation(name, client, kind, key);
       await sleep(pause_ms * (0.5 + Math.random()));

@@ -16,6 +16,11 @@ import { KEPT, listedKeys, verdictOn } from './verify.js';
 
 /** 100 is what the product is accepted by. */
 const ROUNDS = Number(process.env['QUORATE_E2E_THERE_AND_BACK'] ?? 2);
+/**
+ * Idempotency records move with their slots and live for ten minutes. A long run would pile up a hundred thousand beside its 240 keys, and spend
+ * its time on copying them at the pace that leaves a busy node to its clients. So it makes as many in those minutes as a short run does in all.
+ */
+const SAFE_WRITES = Math.max(1 / 20, Math.min(1, 3 / ROUNDS));
 /** Half of what s1 has: eight batches at least, so that something can happen in between. */
 const SLOTS = '0-4095';
 const STAY = '4096-16383';
@@ -44,7 +49,7 @@ beforeAll(async () => {
   map = await cluster.map();
   client = new QuorateClient({ endpoints: cluster.endpoints, timeout_ms: 30_000 });
   await fill(cluster.endpoints, keys, history);
-  const mix = { puts: 0.45, deletes: 0.15, pause_ms: 20 };
+  const mix = { puts: 0.45, deletes: 0.15, safeWrites: SAFE_WRITES, pause_ms: 20 };
   load = Load.start({ endpoints: cluster.endpoints, safe: 6, plain: 6, keys, ...mix, history });
 }, 60_000);
 afterAll(async () => {
