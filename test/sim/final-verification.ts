@@ -4,6 +4,8 @@
  * and it must have compared every replica whose node need not be excused.
  */
 import type { VerifyDifference, VerifyRequest, VerifyView } from '../../src/kv/server/api.js';
+import { type ShardMap, shardName } from '../../src/shardctrl/index.js';
+import { hostsOf, newestMap } from './newest-map.js';
 import type { SimNode } from './sim-node.js';
 
 export interface FinalVerificationOptions {
@@ -24,6 +26,8 @@ export class FinalVerification {
   readonly #options: FinalVerificationOptions;
   #view: VerifyView | null = null;
   #refusal: string | null = null;
+  /** When it began. */
+  #map: ShardMap | null = null;
 
   constructor(options: FinalVerificationOptions) {
     this.#options = options;
@@ -32,7 +36,8 @@ export class FinalVerification {
   begin(): void {
     const { node, plan } = this.#options;
     const admin = node.node!.admin;
-    const shards = (this.#options.shards ?? node.node!.maps.map!.shards.map(({ id }) => id)).map((id) => `s${id}`);
+    this.#map = node.node!.maps.map!;
+    const shards = (this.#options.shards ?? this.#map.shards.map(({ id }) => id)).map(shardName);
     const clock = node.clock!;
     const look = (id: string): void => {
       void admin.verification(id, TIMEOUT_MS).then((answer) => {
@@ -68,8 +73,8 @@ export class FinalVerification {
     return this.verdict() !== null && missed.some(({ detail }) => /replaced by a snapshot/.test(detail ?? ''));
   }
 
-  /** What is wrong, or null. `moved`: nodes that have got or lost their replica meanwhile, and need not have been read. */
-  verdict(moved: readonly string[] = []): string | null {
+  /** What is wrong, or null. */
+  verdict(): string | null {
     const view = this.#view;
     if (view === null) return `the final verification was refused: ${this.#refusal}`;
     const { shards, state, reason } = view;
@@ -78,7 +83,7 @@ export class FinalVerification {
       const odd = differences.find((one) => !this.#isRot(one));
       if (odd !== undefined) return `the final verification of ${id}: ${odd.kind} on ${odd.nodes}: ${odd.detail}`;
       const missed = replicas.find(
-        ({ state, node }) => state !== 'read' && !this.#isHarmed(node) && !moved.includes(node),
+        ({ state, node }) => state !== 'read' && !this.#isHarmed(node) && !this.#hasMoved(id, node),
       );
       if (missed !== undefined) return `the final verification of ${id} passed over ${missed.node}: ${missed.detail}`;
     }
@@ -91,6 +96,13 @@ export class FinalVerification {
     const odd = plan?.differences.find((one) => one.nodes.length === 0 || !this.#isRot(one));
     if (odd !== undefined) return `the final verification of plan ${plan?.id}: slots ${odd.slots}: ${odd.detail}`;
     return null;
+  }
+
+  /** The node has got or lost its replica meanwhile: the controller evens them out at any time. */
+  #hasMoved(name: string, node: string): boolean {
+    const shard = this.#map?.shards.find(({ id }) => shardName(id) === name)?.id;
+    if (shard === undefined) return false;
+    return hostsOf(this.#map, shard).includes(node) !== hostsOf(newestMap(this.#options.nodes), shard).includes(node);
   }
 
   #isHarmed(id: string): boolean {

@@ -6,6 +6,7 @@ import type { KvOutcome } from '../../src/kv/server/api.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../src/shardctrl/index.js';
 import type { SimScheduler } from './fakes/clock.js';
 import type { SimRandom } from './fakes/random.js';
+import { hostsOf, newestMap } from './newest-map.js';
 import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';
 
@@ -25,6 +26,8 @@ const TIMEOUT_MS = 3_000;
 const TTLS_MS = [300, 700] as const;
 /** Where clocks are wrong a key may live for longer. */
 const GONE_MS = 30_000;
+/** A replica that is moved away ends before the map says so. */
+const PUBLISHED_MS = 5_000;
 const EVERY_MS = 200;
 /** Of these some are in any shard that has more than a few slots. */
 const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
@@ -66,20 +69,35 @@ export class LastRequests {
       client.close();
     }
     const hosts = nodes.filter((node) => members.some((member) => member.node === node.id));
-    await Promise.all(hosts.map((node) => this.#untilGone(node, key)));
+    await Promise.all(hosts.map((node) => this.#untilGone(node, id, key)));
   }
 
-  async #untilGone(node: SimNode, key: Buffer): Promise<void> {
+  async #untilGone(node: SimNode, shard: number, key: Buffer): Promise<void> {
     const { scheduler } = this.#options;
     const end_ms = scheduler.now_ms + GONE_MS;
     for (;;) {
       const outcome = await this.#read(node, key);
       if (outcome.kind === 'missing') return;
-      if (outcome.kind === 'failed') throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
+      if (outcome.kind === 'failed') {
+        if (await this.#hasLeft(node, shard)) return;
+        throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
+      }
       if (scheduler.now_ms > end_ms)
         throw new Error(`${node.id} still has ${key}, which was to live for less than a second, after ${GONE_MS} ms`);
-      await new Promise<void>((resolve) => scheduler.after(EVERY_MS, resolve));
+      await this.#rest();
     }
+  }
+
+  /** The controller evens out replicas at any time. */
+  async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
+    const { nodes, scheduler } = this.#options;
+    const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);
+    for (const end_ms = scheduler.now_ms + PUBLISHED_MS; hosts() && scheduler.now_ms < end_ms; ) await this.#rest();
+    return !hosts();
+  }
+
+  #rest(): Promise<void> {
+    return new Promise((resolve) => this.#options.scheduler.after(EVERY_MS, resolve));
   }
 
   #read(node: SimNode, key: Buffer): Promise<KvOutcome> {

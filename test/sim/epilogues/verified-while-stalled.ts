@@ -7,7 +7,7 @@ import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import { FinalVerification } from '../final-verification.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue } from './epilogue.js';
-import { awaitOrder, membersOf } from './member-orders.js';
+import { awaitOrder } from './member-orders.js';
 import { SlotWriter } from './slot-writer.js';
 import { wholeShards } from './whole-shards.js';
 
@@ -31,7 +31,6 @@ export const verifiedWhileStalled: Epilogue = {
       await writer.put(leader.node, 'stalled', VALUE_BYTES + random.int(0, 100));
       await until(() => false, REST_MS);
     };
-    const before = membersOf(stage, id);
     const engine = random.pick(followers).replica.engine as SimEngine;
     engine.stall();
     for (let writes = random.int(2, 3); writes > 0; writes--) await write();
@@ -46,10 +45,8 @@ export const verifiedWhileStalled: Epilogue = {
       return fail('a verification goes on although no engine stalls any more');
     // The controller evens out replicas at any time.
     if (!(await awaitOrder(stage, 'an engine has stalled'))) return;
-    const after = membersOf(stage, id);
-    const moved = [...before, ...after].filter((one) => before.includes(one) !== after.includes(one));
     // This node may still be at one that was asked for amid the faults.
-    const wrong = verification.refused ? null : verification.verdict(moved);
+    const wrong = verification.refused ? null : verification.verdict();
     if (wrong !== null && !verification.toBeRepeated) fail(`after an engine has stalled, ${wrong}`);
   },
 };
