@@ -72,6 +72,11 @@ export class SimTransport implements Transport {
     return { clusterId: this.#options.clusterId(), node: this.self, incarnation: this.#options.incarnation };
   }
 
+  /** The line that this node dials to the peer. */
+  isUp(peer: NodeId): boolean {
+    return this.#links.get(peer)?.isUp === true;
+  }
+
   // ------------------------------------------------------------------------------------------------------------ Transport
 
   send(to: NodeId, channel: Channel, frame: Uint8Array): boolean {
