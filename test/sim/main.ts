@@ -7,6 +7,7 @@ import { currentHashes, enter, ledgerText, totalOf } from './ledger.js';
 import { runJobs } from './pool.js';
 import { shrink } from './shrink.js';
 import { Simulation, type SimulationResult } from './simulation.js';
+import type { Job } from './worker.js';
 
 const flags = readFlags(
   {
@@ -37,6 +38,8 @@ const flags = readFlags(
 );
 const { seconds, only } = flags;
 
+type Play = Pick<Job, 'seed' | 'seconds'>;
+
 const runSeed = (seed: number, keepTrace: boolean): Promise<SimulationResult> =>
   new Simulation({ seed, seconds, keepTrace, ...(only === undefined ? {} : { only }) }).run();
 
@@ -55,9 +58,12 @@ function faults(text: string): Fault[] {
 }
 
 /** Seeds that once found something, with a word on what. */
-function knownSeeds(): number[] {
+function knownSeeds(): Play[] {
   const text = readFileSync(join(import.meta.dirname, 'seeds.txt'), 'utf8');
-  return text.split('\n').flatMap((line) => (/^\d+/.test(line) ? [Number.parseInt(line, 10)] : []));
+  return [...text.matchAll(/^(\d+)(?:\/(\d+)s)? /gm)].map(([, seed, own]) => ({
+    seed: Number(seed),
+    seconds: Number(own ?? seconds),
+  }));
 }
 
 async function one(seed: number): Promise<number> {
@@ -103,7 +109,7 @@ async function total(): Promise<number> {
 }
 
 /** `next` gives one seed after the other, and undefined at the end. */
-async function many(next: () => number | undefined, from: number): Promise<number> {
+async function many(next: () => Play | undefined, from: number): Promise<number> {
   const started = performance.now();
   const hashes = await currentHashes();
   const failed: number[] = [];
@@ -111,26 +117,26 @@ async function many(next: () => number | undefined, from: number): Promise<numbe
   let simulated_ms = 0;
   let cpu_ms = 0;
   let operations = 0;
-  const fail = (seed: number, violation: string): void => {
+  const fail = ({ seed, seconds }: Play, violation: string): void => {
     failed.push(seed);
     console.log(`seed ${seed}: ${violation.split('\n')[0]}\n  npm run sim -- --seed ${seed} --seconds ${seconds}`);
   };
   await runJobs({
     workers: flags.jobs,
     next: () => {
-      const seed = flags.first && failed.length > 0 ? undefined : next();
-      return seed === undefined ? undefined : { seed, seconds, only: only ?? null };
+      const play = flags.first && failed.length > 0 ? undefined : next();
+      return play === undefined ? undefined : { ...play, only: only ?? null };
     },
-    done: ({ result, cpu_ms: spent_ms }) => {
+    done: ({ result, cpu_ms: spent_ms }, job) => {
       done++;
       cpu_ms += spent_ms;
       simulated_ms += result.simulated_ms;
       operations += result.operations.ok;
-      if (result.violation !== null) fail(result.seed, result.violation);
+      if (result.violation !== null) fail(job, result.violation);
     },
-    lost: ({ seed }, why) => {
+    lost: (job, why) => {
       done++;
-      fail(seed, why);
+      fail(job, why);
     },
   });
   const wall_s = (performance.now() - started) / 1000;
@@ -162,15 +168,15 @@ else if (flags.seed !== undefined) {
 }
 
 /** Known ones first, then as many as were asked for, or as there is time for. */
-function seedsToPlay(known: number[]): () => number | undefined {
+function seedsToPlay(known: Play[]): () => Play | undefined {
   const { from, time: time_ms = Number.POSITIVE_INFINITY } = flags;
   const deadline = performance.now() + time_ms;
   const count = flags.seeds ?? (flags.time === undefined ? 100 : Number.POSITIVE_INFINITY);
-  const played = new Set(known);
+  const played = new Set(known.filter((play) => play.seconds === seconds).map(({ seed }) => seed));
   let at = from;
   return () => {
     if (known.length > 0) return known.shift();
     while (played.has(at)) at++;
-    return at < from + count && performance.now() < deadline ? at++ : undefined;
+    return at < from + count && performance.now() < deadline ? { seed: at++, seconds } : undefined;
   };
 }

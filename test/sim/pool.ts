@@ -37,7 +37,7 @@ export interface JobsOptions {
   readonly workers: number;
   /** Gives one job after the other, and undefined at the end. */
   readonly next: () => Job | undefined;
-  readonly done: (report: Report) => void;
+  readonly done: (report: Report, job: Job) => void;
   /** This job has no report: its process has died over it, or had to be ended. Another one takes the next. */
   readonly lost: (job: Job, why: string) => void;
 }
@@ -74,7 +74,7 @@ function workInOneProcess(bundle: string, first: Job, { next, done, lost }: Jobs
     };
     child.on('message', (message: Report | 'ready') => {
       if (message === 'ready') return more(first);
-      done(message);
+      done(message, current!);
       more(next());
     });
     child.on('error', reject);
