@@ -26,6 +26,8 @@ export class AskedOnce {
   readonly #failed: (what: string) => void;
   /** By what was asked for: how often it may stand in the log at most, less how often it does. */
   readonly #left = new Map<string, number>();
+  /** By registration: whether the map had its node when it first stood in the log. */
+  readonly #ofKnownNode = new Map<string, boolean>();
   #index = 0;
 
   constructor(failed: (what: string) => void) {
@@ -52,21 +54,27 @@ export class AskedOnce {
         'apply',
         (apply) =>
           function (this: ControllerStateMachine, entry: Entry) {
-            const result = apply.call(this, entry);
             if (entry.kind === EntryKind.Command && entry.index > self.#index) {
               self.#index = entry.index;
               const what = textOf(entry.data);
-              if (what !== null && !self.#isNewAddress(what)) self.#count(what, -1);
+              if (what !== null && !self.#isNewAddress(what, this)) self.#count(what, -1);
             }
-            return result;
+            return apply.call(this, entry);
           },
       ),
     ]);
   }
 
-  /** Nobody has asked for it: its leader has seen that a member's address is not that of the map any more. */
-  #isNewAddress(what: string): boolean {
-    return what.startsWith('{"kind":"register_node"') && !this.#left.has(what);
+  /**
+   * Its leader has seen that a member's address or labels are not those of the map any more. A node whose own map is too old to have that member
+   * may have asked for the same.
+   */
+  #isNewAddress(what: string, machine: ControllerStateMachine): boolean {
+    const command = JSON.parse(what) as ControllerCommand;
+    if (command.kind !== 'register_node') return false;
+    const known = this.#ofKnownNode.get(what) ?? machine.map()?.nodes.some(({ id }) => id === command.node.id) === true;
+    this.#ofKnownNode.set(what, known);
+    return known || !this.#left.has(what);
   }
 
   #count(what: string | null, by: number): void {
