@@ -91,9 +91,7 @@ async function measure(source: StateEngine, destination: StateEngine): Promise<v
     all_us += times * each_us;
   }
   const cores = availableParallelism();
-  console.log(
-    `${all_us.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / all_us)} keys/s at most (cores: ${cores})`,
-  );
+  console.log(`${all_us.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / all_us)} keys/s at most (cores: ${cores})`);
 }
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-'));
