@@ -1,11 +1,11 @@
 /** What the scenes about members have in common: a cluster with nothing wrong, and orders that the controller's own doings may get ahead of. */
 import type { AdminService, Answer } from '../../../src/kv/server/index.js';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
-import { groupOf, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
+import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
 import { answersOf, TIMEOUT_MS } from '../ask-the-controller.js';
 import type { SimRandom } from '../fakes/random.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
-import { newestMap } from '../newest-map.js';
+import { hostsOf, newestMap } from '../newest-map.js';
 import { CALM_LIMIT_MS, type Run } from '../run.js';
 import { unharmedMap } from './unharmed-map.js';
 
@@ -14,8 +14,7 @@ export const MEMBERS_MIN = 3;
 
 export const mapOf = ({ cluster }: Run): ShardMap => newestMap(cluster.nodes)!;
 
-export const membersOf = (run: Run, group: GroupId): readonly NodeId[] =>
-  groupOf(mapOf(run), group)?.members.map(({ node }) => node) ?? [];
+export const membersOf = (run: Run, group: GroupId): readonly NodeId[] => hostsOf(mapOf(run), group);
 
 export const strangersTo = (run: Run, group: GroupId): readonly NodeId[] =>
   mapOf(run).nodes.flatMap(({ id }) => (membersOf(run, group).includes(id) ? [] : [id]));
