@@ -3,7 +3,7 @@
  * around it. No reshard among three replicas on this machine can be faster than that allows: `npm run bench:reshard -- --share 0` is to be
  * read beside it.
  *
- * The rows and their order are those of a move: the leader of the source reads a record for the copy and again for the purge, every replica of
+ * The rows and their order are those of a move: the leader of the source reads a record for the copy, every replica of
  * the destination writes it, every replica of the source deletes it and gives its space back.
  */
 import { randomBytes } from 'node:crypto';
@@ -79,7 +79,7 @@ async function measure(source: StateEngine, destination: StateEngine): Promise<v
   const puts = pages.map((keys) => keys.flatMap((key) => rowsOf(key, record())));
   const deletes = pages.map((keys) => keys.flatMap((key) => rowsOf(key, null)));
   const steps = [
-    { name: 'read', times: 2, work: () => read(source) },
+    { name: 'read', times: 1, work: () => read(source) },
     { name: 'write', times: REPLICAS, work: () => write(destination, puts) },
     { name: 'delete', times: REPLICAS, work: () => write(source, deletes) },
     { name: 'reclaim', times: REPLICAS, work: () => reclaim(source) },

@@ -11,6 +11,7 @@ import {
   type ForgetCommand,
   type KvCommand,
   type KvStateMachine,
+  PURGE_RECORDS,
   type PurgeCommand,
 } from '../store/index.js';
 import { CONTROLLER } from './controller-caller.js';
@@ -25,7 +26,6 @@ const EXPIRED_MAX = 128;
 const EXPIRED_AT_ONCE_MAX = 16 * EXPIRED_MAX;
 /** A write may leave a key and an idempotency record that will expire. */
 const EXPIRED_PER_WRITE = 2;
-const PURGED_MAX = 256;
 
 export interface ShardKeeperOptions {
   readonly clock: Clock;
@@ -103,14 +103,14 @@ export class ShardKeeper {
   /** Whoever waits until he disturbs nobody looks at all replicas of the node: so only where there is something to do. */
   async #forget(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
     if (machine.notesLeft(1) === null) return;
-    await this.#inPieces(group, replica, machine, async () => machine.notesLeft(PURGED_MAX));
+    await this.#inPieces(group, replica, machine, async () => machine.notesLeft(PURGE_RECORDS));
   }
 
   async #purge(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
     for (const { move, slots } of purgeTasks(machine)) {
       const pass = machine.purgePass(move, slots);
       await replica.settled();
-      await this.#inPieces(group, replica, machine, () => pass.next(PURGED_MAX));
+      await this.#inPieces(group, replica, machine, () => pass.next(PURGE_RECORDS));
     }
   }
 
@@ -129,7 +129,7 @@ export class ShardKeeper {
       const began_ms = clock.monotonic_ms();
       const piece = await next();
       if (piece === null || !(await this.#propose(group, replica, piece))) return;
-      const rest_ms = pace.rest_ms(0, began_ms, recordsOf(piece) / PURGED_MAX);
+      const rest_ms = pace.rest_ms(0, began_ms, recordsOf(piece) / PURGE_RECORDS);
       if (rest_ms > 0) await delay(clock, rest_ms);
     }
   }

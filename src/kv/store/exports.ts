@@ -2,7 +2,7 @@
  * The source's half of a copy: walks the records of slots through the slot index.
  * The rows of all applied entries must be in the engine.
  */
-import { type SlotRange, type SlotRanges, slotOfKey } from '../../shardctrl/index.js';
+import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../shardctrl/index.js';
 import type { PageRecord } from './commands.js';
 import { DamagedState } from './damaged-state.js';
 import { idempotencyFault } from './idempotency-codec.js';
@@ -18,7 +18,7 @@ import {
   slotIndexKey,
 } from './key-layout.js';
 import { encodePageRecord, encodeRemoval, PageKind } from './page-codec.js';
-import { recordFault } from './record-codec.js';
+import { recordFault, slotOf } from './record-codec.js';
 import { recordsAtOnce } from './record-table.js';
 import { type Noted, SubjectKind } from './side-table.js';
 import type { StoreState } from './store-state.js';
@@ -75,6 +75,7 @@ export async function exportRecords(
 ): Promise<ExportPage> {
   if (cursor !== null && 'changes' in cursor) return exportChanges(state, cursor, maxBytes);
   if (since !== null) return exportChanges(state, { changes: state.noted.after(slots, since), next: 0 }, maxBytes);
+  if (cursor === null) for (const slot of eachSlot(slots)) state.exported.forget(slot);
   const at: RecordsCursor = cursor ?? { range: 0, pass: 'keys', from: EMPTY };
   const records: PageRecord[] = [];
   let left = maxBytes;
@@ -142,6 +143,7 @@ async function exportKeys(
       if (row === undefined) continue; // removed since the index was read
       const fault = recordFault(keys[i]!, row);
       if (fault !== null) throw new DamagedState(fault);
+      if (state.exporting(slotOf(row))) state.exported.key(slotOf(row), keys[i]!, row);
       const record = encodePageRecord(PageKind.Key, keys[i]!, '', row);
       records.push(record);
       bytes += record.length;
@@ -161,7 +163,8 @@ async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, ma
       const place = placeOfIdempotency(rowKey);
       const fault = idempotencyFault(place, value);
       if (fault !== null) throw new DamagedState(fault);
-      const { key, token } = parsePlace(place);
+      const { slot, key, token } = parsePlace(place);
+      if (state.exporting(slot)) state.exported.idempotency(slot, place, value);
       const record = encodePageRecord(PageKind.Idempotency, key, token, value);
       records.push(record);
       bytes += record.length;

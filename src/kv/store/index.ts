@@ -12,6 +12,7 @@ export {
 export { KEY_MAX_BYTES } from './command-format.js';
 export * from './commands.js';
 export { DamagedState } from './damaged-state.js';
+export { PURGE_RECORDS } from './exported-records.js';
 export type { ExportCursor, ExportPage } from './exports.js';
 export { IDEMPOTENCY_LIFE_MS } from './idempotency.js';
 export { FINGERPRINT_BYTES, isIdempotencyKey } from './idempotency-codec.js';

@@ -160,6 +160,7 @@ export function stepSlot(state: StoreState, slot: number, step: SlotStep): void 
     state.due.keys.served();
     state.due.idempotency.served();
   }
+  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.forget(slot);
   if (over !== 0) state.receipts.drop(state.rows, over);
 }
 

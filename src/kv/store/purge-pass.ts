@@ -1,12 +1,22 @@
 /**
- * The leader's half of a purge: reads what slots leave behind, and says what each of them comes to without it.
+ * The leader's half of a purge: reads what slots leave behind, unless its copy has (exported-records.ts), and says what each of them comes to without it.
  */
 import type { EngineRow } from '../../raft/index.js';
 import { eachSlot, type MoveId, type SlotRange, type SlotRanges, slotOfKey, slotsOf } from '../../shardctrl/index.js';
 import type { PurgeCommand, SlotPurge } from './commands.js';
 import { DamagedState } from './damaged-state.js';
-import { addHash, addSum, subtractSum } from './digest.js';
-import { hashIdempotency, idempotencyExpires, idempotencyFault } from './idempotency-codec.js';
+import { subtractSum } from './digest.js';
+import {
+  addIdempotency,
+  addKey,
+  addSums,
+  type FoundRecords,
+  noRecords,
+  noSums,
+  sameCounts,
+  sameSums,
+} from './found-records.js';
+import { idempotencyFault } from './idempotency-codec.js';
 import {
   after,
   idempotencyStart,
@@ -18,17 +28,10 @@ import {
   slotOfIndex,
 } from './key-layout.js';
 import { mayPurge } from './move-guards.js';
-import { expiresOf, hashRecord, headFault } from './record-codec.js';
+import { headFault } from './record-codec.js';
 import { recordsAtOnce } from './record-table.js';
 import type { RecordSums } from './slot-sums.js';
 import type { StoreState } from './store-state.js';
-
-/** What was read of a slot. */
-interface Found {
-  readonly keys: SlotPurge['keys'][number][];
-  readonly idempotency: SlotPurge['idempotency'][number][];
-  readonly sums: { keys: number; bytes: number; idempotency: number; readonly digest: Uint32Array };
-}
 
 /** A slot of more records than go at once: how far it is. */
 interface LargeSlot {
@@ -39,10 +42,14 @@ interface LargeSlot {
   from: Buffer;
 }
 
+interface KnownSlot {
+  readonly slot: number;
+  readonly pieces: FoundRecords[];
+}
+
 /** All records of one command are in memory at once. */
 const BYTES_AT_ONCE = 1024 * 1024;
 const NOTHING = Buffer.alloc(0);
-const noSums = (): Found['sums'] => ({ keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) });
 
 /**
  * One way through the records of those of the slots whose records may go: given away (PURGING), or left over (NONE). When it has
@@ -60,6 +67,8 @@ export class PurgePass {
   /** What the sums of slots are, once all commands of this pass have been applied. */
   readonly #sums = new Map<number, RecordSums>();
   #large: LargeSlot | null = null;
+  /** Instead: what is left of a large slot whose records a copy has read. */
+  #known: KnownSlot | null = null;
 
   constructor(state: StoreState, move: MoveId, slots: SlotRanges) {
     this.#state = state;
@@ -78,10 +87,15 @@ export class PurgePass {
    */
   async next(limit: number): Promise<PurgeCommand | null> {
     for (;;) {
-      const parts = this.#large === null ? await this.#wholeSlots(limit) : await this.#partOf(this.#large, limit);
+      const parts = await this.#nextParts(limit);
       if (parts.length > 0) return { kind: 'purge', move: this.#move, parts };
-      if (this.#waiting.length === 0 && this.#large === null) return null;
+      if (this.#waiting.length === 0 && this.#large === null && this.#known === null) return null;
     }
+  }
+
+  #nextParts(limit: number): SlotPurge[] | Promise<SlotPurge[]> {
+    if (this.#known !== null) return this.#pieceOf(this.#known);
+    return this.#large === null ? this.#wholeSlots(limit) : this.#partOf(this.#large, limit);
   }
 
   /** Empty: they have changed meanwhile; or the next one is large, and is begun. */
@@ -89,14 +103,16 @@ export class PurgePass {
     const slots = this.#takeSlots(limit);
     const [first] = slots;
     if (first === undefined) return [];
-    const sums = this.#sums.get(first)!;
-    if (!fits(sums, limit)) {
-      const bytes = sums.bytes / (sums.keys + sums.idempotency);
-      if (await this.#isWhole(first, bytes, limit)) this.#large = { slot: first, bytes, pass: 'keys', from: NOTHING };
+    if (!fits(this.#sums.get(first)!, limit)) {
+      await this.#beginLarge(first, limit);
       return [];
     }
-    const found = new Map<number, Found>();
-    for (const range of slotsOf(slots)) {
+    const found = new Map<number, FoundRecords>();
+    for (const slot of slots) {
+      const pieces = this.#exported(slot);
+      if (pieces?.length === 1) found.set(slot, pieces[0]!);
+    }
+    for (const range of slotsOf(slots.filter((slot) => !found.has(slot)))) {
       const everything = Number.MAX_SAFE_INTEGER;
       await this.#readKeys(found, range, NOTHING, everything);
       await this.#readIdempotency(found, range, NOTHING, everything);
@@ -104,9 +120,9 @@ export class PurgePass {
     const parts: SlotPurge[] = [];
     for (const slot of slots) {
       if (!this.#isAsExpected(slot)) continue;
-      const { sums: read, ...records } = foundOf(found, slot);
-      this.#mustBe(slot, read);
-      parts.push({ slot, digest: read.digest, left: this.#leave(slot, read), ...records });
+      const records = foundOf(found, slot);
+      this.#mustBe(slot, records.sums);
+      parts.push(this.#part(slot, records));
     }
     return parts;
   }
@@ -129,6 +145,28 @@ export class PurgePass {
     return slots;
   }
 
+  #exported(slot: number): FoundRecords[] | null {
+    return this.#state.exported.take(slot, this.#sums.get(slot)!);
+  }
+
+  async #beginLarge(slot: number, limit: number): Promise<void> {
+    const pieces = this.#exported(slot);
+    if (pieces?.every(({ sums }) => sums.keys + sums.idempotency <= limit) === true) {
+      this.#known = { slot, pieces };
+      return;
+    }
+    const sums = this.#sums.get(slot)!;
+    const bytes = sums.bytes / (sums.keys + sums.idempotency);
+    if (await this.#isWhole(slot, bytes, limit)) this.#large = { slot, bytes, pass: 'keys', from: NOTHING };
+  }
+
+  #pieceOf({ slot, pieces }: KnownSlot): SlotPurge[] {
+    const piece = this.#isAsExpected(slot) ? pieces.shift() : undefined;
+    if (piece !== undefined) return [this.#part(slot, piece)];
+    this.#known = null;
+    return [];
+  }
+
   /** Reads it through before the first of it goes. False: it has changed meanwhile. */
   async #isWhole(slot: number, bytes: number, limit: number): Promise<boolean> {
     const all = noSums();
@@ -136,7 +174,7 @@ export class PurgePass {
     for (;;) {
       const { found, next } = await this.#chunk(whole, limit);
       if (!this.#isAsExpected(slot)) return false;
-      add(all, found.sums);
+      addSums(all, found.sums);
       if (next === null) break;
       Object.assign(whole, next);
     }
@@ -153,19 +191,21 @@ export class PurgePass {
     }
     if (next === null) this.#large = null;
     else Object.assign(large, next);
-    const { sums, ...records } = found;
-    if (records.keys.length + records.idempotency.length === 0) return [];
-    return [{ slot, digest: this.#sums.get(slot)!.digest, left: this.#leave(slot, sums), ...records }];
+    return found.keys.length + found.idempotency.length === 0 ? [] : [this.#part(slot, found)];
+  }
+
+  #part(slot: number, { keys, idempotency, sums }: FoundRecords): SlotPurge {
+    return { slot, digest: this.#sums.get(slot)!.digest, left: this.#leave(slot, sums), keys, idempotency };
   }
 
   /** `next` null: that was all of the slot. */
   async #chunk(
     { slot, bytes, pass, from }: LargeSlot,
     limit: number,
-  ): Promise<{ readonly found: Found; readonly next: Pick<LargeSlot, 'pass' | 'from'> | null }> {
+  ): Promise<{ readonly found: FoundRecords; readonly next: Pick<LargeSlot, 'pass' | 'from'> | null }> {
     const count = Math.max(1, Math.min(limit, Math.floor(BYTES_AT_ONCE / bytes)));
     const read = pass === 'keys' ? this.#readKeys : this.#readIdempotency;
-    const found = new Map<number, Found>();
+    const found = new Map<number, FoundRecords>();
     const last = await read.call(this, found, [slot, slot], from, count);
     const next: Pick<LargeSlot, 'pass' | 'from'> | null =
       last !== null ? { pass, from: after(last) } : pass === 'keys' ? { pass: 'idempotency', from: NOTHING } : null;
@@ -175,14 +215,19 @@ export class PurgePass {
   // ------------------------------------------------------------------------------------------------------------ reading
 
   /** Resolves with the last row's key if there may be more. */
-  async #readKeys(found: Map<number, Found>, range: SlotRange, from: Buffer, limit: number): Promise<Buffer | null> {
+  async #readKeys(
+    found: Map<number, FoundRecords>,
+    range: SlotRange,
+    from: Buffer,
+    limit: number,
+  ): Promise<Buffer | null> {
     const index = await this.#rows(slotIndexKey, range, from, limit);
     const atOnce = Math.min(index.length, recordsAtOnce(this.#state.slots.sums([range]).bytes));
     for (let i = 0; i < index.length; i += atOnce) await this.#readRecords(found, index.slice(i, i + atOnce));
     return index.length === limit ? index.at(-1)!.key : null;
   }
 
-  async #readRecords(found: Map<number, Found>, index: readonly EngineRow[]): Promise<void> {
+  async #readRecords(found: Map<number, FoundRecords>, index: readonly EngineRow[]): Promise<void> {
     const keys = index.map(({ key }) => keyOfSlotIndex(key));
     const rows = await this.#state.engine.getMany(keys.map(recordKey));
     for (const [i, key] of keys.entries()) {
@@ -193,18 +238,13 @@ export class PurgePass {
         throw new DamagedState(`slot ${slot}: a row of the index names no record`);
       const fault = headFault(key, row);
       if (fault !== null) throw new DamagedState(fault);
-      const { keys: gone, sums } = foundOf(found, slot);
-      gone.push({ key, expires_ms: expiresOf(row) });
-      hashRecord(key, row);
-      addHash(sums.digest, 0);
-      sums.keys++;
-      sums.bytes += key.length + row.length;
+      addKey(foundOf(found, slot), key, row);
     }
   }
 
   /** Resolves with the last row's key if there may be more. */
   async #readIdempotency(
-    found: Map<number, Found>,
+    found: Map<number, FoundRecords>,
     range: SlotRange,
     from: Buffer,
     limit: number,
@@ -212,16 +252,11 @@ export class PurgePass {
     const rows = await this.#rows(idempotencyStart, range, from, limit);
     for (const { key: rowKey, value } of rows) {
       const place = placeOfIdempotency(rowKey);
-      const { slot, key, token } = parsePlace(place);
+      const { slot } = parsePlace(place);
       if (!this.#isAsExpected(slot)) continue;
       const fault = idempotencyFault(place, value);
       if (fault !== null) throw new DamagedState(fault);
-      const { idempotency: gone, sums } = foundOf(found, slot);
-      gone.push({ key, idempotencyKey: token, expires_ms: idempotencyExpires(value) });
-      hashIdempotency(place, value);
-      addHash(sums.digest, 0);
-      sums.idempotency++;
-      sums.bytes += place.length + value.length;
+      addIdempotency(foundOf(found, slot), place, value);
     }
     return rows.length === limit ? rows.at(-1)!.key : null;
   }
@@ -247,10 +282,9 @@ export class PurgePass {
 
   #mustBe(slot: number, read: RecordSums): void {
     const due = this.#sums.get(slot)!;
-    const same = read.keys === due.keys && read.bytes === due.bytes && read.idempotency === due.idempotency;
-    if (same && due.digest.every((word, i) => word === read.digest[i])) return;
+    if (sameSums(read, due)) return;
     throw new DamagedState(
-      `slot ${slot} has ${read.keys} keys and ${read.idempotency} idempotency records, of ${read.bytes} bytes; its sums say ${due.keys}, ${due.idempotency} and ${due.bytes}${same ? ', and others' : ''}`,
+      `slot ${slot} has ${read.keys} keys and ${read.idempotency} idempotency records, of ${read.bytes} bytes; its sums say ${due.keys}, ${due.idempotency} and ${due.bytes}${sameCounts(read, due) ? ', and others' : ''}`,
     );
   }
 
@@ -273,18 +307,11 @@ export class PurgePass {
 const fits = ({ keys, bytes, idempotency }: RecordSums, limit: number): boolean =>
   keys + idempotency <= limit && bytes <= BYTES_AT_ONCE;
 
-function foundOf(found: Map<number, Found>, slot: number): Found {
+function foundOf(found: Map<number, FoundRecords>, slot: number): FoundRecords {
   let one = found.get(slot);
   if (one === undefined) {
-    one = { keys: [], idempotency: [], sums: noSums() };
+    one = noRecords();
     found.set(slot, one);
   }
   return one;
-}
-
-function add(to: Found['sums'], { keys, bytes, idempotency, digest }: RecordSums): void {
-  to.keys += keys;
-  to.bytes += bytes;
-  to.idempotency += idempotency;
-  addSum(to.digest, digest, 0);
 }

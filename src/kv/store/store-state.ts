@@ -12,6 +12,7 @@ import type { NotServing } from './commands.js';
 import { DamagedState } from './damaged-state.js';
 import { digestText } from './digest.js';
 import { DueHint } from './due-hint.js';
+import { ExportedRecords } from './exported-records.js';
 import { LAYOUT_VERSION, META_KEY, Table, tableStart } from './key-layout.js';
 import { Receipts } from './receipts.js';
 import { SideTable } from './side-table.js';
@@ -31,6 +32,7 @@ export class StoreState {
   /** All replicas have the same notes, whatever builds have applied what was before; known by this process, not part of the state. See notes.ts. */
   notesAgree = false;
   readonly arrivals: Arrivals = new Arrivals();
+  readonly exported: ExportedRecords = new ExportedRecords();
   readonly receipts: Receipts;
   /** Of the newest write; the next one gets one more. */
   revision = 0;

@@ -1,0 +1,67 @@
+/**
+ * What copies have read here, kept for the purge that follows them: to look up every record a second time is a sixth of what a move costs.
+ *
+ * Only in memory, and believed only where it comes to exactly the slot's sums. So nothing has to keep it up to date: a slot that was written
+ * to meanwhile, or copied by another leader, or for which there was no room, is read again.
+ */
+import { addIdempotency, addKey, addSums, type FoundRecords, noRecords, noSums, sameSums } from './found-records.js';
+import type { RecordSums } from './slot-sums.js';
+
+/** Of one command of a purge: what else the shard serves waits for it. */
+export const PURGE_RECORDS = 256;
+/** Enough for the ten batches that a source may have under way, where keys are short. */
+const ROOM_BYTES = 16 * 1024 * 1024;
+/** Beside its name: the buffer that it came in, a view of that, its place in a list. */
+const RECORD_BYTES = 320;
+
+interface Kept {
+  readonly pieces: FoundRecords[];
+  bytes: number;
+}
+
+export class ExportedRecords {
+  readonly #slots = new Map<number, Kept>();
+  #bytes = 0;
+
+  /** Of a row without fault. */
+  key(slot: number, key: Buffer, row: Buffer): void {
+    const piece = this.#roomFor(slot, key);
+    if (piece !== null) addKey(piece, key, row);
+  }
+
+  /** Of a row without fault. */
+  idempotency(slot: number, place: Buffer, row: Buffer): void {
+    const piece = this.#roomFor(slot, place);
+    if (piece !== null) addIdempotency(piece, place, row);
+  }
+
+  #roomFor(slot: number, name: Buffer): FoundRecords | null {
+    const bytes = RECORD_BYTES + name.length;
+    if (this.#bytes + bytes > ROOM_BYTES) return null;
+    let kept = this.#slots.get(slot);
+    if (kept === undefined) {
+      kept = { pieces: [noRecords()], bytes: 0 };
+      this.#slots.set(slot, kept);
+    }
+    kept.bytes += bytes;
+    this.#bytes += bytes;
+    const { keys, idempotency } = kept.pieces.at(-1)!;
+    if (keys.length + idempotency.length === PURGE_RECORDS) kept.pieces.push(noRecords());
+    return kept.pieces.at(-1)!;
+  }
+
+  /** All records of a slot that has these sums, in pieces of up to `PURGE_RECORDS`; null: they are not known. They are given once. */
+  take(slot: number, sums: RecordSums): FoundRecords[] | null {
+    const pieces = this.#slots.get(slot)?.pieces;
+    if (pieces === undefined) return null;
+    this.forget(slot);
+    const all = noSums();
+    for (const piece of pieces) addSums(all, piece.sums);
+    return sameSums(all, sums) ? pieces : null;
+  }
+
+  forget(slot: number): void {
+    this.#bytes -= this.#slots.get(slot)?.bytes ?? 0;
+    this.#slots.delete(slot);
+  }
+}

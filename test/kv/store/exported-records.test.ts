@@ -1,0 +1,102 @@
+/** A purge goes by what the copy has read, where that is what the slot holds; and comes to the same rows either way. */
+import { describe, expect, it, vi } from 'vitest';
+import { ExportedRecords } from '../../../src/kv/store/exported-records.js';
+import { addKey, noRecords } from '../../../src/kv/store/found-records.js';
+import { type KvCommand, PURGE_RECORDS } from '../../../src/kv/store/index.js';
+import { encodeRecord } from '../../../src/kv/store/record-codec.js';
+import { del, put, token } from './support/commands.js';
+import { A, BOTH, shardAfter, times } from './support/few-slots.js';
+import type { Machine } from './support/machine.js';
+import { exportSince, freeze } from './support/moves.js';
+
+/** Each with a time of expiry and an idempotency record. */
+const written = (tag: string, count: number): KvCommand[] =>
+  times(count, (i) => put(`${tag}${i}`, 'v', { ttl_ms: 3_600_000, idempotency: token('t', 1) }));
+
+async function copied(...writes: readonly KvCommand[]): Promise<Machine> {
+  const shard = await shardAfter(...writes, { kind: 'begin_export', move: 7, slots: BOTH });
+  await exportSince(shard, BOTH, null);
+  return shard;
+}
+
+/** Gives the slots away and purges them. Says which records were looked up for that, and how many went with each command. */
+async function purged(shard: Machine, limit = PURGE_RECORDS): Promise<{ read: string[]; pieces: number[] }> {
+  await freeze(shard, 7, BOTH);
+  await shard.run({ kind: 'delete', move: 7, slots: BOTH });
+  const getMany = vi.spyOn(shard.engine, 'getMany');
+  const pieces: number[] = [];
+  const pass = shard.machine.purgePass(7, BOTH);
+  for (let next = await pass.next(limit); next !== null; next = await pass.next(limit)) {
+    pieces.push(next.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
+    await shard.run(next);
+  }
+  expect(shard.machine.purged(BOTH)).toBe(true);
+  expect((await shard.dump()).filter((row) => /^1[0-4]/.test(row))).toEqual([]);
+  const read = getMany.mock.calls.flatMap(([keys]) => keys.map((key) => Buffer.from(key).toString('utf8', 1)));
+  return { read: [...new Set(read)], pieces };
+}
+
+describe('a purge after a copy', () => {
+  it('looks up no record again', async () => {
+    expect(await purged(await copied(...written('{a}', 3), ...written('{b}', 2)))).toEqual({ read: [], pieces: [10] });
+  });
+
+  it('nor of a slot that goes in several pieces', async () => {
+    expect(await purged(await copied(...written('{a}', 300)))).toEqual({ read: [], pieces: [256, 256, 88] });
+  });
+
+  it('nor where the copy was begun anew', async () => {
+    const shard = await copied(...written('{a}', 3));
+    await exportSince(shard, BOTH, null);
+    expect((await purged(shard)).read).toEqual([]);
+  });
+
+  it.each([
+    ['a key more', put('{a}2', 'v'), ['{a}0', '{a}1', '{a}2']],
+    ['a key less', del('{a}0'), ['{a}1']],
+    ['another time of expiry', put('{a}0', 'v', { ttl_ms: 7_200_000 }), ['{a}0', '{a}1']],
+  ])('F62: reads a slot again that has %s by now, and only that one', async (_, write, read) => {
+    const shard = await copied(...written('{a}', 2), ...written('{b}', 2));
+    await shard.run(write);
+    expect((await purged(shard)).read).toEqual(read);
+  });
+
+  it('keeps to a limit that is smaller than the pieces that it knows', async () => {
+    expect((await purged(await copied(...written('{a}', 2)), 3)).pieces).toEqual([2, 2]);
+  });
+
+  it('leaves the rest of a large slot alone that another leader has been at', async () => {
+    const shard = await copied(...written('{a}', 300));
+    await freeze(shard, 7, BOTH);
+    await shard.run({ kind: 'delete', move: 7, slots: BOTH });
+    const pass = shard.machine.purgePass(7, A);
+    await shard.run((await pass.next(PURGE_RECORDS))!);
+    await shard.run((await shard.machine.purgePass(7, A).next(1))!);
+    expect(await pass.next(PURGE_RECORDS)).toBeNull();
+  });
+
+  it('keeps nothing of a move that was undone', async () => {
+    const shard = await shardAfter(...written('{a}', 1), { kind: 'begin_export', move: 6, slots: BOTH });
+    await exportSince(shard, BOTH, null);
+    await shard.run({ kind: 'unfreeze', move: 6, slots: BOTH });
+    await shard.run({ kind: 'begin_export', move: 7, slots: BOTH });
+    expect((await purged(shard)).read).toEqual(['{a}0']);
+  });
+});
+
+describe('what copies have read', () => {
+  it('is kept within bounds, and makes room when it is taken', () => {
+    const key = Buffer.alloc(1_000, 'k');
+    const row = encodeRecord(key, { slot: 1, contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 }, key);
+    const exported = new ExportedRecords();
+    const isKnown = (slot: number, count: number): boolean => {
+      const all = noRecords();
+      for (let i = 0; i < count; i++) {
+        exported.key(slot, key, row);
+        addKey(all, key, row);
+      }
+      return exported.take(slot, all.sums) !== null;
+    };
+    expect([isKnown(1, 20_000), isKnown(2, 10_000), isKnown(3, 10_000)]).toEqual([false, true, true]);
+  });
+});
