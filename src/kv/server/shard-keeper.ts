@@ -46,6 +46,8 @@ export class ShardKeeper {
   /** By group and chore. */
   readonly #busy = new Set<string>();
   readonly #first = new Map<GroupId, SlotRanges>();
+  /** Also those that were given none. */
+  readonly #hasHadFirst = new Set<GroupId>();
   #timer: Timer | null = null;
   #closed = false;
 
@@ -59,18 +61,25 @@ export class ShardKeeper {
     for (const group of this.#options.host.groups()) {
       const replica = this.#options.host.get(group);
       if (group === CONTROLLER || replica === undefined || !replica.leads) continue;
-      // A purge that leaves the time to clients may take long: what is due goes meanwhile.
-      this.#tend('slots', group, replica, (machine) => this.#tendSlots(group, replica, machine));
-      this.#tend('expiry', group, replica, (machine) => this.#expire(group, replica, machine));
-      this.#tend('leaving', group, replica, async (machine) => {
-        const leaving = machine.countIn(SlotState.Exporting) + machine.countIn(SlotState.Frozen);
-        if (leaving > 0) await this.#options.leaving(group);
-      });
+      this.#lookAfter(group, replica);
     }
     this.#timer = this.#options.clock.after(EVERY_MS, () => this.#round());
   }
 
-  #tend(chore: string, group: GroupId, replica: Replica, work: (machine: KvStateMachine) => Promise<void>): void {
+  /** A chore is begun only where there is something to do: ten times a second, for each shard that is led here, there is nothing. */
+  #lookAfter(group: GroupId, replica: Replica): void {
+    const { stampOf, leaving } = this.#options;
+    const machine = replica.machine as KvStateMachine;
+    if (!this.#hasHadFirst.has(group) || hasRemains(machine))
+      this.#tend('slots', group, replica, () => this.#tendSlots(group, replica, machine));
+    // A purge that leaves the time to clients may take long: what is due goes meanwhile.
+    if (machine.mayBeDue(stampOf(group).next(machine.clock_ms)))
+      this.#tend('expiry', group, replica, () => this.#expire(group, replica, machine));
+    if (machine.countIn(SlotState.Exporting) + machine.countIn(SlotState.Frozen) > 0)
+      this.#tend('leaving', group, replica, () => leaving(group));
+  }
+
+  #tend(chore: string, group: GroupId, replica: Replica, work: () => Promise<void>): void {
     const name = `${group} ${chore}`;
     if (this.#busy.has(name)) return;
     this.#busy.add(name);
@@ -91,13 +100,14 @@ export class ShardKeeper {
 
   /** Nothing to do on a shard that was made later, or that has had them, whatever has become of them since. */
   async #giveFirstSlots(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
-    if (this.#first.get(group)?.length === 0) return;
+    if (this.#hasHadFirst.has(group)) return;
     const slots = this.#first.get(group) ?? (await this.#options.firstSlots(group, machine));
     if (slots === null) return;
     this.#first.set(group, slots);
     const first = slots[0]?.[0];
-    if (first === undefined || machine.stateOf(first) !== SlotState.None || machine.floorOf(first) > 0) return;
-    await this.#propose(group, replica, { kind: 'init', slots });
+    if (first === undefined || machine.stateOf(first) !== SlotState.None || machine.floorOf(first) > 0)
+      this.#hasHadFirst.add(group);
+    else await this.#propose(group, replica, { kind: 'init', slots });
   }
 
   /** Whoever waits until he disturbs nobody looks at all replicas of the node: so only where there is something to do. */
@@ -181,6 +191,9 @@ const recordsOf = (piece: PurgeCommand | ForgetCommand): number =>
   piece.kind === 'forget'
     ? piece.rows.length
     : piece.parts.reduce((sum, { keys, idempotency }) => sum + keys.length + idempotency.length, 0);
+
+const hasRemains = (machine: KvStateMachine): boolean =>
+  machine.countIn(SlotState.Purging) > 0 || machine.slotsWithLeftovers().length > 0 || machine.notesLeft(1) !== null;
 
 /** What is to be purged, by the move under which it may be: slots given away, and left-overs of aborted imports. */
 function purgeTasks(machine: KvStateMachine): { readonly move: MoveId; readonly slots: SlotRanges }[] {
