@@ -74,7 +74,8 @@ export class PendingReads {
       if (at < 0) continue;
       const [{ waiters }] = this.#asked.splice(at, 1) as [Asked];
       if (index !== null) this.#confirmed.push({ index, waiters });
-      else this.#fresh = this.#fresh.length === 0 ? waiters : this.#fresh.concat(waiters);
+      else if (this.#fresh.length === 0) this.#fresh = waiters;
+      else for (const waiter of waiters) this.#fresh.push(waiter);
     }
   }
 
