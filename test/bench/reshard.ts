@@ -16,6 +16,8 @@ const flags = readFlags(
     clients: { ...whole('at once'), default: '32' },
     runs: { ...whole('one after the other'), default: '1' },
     share: { ...share('of what the clients reach at most; 0: there are none'), default: '0.5' },
+    // With a million keys LevelDB merges a shard's tables about once a minute, reshard or none: a shorter time leaves that to chance.
+    seconds: { ...whole('to measure without a reshard, before and after each'), default: '90' },
     'max-pause': whole("milliseconds to aim at (default: the product's)"),
   },
 );
@@ -23,7 +25,7 @@ const KEYS = flags.keys;
 const CLIENTS = flags.clients;
 const SHARE = flags.share;
 const PEAK_MS = 5_000;
-const BASE_MS = 10_000;
+const BASE_MS = flags.seconds * 1000;
 const PLAN_MS = 1_800_000;
 /** Often enough to know how long a plan took, and not so often that asking takes part in it. */
 const POLL_MS = 250;
