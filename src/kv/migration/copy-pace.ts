@@ -6,9 +6,8 @@
  */
 import type { Clock } from '../../raft/index.js';
 
-/** Up to here a rest is as long as a page took; from there on it is the longest. */
-const BUSY_FROM = 0.4;
-const BUSY_TO = 0.6;
+/** So many times as long as a page took, where the node is at work for half of its time. */
+const RESTS_AT_HALF = 8;
 const RESTS_MAX = 30;
 const REST_MS_MAX = 500;
 /**
@@ -17,6 +16,10 @@ const REST_MS_MAX = 500;
  */
 const RESTING_SHARE = 1 / 2;
 const REST_SHARE_MAX = 1 / 10;
+/** A node that is at work for more of its time is crowded: each step takes several times as long as it does otherwise. */
+const CROWDED = 0.85;
+/** Long enough to tell how busy a node is. */
+export const LOOK_MS = 100;
 /** Of 32 KiB each. */
 const PAGES_AT_ONCE = 4;
 
@@ -45,6 +48,7 @@ export class CopyPace {
   #busy_ms: number;
   #restLeft_ms: number;
   #alone = false;
+  #crowded = false;
 
   constructor(options: CopyPaceOptions) {
     this.#options = options;
@@ -70,13 +74,22 @@ export class CopyPace {
     this.#alone = seen === this.#requests;
     this.#requests = seen;
     this.#sent_bytes += bytes;
-    const rests = 1 + (restsAt(this.#utilization(now_ms)) - 1) * Math.min(1, fullness);
+    const utilization = this.#utilization(now_ms);
+    this.#crowded = utilization > CROWDED;
+    const rests = 1 + (restsAt(utilization) - 1) * Math.min(1, fullness);
     const most_ms = Math.min(REST_MS_MAX, this.#restLeft_ms * REST_SHARE_MAX);
     const fair_ms = this.#alone ? 0 : Math.min(rests * (now_ms - pageBegan_ms), most_ms);
     this.#restLeft_ms -= fair_ms;
     if (maxRate === null) return fair_ms;
     const due_ms = this.#began_ms + (this.#sent_bytes * 1000) / maxRate;
     return Math.max(fair_ms, due_ms - now_ms);
+  }
+
+  /** The node has clients, and next to no time to spare: as of the last page, or of the time since where that is long enough to tell. */
+  crowded(): boolean {
+    const now_ms = this.#options.clock.monotonic_ms();
+    if (now_ms - this.#looked_ms >= LOOK_MS / 2) this.#crowded = this.#utilization(now_ms) > CROWDED;
+    return this.#crowded && !this.#alone;
   }
 
   /** Of the node since the last look, from 0 to 1. */
@@ -89,8 +102,11 @@ export class CopyPace {
   }
 }
 
-/** How many times as long as the page took. */
+/**
+ * How many times as long as the page took. Of a server that is busy for the share u of its time, u / (1 - u) requests wait or are served (M/M/1):
+ * what a page adds to their waiting is taken to grow with the square of that.
+ */
 function restsAt(utilization: number): number {
-  const share = (utilization - BUSY_FROM) / (BUSY_TO - BUSY_FROM);
-  return 1 + (RESTS_MAX - 1) * Math.min(1, Math.max(0, share));
+  const queue = utilization / Math.max(0, 1 - utilization);
+  return Math.min(RESTS_MAX, Math.max(1, RESTS_AT_HALF * queue ** 2));
 }

@@ -23,6 +23,8 @@ export interface CopyJob {
   readonly send: (page: Buffer) => Promise<SlotAnswer>;
   /** How many pages may be on their way now; the first goes alone, since it may be refused. */
   readonly atOnce: () => number;
+  /** Asked after a copy of all records: resolves when it is a good time to go on. Rejects as `send` does. */
+  readonly lull: () => Promise<void>;
   /** null: nothing is to be installed. */
   readonly install: Installer | null;
 }
@@ -78,6 +80,7 @@ export async function copySlots(job: CopyJob): Promise<Copied> {
   } while (cursor !== null && pages.refusal === null && (job.notesMax === null || changed() <= job.notesMax));
   await pages.atMost(0);
   if (pages.refusal !== null) return { kind: 'refused', answer: pages.refusal };
+  if (since === null && cursor === null) await job.lull();
   return { kind: 'copied', records, bytes, upTo, left: changed() };
 }
 

@@ -20,6 +20,7 @@ import {
   CopyPace,
   copySlots,
   type Installer,
+  Lulls,
   type NodeWork,
 } from '../migration/index.js';
 import { addsData, encodeCommand, type KvResult, type KvStateMachine, stampCommand } from '../store/index.js';
@@ -87,10 +88,12 @@ export class ShardService {
   readonly #reclaims = new LastWork<true>();
   readonly #cutOvers = new LastWork<CutOverAnswer>();
   readonly #orphans: OrphanedMoves;
+  readonly #lulls: Lulls;
 
   constructor(options: ShardServiceOptions) {
     this.#options = options;
     const { rpc, failed } = options;
+    this.#lulls = new Lulls(options.clock);
     this.#orphans = new OrphanedMoves({
       ...options,
       led: (shard) => this.#leading(shard)?.machine as KvStateMachine | undefined,
@@ -168,6 +171,7 @@ export class ShardService {
           settled: () => replica.settled(),
           send: (page) => this.#sendPage(request, replica, pace, page, deadline),
           atOnce: () => (request.since === null ? pace.atOnce : 1),
+          lull: () => this.#lull(request, replica, pace, deadline),
           install: install === null ? null : this.#installer(install, request, replica, deadline),
         }),
       );
@@ -201,6 +205,14 @@ export class ShardService {
     if (request.since === null)
       await this.#rest(request, replica, pace.rest_ms(page.length, began_ms, page.length / COPY_PAGE_BYTES));
     return answer;
+  }
+
+  async #lull(request: CopyRequest, replica: Replica, pace: CopyPace, deadline: number): Promise<void> {
+    for (;;) {
+      const wait_ms = this.#lulls.wait_ms(pace.crowded(), deadline);
+      if (wait_ms === 0) return;
+      await this.#rest(request, replica, wait_ms);
+    }
   }
 
   #installer({ command, end_ms }: InstallOrder, request: CopyRequest, replica: Replica, deadline: number): Installer {

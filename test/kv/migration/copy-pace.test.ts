@@ -54,12 +54,20 @@ describe('the pace of a copy', () => {
 
   it('leaves more of it the busier the node is, and most of it where it has no time to spare', async () => {
     const course = { pages: 10, page_ms: 20, requests: 1 };
-    expect(await duration_ms({ ...course, utilization: 0.4 })).toBe(400);
-    expect(await duration_ms({ ...course, utilization: 0.5 })).toBeCloseTo(3_300);
-    for (const utilization of [0.6, 1]) expect(await duration_ms({ ...course, utilization })).toBeCloseTo(5_200);
+    expect(await duration_ms({ ...course, utilization: 0.25 })).toBe(400);
+    expect(await duration_ms({ ...course, utilization: 0.5 })).toBeCloseTo(1_800);
+    expect(await duration_ms({ ...course, utilization: 0.6 })).toBeCloseTo(3_800);
+    for (const utilization of [0.7, 1, 1.01]) expect(await duration_ms({ ...course, utilization })).toBeCloseTo(5_200);
     expect(await duration_ms({ ...course, utilization: 1, requests: 0 })).toBe(200);
     // A page of next to nothing took its time by waiting, not by work.
     expect(await duration_ms({ ...course, utilization: 1, fullness: 0 })).toBe(400);
+  });
+
+  it('has no cliff: a twentieth more of the time at work never makes a copy twice as slow', async () => {
+    const at = (twentieths: number) =>
+      duration_ms({ pages: 10, page_ms: 10, requests: 1, utilization: twentieths / 20 });
+    for (let twentieths = 0; twentieths < 20; twentieths++)
+      expect(await at(twentieths + 1)).toBeLessThan(2 * (await at(twentieths)));
   });
 
   it('rests less and less where its time is short, and so comes to an end within it', async () => {

@@ -59,6 +59,7 @@ const start = (to: Destination, pages: number, atOnce: number, install: CopyJob[
     settled: async () => {},
     send: to.send,
     atOnce: () => atOnce,
+    lull: async () => {},
     install,
   });
 

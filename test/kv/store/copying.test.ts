@@ -102,6 +102,7 @@ it('F52 F55: a copy may be broken off anywhere and begun again, while clients wr
             settled: async () => {},
             send,
             atOnce: () => 1,
+            lull: async () => {},
             install: null,
           };
           const copied = await copySlots(job).catch(() => null);
@@ -141,6 +142,12 @@ it('ends once more has changed than may wait, however much is left to copy', asy
     return { kind: 'ok' } as const;
   };
   const job = { move: 7, slots: EVERYTHING, machine: from.machine, since: null, notesMax: 45, send };
-  const copied = await copySlots({ ...job, settled: async () => {}, atOnce: () => 1, install: null });
+  const copied = await copySlots({
+    ...job,
+    settled: async () => {},
+    atOnce: () => 1,
+    lull: async () => {},
+    install: null,
+  });
   expect(copied).toMatchObject({ kind: 'copied', records: 5, left: 50 });
 });

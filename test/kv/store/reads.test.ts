@@ -16,7 +16,9 @@ it('a copy reads each large value once, not again for every page', async () => {
   const getMany = vi.spyOn(shard.engine, 'getMany');
   const send = async () => ({ kind: 'ok' }) as const;
   const job = { move: 7, slots: SLOTS, machine: shard.machine, since: null, notesMax: null, send };
-  expect(await copySlots({ ...job, settled: async () => {}, atOnce: () => 1, install: null })).toMatchObject({
+  expect(
+    await copySlots({ ...job, settled: async () => {}, atOnce: () => 1, lull: async () => {}, install: null }),
+  ).toMatchObject({
     kind: 'copied',
     records: 40,
   });
