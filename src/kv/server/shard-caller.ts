@@ -44,7 +44,8 @@ export class ShardCaller {
 
   /**
    * Rejects with `ShardUnavailable`. `attempt_ms` bounds the first try, `timeout_ms` all of them. After a try that nobody answered in its
-   * time the next has twice as much: where a commit takes longer than one try, no answer would ever be heard.
+   * time the next has twice as much: where a commit takes longer than one try, no answer would ever be heard. A `request` that is a
+   * function is made anew for each try.
    */
   async ask<T>(
     shard: GroupId,
@@ -66,7 +67,8 @@ export class ShardCaller {
       if (to === self) {
         answered = await within(clock, here(this.local), Math.max(1, left_ms), null);
       } else if (to !== null) {
-        const called = await callJson(rpc, to, method, request, answer, Math.max(1, left_ms));
+        const body: unknown = typeof request === 'function' ? request() : request;
+        const called = await callJson(rpc, to, method, body, answer, Math.max(1, left_ms));
         answered = called.kind === 'answer' ? called.value : null;
         if (answered === null || !answered.ok) leaders.wrong(shard, to);
       }

@@ -80,13 +80,16 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   copy(order: CopyOrder, timeout_ms: number): Promise<CopyAnswer> {
-    const request = { ...order, timeout_ms };
+    const { clock } = this.#options;
+    const end_ms = clock.monotonic_ms() + timeout_ms;
+    // A copy rests as long as its time allows: a leader that is found late has only what is left of it.
+    const request = () => ({ ...order, timeout_ms: Math.max(1, Math.round(end_ms - clock.monotonic_ms())) });
     return this.#options.caller.ask(
       order.from,
       Method.Copy,
       request,
       leaderAnswers.copy,
-      (service) => service.copy(request),
+      (service) => service.copy(request()),
       timeout_ms,
     );
   }

@@ -1,0 +1,32 @@
+import { expect, it } from 'vitest';
+import { ShardCaller, type ShardCallerOptions } from '../../../src/kv/server/shard-caller.js';
+import { ShardPortAdapter, type ShardPortOptions } from '../../../src/kv/server/shard-port-adapter.js';
+import type { CopyRequest } from '../../../src/kv/server/shard-schemas.js';
+import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
+
+it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const elected_ms = clock.monotonic_ms() + 3_000;
+  const given_ms: number[] = [];
+  const copy = async ({ timeout_ms }: CopyRequest) => {
+    if (clock.monotonic_ms() < elected_ms) return { ok: false, leader: null };
+    given_ms.push(timeout_ms);
+    return { ok: true, value: { kind: 'copied' } };
+  };
+  const caller = new ShardCaller({
+    self: 'n1',
+    clock,
+    maps: { replicasOf: () => ['n1'] },
+    leaders: { candidate: () => 'n1' },
+    local: () => ({ copy }),
+  } as unknown as ShardCallerOptions);
+  const port = new ShardPortAdapter({ clock, caller, rpc: { handle: () => {} } } as unknown as ShardPortOptions);
+  const copied = port.copy(
+    { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },
+    10_000,
+  );
+  await scheduler.runFor(4_000);
+  await copied;
+  expect(given_ms).toEqual([7_000]);
+});
