@@ -17,6 +17,7 @@ const RECORD_BYTES = 320;
 interface Kept {
   readonly pieces: FoundRecords[];
   bytes: number;
+  doubtful: boolean;
 }
 
 export class ExportedRecords {
@@ -35,14 +36,24 @@ export class ExportedRecords {
     if (piece !== null) addIdempotency(piece, place, row);
   }
 
+  /** A row of the index names no record: it was removed just now, or this is damage, which the sums do not show. */
+  missing(slot: number): void {
+    this.#keptOf(slot).doubtful = true;
+  }
+
+  #keptOf(slot: number): Kept {
+    let kept = this.#slots.get(slot);
+    if (kept === undefined) {
+      kept = { pieces: [noRecords()], bytes: 0, doubtful: false };
+      this.#slots.set(slot, kept);
+    }
+    return kept;
+  }
+
   #roomFor(slot: number, name: Buffer): FoundRecords | null {
     const bytes = RECORD_BYTES + name.length;
     if (this.#bytes + bytes > ROOM_BYTES) return null;
-    let kept = this.#slots.get(slot);
-    if (kept === undefined) {
-      kept = { pieces: [noRecords()], bytes: 0 };
-      this.#slots.set(slot, kept);
-    }
+    const kept = this.#keptOf(slot);
     kept.bytes += bytes;
     this.#bytes += bytes;
     const { keys, idempotency } = kept.pieces.at(-1)!;
@@ -52,9 +63,10 @@ export class ExportedRecords {
 
   /** All records of a slot that has these sums, in pieces of up to `PURGE_RECORDS`; null: they are not known. They are given once. */
   take(slot: number, sums: RecordSums): FoundRecords[] | null {
-    const pieces = this.#slots.get(slot)?.pieces;
-    if (pieces === undefined) return null;
+    const kept = this.#slots.get(slot);
     this.forget(slot);
+    if (kept === undefined || kept.doubtful) return null;
+    const { pieces } = kept;
     const all = noSums();
     for (const piece of pieces) addSums(all, piece.sums);
     return sameSums(all, sums) ? pieces : null;

@@ -16,9 +16,10 @@ import {
   placeOfIdempotency,
   recordKey,
   slotIndexKey,
+  slotOfIndex,
 } from './key-layout.js';
 import { encodePageRecord, encodeRemoval, PageKind } from './page-codec.js';
-import { recordFault, slotOf } from './record-codec.js';
+import { recordFault } from './record-codec.js';
 import { recordsAtOnce } from './record-table.js';
 import { type Noted, SubjectKind } from './side-table.js';
 import type { StoreState } from './store-state.js';
@@ -140,10 +141,14 @@ async function exportKeys(
     const rows = await state.engine.getMany(keys.map(recordKey));
     for (let i = 0; i < keys.length; i++) {
       const row = rows[i];
-      if (row === undefined) continue; // removed since the index was read
+      const slot = slotOfIndex(index[i]!.key);
+      if (row === undefined) {
+        if (state.exporting(slot)) state.exported.missing(slot);
+        continue;
+      }
       const fault = recordFault(keys[i]!, row);
       if (fault !== null) throw new DamagedState(fault);
-      if (state.exporting(slotOf(row))) state.exported.key(slotOf(row), keys[i]!, row);
+      if (state.exporting(slot)) state.exported.key(slot, keys[i]!, row);
       const record = encodePageRecord(PageKind.Key, keys[i]!, '', row);
       records.push(record);
       bytes += record.length;

@@ -3,6 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { ExportedRecords } from '../../../src/kv/store/exported-records.js';
 import { addKey, noRecords } from '../../../src/kv/store/found-records.js';
 import { type KvCommand, PURGE_RECORDS } from '../../../src/kv/store/index.js';
+import { slotIndexKey } from '../../../src/kv/store/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/record-codec.js';
 import { del, put, token } from './support/commands.js';
 import { A, BOTH, shardAfter, times } from './support/few-slots.js';
@@ -59,6 +60,13 @@ describe('a purge after a copy', () => {
     const shard = await copied(...written('{a}', 2), ...written('{b}', 2));
     await shard.run(write);
     expect((await purged(shard)).read).toEqual(read);
+  });
+
+  it('F38: finds a row of the index that names no record, which the sums do not show', async () => {
+    const shard = await shardAfter(...written('{a}', 2), { kind: 'begin_export', move: 7, slots: BOTH });
+    await shard.engine.write([{ key: slotIndexKey(A[0]![0], Buffer.from('{a}')), value: Buffer.alloc(0) }]);
+    await exportSince(shard, BOTH, null);
+    await expect(purged(shard)).rejects.toThrow('names no record');
   });
 
   it('keeps to a limit that is smaller than the pieces that it knows', async () => {
