@@ -16,8 +16,6 @@ const REST_MS_MAX = 500;
  */
 const RESTING_SHARE = 1 / 2;
 const REST_SHARE_MAX = 1 / 10;
-/** A node that is at work for more of its time is crowded: each step takes several times as long as it does otherwise. */
-const CROWDED = 0.85;
 /** Long enough to tell how busy a node is. */
 export const LOOK_MS = 100;
 /** Of 32 KiB each. */
@@ -48,7 +46,8 @@ export class CopyPace {
   #busy_ms: number;
   #restLeft_ms: number;
   #alone = false;
-  #crowded = false;
+  /** Of the node between the last two looks, from 0 to 1. */
+  #utilization = 0;
 
   constructor(options: CopyPaceOptions) {
     this.#options = options;
@@ -68,15 +67,11 @@ export class CopyPace {
    * page took that holds next to nothing only says how long things wait there.
    */
   rest_ms(bytes: number, pageBegan_ms: number, fullness: number): number {
-    const { clock, maxRate, requests } = this.#options;
+    const { clock, maxRate } = this.#options;
     const now_ms = clock.monotonic_ms();
-    const seen = requests();
-    this.#alone = seen === this.#requests;
-    this.#requests = seen;
+    this.#look(now_ms);
     this.#sent_bytes += bytes;
-    const utilization = this.#utilization(now_ms);
-    this.#crowded = utilization > CROWDED;
-    const rests = 1 + (restsAt(utilization) - 1) * Math.min(1, fullness);
+    const rests = 1 + (restsAt(this.#utilization) - 1) * Math.min(1, fullness);
     const most_ms = Math.min(REST_MS_MAX, this.#restLeft_ms * REST_SHARE_MAX);
     const fair_ms = this.#alone ? 0 : Math.min(rests * (now_ms - pageBegan_ms), most_ms);
     this.#restLeft_ms -= fair_ms;
@@ -85,20 +80,24 @@ export class CopyPace {
     return Math.max(fair_ms, due_ms - now_ms);
   }
 
-  /** The node has clients, and next to no time to spare: as of the last page, or of the time since where that is long enough to tell. */
-  crowded(): boolean {
+  /**
+   * For what share of its time the node is at work; null: it has no clients. As of the last page, or of the time since where that is long enough
+   * to tell.
+   */
+  load(): number | null {
     const now_ms = this.#options.clock.monotonic_ms();
-    if (now_ms - this.#looked_ms >= LOOK_MS / 2) this.#crowded = this.#utilization(now_ms) > CROWDED;
-    return this.#crowded && !this.#alone;
+    if (now_ms - this.#looked_ms >= LOOK_MS / 2) this.#look(now_ms);
+    return this.#alone ? null : this.#utilization;
   }
 
-  /** Of the node since the last look, from 0 to 1. */
-  #utilization(now_ms: number): number {
-    const busy_ms = this.#options.busy_ms();
-    const [passed_ms, worked_ms] = [now_ms - this.#looked_ms, busy_ms - this.#busy_ms];
-    this.#looked_ms = now_ms;
+  #look(now_ms: number): void {
+    const [requests, busy_ms] = [this.#options.requests(), this.#options.busy_ms()];
+    const passed_ms = now_ms - this.#looked_ms;
+    this.#alone = requests === this.#requests;
+    this.#utilization = passed_ms <= 0 ? 0 : (busy_ms - this.#busy_ms) / passed_ms;
+    this.#requests = requests;
     this.#busy_ms = busy_ms;
-    return passed_ms <= 0 ? 0 : worked_ms / passed_ms;
+    this.#looked_ms = now_ms;
   }
 }
 

@@ -209,7 +209,7 @@ export class ShardService {
 
   async #lull(request: CopyRequest, replica: Replica, pace: CopyPace, deadline: number): Promise<void> {
     for (;;) {
-      const wait_ms = this.#lulls.wait_ms(pace.crowded(), deadline);
+      const wait_ms = this.#lulls.wait_ms(pace.load(), deadline);
       if (wait_ms === 0) return;
       await this.#rest(request, replica, wait_ms);
     }
