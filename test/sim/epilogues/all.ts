@@ -23,6 +23,7 @@ import { overdueOnFullDisks } from './overdue-on-full-disks.js';
 import { overtakenBatch } from './overtaken-batch.js';
 import { overtakenLeader } from './overtaken-leader.js';
 import { readsFromOutside } from './reads-from-outside.js';
+import { repeatedWrites } from './repeated-writes.js';
 import { sleepingClient } from './sleeping-client.js';
 import { slowNewcomer } from './slow-newcomer.js';
 import { snapshotOverBacklog } from './snapshot-over-backlog.js';
@@ -67,6 +68,9 @@ const EPILOGUES: readonly Epilogue[] = [
 
   // The log once more: among the first it would shift the seeds that find those above.
   halfABatch,
+
+  // The store once more, likewise.
+  repeatedWrites,
 
   // These come last: they leave wall clocks far ahead of that of a node that starts.
   writeUponWaking,
