@@ -19,6 +19,7 @@ import { lateRows } from './late-rows.js';
 import { lostOrders } from './lost-orders.js';
 import { namedLeader } from './named-leader.js';
 import { nearlyFull } from './nearly-full.js';
+import { neededNode } from './needed-node.js';
 import { overdueOnFullDisks } from './overdue-on-full-disks.js';
 import { overtakenBatch } from './overtaken-batch.js';
 import { overtakenLeader } from './overtaken-leader.js';
@@ -69,8 +70,9 @@ const EPILOGUES: readonly Epilogue[] = [
   // The log once more: among the first it would shift the seeds that find those above.
   halfABatch,
 
-  // The store once more, likewise.
+  // The store and the controller once more, likewise.
   repeatedWrites,
+  neededNode,
 
   // These come last: they leave wall clocks far ahead of that of a node that starts.
   writeUponWaking,
