@@ -8,7 +8,7 @@ import { encodeRecord } from '../../../src/kv/store/record-codec.js';
 import { del, put, token } from './support/commands.js';
 import { A, BOTH, shardAfter, times } from './support/few-slots.js';
 import type { Machine } from './support/machine.js';
-import { exportSince, freeze } from './support/moves.js';
+import { exportSince, freeze, purge } from './support/moves.js';
 
 /** Each with a time of expiry and an idempotency record. */
 const written = (tag: string, count: number): KvCommand[] =>
@@ -25,12 +25,7 @@ async function purged(shard: Machine, limit = PURGE_RECORDS): Promise<{ read: st
   await freeze(shard, 7, BOTH);
   await shard.run({ kind: 'delete', move: 7, slots: BOTH });
   const getMany = vi.spyOn(shard.engine, 'getMany');
-  const pieces: number[] = [];
-  const pass = shard.machine.purgePass(7, BOTH);
-  for (let next = await pass.next(limit); next !== null; next = await pass.next(limit)) {
-    pieces.push(next.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
-    await shard.run(next);
-  }
+  const pieces = await purge(shard, 7, BOTH, limit);
   expect(shard.machine.purged(BOTH)).toBe(true);
   expect((await shard.dump()).filter((row) => /^1[0-4]/.test(row))).toEqual([]);
   const read = getMany.mock.calls.flatMap(([keys]) => keys.map((key) => Buffer.from(key).toString('utf8', 1)));

@@ -22,12 +22,7 @@ const remembered = (tag: string, count: number): KvCommand[] =>
 
 /** Purges all; says how many records went with each command. */
 async function pieces(shard: Machine, limit: number): Promise<number[]> {
-  const counts: number[] = [];
-  const pass = shard.machine.purgePass(7, BOTH);
-  for (let next = await pass.next(limit); next !== null; next = await pass.next(limit)) {
-    counts.push(next.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
-    await shard.run(next);
-  }
+  const counts = await purge(shard, 7, BOTH, limit);
   expect(shard.machine.purged(BOTH)).toBe(true);
   return counts;
 }

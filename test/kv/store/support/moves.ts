@@ -74,9 +74,15 @@ export function install(
   return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms });
 }
 
-export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<void> {
+/** Says how many records went with each command. */
+export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<number[]> {
+  const counts: number[] = [];
   const pass = shard.machine.purgePass(move, slots);
-  for (let found = await pass.next(limit); found !== null; found = await pass.next(limit)) await shard.run(found);
+  for (let found = await pass.next(limit); found !== null; found = await pass.next(limit)) {
+    counts.push(found.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
+    await shard.run(found);
+  }
+  return counts;
 }
 
 /** A whole move, with all its steps; answers the answer to Install. */
