@@ -1,8 +1,8 @@
 /** A node without which a shard cannot have all its replicas is not drained: that would never end (F41). Amid faults it is seldom asked for. */
 import type { ShardMap } from '../../../src/shardctrl/index.js';
-import { answersOf, TIMEOUT_MS } from '../ask-the-controller.js';
+import { TIMEOUT_MS } from '../ask-the-controller.js';
 import type { Epilogue } from './epilogue.js';
-import { isAllWell, mapOf } from './member-orders.js';
+import { isAllWell, mapOf, order } from './member-orders.js';
 
 const needsAll = ({ nodes, shards }: ShardMap): boolean =>
   shards.some(({ members }) => members.length === nodes.length);
@@ -14,9 +14,8 @@ export const neededNode: Epilogue = {
     const map = mapOf(stage);
     if (!isAllWell(stage) || map.draining.length > 0 || !needsAll(map)) return;
     const { id } = random.pick(map.nodes);
-    const answers = await answersOf(stage, (admin) => [admin.removeNode(id, TIMEOUT_MS)]);
+    const taken = await order(stage, (admin) => admin.removeNode(id, TIMEOUT_MS));
     // Another one may have joined just now.
-    if (answers?.[0]?.ok === true && needsAll(mapOf(stage)))
-      stage.fail(`${id} is drained, although a shard needs every node`);
+    if (taken !== null && needsAll(mapOf(stage))) stage.fail(`${id} is drained, although a shard needs every node`);
   },
 };
