@@ -53,7 +53,7 @@ export class BalanceService {
       return await caller.ask(
         CONTROLLER,
         Method.Balance,
-        request,
+        () => request,
         leaderAnswers.standing,
         here,
         timeout_ms,

@@ -44,15 +44,15 @@ export class ShardCaller {
 
   /**
    * Rejects with `ShardUnavailable`. `attempt_ms` bounds the first try, `timeout_ms` all of them. After a try that nobody answered in its
-   * time the next has twice as much: where a commit takes longer than one try, no answer would ever be heard. A `request` that is a
-   * function is made anew for each try.
+   * time the next has twice as much: where a commit takes longer than one try, no answer would ever be heard. `request` and `here` are
+   * told how much time their try has.
    */
   async ask<T>(
     shard: GroupId,
     method: Method,
-    request: unknown,
+    request: (left_ms: number) => unknown,
     answer: z.ZodType<LeaderAnswer<T>>,
-    here: (service: ShardService) => Promise<LeaderAnswer<T>>,
+    here: (service: ShardService, left_ms: number) => Promise<LeaderAnswer<T>>,
     timeout_ms: number,
     attempt_ms = timeout_ms,
   ): Promise<T> {
@@ -61,14 +61,13 @@ export class ShardCaller {
     let patience_ms = attempt_ms;
     for (let attempt = 1; ; attempt++) {
       const asked_ms = clock.monotonic_ms();
-      const left_ms = Math.min(patience_ms, deadline - asked_ms);
+      const left_ms = Math.max(1, Math.min(patience_ms, deadline - asked_ms));
       const to = leaders.candidate(shard, maps.replicasOf(shard), attempt);
       let answered: LeaderAnswer<T> | null = null;
       if (to === self) {
-        answered = await within(clock, here(this.local), Math.max(1, left_ms), null);
+        answered = await within(clock, here(this.local, left_ms), left_ms, null);
       } else if (to !== null) {
-        const body: unknown = typeof request === 'function' ? request() : request;
-        const called = await callJson(rpc, to, method, body, answer, Math.max(1, left_ms));
+        const called = await callJson(rpc, to, method, request(left_ms), answer, left_ms);
         answered = called.kind === 'answer' ? called.value : null;
         if (answered === null || !answered.ok) leaders.wrong(shard, to);
       }
@@ -91,7 +90,7 @@ export class ShardCaller {
     return this.ask(
       shard,
       Method.Page,
-      request,
+      () => request,
       leaderAnswers.slotCommand,
       (service) => service.page(request),
       timeout_ms,

@@ -71,7 +71,7 @@ export class ShardPortAdapter implements ShardPort {
     return this.#options.caller.ask(
       shard,
       Method.SlotCommand,
-      request,
+      () => request,
       leaderAnswers.slotCommand,
       (service) => service.slotCommand(request),
       timeout_ms,
@@ -80,16 +80,14 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   copy(order: CopyOrder, timeout_ms: number): Promise<CopyAnswer> {
-    const { clock } = this.#options;
-    const end_ms = clock.monotonic_ms() + timeout_ms;
     // A copy rests as long as its time allows: a leader that is found late has only what is left of it.
-    const request = () => ({ ...order, timeout_ms: Math.max(1, Math.round(end_ms - clock.monotonic_ms())) });
+    const request = (left_ms: number) => ({ ...order, timeout_ms: Math.round(left_ms) });
     return this.#options.caller.ask(
       order.from,
       Method.Copy,
       request,
       leaderAnswers.copy,
-      (service) => service.copy(request()),
+      (service, left_ms) => service.copy(request(left_ms)),
       timeout_ms,
     );
   }
@@ -98,7 +96,7 @@ export class ShardPortAdapter implements ShardPort {
     return this.#options.caller.ask(
       order.from,
       Method.CutOver,
-      order,
+      () => order,
       leaderAnswers.cutOver,
       (service) => service.cutOver(order),
       timeout_ms,
@@ -173,7 +171,7 @@ export class ShardPortAdapter implements ShardPort {
     return this.#options.caller.ask(
       query.shard,
       Method.ShardQuery,
-      query,
+      () => query,
       answer,
       async (service) => (await service.query(query)) as LeaderAnswer<T>,
       timeout_ms,
@@ -183,14 +181,14 @@ export class ShardPortAdapter implements ShardPort {
   membership(group: GroupId, timeout_ms: number): Promise<Membership> {
     const { caller, members } = this.#options;
     const here = (): Promise<LeaderAnswer<Membership>> => members.membership(group);
-    const request = { kind: 'membership', group };
+    const request = () => ({ kind: 'membership', group });
     return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeout_ms, ATTEMPT_MS);
   }
 
   memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeout_ms: number): Promise<StepAnswer> {
     const { caller, members } = this.#options;
     const here = async (): Promise<LeaderAnswer<StepAnswer>> => members.step(group, seenAt, step);
-    const request = { kind: 'step', group, seenAt, step };
+    const request = () => ({ kind: 'step', group, seenAt, step });
     return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeout_ms, ATTEMPT_MS);
   }
 

@@ -142,7 +142,7 @@ export class VerifyAdmin {
     return this.#options.caller.ask(
       shard,
       Method.ShardQuery,
-      query,
+      () => query,
       leaderAnswers.index,
       async (service) => (await service.query(query)) as LeaderAnswer<number>,
       timeout_ms,
