@@ -45,9 +45,8 @@ export class ShardKeeper {
   readonly #options: ShardKeeperOptions;
   /** By group and chore. */
   readonly #busy = new Set<string>();
+  /** The first slots that a shard has yet to get: none once it has had them. Without an entry nobody has said yet which they are. */
   readonly #first = new Map<GroupId, SlotRanges>();
-  /** Also those that were given none. */
-  readonly #hasHadFirst = new Set<GroupId>();
   #timer: Timer | null = null;
   #closed = false;
 
@@ -70,7 +69,7 @@ export class ShardKeeper {
   #lookAfter(group: GroupId, replica: Replica): void {
     const { stampOf, leaving } = this.#options;
     const machine = replica.machine as KvStateMachine;
-    if (!this.#hasHadFirst.has(group) || hasRemains(machine))
+    if (this.#first.get(group)?.length !== 0 || hasRemains(machine))
       this.#tend('slots', group, replica, () => this.#tendSlots(group, replica, machine));
     // A purge that leaves the time to clients may take long: what is due goes meanwhile.
     if (machine.mayBeDue(stampOf(group).next(machine.clock_ms)))
@@ -100,14 +99,12 @@ export class ShardKeeper {
 
   /** Nothing to do on a shard that was made later, or that has had them, whatever has become of them since. */
   async #giveFirstSlots(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
-    if (this.#hasHadFirst.has(group)) return;
     const slots = this.#first.get(group) ?? (await this.#options.firstSlots(group, machine));
     if (slots === null) return;
-    this.#first.set(group, slots);
     const first = slots[0]?.[0];
-    if (first === undefined || machine.stateOf(first) !== SlotState.None || machine.floorOf(first) > 0)
-      this.#hasHadFirst.add(group);
-    else await this.#propose(group, replica, { kind: 'init', slots });
+    const areDue = first !== undefined && machine.stateOf(first) === SlotState.None && machine.floorOf(first) === 0;
+    this.#first.set(group, areDue ? slots : []);
+    if (areDue) await this.#propose(group, replica, { kind: 'init', slots });
   }
 
   /** Whoever waits until he disturbs nobody looks at all replicas of the node: so only where there is something to do. */
