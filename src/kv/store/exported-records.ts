@@ -5,6 +5,7 @@
  * to meanwhile, or copied by another leader, or for which there was no room, is read again.
  */
 import { addIdempotency, addKey, addSums, type FoundRecords, noRecords, noSums, sameSums } from './found-records.js';
+import type { Place } from './key-layout.js';
 import type { RecordSums } from './slot-sums.js';
 
 /** Of one command of a purge: what else the shard serves waits for it. */
@@ -31,9 +32,9 @@ export class ExportedRecords {
   }
 
   /** Of a row without fault. */
-  idempotency(slot: number, place: Buffer, row: Buffer): void {
-    const piece = this.#roomFor(slot, place);
-    if (piece !== null) addIdempotency(piece, place, row);
+  idempotency(place: Buffer, parsed: Place, row: Buffer): void {
+    const piece = this.#roomFor(parsed.slot, place);
+    if (piece !== null) addIdempotency(piece, place, parsed, row);
   }
 
   /** A row of the index names no record: it was removed just now, or this is damage, which the sums do not show. */

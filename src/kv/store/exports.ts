@@ -168,9 +168,9 @@ async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, ma
       const place = placeOfIdempotency(rowKey);
       const fault = idempotencyFault(place, value);
       if (fault !== null) throw new DamagedState(fault);
-      const { slot, key, token } = parsePlace(place);
-      if (state.exporting(slot)) state.exported.idempotency(slot, place, value);
-      const record = encodePageRecord(PageKind.Idempotency, key, token, value);
+      const parsed = parsePlace(place);
+      if (state.exporting(parsed.slot)) state.exported.idempotency(place, parsed, value);
+      const record = encodePageRecord(PageKind.Idempotency, parsed.key, parsed.token, value);
       records.push(record);
       bytes += record.length;
       if (bytes >= maxBytes) return { records, from: after(rowKey) };

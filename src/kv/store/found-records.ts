@@ -2,7 +2,7 @@
 import type { SlotPurge } from './commands.js';
 import { addHash, addSum } from './digest.js';
 import { hashIdempotency, idempotencyExpires } from './idempotency-codec.js';
-import { parsePlace } from './key-layout.js';
+import type { Place } from './key-layout.js';
 import { expiresOf, hashRecord } from './record-codec.js';
 import type { RecordSums } from './slot-sums.js';
 
@@ -26,8 +26,12 @@ export function addKey({ keys, sums }: FoundRecords, key: Buffer, row: Buffer): 
 }
 
 /** Of a row without fault. `place` is kept, the row is not. */
-export function addIdempotency({ idempotency, sums }: FoundRecords, place: Buffer, row: Buffer): void {
-  const { key, token } = parsePlace(place);
+export function addIdempotency(
+  { idempotency, sums }: FoundRecords,
+  place: Buffer,
+  { key, token }: Place,
+  row: Buffer,
+): void {
   idempotency.push({ key, idempotencyKey: token, expires_ms: idempotencyExpires(row) });
   hashIdempotency(place, row);
   addHash(sums.digest, 0);

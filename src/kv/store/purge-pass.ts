@@ -42,6 +42,7 @@ interface LargeSlot {
   from: Buffer;
 }
 
+/** A large slot whose records a copy has read: what is left of them. */
 interface KnownSlot {
   readonly slot: number;
   readonly pieces: FoundRecords[];
@@ -66,9 +67,8 @@ export class PurgePass {
   readonly #waiting: number[] = [];
   /** What the sums of slots are, once all commands of this pass have been applied. */
   readonly #sums = new Map<number, RecordSums>();
-  #large: LargeSlot | null = null;
-  /** Instead: what is left of a large slot whose records a copy has read. */
-  #known: KnownSlot | null = null;
+  /** The slot that is under way, where it does not go at once. */
+  #large: LargeSlot | KnownSlot | null = null;
 
   constructor(state: StoreState, move: MoveId, slots: SlotRanges) {
     this.#state = state;
@@ -89,13 +89,13 @@ export class PurgePass {
     for (;;) {
       const parts = await this.#nextParts(limit);
       if (parts.length > 0) return { kind: 'purge', move: this.#move, parts };
-      if (this.#waiting.length === 0 && this.#large === null && this.#known === null) return null;
+      if (this.#waiting.length === 0 && this.#large === null) return null;
     }
   }
 
   #nextParts(limit: number): SlotPurge[] | Promise<SlotPurge[]> {
-    if (this.#known !== null) return this.#pieceOf(this.#known);
-    return this.#large === null ? this.#wholeSlots(limit) : this.#partOf(this.#large, limit);
+    if (this.#large === null) return this.#wholeSlots(limit);
+    return 'pieces' in this.#large ? this.#pieceOf(this.#large) : this.#partOf(this.#large, limit);
   }
 
   /** Empty: they have changed meanwhile; or the next one is large, and is begun. */
@@ -152,7 +152,7 @@ export class PurgePass {
   async #beginLarge(slot: number, limit: number): Promise<void> {
     const pieces = this.#exported(slot);
     if (pieces?.every(({ sums }) => sums.keys + sums.idempotency <= limit) === true) {
-      this.#known = { slot, pieces };
+      this.#large = { slot, pieces };
       return;
     }
     const sums = this.#sums.get(slot)!;
@@ -163,7 +163,7 @@ export class PurgePass {
   #pieceOf({ slot, pieces }: KnownSlot): SlotPurge[] {
     const piece = this.#isAsExpected(slot) ? pieces.shift() : undefined;
     if (piece !== undefined) return [this.#part(slot, piece)];
-    this.#known = null;
+    this.#large = null;
     return [];
   }
 
@@ -252,11 +252,11 @@ export class PurgePass {
     const rows = await this.#rows(idempotencyStart, range, from, limit);
     for (const { key: rowKey, value } of rows) {
       const place = placeOfIdempotency(rowKey);
-      const { slot } = parsePlace(place);
-      if (!this.#isAsExpected(slot)) continue;
+      const parsed = parsePlace(place);
+      if (!this.#isAsExpected(parsed.slot)) continue;
       const fault = idempotencyFault(place, value);
       if (fault !== null) throw new DamagedState(fault);
-      addIdempotency(foundOf(found, slot), place, value);
+      addIdempotency(foundOf(found, parsed.slot), place, parsed, value);
     }
     return rows.length === limit ? rows.at(-1)!.key : null;
   }
