@@ -171,11 +171,14 @@ export class RaftCore {
 
   // ----------------------------------------------------------------------------------------------------- what happened
 
-  /** The only measure of time. */
-  tick(): void {
+  /**
+   * The only measure of time. `beat`: a leader sends its heartbeats now, also where they are not due yet. Groups that are told so
+   * at the same ticks, `heartbeatTicks` apart, keep in step whenever each was elected.
+   */
+  tick(beat = false): void {
     const core = this.#core;
     if (core.leading !== null) {
-      this.#tickLeader(core.leading);
+      this.#tickLeader(core.leading, beat);
       return;
     }
     const due = core.tickElection();
@@ -183,7 +186,7 @@ export class RaftCore {
     if (due) startElection(core);
   }
 
-  #tickLeader(lead: Leadership): void {
+  #tickLeader(lead: Leadership, beat: boolean): void {
     const core = this.#core;
     lead.now++;
     if (!lead.checkQuorum()) {
@@ -193,7 +196,7 @@ export class RaftCore {
     if (tickOwnDisk(core, lead)) return;
     if (tickTransfer(core, lead)) maybeFinishChange(core);
     lead.heartbeatElapsed++;
-    if (lead.heartbeatElapsed < core.options.heartbeatTicks) return;
+    if (lead.heartbeatElapsed < core.options.heartbeatTicks && !beat) return;
     lead.heartbeatElapsed = 0;
     lead.beat++;
     lead.markCaughtUp(core.log.commit);

@@ -53,6 +53,11 @@ export class Pulse {
     this.#asOf[this.#count % HISTORY] = asOf_ms;
   }
 
+  /** The last tick is one of those at which all leaders of the node send their heartbeats: together they are one frame for each peer. */
+  get beats(): boolean {
+    return this.#count % TICKS_PER_HEARTBEAT === 0;
+  }
+
   /** What has arrived after the last tick but `ticksAgo` was sent after this moment, or shortly before. */
   asOf_ms(ticksAgo = 0): number {
     if (ticksAgo >= HISTORY || ticksAgo > this.#count) return Number.NEGATIVE_INFINITY;

@@ -400,7 +400,7 @@ export class ReplicaHost {
     this.#tick = clock.after(settings.heartbeat_ms / TICKS_PER_HEARTBEAT, () => {
       if (this.#closed) return;
       this.#pulse.tick();
-      for (const replica of this.#replicas.values()) replica.tick();
+      for (const replica of this.#replicas.values()) replica.tick(this.#pulse.beats);
       this.#armTick();
     });
   }

@@ -337,11 +337,12 @@ export class Replica {
     else this.#incoming.onFrame(from, frame);
   }
 
-  tick(): void {
+  /** `beat`: see `RaftCore.tick`. */
+  tick(beat: boolean): void {
     if (!this.#life.active) return;
     if (this.#firstChoice > 0 && --this.#firstChoice % TICKS_PER_HEARTBEAT === 0) this.#campaignIfLeaderless();
     try {
-      this.#core.tick();
+      this.#core.tick(beat);
     } catch (error) {
       this.#life.markDamaged(asError(error));
       return;

@@ -171,6 +171,15 @@ describe('heartbeats', () => {
     });
     expect(sent).toEqual([0, 0, 2, 0, 0, 2, 0]);
   });
+
+  it('go earlier on a beat, and keep its step from then on', () => {
+    const core = leader({ heartbeatTicks: 3 });
+    const sent = [false, true, false, false, true, false, false, false].map((beat) => {
+      core.tick(beat);
+      return core.ready().messages.filter(({ type }) => type === MessageType.Heartbeat).length;
+    });
+    expect(sent).toEqual([0, 2, 0, 0, 2, 0, 0, 2]);
+  });
 });
 
 describe('proposals', () => {

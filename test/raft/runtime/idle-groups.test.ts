@@ -62,8 +62,8 @@ describe('F46 a hundred idle groups on three nodes', () => {
   it('share their frames and timers, touch no disk, and do nothing but a round of heartbeats', async () => {
     const { events, frames, bytes, passes, diskOperations } = await idleWork();
     expect(diskOperations).toBe(0);
-    // To each of two peers from each of three nodes, at each of two ticks: one frame of heartbeats, one of answers.
-    expect(frames).toBeLessThanOrEqual(2 * 3 * 2 * 2);
+    // To each of two peers from each of three nodes, whenever its leaders were elected: one frame of heartbeats, one of answers.
+    expect(frames).toBeLessThanOrEqual(2 * 3 * 2);
     // Each of the six ticks, and each frame that arrives, is followed by one turn at most.
     expect(events).toBeLessThanOrEqual(2 * (6 + frames));
     // Of each group two heartbeats and two answers.
