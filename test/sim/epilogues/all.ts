@@ -23,6 +23,7 @@ import { neededNode } from './needed-node.js';
 import { overdueOnFullDisks } from './overdue-on-full-disks.js';
 import { overtakenBatch } from './overtaken-batch.js';
 import { overtakenLeader } from './overtaken-leader.js';
+import { readUponWaking } from './read-upon-waking.js';
 import { readsFromOutside } from './reads-from-outside.js';
 import { repeatedWrites } from './repeated-writes.js';
 import { sleepingClient } from './sleeping-client.js';
@@ -70,9 +71,10 @@ const EPILOGUES: readonly Epilogue[] = [
   // The log once more: among the first it would shift the seeds that find those above.
   halfABatch,
 
-  // The store and the controller once more, likewise.
+  // The store, the controller and the runtime once more, likewise.
   repeatedWrites,
   neededNode,
+  readUponWaking,
 
   // These come last: they leave wall clocks far ahead of that of a node that starts.
   writeUponWaking,

@@ -1,0 +1,48 @@
+/**
+ * A follower's machine sleeps while a write is acknowledged, and a stale read with a bound lies in its sockets when it wakes. By its monotonic
+ * clock it has just heard of its leader, and it has had no tick yet: it must not answer with what it had before. Amid faults hardly any such
+ * read comes between the waking and the next tick.
+ */
+import type { SimRandom } from '../fakes/random.js';
+import { without } from '../raft-frames.js';
+import type { Epilogue, Stage } from './epilogue.js';
+import { done, PATIENCE_MS } from './requests.js';
+import { SlotWriter } from './slot-writer.js';
+import { wholeShards } from './whole-shards.js';
+
+export const readUponWaking: Epilogue = { name: 'read upon waking', likelihood: 0.1, play };
+
+const NAME = 'overslept';
+const BOUND_MS = 1_000;
+/** From the write to the read: well beyond the bound, and beyond the second of sleep that a node need not notice. */
+const LATER_MS = [2_500, 4_000] as const;
+/** For the read to get there. */
+const WAY_MS = 100;
+/** Time enough to answer by himself. */
+const UNTOLD_MS = 200;
+
+async function play(stage: Stage, random: SimRandom): Promise<void> {
+  const { cluster, fail, http, network, scheduler, until } = stage;
+  const shards = wholeShards(stage, 3);
+  if (shards.length === 0) return;
+  const { id, slots, leader, followers } = random.pick(shards);
+  const writer = SlotWriter.into(stage, slots, random);
+  if (writer === null) return;
+  const { node } = random.pick(followers);
+  const clock = cluster.node(node).clock!;
+  clock.suspend();
+  network.filterRaft((frame, _from, to) => (to === node ? without(frame, id, () => true) : frame));
+  const acknowledged = await writer.put(leader.node, NAME, 10);
+  await until(() => false, random.between(...LATER_MS));
+
+  const key = writer.key(NAME);
+  const url = `http://${node}:80/v1/kv/${encodeURIComponent(key)}?consistency=stale&max_staleness=${BOUND_MS}ms`;
+  const read = http.send({ method: 'GET', url, headers: {}, timeout_ms: PATIENCE_MS });
+  scheduler.after(WAY_MS, () => clock.resume());
+  const told = scheduler.after(WAY_MS + UNTOLD_MS, () => network.filterRaft(null));
+  const answer = await done(stage, `a stale read at ${node}, which has slept,`, read);
+  told.cancel();
+  network.filterRaft(null);
+  if (acknowledged && answer?.status === 404)
+    fail(`${key} was acknowledged seconds ago, and a read at ${node} that may be ${BOUND_MS} ms old lacks it`);
+}
