@@ -658,6 +658,8 @@ export class Workload {
     const restless = places.chance(0.35);
     for (let n = 0; this.#running; n++) {
       await this.#pause(random, 2_500);
+      // The epilogues may have begun by now, and some let more time pass on the nodes' clocks than on the simulator's.
+      if (!this.#running) return;
       const key = restless ? `${tagOf(places.pick(this.contended))}ttl/${n}` : `ttl/${n}`;
       const ttl_ms = random.int(500, 6_000);
       this.#open++;
