@@ -180,13 +180,18 @@ export class Workload {
     return new Promise((resolve) => this.#options.scheduler.after(random.between(0, 2 * mean_ms), resolve));
   }
 
+  /** A pause between operations. Who is stopped meanwhile begins none: what is checked at rest, and the epilogues, count on calm. */
+  async #goesOnAfter(random: SimRandom, mean_ms: number): Promise<boolean> {
+    await this.#pause(random, mean_ms);
+    return this.#running;
+  }
+
   async #run(id: number): Promise<void> {
     const client = this.#client(`client-${id}`);
     const random = this.#random.fork(`ops-${id}`);
     /** Revisions this client has seen, for conditions. */
     const seen = new Map<string, string>();
-    for (let n = 1; this.#running; n++) {
-      await this.#pause(random, this.#think_ms);
+    for (let n = 1; await this.#goesOnAfter(random, this.#think_ms); n++) {
       const key = random.pick(this.contended);
       const idempotencyKey = random.chance(0.3) ? (false as const) : undefined;
       const options = idempotencyKey === undefined ? {} : { idempotencyKey };
@@ -227,8 +232,7 @@ export class Workload {
   async #readNowAndThen(node: string, key: string): Promise<void> {
     const client = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
     if (client === null || !this.#written.has(key)) return;
-    for (let n = 0; n < ROTTEN_READS && this.#running; n++) {
-      await this.#pause(this.#hasty, ROTTEN_PACE_MS);
+    for (let n = 0; n < ROTTEN_READS && (await this.#goesOnAfter(this.#hasty, ROTTEN_PACE_MS)); n++) {
       await this.#staleGet(client, key);
     }
   }
@@ -286,11 +290,10 @@ export class Workload {
   async #chase(): Promise<void> {
     const random = this.#random.fork('chases');
     const writer = this.#client('chaser');
-    for (let n = 1; this.#running; n++) {
-      await this.#pause(random, 5_000);
+    for (let n = 1; await this.#goesOnAfter(random, 5_000); n++) {
       const node = hostOf(random.pick(this.#options.endpoints));
       const reader = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
-      if (!this.#running || reader === null) continue;
+      if (reader === null) continue;
       const key = random.pick(this.contended);
       let written = false;
       const put = this.#put(writer, CHASES, key, `c${CHASES}-${n}`, {}, new Map()).then(() => {
@@ -313,8 +316,7 @@ export class Workload {
     const client = this.#client('bursts');
     const random = this.#random.fork('bursts');
     const seen = new Map<string, string>();
-    for (let n = 1; this.#running; n++) {
-      await this.#pause(random, 5_000);
+    for (let n = 1; await this.#goesOnAfter(random, 5_000); n++) {
       const writes = Array.from({ length: BURST_WRITES }, async (_, i) => {
         await this.#pause(random, 3);
         await this.#put(client, BURSTS + i, `burst/${i}`, `${n} ${'b'.repeat(BURST_BYTES)}`, {}, seen);
@@ -534,8 +536,7 @@ export class Workload {
   async #list(): Promise<void> {
     const client = this.#client('lister');
     const random = this.#random.fork('lists');
-    while (this.#running) {
-      await this.#pause(random, 1_500);
+    while (await this.#goesOnAfter(random, 1_500)) {
       await this.#listOnce(client, random);
       await this.#listNews(client);
       await this.#staleList(client);
@@ -607,8 +608,7 @@ export class Workload {
     const clients = [this.#client('counter-1'), this.#client('counter-2')];
     const random = this.#random.fork('counts');
     const seen = new Map<string, string>();
-    while (this.#running) {
-      await this.#pause(random, 1_000);
+    while (await this.#goesOnAfter(random, 1_000)) {
       const client = random.pick(clients);
       const before = Number((await this.#get(client, 100, 'counter', seen)) ?? 0);
       const condition = before === 0 ? { ifNoneMatch: '*' as const } : { ifMatch: `${seen.get('counter')}` };
@@ -656,10 +656,7 @@ export class Workload {
     // In some runs their time comes in slots that are on the move.
     const places = this.#random.fork('places of expiries');
     const restless = places.chance(0.35);
-    for (let n = 0; this.#running; n++) {
-      await this.#pause(random, 2_500);
-      // The epilogues may have begun by now, and some let more time pass on the nodes' clocks than on the simulator's.
-      if (!this.#running) return;
+    for (let n = 0; await this.#goesOnAfter(random, 2_500); n++) {
       const key = restless ? `${tagOf(places.pick(this.contended))}ttl/${n}` : `ttl/${n}`;
       const ttl_ms = random.int(500, 6_000);
       this.#open++;
