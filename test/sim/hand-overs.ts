@@ -48,8 +48,10 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
     network.filterRaft(null);
   }
   ask();
-  // Not whether the heir leads: where it has more than its share, the controller has it hand on what it got at once.
-  const done = () => sound.some(({ group, replica }) => group === leader.group && replica.leads && replica.term > term);
+  // Not whether the heir leads: where it has more than its share, the controller has it hand on what it got at once; and where
+  // it is being replaced, it hands on to any member.
+  const done = () =>
+    cluster.replicas().some(({ group, replica }) => group === leader.group && replica.leads && replica.term > term);
   if (asked && !(await until(done, HAND_OVER_MS)))
     fail(`${leader.node} was to hand ${nameOf(leader.group)} over to ${heir.node}: not done in ${HAND_OVER_MS} ms`);
 }

@@ -21,6 +21,7 @@ import {
   type ConfState,
   EntryKind,
   index,
+  type Member,
   MessageType,
   NOBODY,
   type ReplicaId,
@@ -107,12 +108,19 @@ function switchTo(core: CoreState, conf: ConfState): void {
   }
   lead.setConf(conf, core.log.last + 1);
   if (decidesAnew(before, conf)) lead.settlesAt = 0;
-  if (lead.transferTo !== NOBODY && !conf.voters.some((member) => member.id === lead.transferTo)) {
-    lead.transferTo = NOBODY;
-  }
+  if (!transferGoesOn(lead, conf)) lead.transferTo = NOBODY;
   // The new quorum may be satisfied with less.
   maybeCommit(core);
   finishRound(core, lead);
+}
+
+/**
+ * Not to somebody who is to go, unless he has been told to campaign and still may. His term ends this one in any case then, and with
+ * one more entry here he would not be elected either: the group would be without a leader for an election timeout.
+ */
+function transferGoesOn({ transferTo, timeoutNowSent }: Leadership, { voters, outgoing }: ConfState): boolean {
+  const isHeir = ({ id }: Member): boolean => id === transferTo;
+  return voters.some(isHeir) || (timeoutNowSent && outgoing.some(isHeir));
 }
 
 /**
