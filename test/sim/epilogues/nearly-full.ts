@@ -7,6 +7,7 @@ import type { SimRandom } from '../fakes/random.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { SimNode } from '../sim-node.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { membersOf } from './member-orders.js';
 import { awaited, carryOut, get, put, remove, type ShardAtHand, send, shardsAtHand } from './shards-at-hand.js';
 
 /** Nodes tell each other every second, by clocks that may be slow. */
@@ -31,7 +32,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   for (const node of crowded) node.limitDisk(Number.POSITIVE_INFINITY, true);
   await stage.until(() => false, TOLD_MS);
   const when = `with room on ${withRoom} of the ${members.length} disks of ${shardName(shard.id)}`;
-  if (withRoom < majority) await takesNoData(stage, shard, when);
+  if (withRoom < majority) await takesNoData(stage, shard, crowded, when);
   const taken = withRoom < majority ? [] : [put(key, 10)];
   await carryOut(stage, random.pick(members), [...taken, get(key), remove(key)], when);
   for (const node of crowded) node.limitDisk(Number.POSITIVE_INFINITY);
@@ -44,7 +45,16 @@ const areConnected = ({ network }: Stage, nodes: readonly SimNode[]): boolean =>
   nodes.every((from) => nodes.every((to) => from === to || network.endpointOf(from.id)?.isUp(to.id) === true));
 
 /** Neither from who asks the leader nor from who asks another. */
-async function takesNoData(stage: Stage, { key, members }: ShardAtHand, when: string): Promise<void> {
+async function takesNoData(
+  stage: Stage,
+  { id, key, members }: ShardAtHand,
+  crowded: readonly SimNode[],
+  when: string,
+): Promise<void> {
   const outcomes = await awaited(stage, Promise.all(members.map((node) => send(node, put(key, 10), TIMEOUT_MS))));
+  // The controller may have given the shard a member with room meanwhile.
+  const hosts = membersOf(stage, id);
+  const withRoom = hosts.filter((host) => !crowded.some((node) => node.id === host));
+  if (2 * withRoom.length > hosts.length) return;
   if (outcomes?.some(({ kind }) => kind === 'stored')) stage.fail(`${when} a put is taken`);
 }
