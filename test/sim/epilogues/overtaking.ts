@@ -1,4 +1,5 @@
 /** How others go on without somebody who takes himself for the leader, and has no time to doubt it. */
+import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
 import { without } from '../raft-frames.js';
 import type { Stage } from './epilogue.js';
@@ -13,10 +14,15 @@ export interface Absence {
   readonly end: () => void;
 }
 
+/** The node hears nothing of that group until the network's filter is changed. */
+export function deafen({ network }: Stage, node: NodeId, group: GroupId): void {
+  network.filterRaft((frame, _from, to) => (to === node ? without(frame, group, () => true) : frame));
+}
+
 /** The leader's process stands still. */
-export function standStill({ cluster, network }: Stage, { id, leader }: WholeShard): Absence {
-  const clock = cluster.node(leader.node).clock!;
-  network.filterRaft((frame, _from, to) => (to === leader.node ? without(frame, id, () => true) : frame));
+export function standStill(stage: Stage, { id, leader }: WholeShard): Absence {
+  const clock = stage.cluster.node(leader.node).clock!;
+  deafen(stage, leader.node, id);
   clock.pause();
   return { absent: leader, end: () => clock.resume() };
 }

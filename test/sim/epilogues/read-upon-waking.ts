@@ -4,8 +4,8 @@
  * read comes between the waking and the next tick.
  */
 import type { SimRandom } from '../fakes/random.js';
-import { without } from '../raft-frames.js';
 import type { Epilogue, Stage } from './epilogue.js';
+import { deafen } from './overtaking.js';
 import { done, PATIENCE_MS } from './requests.js';
 import { SlotWriter } from './slot-writer.js';
 import { wholeShards } from './whole-shards.js';
@@ -31,7 +31,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const { node } = random.pick(followers);
   const clock = cluster.node(node).clock!;
   clock.suspend();
-  network.filterRaft((frame, _from, to) => (to === node ? without(frame, id, () => true) : frame));
+  deafen(stage, node, id);
   const acknowledged = await writer.put(leader.node, NAME, 10);
   await until(() => false, random.between(...LATER_MS));
 

@@ -6,12 +6,12 @@ import { Method } from '../../../src/kv/server/rpc.js';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../fakes/random.js';
-import { without } from '../raft-frames.js';
 import { requestedMethod } from '../rpc-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { beginOffice, withPatience } from './driver-office.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { beginChange, findNewcomer, isAllWell, mapOf, membersOf } from './member-orders.js';
+import { deafen } from './overtaking.js';
 
 export const slowNewcomer: Epilogue = { name: 'a slow newcomer misses a question', likelihood: 0.04, play };
 
@@ -38,7 +38,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
 async function joinSlowly(stage: Stage, shard: GroupId, newcomer: NodeId): Promise<void> {
   const { cluster, fail, network, until } = stage;
   if (!(await beginChange(stage, shard, [newcomer], []))) return;
-  network.filterRaft((frame, _, to) => (to === newcomer ? without(frame, shard, () => true) : frame));
+  deafen(stage, newcomer, shard);
   await until(() => false, ANSWERS_MS);
   const isThere = cluster.node(newcomer).node?.host.get(shard) !== undefined;
   let questions = 0;
