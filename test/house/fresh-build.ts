@@ -5,13 +5,17 @@ import { PROGRAM } from '../e2e/program.js';
 
 const SRC = join(import.meta.dirname, '..', '..', 'src');
 
-const changed_ms = (path: string): number => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+/** The sources in `folder`, by their paths in it, that were written after `program` was last built; all, if it never was. */
+export function newerThanBuild(folder: string, program: string): string[] {
+  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
+  // The compiler writes only what has changed, but every build ends by making the program executable, which sets its ctime.
+  const built_ms = statSync(program, { throwIfNoEntry: false })?.ctimeMs ?? 0;
+  return files.filter((name) => statSync(join(folder, name)).mtimeMs > built_ms);
+}
 
 export default function setup(): void {
   if (process.env['E2E_PROGRAM'] !== undefined) return;
-  const files = readdirSync(SRC, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
-  const built_ms = changed_ms(PROGRAM);
-  const newer = files.filter((name) => changed_ms(join(SRC, name)) > built_ms);
+  const newer = newerThanBuild(SRC, PROGRAM);
   if (newer.length > 0)
     console.error(
       `dist is older than src (${newer.slice(0, 3).join(', ')}): tests of the program test the old one; npm run build`,
