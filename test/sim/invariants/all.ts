@@ -155,6 +155,7 @@ export class Invariants {
       new OutdatedReplicas({
         mapOf: (id) => this.cluster.node(id).node?.maps.map ?? null,
         reaches: (from, to) => this.cluster.reaches(from, to),
+        isGone: (id) => this.cluster.gone().includes(id),
       }),
       new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
       this.#fresh,

@@ -51,8 +51,12 @@ describe('F2: leaders commit in their own term', () => {
 
 describe('F24: outdated replicas make room', () => {
   const map = { shards: [{ id: 1, joining: [{ node: 'n1', replica: 17 }] }] } as unknown as ShardMap;
-  const afterLong = (id: number, reached: boolean): string | null => {
-    const invariant = new OutdatedReplicas({ mapOf: (node) => (node === 'n1' ? map : null), reaches: () => reached });
+  const afterLong = (id: number, reached: boolean, gone = false): string | null => {
+    const invariant = new OutdatedReplicas({
+      mapOf: (node) => (node === 'n1' ? map : null),
+      reaches: () => reached,
+      isGone: () => gone,
+    });
     const replicas = [view({ id }), { ...view({ leads: true }, 0), node: 'n2' }];
     expect(invariant.check({ now_ms: 0, replicas, changed: [] })).toBeNull();
     return invariant.check({ now_ms: 16_000, replicas, changed: [] });
@@ -61,6 +65,10 @@ describe('F24: outdated replicas make room', () => {
   it('lets a node keep the one that its map means, and another while it cannot ask', () => {
     expect(afterLong(17, true)).toBeNull();
     expect(afterLong(3, false)).toBeNull();
+  });
+
+  it('lets a node that has left the cluster keep what it has', () => {
+    expect(afterLong(3, true, true)).toBeNull();
   });
 
   it('notices one that stays', () => {

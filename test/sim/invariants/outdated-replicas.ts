@@ -12,6 +12,8 @@ const LIMIT_MS = 15_000;
 export interface OutdatedReplicasOptions {
   readonly mapOf: (node: string) => ShardMap | null;
   readonly reaches: (from: string, to: string) => boolean;
+  /** It has left the cluster for good: nobody answers it, its map stays the last that it had, and its files stay as they are. */
+  readonly isGone: (node: string) => boolean;
 }
 
 export class OutdatedReplicas implements Invariant {
@@ -24,8 +26,8 @@ export class OutdatedReplicas implements Invariant {
   }
 
   check({ now_ms, replicas }: ClusterState): string | null {
-    const { reaches } = this.#options;
-    for (const { node, group, replica } of replicas.filter((view) => this.#isOutdated(view))) {
+    const { reaches, isGone } = this.#options;
+    for (const { node, group, replica } of replicas.filter((view) => this.#isOutdated(view) && !isGone(view.node))) {
       const canAsk = replicas.some(
         (other) => other.group === 0 && other.replica.leads && reaches(node, other.node) && reaches(other.node, node),
       );
