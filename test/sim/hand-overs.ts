@@ -1,9 +1,12 @@
 /** In calm an office changes hands without an election: where a leader is asked to, and where its node stops. */
 import { MessageType } from '../../src/raft/core/index.js';
 import type { Message } from '../../src/raft/index.js';
+import type { ClusterView } from './cluster-view.js';
+import { areConnected } from './connections.js';
+import type { SimNetwork } from './fakes/network.js';
 import { nameOf, type ReplicaView } from './invariants/invariant.js';
 import { without } from './raft-frames.js';
-import type { Run } from './run.js';
+import { CALM_LIMIT_MS, type Run } from './run.js';
 import type { SimNode } from './sim-node.js';
 
 /** An election timeout, by a clock that may be slow. */
@@ -13,11 +16,23 @@ const HAND_OVER_MS = 900;
 /** Twice what a node has to hand over, and its disk. */
 const STOP_MS = 4_000;
 
+/** Asked anew each time, since the controller may move replicas meanwhile. */
+const soundReplicas = (cluster: ClusterView): readonly ReplicaView[] =>
+  cluster.replicas().filter((view) => view.replica.damage === null && cluster.isSound(cluster.node(view.node)));
+
+/** An heir whose requests for votes, or the answers, find no line waits for an election timeout like any candidate. */
+function votesGetThrough(cluster: ClusterView, network: SimNetwork): boolean {
+  const sound = soundReplicas(cluster);
+  const hostsOf = (group: number): readonly string[] =>
+    sound.flatMap((view) => (view.group === group ? [view.node] : []));
+  return sound.every(({ group, replica }) => !replica.leads || areConnected(network, hostsOf(group)));
+}
+
 /** To a member that has all there is a leader hands over at once: nobody waits for an election (F15). */
 export async function handOver({ cluster, scheduler, network, random, until, fail }: Run): Promise<void> {
-  const sound = cluster
-    .replicas()
-    .filter((view) => view.replica.damage === null && cluster.isSound(cluster.node(view.node)));
+  if (!(await until(() => votesGetThrough(cluster, network), CALM_LIMIT_MS)))
+    return fail('in a calm cluster the members of a group are not connected');
+  const sound = soundReplicas(cluster);
   const pairs = sound.flatMap((leader) => {
     const { voters, outgoing } = leader.replica.conf;
     if (!leader.replica.leads || outgoing.length > 0) return [];

@@ -3,6 +3,7 @@
  * disks fill one at a time, and nobody can tell who has heard of it.
  */
 import { shardName } from '../../../src/shardctrl/index.js';
+import { areConnected } from '../connections.js';
 import type { SimRandom } from '../fakes/random.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { SimNode } from '../sim-node.js';
@@ -22,8 +23,8 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   if (shards.length === 0) return;
   const shard = random.pick(shards);
   const { key, members } = shard;
-  // One may just have started again, and a dial to its machine while that had no power has yet to time out.
-  if (!(await stage.until(() => areConnected(stage, members), CALM_LIMIT_MS)))
+  const hosts = members.map(({ id }) => id);
+  if (!(await stage.until(() => areConnected(stage.network, hosts), CALM_LIMIT_MS)))
     return stage.fail(`in a calm cluster members of ${shardName(shard.id)} are not connected`);
   // On either side of the edge.
   const majority = Math.floor(members.length / 2) + 1;
@@ -40,9 +41,6 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   await stage.until(() => false, TOLD_MS);
   await carryOut(stage, random.pick(members), [put(key, 10), remove(key)], 'with room again');
 }
-
-const areConnected = ({ network }: Stage, nodes: readonly SimNode[]): boolean =>
-  nodes.every((from) => nodes.every((to) => from === to || network.endpointOf(from.id)?.isUp(to.id) === true));
 
 /** Neither from who asks the leader nor from who asks another. */
 async function takesNoData(
