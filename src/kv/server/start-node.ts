@@ -1,5 +1,5 @@
 /** The composition root of a node: opens disk, sockets and telemetry, wires them to the cluster node, and closes them in order. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, statfsSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import {
   type TcpTransportOptions,
 } from '../../raft/index.js';
 import { createHttpApi } from '../http/index.js';
-import { openLevelEngines } from '../store/engine/index.js';
+import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
 import { ClusterNode } from './cluster-node.js';
 import { type NodeConfig, parseAddress } from './config.js';
 import { holdsLog, type Identity, openIdentity, rememberIfRoom, saveIdentity } from './identity.js';
@@ -62,7 +62,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const wal = await openLogStorage({ directory: logDirectory });
     closers.push(() => wal.close());
     wal.onFailure(fatal);
-    const engines = await openLevelEngines({ directory: join(config.dataDir, 'state') });
+    const engines = await openEngines(config);
     // Ends after the connections: between the node's end and theirs nobody could tell what becomes of requests.
     const telemetry = startTelemetry(config.id);
     closers.push(() => telemetry.close());
@@ -76,8 +76,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     closers.push(() => transport.close());
     const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
       heap_bytes: getHeapStatistics().heap_size_limit,
-      // 0: not known.
-      memory_bytes: Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY),
+      memory_bytes: memoryBytes(),
     });
     const node = await ClusterNode.start(
       setupOf(config, identity, logMemory),
@@ -156,6 +155,15 @@ const knowsNoCluster = ({ bootstrap, join }: NodeConfig, { clusterId, peers }: I
 
 const noCluster = ({ dataDir }: NodeConfig): string =>
   `${dataDir} holds no cluster, and the configuration has neither bootstrap, to make one, nor join, to become part of one`;
+
+/** Of the machine, or of the container. A limit of 0 is one that is not known. */
+const memoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
+
+function openEngines({ dataDir }: NodeConfig): ReturnType<typeof openLevelEngines> {
+  const { blocks, bsize } = statfsSync(dataDir);
+  const largeWriteBuffers = largeWriteBuffersFor(memoryBytes(), blocks * bsize);
+  return openLevelEngines({ directory: join(dataDir, 'state'), largeWriteBuffers });
+}
 
 function openTransport(
   config: NodeConfig,

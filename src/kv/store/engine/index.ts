@@ -2,3 +2,4 @@
 export { EngineDamagedError } from './engine-damaged-error.js';
 export { type LevelEnginesOptions, openLevelEngines } from './level-engines.js';
 export type { LogRepair } from './level-log-repair.js';
+export { largeWriteBuffersFor } from './level-write-buffers.js';

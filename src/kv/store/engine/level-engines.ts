@@ -15,6 +15,7 @@ import { type LogRepair, repairLevelLogs } from './level-log-repair.js';
 import { readManifest } from './level-manifest.js';
 import { renewLongManifest } from './level-manifest-renewal.js';
 import { checkTables } from './level-table-check.js';
+import { WriteBuffers } from './level-write-buffers.js';
 import { SerialQueue } from './serial-queue.js';
 
 const NAME = /^[a-z0-9-]+$/;
@@ -24,11 +25,13 @@ const NAME = /^[a-z0-9-]+$/;
  */
 const FLUSHES = 8;
 const TRASH = '.trash';
-const DEFAULTS: LevelEngineOptions = { cacheBytes: 8 * 1024 * 1024, writeBufferBytes: 4 * 1024 * 1024 };
+const CACHE_BYTES = 8 * 1024 * 1024;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   /** Created when missing. Belongs to one process: the caller holds the lock of the node's data directory. */
   readonly directory: string;
+  /** So many engines at a time have a large memtable (`largeWriteBuffersFor`), unless `writeBufferBytes` is given. None by default. */
+  readonly largeWriteBuffers?: number;
   /** Reads every table once when an engine is opened and checks it. True by default. */
   readonly checkTables?: boolean;
   /** Told when an engine's logs were cut. */
@@ -37,7 +40,7 @@ export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
 
 class LevelEngines implements StateEngines {
   readonly #options: LevelEnginesOptions;
-  readonly #engineOptions: LevelEngineOptions;
+  readonly #writeBuffers: WriteBuffers;
   readonly #flushes = Array.from({ length: FLUSHES }, () => new SerialQueue());
   readonly #reclaims = new SerialQueue();
   readonly #open = new Set<string>();
@@ -46,10 +49,7 @@ class LevelEngines implements StateEngines {
 
   constructor(options: LevelEnginesOptions) {
     this.#options = options;
-    this.#engineOptions = {
-      cacheBytes: options.cacheBytes ?? DEFAULTS.cacheBytes,
-      writeBufferBytes: options.writeBufferBytes ?? DEFAULTS.writeBufferBytes,
-    };
+    this.#writeBuffers = new WriteBuffers(options.largeWriteBuffers ?? 0);
   }
 
   /** Rejects with EngineDamagedError when the files can't be trusted, with other errors when they could not be read. */
@@ -62,14 +62,21 @@ class LevelEngines implements StateEngines {
       await this.#makeTrustworthy(name, directory);
       await keepNoDiary(directory);
       const queues = { flushes: this.#flushes[this.#opened++ % FLUSHES]!, reclaims: this.#reclaims };
-      const engine = await LevelEngine.open(name, directory, this.#engineOptions, queues, () => {
-        this.#open.delete(name);
-      });
+      const sizes: LevelEngineOptions = {
+        cacheBytes: this.#options.cacheBytes ?? CACHE_BYTES,
+        writeBufferBytes: this.#options.writeBufferBytes ?? this.#writeBuffers.take(name),
+      };
+      const engine = await LevelEngine.open(name, directory, sizes, queues, () => this.#closed(name));
       return await this.#madeDurable(engine, directory);
     } catch (error) {
-      this.#open.delete(name);
+      this.#closed(name);
       throw asOpenError(name, error);
     }
+  }
+
+  #closed(name: string): void {
+    this.#open.delete(name);
+    this.#writeBuffers.giveBack(name);
   }
 
   /** LevelDB renames CURRENT without syncing its directory, and deletes the MANIFEST that the old one names. */
