@@ -23,9 +23,12 @@ import { neededNode } from './needed-node.js';
 import { overdueOnFullDisks } from './overdue-on-full-disks.js';
 import { overtakenBatch } from './overtaken-batch.js';
 import { overtakenLeader } from './overtaken-leader.js';
+import { reElectedLeader } from './re-elected-leader.js';
+import { readPassedToALaggard } from './read-passed-to-a-laggard.js';
 import { readUponWaking } from './read-upon-waking.js';
 import { readsFromOutside } from './reads-from-outside.js';
 import { repeatedWrites } from './repeated-writes.js';
+import { shardWithoutSlots } from './shard-without-slots.js';
 import { sleepingClient } from './sleeping-client.js';
 import { slowNewcomer } from './slow-newcomer.js';
 import { snapshotOverBacklog } from './snapshot-over-backlog.js';
@@ -76,9 +79,14 @@ const EPILOGUES: readonly Epilogue[] = [
   neededNode,
   readUponWaking,
 
-  // These come last: they leave wall clocks far ahead of that of a node that starts.
+  // No node is to start after these: they leave wall clocks far ahead of that of a node that does.
   writeUponWaking,
   sleepingClient,
+
+  // The server and the controller once more: here they shift no other.
+  reElectedLeader,
+  shardWithoutSlots,
+  readPassedToALaggard,
 ];
 
 /** `isQuiet`: nothing has been violated so far. */

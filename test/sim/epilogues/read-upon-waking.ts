@@ -6,14 +6,13 @@
 import type { SimRandom } from '../fakes/random.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { deafen } from './overtaking.js';
-import { done, PATIENCE_MS } from './requests.js';
 import { SlotWriter } from './slot-writer.js';
+import { readsStale } from './stale-read.js';
 import { wholeShards } from './whole-shards.js';
 
 export const readUponWaking: Epilogue = { name: 'read upon waking', likelihood: 0.1, play };
 
 const NAME = 'overslept';
-const BOUND_MS = 1_000;
 /** From the write to the read: well beyond the bound, and beyond the second of sleep that a node need not notice. */
 const LATER_MS = [2_500, 4_000] as const;
 /** For the read to get there. */
@@ -22,7 +21,7 @@ const WAY_MS = 100;
 const UNTOLD_MS = 200;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster, fail, http, network, scheduler, until } = stage;
+  const { cluster, network, scheduler, until } = stage;
   const shards = wholeShards(stage, 3);
   if (shards.length === 0) return;
   const { id, slots, leader, followers } = random.pick(shards);
@@ -35,14 +34,9 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const acknowledged = await writer.put(leader.node, NAME, 10);
   await until(() => false, random.between(...LATER_MS));
 
-  const key = writer.key(NAME);
-  const url = `http://${node}:80/v1/kv/${encodeURIComponent(key)}?consistency=stale&max_staleness=${BOUND_MS}ms`;
-  const read = http.send({ method: 'GET', url, headers: {}, timeout_ms: PATIENCE_MS });
   scheduler.after(WAY_MS, () => clock.resume());
   const told = scheduler.after(WAY_MS + UNTOLD_MS, () => network.filterRaft(null));
-  const answer = await done(stage, `a stale read at ${node}, which has slept,`, read);
+  await readsStale(stage, node, writer.key(NAME), acknowledged);
   told.cancel();
   network.filterRaft(null);
-  if (acknowledged && answer?.status === 404)
-    fail(`${key} was acknowledged seconds ago, and a read at ${node} that may be ${BOUND_MS} ms old lacks it`);
 }

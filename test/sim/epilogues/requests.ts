@@ -16,7 +16,7 @@ export const clientOf = ({ http }: Stage, map: ShardMap, random: SimRandom): Quo
   http.client({ endpoints: endpointsOf(map), timeout_ms: PATIENCE_MS, direct: false, random });
 
 /** So many keys of the shard; fewer where it has hardly any slots. */
-export function keysOf({ slots }: ShardEntry, prefix: string, count: number): string[] {
+export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, count: number): string[] {
   const keys: string[] = [];
   for (let i = 0; i < NAMES && keys.length < count; i++)
     if (containsSlot(slots, slotOfKey(Buffer.from(`${prefix}/${i}`)))) keys.push(`${prefix}/${i}`);

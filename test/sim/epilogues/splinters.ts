@@ -11,11 +11,14 @@ import type { Stage } from './epilogue.js';
 export const controllerOf = ({ cluster }: Stage): ControllerStateMachine | undefined =>
   newestLeaderOf(cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
 
-/** All shards but the one with the most slots. */
-export function bystanders({ shards }: ShardMap): string[] {
-  const [, ...others] = [...shards].sort((a, b) => countSlots(b.slots) - countSlots(a.slots));
-  return others.map(({ id }) => shardName(id));
-}
+const namesBySize = ({ shards }: ShardMap): string[] =>
+  [...shards].sort((a, b) => countSlots(b.slots) - countSlots(a.slots)).map(({ id }) => shardName(id));
+
+/** The one with the most slots. */
+export const largestShard = (map: ShardMap): string => namesBySize(map)[0]!;
+
+/** All shards but that one. */
+export const bystanders = (map: ShardMap): string[] => namesBySize(map).slice(1);
 
 /** False: it was not begun, or the run has failed. */
 export async function splitOff(stage: Stage, map: ShardMap, count: number, max_pause_ms: number): Promise<boolean> {
