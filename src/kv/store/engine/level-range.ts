@@ -157,9 +157,11 @@ export class LevelView {
     if ((range.limit ?? 1) <= 0) return rows;
     await this.#goTo(iterator, range.gte);
     const row = await readRows(iterator, range, rows, FIRST_PAGE_ROWS);
-    if (row === null) return rows;
     const last = rows.at(-1);
-    this.#stop = { from: last === undefined ? Buffer.from(range.gte) : Buffer.concat([last.key, Buffer.of(0)]), row };
+    const from = last === undefined ? Buffer.from(range.gte) : Buffer.concat([last.key, Buffer.of(0)]);
+    // Also at the end of all rows: the caller does not know that it is there, and asks once more.
+    this.#stop = { from, row: row ?? BEFORE_LAST_ROW };
+    if (row === null) return rows;
     iterator.seek(BEFORE_LAST_ROW);
     await iterator.nextv(1);
     return rows;

@@ -6,7 +6,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AbstractIterator } from 'abstract-level';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/store/engine/index.js';
 import type { EngineRow, StateEngine } from '../../../../src/raft/index.js';
 
@@ -88,4 +89,15 @@ it('nor do those before a range that begins where the one before ended', async (
   expect(await snapshot.range({ gte: Buffer.of(3), lt: Buffer.of(4) })).toHaveLength(2);
   expect(performance.eventLoopUtilization(before).active).toBeLessThan(60);
   await snapshot.close();
+});
+
+it('who asks for more after a last page that was not full seeks no place before deleted rows', async () => {
+  await fill(1, 2, Buffer.from('kept'));
+  await fill(2, 10, null);
+  const seek = vi.spyOn(AbstractIterator.prototype, 'seek');
+  onTestFinished(() => seek.mockRestore());
+  expect((await readEarlier()).rows).toHaveLength(3);
+  const sought = seek.mock.calls.map(([key]) => key as Buffer);
+  expect(sought).not.toEqual([]);
+  expect(sought.filter((key) => key.compare(keyOf(1, 1)) > 0 && key.compare(keyOf(2, 9)) <= 0)).toEqual([]);
 });
