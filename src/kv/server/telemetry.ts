@@ -35,7 +35,8 @@ export function startTelemetry(nodeId: string): Telemetry {
   const exporter = new PresentValues({ preventServerStart: true });
   const provider = new MeterProvider({ readers: [exporter] });
   metrics.setGlobalMeterProvider(provider);
-  const meter = metrics.getMeter('quorate');
+  // Not the global one: that stays the first that the process was given, whose meters this exporter does not read.
+  const meter = provider.getMeter('quorate');
   return {
     requests: createOtelApiMetrics(meter),
     prometheus: (req, res) => exporter.getMetricsRequestHandler(req, res),

@@ -56,3 +56,10 @@ it('goes on where the wall clock has been set back', async () => {
   expect(applied).toBeGreaterThan(5);
   expect(await scrape('raft_applied_index')).toMatchObject({ s1: applied });
 });
+
+it('tells the same where the process has had another provider of meters before', async () => {
+  await telemetry.close();
+  telemetry = startTelemetry('n3');
+  telemetry.observe(cluster.node('n3'), cluster.machine('n3').log!);
+  expect(Object.keys(await scrape('raft_leader')).sort()).toEqual(['controller', 's1', 's2']);
+});
