@@ -135,7 +135,8 @@ export class LogView {
     let low = this.#base;
     let high = from;
     while (low < high) {
-      const middle = (low + high + 1) >> 1;
+      // Not by a shift: that has 32 bits, an index 53.
+      const middle = low + Math.ceil((high - low) / 2);
       if (this.at(middle).term <= maxTerm) low = middle;
       else high = middle - 1;
     }
