@@ -26,7 +26,8 @@ export class Freshness {
     if (at_ms <= (waiting.at(-1)?.at_ms ?? this.#asOf_ms)) return;
     // A newer word that asks for no more, perhaps of another leader, is worth more.
     while (waiting.length > 0 && waiting.at(-1)!.index >= index) waiting.pop();
-    if (waiting.length < WAITING_MAX) waiting.push({ index, at_ms });
+    if (index <= applied) this.#asOf_ms = at_ms;
+    else if (waiting.length < WAITING_MAX) waiting.push({ index, at_ms });
   }
 
   /** For a state that has everything up to `applied`; -Infinity: not known. */

@@ -52,6 +52,16 @@ export interface ReplicaOptions {
   readonly environment: ReplicaEnvironment;
 }
 
+/** Of which the host is told when it changes. */
+interface Standing {
+  readonly role: Role;
+  readonly term: Term;
+  readonly leader: ReplicaId;
+  /** A leader's first entry is committed; `leads`: and applied. */
+  readonly committed: boolean;
+  readonly leads: boolean;
+}
+
 export class Replica {
   readonly group: GroupId;
   readonly id: ReplicaId;
@@ -71,7 +81,7 @@ export class Replica {
   readonly #readyLoop: ReadyLoop;
   #firstChoice = 0;
   #stopping: Promise<void> | null = null;
-  #known = '';
+  #known: Standing | null = null;
 
   private constructor(options: ReplicaOptions, state: OpenState) {
     const { recovered, environment } = options;
@@ -328,7 +338,8 @@ export class Replica {
       this.#life.markDamaged(asError(error));
       return;
     }
-    this.#env.schedule(this);
+    // Half of all messages of an idle group are such answers, and leave nothing to do.
+    if (message.type !== MessageType.HeartbeatResponse || this.#core.hasReady()) this.#env.schedule(this);
   }
 
   onSnapshotFrame(from: NodeId, frame: SnapshotFrame): void {
@@ -420,13 +431,17 @@ export class Replica {
 
   #noticeChange(): void {
     const core = this.#core;
-    const committed = core.role === 'leader' && core.hasCommittedInTerm();
-    const now = `${core.role}/${core.term}/${core.leader}${committed ? (this.leads ? '++' : '+') : ''}`;
-    if (now === this.#known) return;
+    const { role, term, leader } = core;
+    const known = this.#known;
+    const sameOffice = known !== null && known.role === role && known.term === term && known.leader === leader;
+    // Nothing follows on these within a term.
+    if (sameOffice && (role !== 'leader' || known.leads)) return;
+    const committed = role === 'leader' && core.hasCommittedInTerm();
+    const leads = committed && this.leads;
+    if (sameOffice && known.committed === committed && !leads) return;
     // A quorum has just elected it; its first tick may come after its first heartbeat.
-    const elected = core.role === 'leader' && !this.#known.startsWith(`leader/${core.term}/`);
-    if (elected) this.#leaderContact.noteConfirmed();
-    this.#known = now;
+    if (role === 'leader' && !sameOffice) this.#leaderContact.noteConfirmed();
+    this.#known = { role, term, leader, committed, leads };
     if (core.role !== 'leader') {
       this.#senders.abortAll();
       this.#compaction.forgetFollowers();

@@ -68,7 +68,7 @@ describe('F46 a hundred idle groups on three nodes', () => {
     expect(events).toBeLessThanOrEqual(2 * (6 + frames));
     // Of each group two heartbeats and two answers.
     expect(bytes).toBeLessThanOrEqual(GROUPS.length * 4 * MESSAGE_BYTES_MAX);
-    // The leader's for sending, and one for each message that arrives.
-    expect(passes).toBeLessThanOrEqual(GROUPS.length * (1 + 4));
+    // The leader's for sending, and each follower's for answering.
+    expect(passes).toBeLessThanOrEqual(GROUPS.length * (1 + 2));
   });
 });
