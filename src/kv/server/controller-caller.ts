@@ -305,7 +305,7 @@ function planOf(command: ControllerCommand, result: ControllerResult): string | 
 /** `id` null: of the latest plan. */
 function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {
   const plan = id === null ? machine.latestPlan() : machine.plan(id);
-  return { plan, batches: machine.batches(), history: machine.history() };
+  return { plan, batches: machine.batches(), history: id === null ? machine.history() : [] };
 }
 
 /** null: no plan runs. */

@@ -24,6 +24,7 @@ import { balanceView, newShardView, placedShardView, predictedView } from './pla
 export interface PlanReport {
   readonly plan: PlanState | null;
   readonly batches: readonly Batch[];
+  /** Empty where a plan was asked for by its id: that is done several times a second, and there may be years of them. */
   readonly history: readonly PlanSummary[];
 }
 

@@ -15,17 +15,8 @@ import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
 const NODES = 100;
 const failed = (error: unknown): never => expect.fail(String(error));
 
-it('a map that all nodes ask for at once is packed once', async () => {
-  const { map } = await MemoryController.cluster(NODES, 8);
-  let packed = 0;
-  const counted: ShardMap = {
-    ...map,
-    get clusterId() {
-      packed++;
-      return map.clusterId;
-    },
-  };
-  const machine = { map: () => counted, retired: () => [] };
+/** How other nodes ask a leader of the controller that has this state. */
+function leaderWith(machine: object): (from: string, request: Buffer) => Promise<Buffer> {
   const replica = { damage: null, leads: true, machine, read: ({ ready }: { ready: () => void }) => ready() };
   let ask: (from: string, body: Buffer, reply: (body: Buffer) => void) => void = () => undefined;
   new ControllerCaller({
@@ -38,10 +29,32 @@ it('a map that all nodes ask for at once is packed once', async () => {
     },
     failed,
   } as unknown as ControllerCallerOptions);
+  return (from, request) => new Promise((resolve) => ask(from, request, resolve));
+}
+
+it('who follows one plan is not sent all those of the years before', async () => {
+  const history = Array.from({ length: 10_000 }, (_, i) => ({ id: `p${i + 1}`, state: 'done', created_ms: i }));
+  const plan = { id: 'p10000' };
+  const ask = leaderWith({ plan: () => plan, latestPlan: () => plan, batches: () => [], history: () => history });
+  const one = await ask('n2', pack({ op: 'plan', id: plan.id }));
+  expect(unpack(one)).toMatchObject({ value: { plan } });
+  expect(one.length).toBeLessThan(1_000);
+  expect(unpack(await ask('n2', pack({ op: 'plan', id: null })))).toMatchObject({ value: { plan, history } });
+});
+
+it('a map that all nodes ask for at once is packed once', async () => {
+  const { map } = await MemoryController.cluster(NODES, 8);
+  let packed = 0;
+  const counted: ShardMap = {
+    ...map,
+    get clusterId() {
+      packed++;
+      return map.clusterId;
+    },
+  };
+  const ask = leaderWith({ map: () => counted, retired: () => [] });
   const request = pack({ op: 'map', epoch: null });
-  const answers = await Promise.all(
-    map.nodes.map(({ id }) => new Promise<Buffer>((resolve) => ask(id, request, resolve))),
-  );
+  const answers = await Promise.all(map.nodes.map(({ id }) => ask(id, request)));
   for (const answer of answers) expect(unpack(answer)).toEqual({ ok: true, value: { map, retired: [] } });
   expect(packed).toBe(1);
 });
