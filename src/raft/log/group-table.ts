@@ -311,7 +311,7 @@ const WIDE = 2 ** 32;
 /** So the others have what the biggest of them takes, with a batch at its end. */
 const NARROW = 2 ** 28;
 
-/** The last one whose places are exact numbers: after a million TiB. */
+/** The last one whose places are exact numbers: after 1,088 TiB, in segments of 64 MiB. */
 export const SEGMENTS_MAX = WIDE_SEGMENTS + (2 ** 53 - WIDE_SEGMENTS * WIDE) / NARROW - 1;
 
 /**
