@@ -61,6 +61,9 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
     const givenUp = (): boolean => scheduler.now_ms >= end_ms && leader.replica.status().transferTo === 0;
     await until(givenUp, 3 * GIVEN_UP_MS);
     network.filterRaft(null);
+  } else if (leader.replica.status().transferTo !== 0) {
+    // So it is with one that is still under way, whose order the last faults may have taken.
+    await until(() => leader.replica.status().transferTo === 0, GIVEN_UP_MS);
   }
   ask();
   // Not whether the heir leads: where it has more than its share, the controller has it hand on what it got at once; and where

@@ -27,10 +27,17 @@ export class AgreedTime implements Invariant {
     this.#options = options;
   }
 
-  check({ changed }: ClusterState): string | null {
-    const { clocks_ms, drift_ms, true_ms } = this.#options;
+  /** A clock may be ahead, tell the others, and be set back, all while nothing is written. */
+  look(): void {
+    const { clocks_ms, true_ms } = this.#options;
     const now_ms = true_ms();
     this.#leads_ms = clocks_ms().map((clock_ms, i) => Math.max(this.#leads_ms[i] ?? 0, (clock_ms ?? now_ms) - now_ms));
+  }
+
+  check({ changed }: ClusterState): string | null {
+    const { drift_ms, true_ms } = this.#options;
+    const now_ms = true_ms();
+    this.look();
     const [, ahead_ms = 0] = [...this.#leads_ms].sort((a, b) => b - a);
     const most_ms = now_ms + ahead_ms + DISTANCE_MS + drift_ms();
     for (const { node, group, replica } of changed) {

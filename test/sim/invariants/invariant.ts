@@ -34,6 +34,8 @@ export interface ClusterState {
 
 export interface Invariant {
   readonly name: string;
+  /** Of one that is checked often: called as often, also while no replica changes. */
+  look?(): void;
   /** null: holds. */
   check(state: ClusterState): string | null;
 }

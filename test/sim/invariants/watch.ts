@@ -152,6 +152,7 @@ export class Watch {
     const wrong = changed === null ? null : this.#ask(this.#options.always, now_ms, changed);
     if (wrong !== null || now_ms < this.#next_ms) return wrong;
     this.#next_ms = now_ms + this.#options.often_ms;
+    for (const invariant of this.#options.often) invariant.look?.();
     const pending = this.#pending;
     this.#pending = [];
     for (const view of pending) view.pending = false;
