@@ -25,6 +25,7 @@ import {
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 import { CONTROLLER_GROUP, groupOf, groupsOf, type ShardMap, type ShardMember, shardName } from './shard-map.js';
 import type { ShardPort, StepAnswer } from './shard-port.js';
+import { SpotChecks } from './spot-checks.js';
 import { type Asker, FOREVER, Tenure, TenureOver, type TenureParts } from './tenure.js';
 
 export interface MemberDriverOptions {
@@ -109,6 +110,7 @@ class Office {
   readonly #shunnedUntil_ms = new Map<NodeId, number>();
   /** Groups that lack members whose nodes are there: nothing but rebuilding begins there by itself before. */
   readonly #putOffUntil_ms = new Map<GroupId, number>();
+  readonly #spotChecks: SpotChecks;
   readonly #unsubscribe: () => void;
   #lookDue = false;
   #nextSpread_ms = Number.NEGATIVE_INFINITY;
@@ -118,6 +120,7 @@ class Office {
     const parts: TenureParts = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...settings } };
     this.#options = options;
     this.#tenure = new Tenure(parts);
+    this.#spotChecks = new SpotChecks(options.steady);
     this.#unsubscribe = controller.onChange(() => this.#wake());
     this.#wake();
     void this.#guard('what is due by itself', () => this.#repairForEver());
@@ -373,10 +376,11 @@ class Office {
     this.#nextSpread_ms = now_ms + this.#tenure.settings.spreadEvery_ms;
     const wish = nextLeaderWish(view);
     if (wish !== null) await this.#tenure.propose({ kind: 'prefer_leader', ...wish, pinned: false });
-    for (const [group, entry] of groupsOf(this.#tenure.controller.state().map() ?? view.map)) {
+    for (const [group, entry] of this.#spotChecks.due(this.#tenure.controller.state().map() ?? view.map)) {
       // Without a majority there is no leader to answer: what is due elsewhere would wait for each of them in turn.
-      if (view.busy.has(group) || !hasMajority(nodesOf(entry), view.healthy)) continue;
-      const seen = await this.#lookOnce(group);
+      const asks = !view.busy.has(group) && hasMajority(nodesOf(entry), view.healthy);
+      const seen = asks ? await this.#lookOnce(group) : null;
+      this.#spotChecks.found(group, entry, seen);
       if (seen === null) continue;
       if ((await this.#sweep(group, seen)) || (await this.#replaceLeft(view.map, group, seen))) return;
       if (await this.#handOver(group, entry.members[0]!, seen)) return;
