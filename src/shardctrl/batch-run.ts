@@ -401,14 +401,22 @@ export class BatchRun implements Asker {
   // ---------------------------------------------------------------------------------------------------------- clean up
 
   async #cleanUp(): Promise<void> {
-    const { from, slots, move } = this.#batch;
+    const { from, move } = this.#batch;
     const pause_ms = this.#pause_ms();
     await this.#settle(this.#command('delete'), from, ['ok', 'ended']);
-    const { shards, settings } = this.#tenure;
-    while ((await this.#tenure.ask(this, (timeout_ms) => shards.purged(from, slots, timeout_ms))) !== true) {
-      await this.#tenure.sleep(settings.purgePoll_ms);
-    }
+    await this.#untilPurged();
     await this.#tenure.propose({ kind: 'batch_done', move, pause_ms });
+  }
+
+  /** The longer it takes, the less often it is asked: a purge is slow where clients keep the source busy, and a quorum confirms each answer. */
+  async #untilPurged(): Promise<void> {
+    const { from, slots } = this.#batch;
+    const { shards, settings } = this.#tenure;
+    const began_ms = this.#now_ms;
+    while ((await this.#tenure.ask(this, (timeout_ms) => shards.purged(from, slots, timeout_ms))) !== true) {
+      const wait_ms = Math.max(settings.purgePoll_ms, (this.#now_ms - began_ms) * PURGE_POLL_SHARE);
+      await this.#tenure.sleep(Math.min(wait_ms, settings.purgePollLast_ms));
+    }
   }
 
   // -------------------------------------------------------------------------------------------------------------- asks
@@ -465,6 +473,9 @@ const ALL_COPIES = 0;
 
 /** A copy of all records may take so many times as long as a call. */
 const BULK = 5;
+
+/** The end of a purge may be noticed later by this part of what it took. */
+const PURGE_POLL_SHARE = 1 / 4;
 
 const soonerOf = (patience: Patience, until_ms: number): Patience => ({
   until_ms: Math.min(patience.until_ms ?? Number.POSITIVE_INFINITY, until_ms),

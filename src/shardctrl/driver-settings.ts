@@ -37,7 +37,9 @@ export interface DriverSettings {
   /** Waiting time after a failure: doubles from the first to the last. */
   readonly backOffFirst_ms: number;
   readonly backOffLast_ms: number;
+  /** Between two questions whether a purge has ended: at first, and at most. */
   readonly purgePoll_ms: number;
+  readonly purgePollLast_ms: number;
   /** How long a plan waits for nodes that answer to remove the data of its retired shards. */
   readonly removalPatience_ms: number;
   /** Between two looks at a change of members that waits for something. */
@@ -84,6 +86,7 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   backOffFirst_ms: 50,
   backOffLast_ms: 2_000,
   purgePoll_ms: 50,
+  purgePollLast_ms: 500,
   memberPoll_ms: 100,
   newcomerPatience_ms: 30_000,
   rebuildsMax: 2,

@@ -86,6 +86,8 @@ export class DriverWorld {
   readonly down = new Set<GroupId>();
   /** Decides over every call; tests replace it. */
   fate: (call: Call) => Fate = () => ARRIVES;
+  /** How long a source takes to remove what has left it. */
+  purge_ms = (): number => this.random.between(5, 60);
   /** How long copying one key takes. */
   copy_ms = 0.01;
   /** Who leads the sources now: marks of others mean nothing. */
@@ -304,7 +306,7 @@ export class DriverWorld {
         if (this.down.has(shard)) this.scheduler.after(50, purge);
         else this.shards.purge(shard, command.move, command.slots);
       };
-      this.scheduler.after(this.random.between(5, 60), purge);
+      this.scheduler.after(this.purge_ms(), purge);
     }
     return answer;
   }
