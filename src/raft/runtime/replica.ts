@@ -434,11 +434,9 @@ export class Replica {
     const { role, term, leader } = core;
     const known = this.#known;
     const sameOffice = known !== null && known.role === role && known.term === term && known.leader === leader;
-    // Nothing follows on these within a term.
-    if (sameOffice && (role !== 'leader' || known.leads)) return;
     const committed = role === 'leader' && core.hasCommittedInTerm();
     const leads = committed && this.leads;
-    if (sameOffice && known.committed === committed && !leads) return;
+    if (sameOffice && known.committed === committed && known.leads === leads) return;
     // A quorum has just elected it; its first tick may come after its first heartbeat.
     if (role === 'leader' && !sameOffice) this.#leaderContact.noteConfirmed();
     this.#known = { role, term, leader, committed, leads };
