@@ -3,7 +3,7 @@
  * is doing is read off it when somebody asks (`/metrics`).
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { type Meter, metrics } from '@opentelemetry/api';
+import type { Meter } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage } from '../../raft/index.js';
@@ -34,8 +34,7 @@ class PresentValues extends PrometheusExporter {
 export function startTelemetry(nodeId: string): Telemetry {
   const exporter = new PresentValues({ preventServerStart: true });
   const provider = new MeterProvider({ readers: [exporter] });
-  metrics.setGlobalMeterProvider(provider);
-  // Not the global one: that stays the first that the process was given, whose meters this exporter does not read.
+  // Not through the global provider: that stays the first that the process was given, whose meters this exporter does not read.
   const meter = provider.getMeter('quorate');
   return {
     requests: createOtelApiMetrics(meter),
