@@ -44,6 +44,8 @@ export class FakeClocks {
         FAKETIME_TIMESTAMP_FILE: this.#fileOf(id),
         FAKETIME_NO_CACHE: '1',
         FAKETIME_DONT_FAKE_MONOTONIC: '1',
+        // Else timed waits end at once and are begun again: the thread of each node's log would take a core as long as clients write.
+        FAKETIME_FORCE_MONOTONIC_FIX: '0',
       },
     };
   }
