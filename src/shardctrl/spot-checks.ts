@@ -17,6 +17,8 @@ export class SpotChecks {
   /** Whose turn is next comes first. */
   readonly #inOrder = new Set<GroupId>();
   #epoch = 0;
+  /** Of the last round. One ends early where something is mended, and then nobody behind that has its turn. */
+  #unasked = 0;
 
   /** `steady`: the node has been healthy for longer than a round. */
   constructor(steady: (node: NodeId) => boolean) {
@@ -26,15 +28,18 @@ export class SpotChecks {
   /** Begins a round. In the order of the map. */
   due(map: ShardMap): ReturnType<typeof groupsOf> {
     const groups = groupsOf(map);
-    if (map.epoch !== this.#epoch) this.#inOrder.clear();
+    if (map.epoch !== this.#epoch || this.#unasked > 0) this.#inOrder.clear();
     this.#epoch = map.epoch;
     for (const [group, entry] of groups) if (!nodesOf(entry).every(this.#steady)) this.#inOrder.delete(group);
     const turn = new Set([...this.#inOrder].slice(0, Math.max(ASKED_LEAST, Math.ceil(groups.length / ROUNDS_MAX))));
-    return groups.filter(([group]) => turn.has(group) || !this.#inOrder.has(group));
+    const due = groups.filter(([group]) => turn.has(group) || !this.#inOrder.has(group));
+    this.#unasked = due.length;
+    return due;
   }
 
   /** `seen` null: it did not answer, or could not be asked. */
   found(group: GroupId, entry: GroupMembers, seen: Membership | null): void {
+    this.#unasked--;
     const wasInOrder = this.#inOrder.delete(group);
     if (seen !== null && isInOrder(group, entry, seen)) this.#inOrder.add(group);
     // What befell this one, a restart too quick to be noticed, say, has hardly spared all others.

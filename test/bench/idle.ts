@@ -19,7 +19,7 @@ const flags = readFlags(
 const SHARDS = flags.shards;
 const MEASURE_MS = flags.seconds * 1000;
 const LIMIT = 0.05;
-/** Within ten seconds a leadership would have gone back to where it belongs. */
+/** Leaderships that the start has misplaced go back one after the other, 5 s apart. */
 const UNCHANGED_MS = 15_000;
 const SETTLE_MS = 180_000;
 const LOOK_EVERY_MS = 500;

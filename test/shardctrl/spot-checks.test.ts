@@ -4,8 +4,8 @@ import { DRIVER_DEFAULTS } from '../../src/shardctrl/driver-settings.js';
 import { groupOf } from '../../src/shardctrl/index.js';
 import { MemberWorld } from './member-world.js';
 
-/** A round is begun by the first look after its time. */
-const ROUND_MS = DRIVER_DEFAULTS.spreadEvery_ms + DRIVER_DEFAULTS.repairEvery_ms;
+/** With the time that its questions take. */
+const ROUND_MS = DRIVER_DEFAULTS.spreadEvery_ms + 300;
 
 async function atRest(shards = 64): Promise<MemberWorld> {
   const world = await MemberWorld.make(3, shards, 0);
@@ -53,6 +53,26 @@ describe('groups that were found in order', () => {
     for (const shard of [25, 64]) await mislead(world, shard);
     await world.until(() => isLedWell(world, 25), 'the first is found');
     await world.until(() => isLedWell(world, 64), 'the second follows', ROUND_MS);
+  });
+
+  it('one that gets another leader does not wait until a node that has come back has all of its own', async () => {
+    const world = await atRest(200);
+    world.goDown('n3');
+    await world.scheduler.runFor(2 * ROUND_MS);
+    world.comeBack('n3');
+    await world.scheduler.runFor(3 * ROUND_MS);
+    await mislead(world, 1);
+    await world.until(() => isLedWell(world, 1), 'its own leads', 12 * ROUND_MS);
+  });
+
+  it('one with a learner that it does not get rid of is asked in each round', async () => {
+    const world = await atRest();
+    const steps = [{ op: 'add_learner', member: { id: 999, node: 'n9' } }] as const;
+    world.order(64, { kind: 'change', change: { steps, transition: 'auto' } });
+    world.fate = ({ what }) => (what === 'step change' ? { request: 'lost' } : {});
+    await world.until(() => world.calls.includes('step change'), 'it is found', 12 * ROUND_MS);
+    world.fate = () => ({});
+    await world.until(() => world.isSettled(), 'it is gone', ROUND_MS);
   });
 
   it('all are asked when one of their nodes is not heard', async () => {
