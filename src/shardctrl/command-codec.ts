@@ -11,7 +11,7 @@
  *
  * JSON, since the controller's log sees a few entries a second, and a person may have to read them one day.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { type ControllerCommand, controllerCommandSchema } from './commands.js';
 
 const VERSION = 1;

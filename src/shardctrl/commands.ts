@@ -2,7 +2,7 @@
  * What can stand in the controller's log, and what applying it answers. Every command may be repeated, late or stale: it
  * then changes nothing. Schemas are checked at apply, since a peer of another build may have proposed anything.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { type BalanceSettings, HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN } from './balance-settings.js';
 import type { PlanId } from './plan.js';
 import { WEIGHT_MAX, WEIGHT_MIN } from './reshard-wish.js';

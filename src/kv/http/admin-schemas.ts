@@ -1,7 +1,7 @@
 /**
  * JSON bodies of the administration. Unknown members are refused: a misspelt `dryrun` must not start a reshard.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import {
   HOLD_S_MAX,
   LIMIT_PERCENT_MAX,

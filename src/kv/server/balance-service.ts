@@ -2,7 +2,7 @@
  * Asks the controller's leader, wherever it is, how the balance of shards stands: only it has been watching. It looks once more
  * when it is asked.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, ReplicaHost } from '../../raft/index.js';
 import { type BalanceDriver, ShardUnavailable, type Standing } from '../../shardctrl/index.js';
 import { CONTROLLER } from './controller-caller.js';

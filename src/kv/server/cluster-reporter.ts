@@ -2,7 +2,7 @@
  * The cluster as it is now, put together from what each node says of its own replicas when it is asked. A node that does
  * not answer in time is shown as what it was last heard of; nothing here waits for it longer than the deadline.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
 import { countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
 import type { KvStateMachine } from '../store/index.js';

@@ -3,7 +3,7 @@
  * know (two fields that exclude each other) by `checkCombinations`. Either way the answer is one line that begins with
  * the name of the field.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX } from './cluster-limits.js';
 
 export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;

@@ -2,7 +2,7 @@
  * Asks the controller, from any node: proposals go to its leader, questions to any member that can make sure its answer
  * is up to date. Nodes that host no member learn maps this way.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
 import {
   type AuditedReceipt,

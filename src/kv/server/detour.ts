@@ -3,7 +3,7 @@
  * may be broken for hours, in one direction or in both, while all groups are healthy: their leaders stay where they are, and whoever cannot
  * ask them would wait for as long. Who reaches whom nodes tell each other every second, so that nobody is asked in vain where a node is down.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { NodeId, ReplicaHost } from '../../raft/index.js';
 import type { HelloService } from './hello.js';
 import { callJson, handleJson } from './json-rpc.js';

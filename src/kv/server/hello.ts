@@ -2,7 +2,7 @@
  * Nodes tell each other every second who they are, what time they have, which map they know and who leads the controller.
  * From this come node states, the cluster's clock, hints, and what the first entry of a new cluster says of its nodes.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, NodeId, Timer } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
 import type { ClusterClock } from './cluster-clock.js';

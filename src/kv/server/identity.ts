@@ -23,7 +23,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import { isDiskFull, type PeerAddress } from '../../raft/index.js';
 
 const FORMAT = 1;

@@ -2,7 +2,7 @@
  * A list over all shards: each shard gives a page and says which slots it speaks for; shards are asked until every slot is
  * covered once (`list-coverage.ts`), also across a reshard (F65).
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { countSlots, intersectSlots, shardName } from '../../shardctrl/index.js';
 import type { KvStateMachine, ListItem, ListPage, ListRequest } from '../store/index.js';

@@ -6,7 +6,7 @@
  *
  * Tables, since there may be 16,384 rows: checking as many objects one by one would be felt by what else the node does.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import { SLOT_COUNT } from '../../shardctrl/index.js';
 import type { SlotRate } from './load-meter.js';
 

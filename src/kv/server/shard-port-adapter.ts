@@ -1,5 +1,5 @@
 /** The controller's `ShardPort`, carried out by messages to the shards' leaders, or to all members where disks are meant. */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, GroupId, Index, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
   type CopyAnswer,

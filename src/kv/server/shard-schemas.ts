@@ -1,5 +1,5 @@
 /** Schemas of what nodes ask of each other's shard leaders (methods SlotCommand, Copy, CutOver, Page, ShardQuery). */
-import { z } from 'zod';
+import * as z from 'zod';
 import {
   type CutOverAnswer,
   type Membership,

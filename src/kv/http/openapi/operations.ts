@@ -1,5 +1,5 @@
 /** What operations are made of: parameters, bodies and answers, and calls that look like most others. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { duration, type Json, text } from './json-schema.js';
 import { problem } from './problem.js';
 

@@ -1,5 +1,5 @@
 /** Plans: how they are asked for and steered, where they are, what their batches have proved. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { SHARE_BY } from '../../../shardctrl/index.js';
 import { moveSchema, reshardSchema } from '../admin-schemas.js';
 import { integer, type Json, list, number, object, optionalInteger, optionalText, ref, text } from './json-schema.js';

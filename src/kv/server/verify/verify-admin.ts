@@ -2,7 +2,7 @@
  * What operators ask of verifications. A run lives on the node that was asked to begin it, and its id tells which one that is:
  * any other node passes questions on. A node carries on one of its own at a time, and remembers the last ones until it ends.
  */
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../../raft/index.js';
 import { parseShardName, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
 import type { Answer, ApiError, VerifyRequest, VerifyRunsView, VerifySummary, VerifyView } from '../api.js';

@@ -1,5 +1,5 @@
 /** What a verification asks of each replica's node (method View), and what it is answered. */
-import { z } from 'zod';
+import * as z from 'zod';
 import { isNormalized, type SlotRanges, type SlotSums } from '../../../shardctrl/index.js';
 import type { RecordListing, ViewReport } from '../../store/index.js';
 
