@@ -1,0 +1,34 @@
+/**
+ * `npm run bench:restart`: all nodes are killed and started again at once: how long until they listen, and until every group
+ * has a leader. `E2E_PROGRAM` names another build to compare with.
+ */
+import { readFlags, whole } from '../command-line.js';
+import { LocalCluster, type LocalNode, until } from '../e2e/local-cluster.js';
+
+const flags = readFlags(
+  { script: 'bench:restart', about: 'How long a cluster takes to come back after kill -9 of all its nodes.' },
+  {
+    nodes: { ...whole('that start at once'), default: '4' },
+    runs: { ...whole('one after the other'), default: '3' },
+  },
+);
+const START_MS = 60_000;
+
+const listens = (node: LocalNode): Promise<boolean> =>
+  until(`${node.id} to listen`, START_MS, async () => (await fetch(`${node.http}/livez`)).ok);
+const since = (began_ms: number): string => `${((performance.now() - began_ms) / 1000).toFixed(1)} s`;
+
+const cluster = await LocalCluster.start({ nodes: flags.nodes, shards: 4 });
+try {
+  for (let run = 1; run <= flags.runs; run++) {
+    await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
+    const began_ms = performance.now();
+    for (const node of cluster.nodes) cluster.startNode(node);
+    for (const node of cluster.nodes) await listens(node);
+    const listening = since(began_ms);
+    await cluster.whenHealthy();
+    console.log(`run ${run}: ${flags.nodes} nodes listen after ${listening}, all is led after ${since(began_ms)}`);
+  }
+} finally {
+  await cluster.close();
+}

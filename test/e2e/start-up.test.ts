@@ -1,0 +1,28 @@
+/** What a node loads is time without service after a crash. Files are counted, since seconds are the machine's. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { LocalCluster } from './local-cluster.js';
+
+/** Of all threads, from the reports that `NODE_V8_COVERAGE` leaves. */
+function filesLoaded(reports: string): string[] {
+  return readdirSync(reports)
+    .flatMap((name) => (JSON.parse(readFileSync(join(reports, name), 'utf8')) as { result: { url: string }[] }).result)
+    .map(({ url }) => url)
+    .filter((url) => url.startsWith('file:'));
+}
+
+it('a node serves after loading fewer than 200 files', async () => {
+  const reports = mkdtempSync(join(tmpdir(), 'quorate-loaded-'));
+  onTestFinished(() => rmSync(reports, { recursive: true }));
+  const cluster = await LocalCluster.start({
+    nodes: 2,
+    launch: (id) => (id === 'n1' ? { environment: { NODE_V8_COVERAGE: reports } } : {}),
+  });
+  onTestFinished(() => cluster.close());
+  expect(await cluster.kill(cluster.node('n1'), 'SIGTERM')).toBe(0);
+  const files = filesLoaded(reports);
+  expect(files).toContainEqual(expect.stringContaining('classic-level'));
+  expect(files.length).toBeLessThan(200);
+});
