@@ -78,8 +78,10 @@ interface Held {
 interface Call {
   readonly to: NodeId;
   readonly deadline_ms: number;
-  readonly done: (result: CallResult) => void;
+  done: (result: CallResult) => void;
 }
+
+const ANSWERED = (): void => {};
 
 export class Rpc {
   readonly #transport: Transport;
@@ -190,7 +192,10 @@ export class Rpc {
     const call = this.#calls.get(id);
     if (frame[1] !== REPLY || session !== this.#session || call === undefined || call.to !== from) return;
     this.#calls.delete(id);
-    call.done({ kind: 'reply', body });
+    const { done } = call;
+    // Tables that the map has outgrown point at the call until a major collection: they must not keep its whole request alive.
+    call.done = ANSWERED;
+    done({ kind: 'reply', body });
   }
 
   /** Not hellos, which tell the time and are said again, nor what no version of this program answers. */

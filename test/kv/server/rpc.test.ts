@@ -1,5 +1,7 @@
+import { GCProfiler, type HeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import { type CallResult, Method, Rpc } from '../../../src/kv/server/rpc.js';
+import { type CallResult, Method, type Reply, Rpc } from '../../../src/kv/server/rpc.js';
 import type { Channel, Clock, NodeId, PeerAddress, PeerEvent, Transport } from '../../../src/raft/index.js';
 
 /** Two nodes whose directions can be up or down apart from each other, as TCP streams can. */
@@ -124,4 +126,40 @@ describe('calls between nodes', () => {
     b.handle(Method.Write, (from, body, reply) => reply(Buffer.from(`${body} of ${from}`)));
     expect(replies(results)).toEqual(['early of a']);
   });
+});
+
+/** What minor collections move to the old generation during `work`, where all that exists before it is old. */
+function promotedBy(work: () => void): number {
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc(); gc()');
+  const old = (spaces: HeapSpaceStatistics[]): number =>
+    spaces.find(({ spaceName }) => spaceName === 'old_space')!.spaceUsedSize;
+  const profiler = new GCProfiler();
+  profiler.start();
+  work();
+  const minor = profiler.stop().statistics.filter(({ gcType }) => gcType === 'Scavenge');
+  expect(minor.length).toBeGreaterThan(1);
+  return minor.reduce(
+    (sum, { beforeGC, afterGC }) =>
+      sum + Math.max(0, old(afterGC.heapSpaceStatistics) - old(beforeGC.heapSpaceStatistics)),
+    0,
+  );
+}
+
+it('what waited for a call that has been answered does not live on until a major collection', () => {
+  const CALLS = 20_000;
+  const REQUEST_BYTES = 16_384;
+  const { a, b, asker, answerer } = setup();
+  asker.event('b', UP);
+  answerer.event('a', UP);
+  const waiting: Reply[] = [];
+  b.handle(Method.Hello, (_from, _body, reply) => waiting.push(reply));
+  const promoted_bytes = promotedBy(() => {
+    for (let i = 0; i < CALLS; i++) {
+      const request = Buffer.alloc(REQUEST_BYTES).toString('latin1');
+      a.call('b', Method.Hello, Buffer.of(), 1_000, () => request);
+      if (waiting.length === 8) for (const reply of waiting.splice(0)) reply(Buffer.of());
+    }
+  });
+  expect(promoted_bytes / (CALLS * REQUEST_BYTES)).toBeLessThan(0.1);
 });
