@@ -187,7 +187,8 @@ export class SlotTable {
   write(rows: StateRows): void {
     this.#sums.write(rows);
     for (const block of this.#dirtyBlocks) rows.put(controlKey(block), this.control.encodeBlock(block));
-    this.#dirtyBlocks.clear();
+    // Clearing makes a new table even of an empty set, in the old generation.
+    if (this.#dirtyBlocks.size > 0) this.#dirtyBlocks.clear();
   }
 
   /** Of states and sums of all slots; only those that changed since the last call are hashed again. */

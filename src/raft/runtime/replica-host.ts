@@ -81,10 +81,11 @@ export class ReplicaHost {
   readonly #damaged = new Map<GroupId, DamagedReplica>();
   /** Groups being made or removed: nobody else may do either meanwhile, and the host is not closed before. */
   readonly #busy = new Map<GroupId, Promise<void>>();
-  readonly #dirty = new Set<Replica>();
+  /** Replaced, not cleared, as is `#urgent`: V8 gives an old set each new table in the old generation (README.md, "Garbage"). */
+  #dirty = new Set<Replica>();
   readonly #outgoing = new Map<NodeId, Outgoing[]>();
   /** Peers for whom something waits that should go with this turn. */
-  readonly #urgent = new Set<NodeId>();
+  #urgent = new Set<NodeId>();
   #laterFlush: Timer | null = null;
   #scheduled = false;
   #tick: Timer | null = null;
@@ -348,7 +349,7 @@ export class ReplicaHost {
       this.#outgoing.set(to, []);
       for (const [lane, part] of byLane(batch)) this.#send(to, part, lane);
     }
-    this.#urgent.clear();
+    if (this.#urgent.size > 0) this.#urgent = new Set();
   }
 
   #send(to: NodeId, batch: readonly Outgoing[], lane: GroupId | undefined): void {
@@ -375,7 +376,7 @@ export class ReplicaHost {
   #turn(): void {
     if (this.#closed) return;
     const dirty = [...this.#dirty];
-    this.#dirty.clear();
+    this.#dirty = new Set();
     this.#passEach(dirty);
     this.#flush();
     // Only now: what the passes have queued went with this flush, it needs no turn of its own.

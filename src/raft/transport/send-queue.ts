@@ -105,7 +105,7 @@ class ChannelQueue {
   /** What has no lane: it waits for nothing but the rest of the frame that is under way. */
   readonly #first = new Lane();
   /** Those in which something waits; the one whose turn it is comes first. */
-  readonly #lanes = new Map<number, Lane>();
+  #lanes = new Map<number, Lane>();
   #lanes_bytes = 0;
   /** What the lane whose turn it is has sent in it. */
   #turn_bytes = 0;
@@ -152,7 +152,9 @@ class ChannelQueue {
 
   #endTurn(number: number, lane: Lane): void {
     this.#turn_bytes = 0;
-    this.#lanes.delete(number);
+    // An old map that is emptied gets a new table in the old generation, here one a frame (../runtime/README.md, "Garbage").
+    if (this.#lanes.size === 1) this.#lanes = new Map();
+    else this.#lanes.delete(number);
     if (!lane.empty) this.#lanes.set(number, lane);
   }
 
