@@ -5,6 +5,8 @@
  *
  * V8 takes a node under a steady load for idle, and then lets its heap grow so little that a major collection follows every half minute: it may
  * double instead. One thread helps with marking and compiling: the four of the default crowd out event loop and log where cores are few.
+ *
+ * V8 may conclude from one crowded moment that messages live long, and make all later ones in the old generation: it is not to guess.
  */
 export const NODE_FLAGS: readonly string[] = [
   '--max-semi-space-size=16',
@@ -12,6 +14,7 @@ export const NODE_FLAGS: readonly string[] = [
   '--no-parallel-scavenge',
   '--heap-growing-percent=100',
   '--v8-pool-size=1',
+  '--no-allocation-site-pretenuring',
 ];
 
 /**
