@@ -43,6 +43,12 @@ const broken = (rule: (each: Import) => boolean): string[] =>
   imports.filter(rule).map(({ file, target }) => `${file} → ${target}`);
 
 describe('import rules', () => {
+  it('takes only the default of a library that is loaded late: bundled, one in CommonJS has no other export', () => {
+    const late = files.flatMap((file) => withoutComments(file).match(/.*\bimport\('(?!\.|node:).*/g) ?? []);
+    expect(late).not.toEqual([]);
+    expect(late.filter((line) => !/\{ default: \w+ \} =|\)\)\.default;/.test(line))).toEqual([]);
+  });
+
   it('finds the source and its imports', () => {
     expect(files.length).toBeGreaterThan(50);
     expect(imports.length).toBeGreaterThan(200);

@@ -38,7 +38,7 @@ export async function print(
     case 'json':
       return write(`${JSON.stringify(value, null, 2)}\n`);
     case 'yaml': {
-      const { stringify } = await import('yaml');
+      const { stringify } = (await import('yaml')).default;
       // Through JSON: no aliases for what occurs twice, nothing that JSON would not show. Many readers still are of YAML 1.1, where a bare no is false.
       return write(stringify(JSON.parse(JSON.stringify(value)), { lineWidth: 0, compat: 'yaml-1.1' }));
     }

@@ -43,7 +43,7 @@ function worthShowing(moves: readonly PlanMoveView[], lines: number): readonly P
 }
 
 export async function planBars(stream: BarStream): Promise<PlanProgress> {
-  const { MultiBar, Presets } = await import('cli-progress');
+  const { MultiBar, Presets } = (await import('cli-progress')).default;
   const multi = new MultiBar(
     {
       format: '{move}  {way}  {bar} {percentage}%  {phase}  {numbers}',

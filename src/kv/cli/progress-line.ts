@@ -17,7 +17,7 @@ const NONE: ProgressLine = { show() {}, note: say, end() {} };
 /** `total` null: no bar. */
 export async function progressLine(total: number | null): Promise<ProgressLine> {
   if (process.stderr.isTTY !== true) return NONE;
-  const { Presets, SingleBar } = await import('cli-progress');
+  const { Presets, SingleBar } = (await import('cli-progress')).default;
   const bar = new SingleBar(
     {
       format: total === null ? '{text}' : '{bar} {text}',
