@@ -1,9 +1,9 @@
 /**
- * `quorate dev` with other nodes: flags as JSON in the first argument, the node's program after it. Plain JavaScript over what
- * `npm run build` made: it starts in a third of the time that the sources take.
+ * `quorate dev` with other nodes: flags as JSON in the first argument, the node's program after it. Run with tsx:
+ * the built program has no modules to import.
  */
-import { explain } from '../../../dist/kv/cli/cli-error.js';
-import { runDev } from '../../../dist/kv/cli/dev/run-dev.js';
+import { explain } from '../../../src/kv/cli/cli-error.js';
+import { runDev } from '../../../src/kv/cli/dev/run-dev.js';
 
 const [flags, ...program] = process.argv.slice(2);
 try {
