@@ -48,7 +48,7 @@ describe('a write that was passed on', () => {
 it.each([1_300, 2_500])('F62: slots that are frozen are served again, though a sync takes %i ms', async (sync_ms) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   granted(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's2', dry_run: false }, 5_000)));
-  const frozen = (): boolean => cluster.shard(1).slotsInState(SlotState.Frozen).length > 0;
+  const frozen = (): boolean => cluster.shard(1).countIn(SlotState.Frozen) > 0;
   await cluster.scheduler.runWhile(() => !frozen());
   slowDown(cluster, sync_ms);
   const took_ms = await cluster.until(() => !frozen(), 'an end of the pause', 120_000);
