@@ -375,7 +375,7 @@ export class ReplicaHost {
 
   #turn(): void {
     if (this.#closed) return;
-    const dirty = [...this.#dirty];
+    const dirty = this.#dirty;
     this.#dirty = new Set();
     this.#passEach(dirty);
     this.#flush();
@@ -385,7 +385,7 @@ export class ReplicaHost {
   }
 
   /** Whose reads have used up the time for them comes last in the next turn: those of others would wait for as long as it has any. */
-  #passEach(replicas: readonly Replica[]): void {
+  #passEach(replicas: ReadonlySet<Replica>): void {
     this.#readTime.newTurn();
     let last: Replica | null = null;
     for (const replica of replicas) {
