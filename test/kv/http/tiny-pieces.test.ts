@@ -1,12 +1,10 @@
 /** What bodies take is counted by their bytes (F42); how they are cut into pieces is up to the client. */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+
 import { afterEach, expect, it } from 'vitest';
+import { collectGarbage } from '../../collect-garbage.js';
 import { until } from '../../e2e/until.js';
 import { ApiFixture } from './api-fixture.js';
 
-setFlagsFromString('--expose-gc');
-const collect = runInNewContext('gc') as () => void;
 const BURST = 16_384;
 const BURSTS = 16;
 
@@ -17,14 +15,14 @@ it('F42: a body takes about as much memory as it has bytes, also where it comes 
   api = await new ApiFixture().start();
   const socket = await api.socket();
   const pieces = Buffer.from('1\r\nx\r\n'.repeat(BURST));
-  collect();
+  collectGarbage();
   const before = process.memoryUsage().heapUsed;
   socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n');
   for (let i = 1; i <= BURSTS; i++) {
     socket.write(pieces);
     await until('all pieces to be counted', 10_000, async () => api.api.inflightBytes() === i * BURST);
   }
-  collect();
+  collectGarbage();
   // Some 48 MiB for a quarter of one, when each piece was kept as it came.
   expect(process.memoryUsage().heapUsed - before).toBeLessThan(8 * 1_048_576);
   socket.write('3\r\nend\r\n0\r\n\r\n');

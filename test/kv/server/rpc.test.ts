@@ -1,8 +1,8 @@
-import { GCProfiler, type HeapSpaceStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
 import { type CallResult, Method, type Reply, Rpc } from '../../../src/kv/server/rpc.js';
 import type { Channel, Clock, NodeId, PeerAddress, PeerEvent, Transport } from '../../../src/raft/index.js';
+import { collectGarbage } from '../../collect-garbage.js';
 
 /** Two nodes whose directions can be up or down apart from each other, as TCP streams can. */
 class Pair {
@@ -130,8 +130,8 @@ describe('calls between nodes', () => {
 
 /** What minor collections move to the old generation during `work`, where all that exists before it is old. */
 function promotedBy(work: () => void): number {
-  setFlagsFromString('--expose-gc');
-  runInNewContext('gc(); gc()');
+  collectGarbage();
+  collectGarbage();
   const old = (spaces: HeapSpaceStatistics[]): number =>
     spaces.find(({ spaceName }) => spaceName === 'old_space')!.spaceUsedSize;
   const profiler = new GCProfiler();

@@ -2,8 +2,6 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../src/kv/server/system-ports.js';
 import {
@@ -16,6 +14,7 @@ import {
   ReplicaHost,
 } from '../../../src/raft/index.js';
 import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
+import { collectGarbage } from '../../collect-garbage.js';
 import { SimEngines } from '../../sim/fakes/sim-engine.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';
@@ -114,8 +113,6 @@ it.each([100, 300, 1_000, 10_000])('entries of %i bytes each lie side by side', 
 });
 
 it('entries that recovery has found go when the log is compacted', async () => {
-  setFlagsFromString('--expose-gc');
-  const collectGarbage = runInNewContext('gc') as () => void;
   const engines = new SimEngines();
   const before = await open('a', engines);
   await before.host.create(1, 1, [{ id: 1, node: 'a' }], true);
