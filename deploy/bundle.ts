@@ -1,6 +1,6 @@
 /**
  * Makes the program, `dist/kv/cli/main.js`, of the sources and their libraries. A node that starts serves nobody until it has
- * loaded them, and finding and reading them file by file took half of that time (`npm run bench:restart`).
+ * loaded them, and finding and reading them file by file took about a third of its start (`npm run bench:restart`).
  * Nothing is minified: a stack in a node's log can be read as it is.
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
