@@ -5,6 +5,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Meter } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
+import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage } from '../../raft/index.js';
 import { type ApiMetrics, createOtelApiMetrics } from '../http/index.js';
@@ -33,7 +34,8 @@ class PresentValues extends PrometheusExporter {
 
 export function startTelemetry(nodeId: string): Telemetry {
   const exporter = new PresentValues({ preventServerStart: true });
-  const provider = new MeterProvider({ readers: [exporter] });
+  const service = resourceFromAttributes({ 'service.name': 'quorate', 'service.instance.id': nodeId });
+  const provider = new MeterProvider({ resource: defaultResource().merge(service), readers: [exporter] });
   // Not through the global provider: that stays the first that the process was given, whose meters this exporter does not read.
   const meter = provider.getMeter('quorate');
   return {

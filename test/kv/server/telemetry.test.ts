@@ -24,12 +24,22 @@ afterEach(async () => {
   metrics.disable();
 });
 
+async function page(): Promise<string> {
+  return (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`)).text();
+}
+
 /** By group. */
 async function scrape(metric: string): Promise<Record<string, number>> {
-  const text = await (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`)).text();
+  const text = await page();
   const lines = text.matchAll(new RegExp(`^quorate_${metric}\\{.*group="(\\w+)".*\\} (\\d+)$`, 'gm'));
   return Object.fromEntries([...lines].map(([, group, value]) => [group, Number(value)]));
 }
+
+it('names the service and the node that it is about', async () => {
+  const target = (await page()).split('\n').find((line) => line.startsWith('target_info'));
+  expect(target).toContain('service_name="quorate"');
+  expect(target).toContain('service_instance_id="n3"');
+});
 
 it('a replica that has left the node is not shown any more', async () => {
   expect(Object.keys(await scrape('raft_leader')).sort()).toEqual(['controller', 's1', 's2']);
