@@ -132,10 +132,9 @@ describe('leader append-only', () => {
 describe('F37: leaders with a slow disk give way', () => {
   const log = { role: 'leader', damage: null, commit: 9, stableIndex: 9, term: 3 };
   const replica = {
-    get role() {
-      return log.role;
+    get isLeader() {
+      return log.role === 'leader';
     },
-    damage: null,
     status: () => log,
   };
   const look = (invariant: Invariant, now_ms: number): string | null =>

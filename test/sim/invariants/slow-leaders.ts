@@ -33,8 +33,8 @@ export class SlowLeaders implements Invariant {
   /** Of all leaders: what is wrong here is that nothing moves. */
   check({ now_ms, replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      // One that has stopped keeps its last role while its node waits for the disk, but nobody waits for it any more.
-      if (replica.role !== 'leader' || replica.stopped || replica.damage !== null || this.#asleep(node)) {
+      // Not by role: one that has stopped keeps its last while its node waits for the disk, but nobody waits for it any more.
+      if (!replica.isLeader || this.#asleep(node)) {
         this.#marks.delete(replica);
         continue;
       }
