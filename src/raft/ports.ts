@@ -10,10 +10,10 @@ export interface Timer {
 
 export interface Clock {
   /** Milliseconds of a clock that never goes back; its zero means nothing. */
-  monotonic_ms(): number;
+  monotonicMs(): number;
   /** Milliseconds since 1970 as this node believes; may jump. */
-  wall_ms(): number;
-  after(delay_ms: number, run: () => void): Timer;
+  wallMs(): number;
+  after(delayMs: number, run: () => void): Timer;
   /** Runs after the events that are ready now have been handled (setImmediate): what arrives together is handled together. */
   soon(run: () => void): void;
 }

@@ -10,27 +10,23 @@ import { type ShardMap, shardName } from './shard-map.js';
 import type { SlotFigures } from './slot-figures.js';
 import { includesSlots, NO_SLOTS, subtractSlots } from './slot-ranges.js';
 
-export function applyBalance(
-  state: ControllerState,
-  command: CommandOf<'balance'>,
-  stamp_ms: number,
-): ControllerResult {
+export function applyBalance(state: ControllerState, command: CommandOf<'balance'>, stampMs: number): ControllerResult {
   const { moves, auto, cause, downNodes } = command;
-  const unasked = auto ? whyNotByItself(state, stamp_ms) : null;
+  const unasked = auto ? whyNotByItself(state, stampMs) : null;
   if (unasked !== null) return { kind: 'nothing', detail: unasked };
-  const result = startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stamp_ms);
+  const result = startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stampMs);
   const plan = result.kind === 'plan_started' ? state.plan(result.plan) : null;
   if (plan !== null) state.putPlan({ ...plan, cause });
   return result;
 }
 
 /** The leader that proposed it had looked, but others may have said something since. */
-function whyNotByItself(state: ControllerState, stamp_ms: number): string | null {
+function whyNotByItself(state: ControllerState, stampMs: number): string | null {
   if (!state.settings.balance.auto) return 'nothing is balanced without being asked for';
   if (state.changes.size > 0) return 'members are being changed';
   if ((state.map?.draining.length ?? 0) > 0) return 'a node is being drained';
-  const last_ms = state.lastPlan_ms('balance');
-  const soon = last_ms !== null && stamp_ms < last_ms + AUTO_PAUSE_MS;
+  const lastMs = state.lastPlanMs('balance');
+  const soon = lastMs !== null && stampMs < lastMs + AUTO_PAUSE_MS;
   return soon ? `less than ${AUTO_PAUSE_MS / 60_000} minutes ago something was balanced already` : null;
 }
 

@@ -26,7 +26,7 @@ export interface Measured extends Carried {
 
 export interface LoadPort {
   /** Never rejects: who does not answer within `timeout_ms` is silent. */
-  measure(map: ShardMap, timeout_ms: number): Promise<Measured>;
+  measure(map: ShardMap, timeoutMs: number): Promise<Measured>;
 }
 
 /** The local replica's state; `ControllerStateMachine` is one. */
@@ -36,7 +36,7 @@ export interface BalanceControllerView {
   changes(): readonly MemberChange[];
   settings(): ClusterSettings;
   /** When shards were last balanced, milliseconds since 1970; null: never. */
-  lastBalance_ms(): number | null;
+  lastBalanceMs(): number | null;
 }
 
 export interface BalanceDriverOptions {
@@ -53,7 +53,7 @@ export interface BalanceDriverOptions {
   /** In words, for the plan that comes of it. */
   readonly explain: (standing: Standing) => string;
   /** The cluster's time, which plans are stamped with: this node's own may be hours off. */
-  readonly now_ms: () => number;
+  readonly nowMs: () => number;
 }
 
 /** How things stood when somebody looked last. */
@@ -74,20 +74,20 @@ const HALF_LIFE_MS = 60_000;
 /** For how long its plans may freeze a slot. Nobody is there to allow more where disks are slow: it must not fail for that again and again. */
 const FROZEN_MS_MAX = 1_000;
 
-const isLong = (lasted_ms: number | null, { hold_s }: BalanceSettings): boolean =>
-  lasted_ms !== null && lasted_ms >= hold_s * 1_000;
+const isLong = (lastedMs: number | null, { hold_s: holdSeconds }: BalanceSettings): boolean =>
+  lastedMs !== null && lastedMs >= holdSeconds * 1_000;
 
 /** Overloaded for long enough that it counts. */
-export const isHeld = ({ settings, overloaded_ms }: Standing): boolean => isLong(overloaded_ms, settings);
+export const isHeld = ({ settings, overloaded_ms: overloadedMs }: Standing): boolean => isLong(overloadedMs, settings);
 
 /** Without a break, on the monotonic clock. */
 interface Overloaded {
-  readonly since_ms: number;
+  readonly sinceMs: number;
   /**
    * Since when moves help; null: none does. What no move helps against may last for ever, and another shard's burst must not
    * count for as long as that.
    */
-  readonly helpedSince_ms: number | null;
+  readonly helpedSinceMs: number | null;
 }
 
 const carriersOf = (map: ShardMap): Carrier[] => map.shards.map(({ id, slots, weight }) => ({ id, slots, weight }));
@@ -99,12 +99,12 @@ export class BalanceDriver {
   #running = false;
   #overloaded: Overloaded | null = null;
   /** Of the last half-life, and one of before; the oldest first. */
-  #seen: { readonly at_ms: number; readonly load: Float64Array }[] = [];
+  #seen: { readonly atMs: number; readonly load: Float64Array }[] = [];
   /** What the rates remember of before taken off. */
   #lately: Carried | null = null;
   #last: Standing | null = null;
   /** When `#last` was found. */
-  #looked_ms = 0;
+  #lookedMs = 0;
 
   constructor(options: BalanceDriverOptions) {
     this.#options = options;
@@ -190,19 +190,19 @@ export class BalanceDriver {
   #restsBesidePlan(): boolean {
     const { clock, state } = this.#options;
     if (this.#last === null || state().runningPlan() === null) return false;
-    if (clock.monotonic_ms() - this.#looked_ms >= LOOK_BESIDE_PLAN_EVERY_MS) return false;
+    if (clock.monotonicMs() - this.#lookedMs >= LOOK_BESIDE_PLAN_EVERY_MS) return false;
     this.#overloaded = null;
     this.#last = { ...this.#last, overloaded_ms: null };
     return true;
   }
 
   /** How things stand now; null: there is no cluster yet, or this driver does not run. */
-  async look(timeout_ms: number): Promise<Standing | null> {
+  async look(timeoutMs: number): Promise<Standing | null> {
     const { clock, loads, state } = this.#options;
     const office = this.#office;
     const map = state().map();
     if (!this.#running || map === null) return null;
-    const measured = await loads.measure(map, timeout_ms);
+    const measured = await loads.measure(map, timeoutMs);
     if (!this.#isIn(office)) return null;
     const settings = state().settings().balance;
     const silent = measured.silent.filter((id) =>
@@ -212,32 +212,32 @@ export class BalanceDriver {
     const carriers = carriersOf(map);
     this.#lately = this.#withoutPast(measured);
     const assessment = silent.length > 0 ? null : assess(carriers, measured, limit);
-    const now_ms = clock.monotonic_ms();
+    const nowMs = clock.monotonicMs();
     // While slots are on their way nothing is said that will be true when they have arrived.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
     // A burst does not last only because the rates remember it.
     else if (assessment !== null && !isAnyOverloaded(carriers, this.#lately, limit)) this.#overloaded = null;
-    else if (assessment !== null) this.#goOn(assessment.moves.length > 0, now_ms);
-    this.#looked_ms = now_ms;
-    const overloaded_ms = this.#overloaded === null ? null : now_ms - this.#overloaded.since_ms;
-    this.#last = { settings, assessment, silent, overloaded_ms };
+    else if (assessment !== null) this.#goOn(assessment.moves.length > 0, nowMs);
+    this.#lookedMs = nowMs;
+    const overloadedMs = this.#overloaded === null ? null : nowMs - this.#overloaded.sinceMs;
+    this.#last = { settings, assessment, silent, overloaded_ms: overloadedMs };
     return this.#last;
   }
 
-  #goOn(helped: boolean, now_ms: number): void {
-    const { since_ms, helpedSince_ms } = this.#overloaded ?? { since_ms: now_ms, helpedSince_ms: null };
-    this.#overloaded = { since_ms, helpedSince_ms: helped ? (helpedSince_ms ?? now_ms) : null };
+  #goOn(helped: boolean, nowMs: number): void {
+    const { sinceMs, helpedSinceMs } = this.#overloaded ?? { sinceMs: nowMs, helpedSinceMs: null };
+    this.#overloaded = { sinceMs, helpedSinceMs: helped ? (helpedSinceMs ?? nowMs) : null };
   }
 
   /** What has been asked for in about the last half-life, without what is left in the rates of before. */
   #withoutPast({ load, bytes }: Measured): Carried {
-    const now_ms = this.#options.clock.monotonic_ms();
+    const nowMs = this.#options.clock.monotonicMs();
     const last = this.#seen.at(-1);
-    if (last === undefined || now_ms - last.at_ms >= LOOK_EVERY_MS / 2) this.#seen.push({ at_ms: now_ms, load });
-    while (this.#seen.length > 1 && now_ms - this.#seen[1]!.at_ms >= HALF_LIFE_MS) this.#seen.shift();
-    const { at_ms, load: then } = this.#seen[0]!;
-    if (now_ms - at_ms < HALF_LIFE_MS) return { load, bytes };
-    const left = 2 ** ((at_ms - now_ms) / HALF_LIFE_MS);
+    if (last === undefined || nowMs - last.atMs >= LOOK_EVERY_MS / 2) this.#seen.push({ atMs: nowMs, load });
+    while (this.#seen.length > 1 && nowMs - this.#seen[1]!.atMs >= HALF_LIFE_MS) this.#seen.shift();
+    const { atMs, load: then } = this.#seen[0]!;
+    if (nowMs - atMs < HALF_LIFE_MS) return { load, bytes };
+    const left = 2 ** ((atMs - nowMs) / HALF_LIFE_MS);
     return { load: load.map((rate, slot) => Math.max(0, rate - left * then[slot]!) / (1 - left)), bytes };
   }
 
@@ -245,9 +245,9 @@ export class BalanceDriver {
   #due(standing: Standing): readonly SlotMove[] | null {
     const { settings, assessment } = standing;
     if (!settings.auto || assessment === null || assessment.moves.length === 0) return null;
-    const since_ms = this.#overloaded?.helpedSince_ms ?? null;
-    const helped_ms = since_ms === null ? null : this.#options.clock.monotonic_ms() - since_ms;
-    if (!isLong(helped_ms, settings) || !this.#isCalm()) return null;
+    const sinceMs = this.#overloaded?.helpedSinceMs ?? null;
+    const helpedMs = sinceMs === null ? null : this.#options.clock.monotonicMs() - sinceMs;
+    if (!isLong(helpedMs, settings) || !this.#isCalm()) return null;
     return this.#helpsStill(settings) ? assessment.moves : null;
   }
 
@@ -256,18 +256,18 @@ export class BalanceDriver {
     const map = this.#options.state().map();
     if (map === null || this.#lately === null || this.#overloaded === null) return false;
     if (assess(carriersOf(map), this.#lately, limit_percent / 100).moves.length > 0) return true;
-    this.#overloaded = { ...this.#overloaded, helpedSince_ms: null };
+    this.#overloaded = { ...this.#overloaded, helpedSinceMs: null };
     return false;
   }
 
   #isCalm(): boolean {
-    const { state, healthy, now_ms } = this.#options;
+    const { state, healthy, nowMs } = this.#options;
     const view = state();
     const map = view.map();
     if (map === null || view.runningPlan() !== null || view.changes().length > 0 || map.draining.length > 0)
       return false;
     if (!map.nodes.every((node) => healthy(node.id))) return false;
-    const last_ms = view.lastBalance_ms();
-    return last_ms === null || now_ms() - last_ms >= AUTO_PAUSE_MS;
+    const lastMs = view.lastBalanceMs();
+    return lastMs === null || nowMs() - lastMs >= AUTO_PAUSE_MS;
   }
 }

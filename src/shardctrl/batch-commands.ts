@@ -16,7 +16,7 @@ export function applyStartBatch(
   state: ControllerState,
   command: CommandOf<'start_batch'>,
   index: number,
-  stamp_ms: number,
+  stampMs: number,
 ): ControllerResult {
   const plan = runningPlan(state);
   if (plan === null || plan.id !== command.plan) return { kind: 'nothing', detail: 'no such plan runs' };
@@ -34,7 +34,7 @@ export function applyStartBatch(
   if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
     throw new Error(`invariant: move ${move.id} of ${plan.id} takes slots that ${shardName(move.from)} does not own`);
   }
-  state.putMove(plan.id, { ...move, started_ms: move.started_ms ?? stamp_ms });
+  state.putMove(plan.id, { ...move, started_ms: move.started_ms ?? stampMs });
   state.putBatch({
     move: index,
     plan: plan.id,
@@ -44,7 +44,7 @@ export function applyStartBatch(
     slots: command.slots,
     phase: 'running',
     reason: null,
-    started_ms: stamp_ms,
+    started_ms: stampMs,
     receipt: 0,
     epoch: 0,
   });
@@ -55,17 +55,13 @@ export function applyStartBatch(
  * New owner, next epoch. Also accepted for a batch that was being cancelled: the driver publishes only what the
  * destination has confirmed as installed, and installed is final.
  */
-export function applyPublish(
-  state: ControllerState,
-  command: CommandOf<'publish'>,
-  stamp_ms: number,
-): ControllerResult {
+export function applyPublish(state: ControllerState, command: CommandOf<'publish'>, stampMs: number): ControllerResult {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
   if (batch.phase === 'published') return { kind: 'published', epoch: batch.epoch };
   const { plan, move } = planOf(state, batch);
   const { receipt } = command;
-  const pause_ms = receipt.pause_ms ?? Math.max(0, stamp_ms - receipt.freeze_clock_ms);
+  const pauseMs = receipt.pause_ms ?? Math.max(0, stampMs - receipt.freeze_clock_ms);
   const epoch = state.changeMap({ kind: 'owner', slots: batch.slots, from: batch.from, to: batch.to });
   state.putMove(plan.id, {
     ...move,
@@ -73,18 +69,26 @@ export function applyPublish(
     keys: move.keys + receipt.keys,
     bytes: move.bytes + receipt.bytes,
     digest: addDigests(move.digest, receipt.sourceDigest),
-    pause_ms: Math.max(move.pause_ms ?? 0, pause_ms),
+    pause_ms: Math.max(move.pause_ms ?? 0, pauseMs),
     failures: 0,
     lastFailure: null,
-    published_ms: stamp_ms,
+    published_ms: stampMs,
     forward: plan.ending === null ? move.forward : unionSlots(move.forward, batch.slots),
   });
   const number = plan.receipts + 1;
   state.putPlan({ ...planOf(state, batch).plan, receipts: number });
   state.putBatch({ ...batch, phase: 'published', reason: null, receipt: number, epoch });
-  const { planMove, slots, started_ms } = batch;
-  const times = { started_ms, published_ms: stamp_ms };
-  state.putReceipt(plan.id, number, { ...receipt, pause_ms, move: batch.move, planMove, slots, epoch, ...times });
+  const { planMove, slots, started_ms: startedMs } = batch;
+  const times = { started_ms: startedMs, published_ms: stampMs };
+  state.putReceipt(plan.id, number, {
+    ...receipt,
+    pause_ms: pauseMs,
+    move: batch.move,
+    planMove,
+    slots,
+    epoch,
+    ...times,
+  });
   return { kind: 'published', epoch };
 }
 

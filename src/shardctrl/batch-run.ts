@@ -69,9 +69,9 @@ export class BatchRun implements Asker {
   readonly #onStalled: () => void;
   #stalled = false;
   /** Monotonic time of asking for the cut-over, while that round is frozen, or may be. */
-  #froze_ms: number | null = null;
+  #frozeMs: number | null = null;
   /** Of rounds that are over. */
-  #longestPause_ms = 0;
+  #longestPauseMs = 0;
   #copies = 0;
   #deferrals = 0;
 
@@ -113,7 +113,7 @@ export class BatchRun implements Asker {
   }
 
   get #untilWoundUp(): Patience {
-    return { until_ms: null, enough: () => this.#tenure.windingUp(this.#batch.plan) };
+    return { untilMs: null, enough: () => this.#tenure.windingUp(this.#batch.plan) };
   }
 
   async #goForward(): Promise<Forward> {
@@ -132,19 +132,19 @@ export class BatchRun implements Asker {
       if (ended.kind === 'thawed') round++;
       else if (ended.kind === 'not_frozen' && ++turns >= turnsMax) return this.#neverFrozen(turns);
       const tries = { thawed: round, not_frozen: turns, deferred: this.#deferrals }[ended.kind];
-      await this.#tenure.sleep(this.#tenure.backOff_ms(tries));
+      await this.#tenure.sleep(this.#tenure.backOffMs(tries));
     }
-    const { max_pause_ms } = this.#tenure.planOf(this.#batch.plan) ?? {};
+    const { max_pause_ms: maxPauseMs } = this.#tenure.planOf(this.#batch.plan) ?? {};
     return giveUp(
-      `in ${freezesMax} rounds the last changes were never installed within the pause of ${max_pause_ms} ms (max_pause_ms)`,
+      `in ${freezesMax} rounds the last changes were never installed within the pause of ${maxPauseMs} ms (max_pause_ms)`,
     );
   }
 
   #neverFrozen(turns: number): GiveUp {
     const { from, to } = this.#batch;
-    const { call_timeout_ms } = this.#tenure.settings;
+    const { callTimeoutMs } = this.#tenure.settings;
     return giveUp(
-      `${turns} times ${shardName(from)} and ${shardName(to)} were not ready for a freeze within ${call_timeout_ms} ms`,
+      `${turns} times ${shardName(from)} and ${shardName(to)} were not ready for a freeze within ${callTimeoutMs} ms`,
     );
   }
 
@@ -165,17 +165,17 @@ export class BatchRun implements Asker {
     const leave = await this.#gate.enter(this.#batch.from);
     try {
       // Nobody waits long for his turn because of a shard that does not answer; and nothing is frozen for one that is away.
-      const patience = soonerOf(this.#untilWoundUp, this.#in(this.#tenure.settings.call_timeout_ms));
+      const patience = soonerOf(this.#untilWoundUp, this.#in(this.#tenure.settings.callTimeoutMs));
       // It was served while it waited for its turn. Once: what is busy is never drained, and what is left may follow while frozen.
-      const began_ms = this.#now_ms;
+      const beganMs = this.#nowMs;
       const caughtUp = await this.#catchUp(since, patience, 1);
-      const took_ms = this.#now_ms - began_ms;
+      const tookMs = this.#nowMs - beganMs;
       if (caughtUp?.kind === 'give_up') return caughtUp;
       const plan = this.#tenure.planOf(this.#batch.plan);
       if (plan === null || plan.ending !== null) return PLAN_ENDS;
       const ready = caughtUp !== null && (await this.#destinationReady(patience));
       if (!ready || this.#gate.owes(this.#batch.to)) return { kind: 'not_frozen', mark: since };
-      if (this.#defers(caughtUp, took_ms, plan.max_pause_ms)) return { kind: 'deferred', mark: caughtUp.mark };
+      if (this.#defers(caughtUp, tookMs, plan.max_pause_ms)) return { kind: 'deferred', mark: caughtUp.mark };
       return await this.#cutOver(plan, round, caughtUp.mark);
     } finally {
       leave();
@@ -183,9 +183,9 @@ export class BatchRun implements Asker {
   }
 
   /** A few changes took about as long as Freeze will, and Install behind the next ones. Some times it is worth a wait. */
-  #defers({ records }: { readonly records: number }, took_ms: number, pause_ms: number): boolean {
+  #defers({ records }: { readonly records: number }, tookMs: number, pauseMs: number): boolean {
     const { deferralsMax, drainedAt } = this.#tenure.settings;
-    const slow = records > 0 && records <= drainedAt && 2 * took_ms > pause_ms;
+    const slow = records > 0 && records <= drainedAt && 2 * tookMs > pauseMs;
     if (!slow || this.#deferrals >= deferralsMax) return false;
     this.#deferrals++;
     return true;
@@ -197,7 +197,7 @@ export class BatchRun implements Asker {
 
   async #isReady(shard: number, patience: Patience): Promise<boolean> {
     const { shards } = this.#tenure;
-    return (await this.#tenure.ask(this, (timeout_ms) => shards.ready(shard, timeout_ms), patience)) !== null;
+    return (await this.#tenure.ask(this, (timeoutMs) => shards.ready(shard, timeoutMs), patience)) !== null;
   }
 
   /**
@@ -207,11 +207,11 @@ export class BatchRun implements Asker {
   async #untilThere(): Promise<GiveUp | null> {
     const { to, plan } = this.#batch;
     const { settings, shards } = this.#tenure;
-    const { destinationPatience_ms } = settings;
-    const patience = soonerOf(this.#untilWoundUp, this.#in(destinationPatience_ms));
-    if ((await this.#tenure.ask(this, (timeout_ms) => shards.takesIn(to, timeout_ms), patience)) !== null) return null;
+    const { destinationPatienceMs } = settings;
+    const patience = soonerOf(this.#untilWoundUp, this.#in(destinationPatienceMs));
+    if ((await this.#tenure.ask(this, (timeoutMs) => shards.takesIn(to, timeoutMs), patience)) !== null) return null;
     if (this.#tenure.windingUp(plan)) return PLAN_ENDS;
-    const silent = `${shardName(to)} took nothing in for ${destinationPatience_ms / 1000} s`;
+    const silent = `${shardName(to)} took nothing in for ${destinationPatienceMs / 1000} s`;
     return giveUp(`${silent}: it has no leader, or its disks are full`);
   }
 
@@ -236,27 +236,25 @@ export class BatchRun implements Asker {
     const { notesMax } = this.#tenure.settings;
     const limits = since === null ? { maxRate: this.#maxRate, notesMax } : { maxRate: null, notesMax: null };
     const order: CopyOrder = { from, to, move, slots, since, ...limits };
-    let timeout_ms = since === null ? this.#bulk_ms : this.#tenure.settings.call_timeout_ms;
+    let timeoutMs = since === null ? this.#bulkMs : this.#tenure.settings.callTimeoutMs;
     for (let attempt = 1; ; attempt++) {
-      const call = (limit_ms: number): Promise<CopyAnswer> => this.#tenure.shards.copy(order, limit_ms);
+      const call = (limitMs: number): Promise<CopyAnswer> => this.#tenure.shards.copy(order, limitMs);
       // A plan's rate is for all of its copies together.
       const leave = order.maxRate === null ? null : await this.#gate.enter(ALL_COPIES);
-      const end_ms = this.#in(timeout_ms);
+      const endMs = this.#in(timeoutMs);
       // Who has used up its time may only have much to copy, and goes on at the plan's rate: others take its place if a shard is away.
-      const asker: Asker = { stalled: (stalled) => this.stalled(stalled && (this.#stalled || this.#now_ms < end_ms)) };
-      const copied = await this.#tenure
-        .ask(asker, call, soonerOf(patience, end_ms), timeout_ms)
-        .finally(() => leave?.());
+      const asker: Asker = { stalled: (stalled) => this.stalled(stalled && (this.#stalled || this.#nowMs < endMs)) };
+      const copied = await this.#tenure.ask(asker, call, soonerOf(patience, endMs), timeoutMs).finally(() => leave?.());
       if (copied?.kind === 'copied') return copied;
       if (copied !== null && copied.answer.kind !== 'busy')
         return giveUp(`${shardName(to)} answered ${copied.answer.kind} to a page`);
-      if (patience.enough() || (patience.until_ms !== null && this.#now_ms >= patience.until_ms)) return null;
+      if (patience.enough() || (patience.untilMs !== null && this.#nowMs >= patience.untilMs)) return null;
       if (copied === null) {
-        timeout_ms *= 2;
-        await this.#isReady(from, soonerOf(patience, this.#in(this.#tenure.settings.call_timeout_ms)));
+        timeoutMs *= 2;
+        await this.#isReady(from, soonerOf(patience, this.#in(this.#tenure.settings.callTimeoutMs)));
         const away = await this.#untilThere();
         if (away !== null) return away;
-      } else await this.#tenure.sleep(this.#tenure.backOff_ms(attempt));
+      } else await this.#tenure.sleep(this.#tenure.backOffMs(attempt));
     }
   }
 
@@ -265,34 +263,34 @@ export class BatchRun implements Asker {
   }
 
   /** The bulk is not in a hurry, and rests between its pages. */
-  get #bulk_ms(): number {
-    const { call_timeout_ms, batchBytes } = this.#tenure.settings;
-    const paced_ms = this.#maxRate === null ? 0 : (batchBytes * 1000) / this.#maxRate;
-    return BULK * call_timeout_ms + paced_ms;
+  get #bulkMs(): number {
+    const { callTimeoutMs, batchBytes } = this.#tenure.settings;
+    const pacedMs = this.#maxRate === null ? 0 : (batchBytes * 1000) / this.#maxRate;
+    return BULK * callTimeoutMs + pacedMs;
   }
 
-  get #now_ms(): number {
-    return this.#tenure.clock.monotonic_ms();
+  get #nowMs(): number {
+    return this.#tenure.clock.monotonicMs();
   }
 
-  #in(delay_ms: number): number {
-    return this.#now_ms + delay_ms;
+  #in(delayMs: number): number {
+    return this.#nowMs + delayMs;
   }
 
   async #cutOver(plan: PlanState, round: number, since: CopyMark): Promise<Round | ToThaw> {
     const { from, to, move, slots } = this.#batch;
-    const { max_pause_ms } = plan;
-    const order: CutOverOrder = { from, to, move, round, slots, since, max_pause_ms };
-    const call = (limit_ms: number): Promise<CutOverAnswer> => this.#tenure.shards.cutOver(order, limit_ms);
-    this.#froze_ms = this.#now_ms;
+    const { max_pause_ms: maxPauseMs } = plan;
+    const order: CutOverOrder = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
+    const call = (limitMs: number): Promise<CutOverAnswer> => this.#tenure.shards.cutOver(order, limitMs);
+    this.#frozeMs = this.#nowMs;
     // Without an answer it is asked again: only what is known to be frozen can be thawed, and to go on is the shorter way.
-    const timeout_ms = Math.min(CUT_OVER_PAUSES * max_pause_ms, this.#tenure.settings.call_timeout_ms);
-    const answer = await this.#tenure.ask(this, call, this.#untilWoundUp, timeout_ms);
+    const timeoutMs = Math.min(CUT_OVER_PAUSES * maxPauseMs, this.#tenure.settings.callTimeoutMs);
+    const answer = await this.#tenure.ask(this, call, this.#untilWoundUp, timeoutMs);
     // What is cancelled before it is installed is rolled back, also from here.
     if (answer === null) return PLAN_ENDS;
     switch (answer.kind) {
       case 'installed':
-        this.#servedAfter(answer.pause_ms ?? this.#pauseNow_ms());
+        this.#servedAfter(answer.pause_ms ?? this.#pauseNowMs());
         return this.#publish(answer.frozen, answer.installed);
       case 'late':
         return { kind: 'to_thaw', receipt: answer.frozen, mark: answer.mark };
@@ -322,9 +320,12 @@ export class BatchRun implements Asker {
     if (barred?.kind !== 'ok') return giveUp(`${shardName(to)} answered ${barred?.kind} to Bar`);
     const thawed = await this.#settle({ ...this.#command('thaw'), round }, from, null);
     if (thawed?.kind !== 'thawed') return giveUp(`${shardName(from)} answered ${thawed?.kind} to Thaw`);
-    const pause_ms = this.#pauseNow_ms();
-    this.#servedAfter(pause_ms);
-    this.#event('info', 'frozen slots are thawed and served again; another round will follow', { round, pause_ms });
+    const pauseMs = this.#pauseNowMs();
+    this.#servedAfter(pauseMs);
+    this.#event('info', 'frozen slots are thawed and served again; another round will follow', {
+      round,
+      pause_ms: pauseMs,
+    });
     return { kind: 'thawed', mark };
   }
 
@@ -339,26 +340,26 @@ export class BatchRun implements Asker {
       installIndex: installed.index,
       revision: frozen.revision,
       freeze_clock_ms: frozen.clock_ms,
-      pause_ms: this.#pause_ms(),
+      pause_ms: this.#pauseMs(),
     };
     const result = await this.#tenure.propose({ kind: 'publish', move: this.#batch.move, receipt });
     return { kind: result.kind === 'published' ? 'published' : 'ended' };
   }
 
-  #pauseNow_ms(): number {
-    return this.#froze_ms === null ? 0 : this.#now_ms - this.#froze_ms;
+  #pauseNowMs(): number {
+    return this.#frozeMs === null ? 0 : this.#nowMs - this.#frozeMs;
   }
 
   /** By whichever shard. */
-  #servedAfter(pause_ms: number): void {
-    this.#longestPause_ms = Math.max(this.#longestPause_ms, pause_ms);
-    this.#froze_ms = null;
+  #servedAfter(pauseMs: number): void {
+    this.#longestPauseMs = Math.max(this.#longestPauseMs, pauseMs);
+    this.#frozeMs = null;
   }
 
   /** The longest of all rounds; null: not known, or nothing was frozen. */
-  #pause_ms(): number | null {
-    const longest_ms = Math.max(this.#longestPause_ms, this.#pauseNow_ms());
-    return this.#inherited !== null || longest_ms === 0 ? null : longest_ms;
+  #pauseMs(): number | null {
+    const longestMs = Math.max(this.#longestPauseMs, this.#pauseNowMs());
+    return this.#inherited !== null || longestMs === 0 ? null : longestMs;
   }
 
   // -------------------------------------------------------------------------------------------------------------- undo
@@ -374,13 +375,13 @@ export class BatchRun implements Asker {
     const answer = await this.#settle(this.#command('abort_import'), to, ['aborted', 'installed']);
     if (answer?.kind === 'installed') return this.#publishAfterAll(answer);
     await this.#settle(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
-    await this.#tenure.propose({ kind: 'batch_aborted', move, pause_ms: this.#pause_ms() });
+    await this.#tenure.propose({ kind: 'batch_aborted', move, pause_ms: this.#pauseMs() });
     return 'ended';
   }
 
   /** The source serves it, for sure: no round of it was ever frozen, or each was thawed again. */
   get #isServed(): boolean {
-    return this.#inherited === null && this.#froze_ms === null;
+    return this.#inherited === null && this.#frozeMs === null;
   }
 
   /** It had installed, and cannot be aborted any more. The source is frozen then, and tells its receipt again. */
@@ -402,20 +403,20 @@ export class BatchRun implements Asker {
 
   async #cleanUp(): Promise<void> {
     const { from, move } = this.#batch;
-    const pause_ms = this.#pause_ms();
+    const pauseMs = this.#pauseMs();
     await this.#settle(this.#command('delete'), from, ['ok', 'ended']);
     await this.#untilPurged();
-    await this.#tenure.propose({ kind: 'batch_done', move, pause_ms });
+    await this.#tenure.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
   }
 
   /** The longer it takes, the less often it is asked: a purge is slow where clients keep the source busy, and a quorum confirms each answer. */
   async #untilPurged(): Promise<void> {
     const { from, slots } = this.#batch;
     const { shards, settings } = this.#tenure;
-    const began_ms = this.#now_ms;
-    while ((await this.#tenure.ask(this, (timeout_ms) => shards.purged(from, slots, timeout_ms))) !== true) {
-      const wait_ms = Math.max(settings.purgePoll_ms, (this.#now_ms - began_ms) * PURGE_POLL_SHARE);
-      await this.#tenure.sleep(Math.min(wait_ms, settings.purgePollLast_ms));
+    const beganMs = this.#nowMs;
+    while ((await this.#tenure.ask(this, (timeoutMs) => shards.purged(from, slots, timeoutMs))) !== true) {
+      const waitMs = Math.max(settings.purgePollMs, (this.#nowMs - beganMs) * PURGE_POLL_SHARE);
+      await this.#tenure.sleep(Math.min(waitMs, settings.purgePollLastMs));
     }
   }
 
@@ -426,11 +427,7 @@ export class BatchRun implements Asker {
   }
 
   #ask(command: SlotCommand, shard: number, patience: Patience): Promise<SlotAnswer | null> {
-    return this.#tenure.ask(
-      this,
-      (timeout_ms) => this.#tenure.shards.slotCommand(shard, command, timeout_ms),
-      patience,
-    );
+    return this.#tenure.ask(this, (timeoutMs) => this.#tenure.shards.slotCommand(shard, command, timeoutMs), patience);
   }
 
   /**
@@ -452,7 +449,7 @@ export class BatchRun implements Asker {
         this.#event('error', `${shardName(shard)} answered ${answer.kind} to ${command.kind}; asking again`, {});
       }
       this.stalled(true);
-      await this.#tenure.sleep(this.#tenure.backOff_ms(attempt));
+      await this.#tenure.sleep(this.#tenure.backOffMs(attempt));
     }
   }
 
@@ -477,7 +474,7 @@ const BULK = 5;
 /** The end of a purge may be noticed later by this part of what it took. */
 const PURGE_POLL_SHARE = 1 / 4;
 
-const soonerOf = (patience: Patience, until_ms: number): Patience => ({
-  until_ms: Math.min(patience.until_ms ?? Number.POSITIVE_INFINITY, until_ms),
+const soonerOf = (patience: Patience, untilMs: number): Patience => ({
+  untilMs: Math.min(patience.untilMs ?? Number.POSITIVE_INFINITY, untilMs),
   enough: patience.enough,
 });

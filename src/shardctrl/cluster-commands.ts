@@ -8,7 +8,7 @@ import type { GroupMembers, NodeEntry, ShardMap } from './shard-map.js';
 import { SLOT_COUNT, type SlotRanges } from './slot-ranges.js';
 
 /** The first entry: cluster id, the first nodes with their incarnations, shards that own all slots evenly. Epoch 1. */
-export function applyInit(state: ControllerState, command: CommandOf<'init'>, stamp_ms: number): ControllerResult {
+export function applyInit(state: ControllerState, command: CommandOf<'init'>, stampMs: number): ControllerResult {
   if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
   const { clusterId, nodes, shards, replicas } = command;
   const twins = twinOf(nodes);
@@ -39,7 +39,7 @@ export function applyInit(state: ControllerState, command: CommandOf<'init'>, st
     draining: [],
     gone: [],
   };
-  state.initialise(map, stamp_ms);
+  state.initialise(map, stampMs);
   return { kind: 'initialised', epoch: 1 };
 }
 
@@ -94,8 +94,9 @@ export function applyRegisterNode(state: ControllerState, command: CommandOf<'re
 
 /** What operators have set: those named are so from now on. What has begun under the earlier ones goes on. */
 export function applyChangeSettings(state: ControllerState, command: CommandOf<'change_settings'>): ControllerResult {
-  const { rebuildAfter_ms } = command;
-  if (state.settings.rebuildAfter_ms !== rebuildAfter_ms) state.putSettings({ ...state.settings, rebuildAfter_ms });
+  const { rebuildAfter_ms: rebuildAfterMs } = command;
+  if (state.settings.rebuildAfter_ms !== rebuildAfterMs)
+    state.putSettings({ ...state.settings, rebuildAfter_ms: rebuildAfterMs });
   return { kind: 'ok' };
 }
 

@@ -28,8 +28,8 @@ export type DecodedCommand =
   | { readonly ok: false; readonly detail: string };
 
 /** `stamp_ms`: the leader's word for now, milliseconds since 1970. */
-export function encodeControllerCommand(command: ControllerCommand, stamp_ms: number): Buffer {
-  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ stamp_ms, rules: RULES, command }))]);
+export function encodeControllerCommand(command: ControllerCommand, stampMs: number): Buffer {
+  return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ stamp_ms: stampMs, rules: RULES, command }))]);
 }
 
 /** Never throws, whatever the bytes. */

@@ -18,7 +18,7 @@ const slots = z.custom<SlotRanges>(
   'slots must be sorted, disjoint ranges within 0 to 16383',
 );
 const digest = z.string().regex(/^[0-9a-f]{32}$/);
-const duration_ms = z.number().min(0);
+const durationMs = z.number().min(0);
 const reason = z.string().max(2_000);
 /** Of a plan that has ended. */
 export const WARNINGS_MAX = 100;
@@ -41,7 +41,7 @@ const receipt = z.object({
   installIndex: count,
   revision: count,
   freeze_clock_ms: z.number(),
-  pause_ms: duration_ms.nullable(),
+  pause_ms: durationMs.nullable(),
 });
 
 const init = z.object({
@@ -130,9 +130,9 @@ const publish = z.object({ kind: z.literal('publish'), move: count, receipt });
 const batchAborted = z.object({
   kind: z.literal('batch_aborted'),
   move: count,
-  pause_ms: duration_ms.nullable(),
+  pause_ms: durationMs.nullable(),
 });
-const batchDone = z.object({ kind: z.literal('batch_done'), move: count, pause_ms: duration_ms.nullable() });
+const batchDone = z.object({ kind: z.literal('batch_done'), move: count, pause_ms: durationMs.nullable() });
 const shardRetired = z.object({ kind: z.literal('shard_retired'), shard: group });
 const planFailed = z.object({ kind: z.literal('plan_failed'), plan: name, reason });
 const planFinished = z.object({

@@ -74,9 +74,9 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     if (!decoded.ok) return { kind: 'malformed', detail: decoded.detail };
     const state = this.#opened;
     state.rules = decoded.rules;
-    const stamp_ms = Math.max(decoded.stamp_ms, state.clock_ms);
-    const result = carryOut(state, decoded.command, entry.index, stamp_ms);
-    state.advanceClock(stamp_ms);
+    const stampMs = Math.max(decoded.stamp_ms, state.clock_ms);
+    const result = carryOut(state, decoded.command, entry.index, stampMs);
+    state.advanceClock(stampMs);
     state.sweep();
     this.#changed = true;
     return result;
@@ -136,8 +136,8 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 
   /** When shards were last balanced, milliseconds since 1970; null: never. */
-  lastBalance_ms(): number | null {
-    return this.#opened.lastPlan_ms('balance');
+  lastBalanceMs(): number | null {
+    return this.#opened.lastPlanMs('balance');
   }
 
   /** All plans ever, newest first. */
@@ -225,41 +225,41 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 const KEYS_TELLING = 1_000;
 const keysOf = ({ moves }: PlanState): number => moves.reduce((sum, { keys }) => sum + keys, 0);
 
-function carryOut(state: ControllerState, command: CheckedCommand, index: number, stamp_ms: number): ControllerResult {
+function carryOut(state: ControllerState, command: CheckedCommand, index: number, stampMs: number): ControllerResult {
   if (state.map === null && command.kind !== 'init') return { kind: 'not_initialised' };
   switch (command.kind) {
     case 'init':
-      return applyInit(state, command, stamp_ms);
+      return applyInit(state, command, stampMs);
     case 'register_node':
       return applyRegisterNode(state, command);
     case 'reshard':
-      return applyReshard(state, command, stamp_ms);
+      return applyReshard(state, command, stampMs);
     case 'move':
-      return applyMove(state, command, stamp_ms);
+      return applyMove(state, command, stampMs);
     case 'balance':
-      return applyBalance(state, command, stamp_ms);
+      return applyBalance(state, command, stampMs);
     case 'balance_settings':
       return applyBalanceSettings(state, command);
     case 'plan_control':
-      return applyPlanControl(state, command, stamp_ms);
+      return applyPlanControl(state, command, stampMs);
     case 'start_batch':
-      return applyStartBatch(state, command, index, stamp_ms);
+      return applyStartBatch(state, command, index, stampMs);
     case 'cancel_batch':
       return applyCancelBatch(state, command);
     case 'publish':
-      return applyPublish(state, command, stamp_ms);
+      return applyPublish(state, command, stampMs);
     case 'batch_aborted':
       return applyBatchAborted(state, command);
     case 'batch_done':
       return applyBatchDone(state, command);
     case 'shard_retired':
-      return applyShardRetired(state, command, stamp_ms);
+      return applyShardRetired(state, command, stampMs);
     case 'plan_failed':
       return applyPlanFailed(state, command);
     case 'plan_finished':
-      return applyPlanFinished(state, command, stamp_ms);
+      return applyPlanFinished(state, command, stampMs);
     case 'change_members':
-      return applyChangeMembers(state, command, index, stamp_ms);
+      return applyChangeMembers(state, command, index, stampMs);
     case 'give_up_members':
       return applyGiveUpMembers(state, command);
     case 'members_changed':

@@ -161,17 +161,17 @@ export class ControllerState {
     this.#rows.put(rowKey(RowKind.Meta), this.#meta);
   }
 
-  initialise(map: ShardMap, clock_ms: number): void {
+  initialise(map: ShardMap, clockMs: number): void {
     const nextShard = Math.max(0, ...map.shards.map((shard) => shard.id)) + 1;
-    this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clock_ms };
+    this.#meta = { clusterId: map.clusterId, epoch: map.epoch, nextShard, nextPlan: 1, clock_ms: clockMs };
     this.#putMeta({});
     this.#map = map;
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), { kind: 'full', map } satisfies EpochRow);
   }
 
   /** The clock never goes back, whatever a leader stamps. */
-  advanceClock(stamp_ms: number): void {
-    if (this.#meta !== null && stamp_ms > this.#meta.clock_ms) this.#putMeta({ clock_ms: stamp_ms });
+  advanceClock(stampMs: number): void {
+    if (this.#meta !== null && stampMs > this.#meta.clock_ms) this.#putMeta({ clock_ms: stampMs });
   }
 
   /** Makes the next epoch and gives its number. */
@@ -273,7 +273,7 @@ export class ControllerState {
   }
 
   /** When the newest plan of this kind was made, milliseconds since 1970; null: there has been none. */
-  lastPlan_ms(kind: PlanState['kind']): number | null {
+  lastPlanMs(kind: PlanState['kind']): number | null {
     let last: number | null = null;
     for (const plan of this.#plans.values()) if (plan.kind === kind) last = plan.created_ms;
     return last;

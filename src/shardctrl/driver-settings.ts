@@ -28,38 +28,38 @@ export interface DriverSettings {
   /** So many changes waiting to be copied are too many: the source keeps a note of each. */
   readonly notesMax: number;
   /** How long a destination may be without a leader before what is being copied to it is undone. */
-  readonly destinationPatience_ms: number;
-  readonly call_timeout_ms: number;
-  readonly reclaim_timeout_ms: number;
+  readonly destinationPatienceMs: number;
+  readonly callTimeoutMs: number;
+  readonly reclaimTimeoutMs: number;
   /** What has left a source gives its space back before the plan ends once it is at least so much, and such a part of what is left there. */
-  readonly spaceLeast_bytes: number;
+  readonly spaceLeastBytes: number;
   readonly spacePart: number;
   /** Waiting time after a failure: doubles from the first to the last. */
-  readonly backOffFirst_ms: number;
-  readonly backOffLast_ms: number;
+  readonly backOffFirstMs: number;
+  readonly backOffLastMs: number;
   /** Between two questions whether a purge has ended: at first, and at most. */
-  readonly purgePoll_ms: number;
-  readonly purgePollLast_ms: number;
+  readonly purgePollMs: number;
+  readonly purgePollLastMs: number;
   /** How long a plan waits for nodes that answer to remove the data of its retired shards. */
-  readonly removalPatience_ms: number;
+  readonly removalPatienceMs: number;
   /** Between two looks at a change of members that waits for something. */
-  readonly memberPoll_ms: number;
+  readonly memberPollMs: number;
   /** How long a newcomer may be away before its change is given up. */
-  readonly newcomerPatience_ms: number;
+  readonly newcomerPatienceMs: number;
   /** How many replicas of nodes that stay away are made anew at once, groups that do not answer not counted. */
   readonly rebuildsMax: number;
   /** How often the driver looks whether a change of members is due by itself. */
-  readonly repairEvery_ms: number;
+  readonly repairEveryMs: number;
   /** How often it looks whether shards are led by whom they should be. */
-  readonly spreadEvery_ms: number;
+  readonly spreadEveryMs: number;
   /** Between two attempts to have a shard led by whom it should be. */
-  readonly handOverPause_ms: number;
+  readonly handOverPauseMs: number;
   /** The same for nodes that do not answer: they do it when they come back. */
-  readonly silencePatience_ms: number;
+  readonly silencePatienceMs: number;
   /** How long nothing is placed on a node that answered and made no replica that works. */
-  readonly newcomerBackOff_ms: number;
+  readonly newcomerBackOffMs: number;
   /** How long a newcomer may get nothing, or nothing but beginnings, before its change is given up. */
-  readonly catchUpPatience_ms: number;
+  readonly catchUpPatienceMs: number;
 }
 
 export const DRIVER_DEFAULTS: DriverSettings = {
@@ -78,23 +78,23 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   drainedAt: 16,
   drainsMax: 10,
   notesMax: 100_000,
-  destinationPatience_ms: 60_000,
-  call_timeout_ms: 2_000,
-  reclaim_timeout_ms: 60_000,
-  spaceLeast_bytes: 64 * 1024 * 1024,
+  destinationPatienceMs: 60_000,
+  callTimeoutMs: 2_000,
+  reclaimTimeoutMs: 60_000,
+  spaceLeastBytes: 64 * 1024 * 1024,
   spacePart: 1 / 4,
-  backOffFirst_ms: 50,
-  backOffLast_ms: 2_000,
-  purgePoll_ms: 50,
-  purgePollLast_ms: 500,
-  memberPoll_ms: 100,
-  newcomerPatience_ms: 30_000,
+  backOffFirstMs: 50,
+  backOffLastMs: 2_000,
+  purgePollMs: 50,
+  purgePollLastMs: 500,
+  memberPollMs: 100,
+  newcomerPatienceMs: 30_000,
   rebuildsMax: 2,
-  repairEvery_ms: 1_000,
-  spreadEvery_ms: 5_000,
-  handOverPause_ms: 60_000,
-  removalPatience_ms: 60_000,
-  silencePatience_ms: 10_000,
-  newcomerBackOff_ms: 600_000,
-  catchUpPatience_ms: 120_000,
+  repairEveryMs: 1_000,
+  spreadEveryMs: 5_000,
+  handOverPauseMs: 60_000,
+  removalPatienceMs: 60_000,
+  silencePatienceMs: 10_000,
+  newcomerBackOffMs: 600_000,
+  catchUpPatienceMs: 120_000,
 };

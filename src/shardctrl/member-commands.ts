@@ -31,7 +31,7 @@ export function applyChangeMembers(
   state: ControllerState,
   command: CommandOf<'change_members'>,
   index: number,
-  stamp_ms: number,
+  stampMs: number,
 ): ControllerResult {
   const map = state.map;
   if (map === null) return { kind: 'not_initialised' };
@@ -63,7 +63,7 @@ export function applyChangeMembers(
     replicas,
     ...(command.rebuild ? { rebuild: true as const } : {}),
     cause,
-    started_ms: stamp_ms,
+    started_ms: stampMs,
     givenUp: null,
   });
   return { kind: 'change_started', change: index, epoch };

@@ -36,7 +36,7 @@ export interface MemberDriverOptions {
   readonly event: DriverEvents;
   readonly healthy: (node: NodeId) => boolean;
   /** How long the node has been down; null: it is not. */
-  readonly downFor_ms: (node: NodeId) => number | null;
+  readonly downForMs: (node: NodeId) => number | null;
   /** Healthy for so long that it can lead again. */
   readonly steady: (node: NodeId) => boolean;
   /** Makes sure that this node still leads the controller: what it knows of changes is not outdated. */
@@ -54,7 +54,7 @@ const LED_WELL_MS = 5 * 60_000;
 
 /** What one office remembers of a change while it carries it out. */
 interface Course {
-  awaySince_ms: number | null;
+  awaySinceMs: number | null;
   /** How newcomers get on, by replica. */
   readonly catchUps: Map<ReplicaId, CatchUp>;
   /** Transfers asked for, by node. */
@@ -64,7 +64,7 @@ interface Course {
 /** A shard that was handed to who should lead it. */
 interface HandOver {
   readonly heir: ReplicaId;
-  readonly at_ms: number;
+  readonly atMs: number;
   /** Not again before. */
   readonly pause_ms: number;
 }
@@ -107,13 +107,13 @@ class Office {
   /** The last one of each shard, until its heir has led for a while. */
   readonly #handOvers = new Map<GroupId, HandOver>();
   /** Nodes that answered and made no replica that works: nothing is placed there before. */
-  readonly #shunnedUntil_ms = new Map<NodeId, number>();
+  readonly #shunnedUntilMs = new Map<NodeId, number>();
   /** Groups that lack members whose nodes are there: nothing but rebuilding begins there by itself before. */
-  readonly #putOffUntil_ms = new Map<GroupId, number>();
+  readonly #putOffUntilMs = new Map<GroupId, number>();
   readonly #spotChecks: SpotChecks;
   readonly #unsubscribe: () => void;
   #lookDue = false;
-  #nextSpread_ms = Number.NEGATIVE_INFINITY;
+  #nextSpreadMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: MemberDriverOptions) {
     const { clock, shards, controller, event, settings } = options;
@@ -161,7 +161,7 @@ class Office {
       } catch (error) {
         if (error instanceof TenureOver || this.#tenure.over) return;
         this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
-        await this.#tenure.sleep(this.#tenure.settings.backOffLast_ms);
+        await this.#tenure.sleep(this.#tenure.settings.backOffLastMs);
       }
     }
   }
@@ -179,12 +179,12 @@ class Office {
   }
 
   async #carryOut(group: GroupId): Promise<void> {
-    const course: Course = { awaySince_ms: null, catchUps: new Map(), transfers: new Map() };
+    const course: Course = { awaySinceMs: null, catchUps: new Map(), transfers: new Map() };
     const asker: Asker = {
       stalled: (stalled) => void (stalled ? this.#stalled.add(group) : this.#stalled.delete(group)),
     };
     try {
-      while (await this.#advance(group, course, asker)) await this.#tenure.sleep(this.#tenure.settings.memberPoll_ms);
+      while (await this.#advance(group, course, asker)) await this.#tenure.sleep(this.#tenure.settings.memberPollMs);
     } finally {
       this.#lagging.delete(group);
       this.#stalled.delete(group);
@@ -195,7 +195,7 @@ class Office {
   async #advance(group: GroupId, course: Course, asker: Asker): Promise<boolean> {
     const { shards } = this.#tenure;
     const patience = { ...FOREVER, enough: () => this.#changeOf(group) === null };
-    const seen = await this.#tenure.ask(asker, (timeout_ms) => shards.membership(group, timeout_ms), patience);
+    const seen = await this.#tenure.ask(asker, (timeoutMs) => shards.membership(group, timeoutMs), patience);
     const change = this.#changeOf(group);
     if (seen === null || change === null) return false;
     this.#watchNewcomers(change, seen, course);
@@ -212,7 +212,7 @@ class Office {
     const hopeless = await this.#hopeless(change, seen, course);
     if (hopeless !== null) {
       await this.#giveUp(change, hopeless);
-      course.awaySince_ms = null;
+      course.awaySinceMs = null;
       course.catchUps.clear();
     } else await this.#order(change, seen, step, course);
     return true;
@@ -227,12 +227,12 @@ class Office {
 
   /** null: no answer in time. */
   #ask(group: GroupId, { confIndex }: Membership, step: MemberStep): Promise<StepAnswer | null> {
-    const order = (timeout_ms: number) => this.#tenure.shards.memberStep(group, confIndex, step, timeout_ms);
-    return this.#tenure.ask(NOBODY_WAITS, order, { until_ms: this.#soon_ms(), enough: () => false });
+    const order = (timeoutMs: number) => this.#tenure.shards.memberStep(group, confIndex, step, timeoutMs);
+    return this.#tenure.ask(NOBODY_WAITS, order, { untilMs: this.#soonMs(), enough: () => false });
   }
 
-  #soon_ms(): number {
-    return this.#tenure.clock.monotonic_ms() + this.#tenure.settings.call_timeout_ms;
+  #soonMs(): number {
+    return this.#tenure.clock.monotonicMs() + this.#tenure.settings.callTimeoutMs;
   }
 
   #unhealthy(change: MemberChange): ReadonlySet<NodeId> {
@@ -254,8 +254,8 @@ class Office {
       if (progress === undefined) continue;
       const catchUp = catchUps.get(replica) ?? new CatchUp();
       catchUps.set(replica, catchUp);
-      catchUp.note(progress, term, clock.monotonic_ms());
-      if (catchUp.isLagging(settings.newcomerPatience_ms)) late.push(node);
+      catchUp.note(progress, term, clock.monotonicMs());
+      if (catchUp.isLagging(settings.newcomerPatienceMs)) late.push(node);
     }
     if (late.length > 0) this.#lagging.set(change.group, late);
     else this.#lagging.delete(change.group);
@@ -273,7 +273,7 @@ class Office {
     if (leaving.length > 0) return { reason: `${namesOf(leaving)} is to leave the cluster`, shun: [] };
     const asked = newcomers.map(async (member) => {
       const there = this.#options.healthy(member.node);
-      return there && (await shards.sound(change.group, member, settings.call_timeout_ms)) === true;
+      return there && (await shards.sound(change.group, member, settings.callTimeoutMs)) === true;
     });
     const sound = await Promise.all(asked);
     this.#tenure.check();
@@ -283,12 +283,12 @@ class Office {
       !this.#options.healthy(node) || silent.includes(replica);
     const away = change.target.filter(isAway);
     if (failed.length === 0 && 2 * away.length < change.target.length) {
-      course.awaySince_ms = null;
+      course.awaySinceMs = null;
       return this.#stuck(newcomers, course);
     }
-    course.awaySince_ms ??= clock.monotonic_ms();
-    if (clock.monotonic_ms() - course.awaySince_ms < settings.newcomerPatience_ms) return null;
-    const lasted = `for ${settings.newcomerPatience_ms / 1000} s`;
+    course.awaySinceMs ??= clock.monotonicMs();
+    if (clock.monotonicMs() - course.awaySinceMs < settings.newcomerPatienceMs) return null;
+    const lasted = `for ${settings.newcomerPatienceMs / 1000} s`;
     if (failed.length === 0) {
       const reason = `those who would be left had no majority ${lasted}: ${namesOf(away)} did not answer`;
       return { reason, shun: [], putOff: away.some(({ node }) => this.#options.healthy(node)) };
@@ -300,10 +300,10 @@ class Office {
 
   /** It is there, and gets nothing of what it needs. */
   #stuck(newcomers: readonly ShardMember[], { catchUps }: Course): Hopeless | null {
-    const { catchUpPatience_ms } = this.#tenure.settings;
-    const stuck = newcomers.filter(({ replica }) => catchUps.get(replica)?.isStuck(catchUpPatience_ms) === true);
+    const { catchUpPatienceMs } = this.#tenure.settings;
+    const stuck = newcomers.filter(({ replica }) => catchUps.get(replica)?.isStuck(catchUpPatienceMs) === true);
     if (stuck.length === 0) return null;
-    const reason = `${namesOf(stuck)} got no further with catching up for ${catchUpPatience_ms / 1000} s`;
+    const reason = `${namesOf(stuck)} got no further with catching up for ${catchUpPatienceMs / 1000} s`;
     return { reason, shun: stuck.map(({ node }) => node) };
   }
 
@@ -311,23 +311,23 @@ class Office {
     const { clock, settings, event } = this.#tenure;
     const { group, cause } = change;
     event('warn', 'a change of members is given up', { group, cause, reason, notAgainSoon: shun });
-    const until_ms = clock.monotonic_ms() + settings.newcomerBackOff_ms;
-    for (const node of shun) this.#shunnedUntil_ms.set(node, until_ms);
-    if (putOff) this.#putOffUntil_ms.set(group, until_ms);
+    const untilMs = clock.monotonicMs() + settings.newcomerBackOffMs;
+    for (const node of shun) this.#shunnedUntilMs.set(node, untilMs);
+    if (putOff) this.#putOffUntilMs.set(group, untilMs);
     await this.#tenure.propose({ kind: 'give_up_members', change: change.id, reason });
   }
 
   #shunned(): Set<NodeId> {
-    const now_ms = this.#tenure.clock.monotonic_ms();
-    for (const [node, until_ms] of this.#shunnedUntil_ms) if (until_ms <= now_ms) this.#shunnedUntil_ms.delete(node);
-    return new Set([...this.#shunnedUntil_ms.keys(), ...[...this.#lagging.values()].flat()]);
+    const nowMs = this.#tenure.clock.monotonicMs();
+    for (const [node, untilMs] of this.#shunnedUntilMs) if (untilMs <= nowMs) this.#shunnedUntilMs.delete(node);
+    return new Set([...this.#shunnedUntilMs.keys(), ...[...this.#lagging.values()].flat()]);
   }
 
   // ------------------------------------------------------------------------------------------------ due by themselves
 
   async #repairForEver(): Promise<void> {
     for (;;) {
-      await this.#tenure.sleep(this.#tenure.settings.repairEvery_ms);
+      await this.#tenure.sleep(this.#tenure.settings.repairEveryMs);
       await this.#repair();
     }
   }
@@ -356,8 +356,8 @@ class Office {
   }
 
   #putOff(): readonly GroupId[] {
-    const now_ms = this.#tenure.clock.monotonic_ms();
-    return [...this.#putOffUntil_ms].flatMap(([group, until_ms]) => (until_ms > now_ms ? [group] : []));
+    const nowMs = this.#tenure.clock.monotonicMs();
+    return [...this.#putOffUntilMs].flatMap(([group, untilMs]) => (untilMs > nowMs ? [group] : []));
   }
 
   /** Only among the members that it was found due for: a proposal may be late, or be carried out twice. */
@@ -371,9 +371,9 @@ class Office {
 
   /** Who should lead does so again as soon as it has been there for a while. One group at a time. */
   async #tend(view: RepairView): Promise<void> {
-    const now_ms = this.#tenure.clock.monotonic_ms();
-    if (now_ms < this.#nextSpread_ms) return;
-    this.#nextSpread_ms = now_ms + this.#tenure.settings.spreadEvery_ms;
+    const nowMs = this.#tenure.clock.monotonicMs();
+    if (nowMs < this.#nextSpreadMs) return;
+    this.#nextSpreadMs = nowMs + this.#tenure.settings.spreadEveryMs;
     const wish = nextLeaderWish(view);
     if (wish !== null) await this.#tenure.propose({ kind: 'prefer_leader', ...wish, pinned: false });
     for (const [group, entry] of this.#spotChecks.due(this.#tenure.controller.state().map() ?? view.map)) {
@@ -389,9 +389,9 @@ class Office {
 
   #lookOnce(group: GroupId): Promise<Membership | null> {
     const { shards, settings } = this.#tenure;
-    const once = { until_ms: this.#soon_ms(), enough: () => false };
-    const ask = (timeout_ms: number) => shards.membership(group, timeout_ms);
-    return this.#tenure.ask(NOBODY_WAITS, ask, once, settings.call_timeout_ms);
+    const once = { untilMs: this.#soonMs(), enough: () => false };
+    const ask = (timeoutMs: number) => shards.membership(group, timeoutMs);
+    return this.#tenure.ask(NOBODY_WAITS, ask, once, settings.callTimeoutMs);
   }
 
   /**
@@ -428,26 +428,24 @@ class Office {
     if (shard === CONTROLLER_GROUP || !this.#options.steady(to.node)) return false;
     if (!seen.conf.voters.some((voter) => voter.id === to.replica)) return false;
     const last = this.#handOvers.get(shard);
-    const before = last?.heir === to.replica ? last : { at_ms: Number.NEGATIVE_INFINITY, pause_ms: 0 };
-    const passed_ms = clock.monotonic_ms() - before.at_ms;
+    const before = last?.heir === to.replica ? last : { atMs: Number.NEGATIVE_INFINITY, pause_ms: 0 };
+    const passedMs = clock.monotonicMs() - before.atMs;
     if (seen.leader === to.replica) {
-      if (passed_ms >= LED_WELL_MS) this.#handOvers.delete(shard);
+      if (passedMs >= LED_WELL_MS) this.#handOvers.delete(shard);
       return false;
     }
-    if (passed_ms < before.pause_ms || !(await this.#options.confirm())) return false;
+    if (passedMs < before.pause_ms || !(await this.#options.confirm())) return false;
     const answer = await this.#ask(shard, seen, { kind: 'transfer', to: to.node });
     if (answer?.kind !== 'begun') return false;
-    const pause_ms = Math.min(Math.max(settings.handOverPause_ms, 2 * before.pause_ms), HAND_OVER_PAUSE_MS_MAX);
-    this.#handOvers.set(shard, { heir: to.replica, at_ms: clock.monotonic_ms(), pause_ms });
+    const pauseMs = Math.min(Math.max(settings.handOverPauseMs, 2 * before.pause_ms), HAND_OVER_PAUSE_MS_MAX);
+    this.#handOvers.set(shard, { heir: to.replica, atMs: clock.monotonicMs(), pause_ms: pauseMs });
     return true;
   }
 
   /** Once it has left nobody tells it anything any more: so it removes its replicas first, unless it is away. */
   async #letGo(map: ShardMap, node: NodeId): Promise<void> {
     const { shards, settings } = this.#tenure;
-    const asked = groupsOf(map).map(([group]) =>
-      shards.remains(group, [{ node, replica: 0 }], settings.call_timeout_ms),
-    );
+    const asked = groupsOf(map).map(([group]) => shards.remains(group, [{ node, replica: 0 }], settings.callTimeoutMs));
     const remains = await Promise.all(asked);
     this.#tenure.check();
     if (remains.some(({ hosting, silent }) => hosting.length > 0 || (silent.length > 0 && this.#options.healthy(node))))
@@ -463,9 +461,9 @@ class Office {
     const state = this.#tenure.controller.state();
     const map = state.map();
     if (map === null) throw new Error('invariant: a map that was there is gone');
-    const { healthy, downFor_ms } = this.#options;
+    const { healthy, downForMs } = this.#options;
     const [changes, plan, settings] = [state.changes(), state.runningPlan(), state.settings()];
-    return rebuildView({ map, changes, plan, settings, healthy, downFor_ms, shunned: this.#shunned() });
+    return rebuildView({ map, changes, plan, settings, healthy, downForMs, shunned: this.#shunned() });
   }
 }
 

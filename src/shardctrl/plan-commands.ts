@@ -25,15 +25,11 @@ const MAX_PAUSE_UNSAID_MS = 5_000;
 
 const NOTHING_RUNS: ControllerResult = { kind: 'nothing', detail: 'no such plan runs' };
 
-export function applyReshard(
-  state: ControllerState,
-  command: CommandOf<'reshard'>,
-  stamp_ms: number,
-): ControllerResult {
+export function applyReshard(state: ControllerState, command: CommandOf<'reshard'>, stampMs: number): ControllerResult {
   const outdated = runningPlan(state) === null ? whatIsOutdated(state, command.figures) : null;
   if (outdated !== null) return outdated;
   const draft = (map: ShardMap): Drafted => draftReshard(map, state.nextShard, command);
-  return startPlan(state, 'reshard', draft, command, stamp_ms, command.figures);
+  return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
 }
 
 /** What slots hold was asked of who owned them then: if somebody else does now, some were counted twice, or not at all. */
@@ -49,9 +45,9 @@ const sameOwners = (a: ShardMap, b: ShardMap): boolean =>
   a.shards.length === b.shards.length &&
   a.shards.every(({ id, slots }, i) => id === b.shards[i]!.id && equalSlots(slots, b.shards[i]!.slots));
 
-export function applyMove(state: ControllerState, command: CommandOf<'move'>, stamp_ms: number): ControllerResult {
+export function applyMove(state: ControllerState, command: CommandOf<'move'>, stampMs: number): ControllerResult {
   const draft = (map: ShardMap): Drafted => draftMove(map, command.slots, command.to, command.downNodes);
-  return startPlan(state, 'move', draft, command, stamp_ms);
+  return startPlan(state, 'move', draft, command, stampMs);
 }
 
 export function startPlan(
@@ -59,7 +55,7 @@ export function startPlan(
   kind: PlanState['kind'],
   draftFrom: (map: ShardMap) => Drafted,
   limits: PlanLimits,
-  stamp_ms: number,
+  stampMs: number,
   figures: SlotFigures | null = null,
 ): ControllerResult {
   if (state.map === null) return { kind: 'not_initialised' };
@@ -80,7 +76,7 @@ export function startPlan(
   // What a script asks for every few minutes must not push out the receipts of plans that moved something.
   const last = state.latestPlan();
   const again = state.rules > 1 && idle && last !== null && last.kind === kind && isIdle(last);
-  const plan = state.addPlan(newPlan(kind, draft, idle, limits, stamp_ms), figures, again);
+  const plan = state.addPlan(newPlan(kind, draft, idle, limits, stampMs), figures, again);
   return { kind: 'plan_started', plan: plan.id, done: idle };
 }
 
@@ -88,17 +84,17 @@ function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
   idle: boolean,
-  { max_pause_ms, maxRate }: PlanLimits,
-  stamp_ms: number,
+  { max_pause_ms: maxPauseMs, maxRate }: PlanLimits,
+  stampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
     kind,
     status: idle ? 'done' : 'running',
     ending: null,
     reason: null,
-    created_ms: stamp_ms,
-    ended_ms: idle ? stamp_ms : null,
-    max_pause_ms: max_pause_ms ?? MAX_PAUSE_UNSAID_MS,
+    created_ms: stampMs,
+    ended_ms: idle ? stampMs : null,
+    max_pause_ms: maxPauseMs ?? MAX_PAUSE_UNSAID_MS,
     ...(maxRate === null ? {} : { maxRate }),
     moves: draft.moves.map(({ from, to, slots }, i) => ({
       id: `m${i + 1}`,
@@ -145,7 +141,7 @@ function runs(state: ControllerState, id: PlanId): PlanState | null {
 export function applyPlanControl(
   state: ControllerState,
   command: CommandOf<'plan_control'>,
-  stamp_ms: number,
+  stampMs: number,
 ): ControllerResult {
   const known = state.plan(command.plan);
   if (known === null) return { kind: 'unknown_plan', plan: command.plan };
@@ -160,20 +156,20 @@ export function applyPlanControl(
   } else {
     state.putPlan({ ...plan, status: command.action === 'pause' ? 'paused' : 'running' });
     const goesOn = command.action === 'resume' && plan.status === 'paused';
-    if (goesOn && state.rules > 3) for (const move of plan.moves) leaveOutPause(state, plan.id, move, stamp_ms);
+    if (goesOn && state.rules > 3) for (const move of plan.moves) leaveOutPause(state, plan.id, move, stampMs);
   }
   return { kind: 'ok' };
 }
 
 /** What a move has moved, and in what time, tells how long the rest will take: so it begins later by the pause. */
-function leaveOutPause(state: ControllerState, plan: PlanId, move: PlanMove, stamp_ms: number): void {
-  const { started_ms, published_ms } = move;
-  if (started_ms === null || isMoved(move)) return;
-  const worked_ms = (published_ms ?? started_ms) - started_ms;
+function leaveOutPause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
+  const { started_ms: startedMs, published_ms: publishedMs } = move;
+  if (startedMs === null || isMoved(move)) return;
+  const workedMs = (publishedMs ?? startedMs) - startedMs;
   state.putMove(plan, {
     ...move,
-    started_ms: stamp_ms - worked_ms,
-    published_ms: published_ms === null ? null : stamp_ms,
+    started_ms: stampMs - workedMs,
+    published_ms: publishedMs === null ? null : stampMs,
   });
 }
 
@@ -192,7 +188,7 @@ export function applyPlanFailed(state: ControllerState, command: CommandOf<'plan
 export function applyShardRetired(
   state: ControllerState,
   command: CommandOf<'shard_retired'>,
-  stamp_ms: number,
+  stampMs: number,
 ): ControllerResult {
   if (state.tombstones.has(command.shard)) return { kind: 'ok' };
   const plan = runningPlan(state);
@@ -206,7 +202,7 @@ export function applyShardRetired(
   const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
   state.dropChange(shard.id);
   const members = [...shard.members, ...shard.joining];
-  state.putTombstone({ shard: shard.id, members, epoch, retired_ms: stamp_ms });
+  state.putTombstone({ shard: shard.id, members, epoch, retired_ms: stampMs });
   return { kind: 'ok' };
 }
 
@@ -219,7 +215,7 @@ function inBatch(state: ControllerState, shard: GroupId): boolean {
 export function applyPlanFinished(
   state: ControllerState,
   command: CommandOf<'plan_finished'>,
-  stamp_ms: number,
+  stampMs: number,
 ): ControllerResult {
   const plan = runs(state, command.plan);
   if (plan === null) return NOTHING_RUNS;
@@ -232,7 +228,7 @@ export function applyPlanFinished(
     status: complete ? 'done' : (plan.ending?.outcome ?? 'failed'),
     reason: complete && asked !== null ? `${asked}, when all of it had been installed` : asked,
     ending: null,
-    ended_ms: stamp_ms,
+    ended_ms: stampMs,
     warnings: [...plan.warnings, ...command.warnings],
   });
   return { kind: 'ok' };

@@ -129,7 +129,7 @@ class Office {
     } catch (error) {
       if (error instanceof TenureOver || this.#tenure.over) return;
       this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
-      await this.#tenure.sleep(this.#tenure.settings.backOffLast_ms);
+      await this.#tenure.sleep(this.#tenure.settings.backOffLastMs);
     }
     ended();
     this.#wake();
@@ -195,21 +195,21 @@ class Office {
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
     if (move.failures > 0) {
       start.stalled(true);
-      await this.#tenure.sleep(this.#tenure.backOff_ms(move.failures));
+      await this.#tenure.sleep(this.#tenure.backOffMs(move.failures));
     }
     const patience: Patience = { ...FOREVER, enough: () => this.#tenure.windingUp(plan.id) };
     await this.#space.whereDue(plan.id, move.from, start, patience);
-    const takesIn = (timeout_ms: number) => shards.takesIn(move.to, timeout_ms);
+    const takesIn = (timeoutMs: number) => shards.takesIn(move.to, timeoutMs);
     if ((await this.#tenure.ask(start, takesIn, patience)) === null) return;
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
-    const measure = (timeout_ms: number) => shards.slotStats(move.from, window, timeout_ms);
+    const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
     const stats = await this.#tenure.ask(start, measure, patience);
     if (stats === null || window.length === 0) return;
     const limits = { keys: settings.batchKeys, bytes: settings.batchBytes, slots: settings.batchSlots };
     const slots = packBatch(window, stats, limits, move.failures);
     const result = await this.#tenure.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
     // Refused: paused, ended, or taken meanwhile. The state tells; look again, but not at once.
-    if (result.kind !== 'batch_started') await this.#tenure.sleep(settings.backOffFirst_ms);
+    if (result.kind !== 'batch_started') await this.#tenure.sleep(settings.backOffFirstMs);
   }
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {

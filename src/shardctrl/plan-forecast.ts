@@ -39,27 +39,27 @@ export const PACE_DEFAULT: PlanPace = {
 /** null: the receipts do not tell when their batches ran, or there are none. */
 export function paceOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanPace | null {
   const timed = receipts.filter(
-    ({ started_ms, published_ms }) => started_ms !== undefined && published_ms !== undefined,
+    ({ started_ms: startedMs, published_ms: publishedMs }) => startedMs !== undefined && publishedMs !== undefined,
   );
   if (timed.length === 0) return null;
-  const spans = timed.map(({ started_ms, published_ms }): Span => [started_ms!, published_ms!]);
+  const spans = timed.map(({ started_ms: startedMs, published_ms: publishedMs }): Span => [startedMs!, publishedMs!]);
   const keys = timed.reduce((sum, receipt) => sum + receipt.keys, 0);
   const bytes = timed.reduce((sum, receipt) => sum + receipt.bytes, 0);
   // One plan cannot tell what batches cost, what keys and what bytes: only how much slower all of it was than by the defaults.
-  const times = busyTime_ms(spans) / contentTime_ms(PACE_DEFAULT, { batches: spans.length, keys, bytes });
-  const { batch_ms, keys_per_s, bytes_per_s } = PACE_DEFAULT;
+  const times = busyTimeMs(spans) / contentTimeMs(PACE_DEFAULT, { batches: spans.length, keys, bytes });
+  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = PACE_DEFAULT;
   return {
     plan: plan.id,
     batches: spans.length,
-    around_ms: aroundTime_ms(plan, spans) ?? PACE_DEFAULT.around_ms,
-    batch_ms: batch_ms * times,
-    keys_per_s: keys_per_s / times,
-    bytes_per_s: bytes_per_s / times,
+    around_ms: aroundTimeMs(plan, spans) ?? PACE_DEFAULT.around_ms,
+    batch_ms: batchMs * times,
+    keys_per_s: keysPerSecond / times,
+    bytes_per_s: bytesPerSecond / times,
     ...pausesOf(timed),
   };
 }
 
-type Span = readonly [from_ms: number, to_ms: number];
+type Span = readonly [fromMs: number, toMs: number];
 
 interface Content {
   readonly batches: number;
@@ -67,7 +67,7 @@ interface Content {
   readonly bytes: number;
 }
 
-const contentTime_ms = (pace: PlanPace, { batches, keys, bytes }: Content): number =>
+const contentTimeMs = (pace: PlanPace, { batches, keys, bytes }: Content): number =>
   batches * pace.batch_ms + (1_000 * keys) / pace.keys_per_s + (1_000 * bytes) / pace.bytes_per_s;
 
 /** More than a plan waits at its end for nodes to remove what is left of shards. */
@@ -77,28 +77,33 @@ const AROUND_MAX_MS = 120_000;
  * null: it has not ended yet, or was ended, perhaps after a long pause. Or it took longer than that, and than all batches: then it was
  * paused, or waited for a shard.
  */
-function aroundTime_ms({ created_ms, ended_ms, status }: PlanState, spans: readonly Span[]): number | null {
-  if (ended_ms === null || status === 'cancelled' || status === 'failed') return null;
-  const first_ms = Math.min(...spans.map(([from_ms]) => from_ms));
-  const last_ms = Math.max(...spans.map(([, to_ms]) => to_ms));
-  const around_ms = Math.max(0, first_ms - created_ms) + Math.max(0, ended_ms - last_ms);
-  return around_ms > Math.max(AROUND_MAX_MS, busyTime_ms(spans)) ? null : around_ms;
+function aroundTimeMs(
+  { created_ms: createdMs, ended_ms: endedMs, status }: PlanState,
+  spans: readonly Span[],
+): number | null {
+  if (endedMs === null || status === 'cancelled' || status === 'failed') return null;
+  const firstMs = Math.min(...spans.map(([fromMs]) => fromMs));
+  const lastMs = Math.max(...spans.map(([, toMs]) => toMs));
+  const aroundMs = Math.max(0, firstMs - createdMs) + Math.max(0, endedMs - lastMs);
+  return aroundMs > Math.max(AROUND_MAX_MS, busyTimeMs(spans)) ? null : aroundMs;
 }
 
 /** How long at least one of them ran: not while the plan was paused or waited for a shard. */
-function busyTime_ms(spans: readonly Span[]): number {
-  let [busy_ms, until_ms] = [0, Number.NEGATIVE_INFINITY];
-  for (const [from_ms, to_ms] of [...spans].sort((a, b) => a[0] - b[0])) {
-    busy_ms += Math.max(0, to_ms - Math.max(from_ms, until_ms));
-    until_ms = Math.max(until_ms, to_ms);
+function busyTimeMs(spans: readonly Span[]): number {
+  let [busyMs, untilMs] = [0, Number.NEGATIVE_INFINITY];
+  for (const [fromMs, toMs] of [...spans].sort((a, b) => a[0] - b[0])) {
+    busyMs += Math.max(0, toMs - Math.max(fromMs, untilMs));
+    untilMs = Math.max(untilMs, toMs);
   }
-  return busy_ms;
+  return busyMs;
 }
 
 function pausesOf(receipts: readonly StoredReceipt[]): Pick<PlanPace, 'pause_ms' | 'pause_ms_max'> {
-  const pauses_ms = receipts.flatMap(({ pause_ms }) => (pause_ms === null ? [] : [pause_ms])).sort((a, b) => a - b);
-  const [pause_ms, pause_ms_max] = [pauses_ms[pauses_ms.length >> 1], pauses_ms.at(-1)];
-  if (pause_ms !== undefined && pause_ms_max !== undefined) return { pause_ms, pause_ms_max };
+  const pausesMs = receipts
+    .flatMap(({ pause_ms: pauseMs }) => (pauseMs === null ? [] : [pauseMs]))
+    .sort((a, b) => a - b);
+  const [pauseMs, pause_ms_max] = [pausesMs[pausesMs.length >> 1], pausesMs.at(-1)];
+  if (pauseMs !== undefined && pause_ms_max !== undefined) return { pause_ms: pauseMs, pause_ms_max };
   return { pause_ms: PACE_DEFAULT.pause_ms, pause_ms_max: PACE_DEFAULT.pause_ms_max };
 }
 
@@ -130,13 +135,13 @@ export function forecastOf(
     batches += countBatches(slots, (slot) => sizes.of(slot), { keys: batchKeys, bytes: batchBytes, slots: batchSlots });
   }
   if (batches === 0) return { batches, time_ms: 0, pause_ms: 0, pause_ms_max: 0 };
-  const limited_ms = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
-  const content_ms = Math.max(contentTime_ms(pace, { batches, keys, bytes }), limited_ms);
+  const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
+  const contentMs = Math.max(contentTimeMs(pace, { batches, keys, bytes }), limitedMs);
   // Longer they must not be.
-  const within = (pause_ms: number): number => Math.min(pause_ms, limits.max_pause_ms ?? pause_ms);
+  const within = (pauseMs: number): number => Math.min(pauseMs, limits.max_pause_ms ?? pauseMs);
   return {
     batches,
-    time_ms: Math.round(pace.around_ms + content_ms),
+    time_ms: Math.round(pace.around_ms + contentMs),
     pause_ms: within(pace.pause_ms),
     pause_ms_max: within(pace.pause_ms_max),
   };

@@ -13,13 +13,13 @@ const NOBODY_WAITS: Asker = { stalled: () => {} };
 /** Resolves when the plan is over, or when it turned out that it is not due yet. */
 export async function windUp(tenure: Tenure, plan: PlanState): Promise<void> {
   await reclaim(tenure, plan);
-  if (!(await retire(tenure, plan))) return tenure.sleep(tenure.settings.backOffLast_ms);
+  if (!(await retire(tenure, plan))) return tenure.sleep(tenure.settings.backOffLastMs);
   const warnings = await untilRemoved(tenure, plan);
   const result = await tenure.propose({ kind: 'plan_finished', plan: plan.id, warnings });
   if (result.kind === 'ok') {
     tenure.event('info', 'a plan has ended', { plan: plan.id, status: plan.ending?.outcome ?? 'done' });
   } else {
-    await tenure.sleep(tenure.settings.backOffLast_ms);
+    await tenure.sleep(tenure.settings.backOffLastMs);
   }
 }
 
@@ -29,14 +29,14 @@ export async function windUp(tenure: Tenure, plan: PlanState): Promise<void> {
  */
 async function reclaim(tenure: Tenure, plan: PlanState): Promise<void> {
   const sources = new Set(plan.moves.filter((move) => move.moved.length > 0).map((move) => move.from));
-  const patience = { until_ms: null, enough: () => tenure.windingUp(plan.id) };
+  const patience = { untilMs: null, enough: () => tenure.windingUp(plan.id) };
   for (const shard of sources) {
     if (plan.retiring.includes(shard)) continue;
-    const call = async (timeout_ms: number): Promise<true> => {
-      await tenure.shards.reclaim(shard, plan.id, timeout_ms);
+    const call = async (timeoutMs: number): Promise<true> => {
+      await tenure.shards.reclaim(shard, plan.id, timeoutMs);
       return true;
     };
-    await tenure.ask(NOBODY_WAITS, call, patience, tenure.settings.reclaim_timeout_ms);
+    await tenure.ask(NOBODY_WAITS, call, patience, tenure.settings.reclaimTimeoutMs);
   }
 }
 
@@ -55,16 +55,16 @@ async function retire(tenure: Tenure, plan: PlanState): Promise<boolean> {
 
 /** Until nothing is left of the retired shards, or patience has run out. Warnings, where nodes will have to do it later. */
 async function untilRemoved(tenure: Tenure, plan: PlanState): Promise<readonly string[]> {
-  const { removalPatience_ms, silencePatience_ms, purgePoll_ms } = tenure.settings;
-  const begun_ms = tenure.clock.monotonic_ms();
+  const { removalPatienceMs, silencePatienceMs, purgePollMs } = tenure.settings;
+  const begunMs = tenure.clock.monotonicMs();
   let left = retiredOf(tenure, plan);
   for (;;) {
     left = await stillThere(tenure, left);
     if (left.length === 0 || tenure.windingUp(plan.id)) return [];
-    const waited_ms = tenure.clock.monotonic_ms() - begun_ms;
-    const patience_ms = left.some(({ hosting }) => hosting.length > 0) ? removalPatience_ms : silencePatience_ms;
-    if (waited_ms >= patience_ms) return warningsOf(left, waited_ms);
-    await tenure.sleep(purgePoll_ms * 4);
+    const waitedMs = tenure.clock.monotonicMs() - begunMs;
+    const patienceMs = left.some(({ hosting }) => hosting.length > 0) ? removalPatienceMs : silencePatienceMs;
+    if (waitedMs >= patienceMs) return warningsOf(left, waitedMs);
+    await tenure.sleep(purgePollMs * 4);
   }
 }
 
@@ -78,10 +78,10 @@ function retiredOf(tenure: Tenure, plan: PlanState): readonly Retired[] {
 }
 
 async function stillThere(tenure: Tenure, shards: readonly Retired[]): Promise<readonly Retired[]> {
-  const { call_timeout_ms } = tenure.settings;
+  const { callTimeoutMs } = tenure.settings;
   const asked = await Promise.all(
     shards.map(async (retired): Promise<Retired> => {
-      const remains = await tenure.shards.remains(retired.shard, retired.members, call_timeout_ms);
+      const remains = await tenure.shards.remains(retired.shard, retired.members, callTimeoutMs);
       return { ...retired, ...remains };
     }),
   );
@@ -90,15 +90,15 @@ async function stillThere(tenure: Tenure, shards: readonly Retired[]): Promise<r
 }
 
 /** As many as a plan keeps: a thousand shards may be retired at once. */
-function warningsOf(left: readonly Retired[], waited_ms: number): readonly string[] {
-  const warnings = left.map((shard) => warningOf(shard, waited_ms));
+function warningsOf(left: readonly Retired[], waitedMs: number): readonly string[] {
+  const warnings = left.map((shard) => warningOf(shard, waitedMs));
   if (warnings.length <= WARNINGS_MAX) return warnings;
   const told = warnings.slice(0, WARNINGS_MAX - 1);
   return [...told, `the same of ${warnings.length - told.length} more shards`];
 }
 
-function warningOf({ shard, hosting, silent }: Retired, waited_ms: number): string {
+function warningOf({ shard, hosting, silent }: Retired, waitedMs: number): string {
   const nodes = [...hosting, ...silent].join(', ');
-  const waited = `${Math.round(waited_ms / 1000)} s`;
+  const waited = `${Math.round(waitedMs / 1000)} s`;
   return `not confirmed within ${waited} by ${nodes}: that the data of ${shardName(shard)} is gone; nodes that are away remove it when they come back`;
 }

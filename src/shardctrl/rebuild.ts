@@ -19,7 +19,7 @@ export interface RebuildView extends RepairView {
   /** Shards that are about to go: they have given away all of their slots. */
   readonly retiring: readonly GroupId[];
   /** How long the node has been down; null: it is not. */
-  readonly downFor_ms: (node: NodeId) => number | null;
+  readonly downForMs: (node: NodeId) => number | null;
   /** null: not allowed. */
   readonly rebuildAfter_ms: number | null;
 }
@@ -32,17 +32,27 @@ export function rebuildView(seen: {
   readonly plan: Pick<PlanState, 'retiring' | 'status'> | null;
   readonly settings: Pick<ClusterSettings, 'rebuildAfter_ms'>;
   readonly healthy: (node: NodeId) => boolean;
-  readonly downFor_ms: (node: NodeId) => number | null;
+  readonly downForMs: (node: NodeId) => number | null;
   readonly shunned?: ReadonlySet<NodeId>;
 }): RebuildView {
-  const { map, changes, plan, settings, healthy, downFor_ms, shunned = new Set() } = seen;
+  const { map, changes, plan, settings, healthy, downForMs, shunned = new Set() } = seen;
   // A plan may take days: whoever still has slots to lose is like others, and so are all as long as it is paused.
   const hasSlots = (group: GroupId): boolean => map.shards.some(({ id, slots }) => id === group && slots.length > 0);
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
   const retiring = leaving.filter((group) => !hasSlots(group));
   const busy = new Set([...changes.map((change) => change.group), ...retiring]);
-  const { rebuildAfter_ms } = settings;
-  return { map, changes, retiring, busy, calm: plan === null, healthy, downFor_ms, shunned, rebuildAfter_ms };
+  const { rebuildAfter_ms: rebuildAfterMs } = settings;
+  return {
+    map,
+    changes,
+    retiring,
+    busy,
+    calm: plan === null,
+    healthy,
+    downForMs,
+    shunned,
+    rebuildAfter_ms: rebuildAfterMs,
+  };
 }
 
 /** What becomes of a replica whose node is down. */
@@ -72,8 +82,8 @@ export function lostReplicas(seen: RebuildView): LostReplica[] {
   const view = atOneMoment(seen);
   return groupsOf(view.map).flatMap(([group, members]) =>
     nodesOf(members).flatMap((node) => {
-      const downFor_ms = view.downFor_ms(node);
-      return downFor_ms === null ? [] : [{ group, node, outlook: outlookOf(view, group, members, node, downFor_ms) }];
+      const downForMs = view.downForMs(node);
+      return downForMs === null ? [] : [{ group, node, outlook: outlookOf(view, group, members, node, downForMs) }];
     }),
   );
 }
@@ -81,17 +91,11 @@ export function lostReplicas(seen: RebuildView): LostReplica[] {
 const atOneMoment = (view: RebuildView): RebuildView => ({
   ...view,
   healthy: eachOnce(view.healthy),
-  downFor_ms: eachOnce(view.downFor_ms),
+  downForMs: eachOnce(view.downForMs),
 });
 
-function outlookOf(
-  view: RebuildView,
-  group: GroupId,
-  members: GroupMembers,
-  node: NodeId,
-  downFor_ms: number,
-): Outlook {
-  const { map, healthy, rebuildAfter_ms } = view;
+function outlookOf(view: RebuildView, group: GroupId, members: GroupMembers, node: NodeId, downForMs: number): Outlook {
+  const { map, healthy, rebuildAfter_ms: rebuildAfterMs } = view;
   const all = nodesOf(members);
   if (!hasMajority(all, healthy)) {
     return { kind: 'no_majority', there: all.filter(healthy).length, needed: Math.floor(all.length / 2) + 1 };
@@ -101,12 +105,12 @@ function outlookOf(
     return { kind: 'rebuilding', to: newcomersOf(change).map((member) => member.node) };
   }
   if (map.draining.includes(node)) return { kind: 'draining' };
-  if (rebuildAfter_ms === null) return { kind: 'not_allowed' };
+  if (rebuildAfterMs === null) return { kind: 'not_allowed' };
   if (view.retiring.includes(group)) return { kind: 'retiring' };
   if (change !== undefined) return { kind: 'busy', cause: change.cause };
   const to = placeFor(view, members, node);
   if (to === null) return { kind: 'no_place' };
-  return downFor_ms < rebuildAfter_ms ? { kind: 'waiting', rebuildAfter_ms } : { kind: 'due', to };
+  return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfter_ms: rebuildAfterMs } : { kind: 'due', to };
 }
 
 /** What should be rebuilt next; null: nothing. First the groups that would lose their majority first. */

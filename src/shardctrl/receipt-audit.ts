@@ -120,9 +120,9 @@ export class ReceiptAudit {
   }
 
   #order(number: number, { from, to }: PlanMove, receipt: StoredReceipt, say: (detail: string) => void): void {
-    const { freezeIndex, installIndex, revision, freeze_clock_ms } = receipt;
+    const { freezeIndex, installIndex, revision, freeze_clock_ms: freezeClockMs } = receipt;
     const freezes = this.#freezes.get(from) ?? [];
-    freezes.push({ number, index: freezeIndex, revision, clock_ms: freeze_clock_ms });
+    freezes.push({ number, index: freezeIndex, revision, clock_ms: freezeClockMs });
     this.#freezes.set(from, freezes);
     const installs = this.#installs.get(to) ?? new Set();
     if (installs.has(installIndex)) say(`another one was installed at index ${installIndex} of ${shardName(to)}, too`);

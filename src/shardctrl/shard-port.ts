@@ -160,34 +160,34 @@ export type CutOverAnswer =
 
 /** All calls but `remains` and `sound` reject with `ShardUnavailable` after `timeout_ms` without a definite answer. */
 export interface ShardPort {
-  slotCommand(shard: GroupId, command: SlotCommand, timeout_ms: number): Promise<SlotAnswer>;
+  slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotAnswer>;
   /** Resolves when the destination has confirmed all; `refused` where it took a page otherwise. */
-  copy(order: CopyOrder, timeout_ms: number): Promise<CopyAnswer>;
-  cutOver(order: CutOverOrder, timeout_ms: number): Promise<CutOverAnswer>;
+  copy(order: CopyOrder, timeoutMs: number): Promise<CopyAnswer>;
+  cutOver(order: CutOverOrder, timeoutMs: number): Promise<CutOverAnswer>;
   /** Keys and bytes by slot, as of the leader's applied state; slots without data are left out. */
-  slotStats(shard: GroupId, slots: SlotRanges, timeout_ms: number): Promise<readonly SlotStats[]>;
+  slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
   /** True once nothing of these slots is left at the shard: state NONE, no records. */
-  purged(shard: GroupId, slots: SlotRanges, timeout_ms: number): Promise<boolean>;
+  purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean>;
   /** Resolves once the shard has a leader that has committed in its term. */
-  ready(shard: GroupId, timeout_ms: number): Promise<void>;
+  ready(shard: GroupId, timeoutMs: number): Promise<void>;
   /** Resolves once the shard has committed an entry that is made for this. One whose disks are full to the last byte is ready, and does not. */
-  commits(shard: GroupId, timeout_ms: number): Promise<void>;
+  commits(shard: GroupId, timeoutMs: number): Promise<void>;
   /** The same of one that also has room for more data. */
-  takesIn(shard: GroupId, timeout_ms: number): Promise<void>;
+  takesIn(shard: GroupId, timeoutMs: number): Promise<void>;
   /**
    * Gives the space of slots that left `shard` back to the disks of all members that are there. It may take longer than
    * `timeout_ms`: asked again under the same `run`, by whomever, it is the same work, and what is done is not done again.
    */
-  reclaim(shard: GroupId, run: string, timeout_ms: number): Promise<void>;
+  reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void>;
   /** The configuration of a group, the controller's included, as its leader has it. */
-  membership(group: GroupId, timeout_ms: number): Promise<Membership>;
+  membership(group: GroupId, timeoutMs: number): Promise<Membership>;
   /**
    * Asks a group's leader for one step. `begun`: it is in its log, or on its way; that says nothing of its end. `refused`: not
    * possible now, in words: something has changed since `seenAt` (its `confIndex`), a newcomer has not caught up.
    */
-  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeout_ms: number): Promise<StepAnswer>;
+  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<StepAnswer>;
   /** Whether this replica is there, and sound; null: its node does not say. Never rejects. */
-  sound(group: GroupId, member: ShardMember, timeout_ms: number): Promise<boolean | null>;
+  sound(group: GroupId, member: ShardMember, timeoutMs: number): Promise<boolean | null>;
   /** Who of `members` still has data of this retired shard, as far as they answer within `timeout_ms`. Never rejects. */
-  remains(shard: GroupId, members: readonly ShardMember[], timeout_ms: number): Promise<Remains>;
+  remains(shard: GroupId, members: readonly ShardMember[], timeoutMs: number): Promise<Remains>;
 }

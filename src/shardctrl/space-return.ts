@@ -11,9 +11,9 @@ import type { Asker, Patience, Tenure } from './tenure.js';
 interface Returned {
   readonly plan: PlanId;
   /** What had left the source by this plan when its space was given back last. */
-  readonly left_bytes: number;
+  readonly leftBytes: number;
   /** When it is due again; null: it has not been asked yet what the source holds. */
-  readonly due_bytes: number | null;
+  readonly dueBytes: number | null;
 }
 
 export class SpaceReturn {
@@ -40,18 +40,18 @@ export class SpaceReturn {
 
   async #returnIfDue(plan: PlanId, source: GroupId, asker: Asker, patience: Patience): Promise<void> {
     const { settings, shards } = this.#tenure;
-    const left_bytes = this.#leftBy(plan, source);
+    const leftBytes = this.#leftBy(plan, source);
     const before = this.#last.get(source);
-    const last = before?.plan === plan ? before : { plan, left_bytes: 0, due_bytes: null };
-    if (left_bytes - last.left_bytes < settings.spaceLeast_bytes) return;
-    const due_bytes =
-      last.due_bytes ?? last.left_bytes + (await this.#heldBy(source, asker, patience)) * settings.spacePart;
-    this.#last.set(source, { ...last, due_bytes });
-    if (left_bytes < due_bytes) return;
-    const call = (timeout_ms: number): Promise<true> =>
-      shards.reclaim(source, `${plan}/${left_bytes}`, timeout_ms).then(() => true);
-    await this.#tenure.ask(asker, call, patience, settings.reclaim_timeout_ms);
-    this.#last.set(source, { plan, left_bytes, due_bytes: null });
+    const last = before?.plan === plan ? before : { plan, leftBytes: 0, dueBytes: null };
+    if (leftBytes - last.leftBytes < settings.spaceLeastBytes) return;
+    const dueBytes =
+      last.dueBytes ?? last.leftBytes + (await this.#heldBy(source, asker, patience)) * settings.spacePart;
+    this.#last.set(source, { ...last, dueBytes });
+    if (leftBytes < dueBytes) return;
+    const call = (timeoutMs: number): Promise<true> =>
+      shards.reclaim(source, `${plan}/${leftBytes}`, timeoutMs).then(() => true);
+    await this.#tenure.ask(asker, call, patience, settings.reclaimTimeoutMs);
+    this.#last.set(source, { plan, leftBytes, dueBytes: null });
   }
 
   #leftBy(plan: PlanId, source: GroupId): number {
@@ -65,7 +65,7 @@ export class SpaceReturn {
         .state()
         .map()
         ?.shards.find(({ id }) => id === source)?.slots ?? [];
-    const ask = (timeout_ms: number) => this.#tenure.shards.slotStats(source, slots, timeout_ms);
+    const ask = (timeoutMs: number) => this.#tenure.shards.slotStats(source, slots, timeoutMs);
     const stats = (await this.#tenure.ask(asker, ask, patience)) ?? [];
     return stats.reduce((sum, { bytes }) => sum + bytes, 0);
   }

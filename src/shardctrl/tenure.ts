@@ -21,7 +21,7 @@ export interface Asker {
 
 export interface Patience {
   /** Monotonic; null: as long as it takes. */
-  readonly until_ms: number | null;
+  readonly untilMs: number | null;
   /** Looked at between attempts, and whenever the controller's state changes. */
   readonly enough: () => boolean;
 }
@@ -30,7 +30,7 @@ export interface Patience {
 const CALL_MS_MAX = 16_000;
 
 const NEVER = (): boolean => false;
-export const FOREVER: Patience = { until_ms: null, enough: NEVER };
+export const FOREVER: Patience = { untilMs: null, enough: NEVER };
 
 export interface TenureParts {
   readonly clock: Clock;
@@ -73,10 +73,10 @@ export class Tenure {
   }
 
   /** Never resolves if the tenure ends before. */
-  sleep(delay_ms: number): Promise<void> {
+  sleep(delayMs: number): Promise<void> {
     this.check();
     return new Promise((resolve) => {
-      const timer = this.clock.after(delay_ms, () => {
+      const timer = this.clock.after(delayMs, () => {
         this.#timers.delete(timer);
         resolve();
       });
@@ -85,9 +85,9 @@ export class Tenure {
   }
 
   /** Waiting time before attempt `attempt` + 1. */
-  backOff_ms(attempt: number): number {
-    const { backOffFirst_ms, backOffLast_ms } = this.settings;
-    return Math.min(backOffLast_ms, backOffFirst_ms * 2 ** Math.min(attempt - 1, 30));
+  backOffMs(attempt: number): number {
+    const { backOffFirstMs, backOffLastMs } = this.settings;
+    return Math.min(backOffLastMs, backOffFirstMs * 2 ** Math.min(attempt - 1, 30));
   }
 
   /** Until it is applied: a command may well be in the log twice then. */
@@ -97,7 +97,7 @@ export class Tenure {
       const proposed = await this.controller.propose(command);
       this.check();
       if (proposed.kind === 'applied') return proposed.result;
-      await this.sleep(this.backOff_ms(attempt));
+      await this.sleep(this.backOffMs(attempt));
     }
   }
 
@@ -108,23 +108,23 @@ export class Tenure {
    */
   async ask<T>(
     asker: Asker,
-    call: (timeout_ms: number) => Promise<T>,
+    call: (timeoutMs: number) => Promise<T>,
     patience: Patience = FOREVER,
-    timeout_ms: number = this.settings.call_timeout_ms,
+    timeoutMs: number = this.settings.callTimeoutMs,
   ): Promise<T | null> {
     for (let attempt = 1; ; attempt++) {
       this.check();
-      const left_ms = this.#left_ms(patience);
-      if (left_ms <= 0 || patience.enough()) return null;
-      const patient_ms = Math.max(timeout_ms, Math.min(CALL_MS_MAX, timeout_ms * 2 ** (attempt - 1)));
-      const limit_ms = Math.min(patient_ms, left_ms);
-      const answer = await this.#once(() => call(limit_ms), patience.enough);
+      const leftMs = this.#leftMs(patience);
+      if (leftMs <= 0 || patience.enough()) return null;
+      const patientMs = Math.max(timeoutMs, Math.min(CALL_MS_MAX, timeoutMs * 2 ** (attempt - 1)));
+      const limitMs = Math.min(patientMs, leftMs);
+      const answer = await this.#once(() => call(limitMs), patience.enough);
       this.check();
       if (answer === 'enough') return null;
       // A call that was cut short tells nothing of the shard: it may only be late for a pause of some milliseconds.
-      if (answer !== null || 2 * limit_ms >= this.settings.call_timeout_ms) asker.stalled(answer === null);
+      if (answer !== null || 2 * limitMs >= this.settings.callTimeoutMs) asker.stalled(answer === null);
       if (answer !== null) return answer.value;
-      await this.sleep(Math.max(0, Math.min(this.backOff_ms(attempt), this.#left_ms(patience))));
+      await this.sleep(Math.max(0, Math.min(this.backOffMs(attempt), this.#leftMs(patience))));
     }
   }
 
@@ -148,8 +148,8 @@ export class Tenure {
     }
   }
 
-  #left_ms(patience: Patience): number {
-    return patience.until_ms === null ? Number.POSITIVE_INFINITY : patience.until_ms - this.clock.monotonic_ms();
+  #leftMs(patience: Patience): number {
+    return patience.untilMs === null ? Number.POSITIVE_INFINITY : patience.untilMs - this.clock.monotonicMs();
   }
 
   /** The plan, if it still runs. */

@@ -34,8 +34,8 @@ function serve(): void {
 
 export interface BareLoad {
   readonly connections: number;
-  readonly warmup_ms: number;
-  readonly duration_ms: number;
+  readonly warmupMs: number;
+  readonly durationMs: number;
   readonly request: (connection: number) => Buffer;
 }
 

@@ -13,7 +13,7 @@ import type { EngineOp, StateEngine } from '../../src/raft/index.js';
 const BATCH_OPS = 64;
 const VALUE_BYTES = 100;
 const KEYS = 200_000;
-const case_ms = Number(process.argv[2] ?? '5') * 1000;
+const caseMs = Number(process.argv[2] ?? '5') * 1000;
 
 let state = 1;
 function below(limit: number): number {
@@ -39,18 +39,18 @@ async function measure(
 ): Promise<void> {
   const cpu = process.cpuUsage();
   const loop = performance.eventLoopUtilization();
-  const begin_ms = performance.now();
+  const beginMs = performance.now();
   let rounds = 0;
-  while (performance.now() - begin_ms < case_ms) {
+  while (performance.now() - beginMs < caseMs) {
     for (let i = 0; i < 50; i++) await step(rounds++);
   }
-  const took_ms = performance.now() - begin_ms;
-  const busy_ms = performance.eventLoopUtilization(loop).active;
+  const tookMs = performance.now() - beginMs;
+  const busyMs = performance.eventLoopUtilization(loop).active;
   const { user, system } = process.cpuUsage(cpu);
   const operations = rounds * unit;
   const per = (us: number): string => (us / operations).toFixed(2).padStart(7);
   console.log(
-    `${title.padEnd(34)} ${((operations / took_ms) * 1000).toFixed(0).padStart(9)}/s   loop ${per(busy_ms * 1000)} µs   CPU ${per(user + system)} µs   each`,
+    `${title.padEnd(34)} ${((operations / tookMs) * 1000).toFixed(0).padStart(9)}/s   loop ${per(busyMs * 1000)} µs   CPU ${per(user + system)} µs   each`,
   );
 }
 
@@ -83,16 +83,16 @@ async function main(): Promise<void> {
     Promise.all([0, 1, 2, 3].map((i) => engine.write(batches[(4 * n + i) % 1000]!))),
   );
   await measure('write of 1 op', 1, (n) => engine.write([batches[n % 1000]![n % BATCH_OPS]!]));
-  const flush_ms = performance.now();
+  const flushMs = performance.now();
   await engine.flush();
-  console.log(`flush ${(performance.now() - flush_ms).toFixed(1)} ms`);
+  console.log(`flush ${(performance.now() - flushMs).toFixed(1)} ms`);
   await measureReads(engine);
   const size = await engine.sizeBytes();
   await engine.close();
-  const open_ms = performance.now();
+  const openMs = performance.now();
   await (await engines.open('bench')).close();
   console.log(
-    `open, check, close: ${(performance.now() - open_ms).toFixed(0)} ms for ${(size / 2 ** 20).toFixed(1)} MiB`,
+    `open, check, close: ${(performance.now() - openMs).toFixed(0)} ms for ${(size / 2 ** 20).toFixed(1)} MiB`,
   );
   console.log(`resident ${(process.memoryUsage().rss / 2 ** 20).toFixed(0)} MiB`);
   rmSync(directory, { recursive: true });

@@ -25,7 +25,7 @@ export async function runEtcd(
   binary: string,
   method: 'PUT' | 'GET',
   connections: number,
-  duration_ms: number,
+  durationMs: number,
   value: Buffer,
 ): Promise<LoadResult> {
   const dir = mkdtempSync(join(tmpdir(), 'quorate-etcd-'));
@@ -38,9 +38,9 @@ export async function runEtcd(
     });
     const target = (connection: number): Target => targets[connection % targets.length]!;
     const put = requests('/v3/kv/put', (key) => ({ key: base64(key), value: value.toString('base64') }));
-    await runLoad({ connections: 32, warmup_ms: 0, duration_ms: 3_000, target, request: put });
+    await runLoad({ connections: 32, warmupMs: 0, durationMs: 3_000, target, request: put });
     const request = method === 'PUT' ? put : requests('/v3/kv/range', (key) => ({ key: base64(key) }));
-    return await runLoad({ connections, warmup_ms: 1_500, duration_ms, target, request });
+    return await runLoad({ connections, warmupMs: 1_500, durationMs, target, request });
   } finally {
     await Promise.all(processes.map(ended));
     rmSync(dir, { recursive: true, force: true });

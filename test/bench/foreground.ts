@@ -9,7 +9,7 @@ const VALUE = Buffer.alloc(100, 'v');
 const FILLERS = 64;
 
 /** All but for how long. */
-export type Foreground = Omit<LoadOptions, 'duration_ms'>;
+export type Foreground = Omit<LoadOptions, 'durationMs'>;
 
 const path = (i: number): string => `/v1/kv/bench/${i.toString(36)}`;
 
@@ -33,7 +33,7 @@ export async function fillForeground(cluster: LocalCluster, keys: number): Promi
     if (i >= keys && through.add(connection).size === FILLERS) done();
     return putOf(target(connection), path(i % keys));
   };
-  const { errors } = await runLoad({ connections: FILLERS, warmup_ms: 0, duration_ms: 0, target, request }, over);
+  const { errors } = await runLoad({ connections: FILLERS, warmupMs: 0, durationMs: 0, target, request }, over);
   if (errors > 0) throw new Error(`${errors} of ${keys} keys were not taken`);
 }
 
@@ -56,19 +56,19 @@ export function foregroundOn(cluster: LocalCluster, keys: number, clients: numbe
     if (Math.random() < 0.5) return Buffer.from(`GET ${key} HTTP/1.1\r\nHost: ${host}:${port}\r\n\r\n`);
     return putOf({ host, port }, key);
   };
-  return { connections: clients, warmup_ms: 1_000, target, request };
+  return { connections: clients, warmupMs: 1_000, target, request };
 }
 
 /** What the clients reach at most, measured the second time round; and themselves at a share of that. */
 export async function atShareOfPeak(
   load: Foreground,
   share: number,
-  duration_ms: number,
+  durationMs: number,
 ): Promise<{ readonly peak: LoadResult; readonly paced: Foreground }> {
-  await runLoad({ ...load, duration_ms });
-  const peak = await runLoad({ ...load, duration_ms });
-  return { peak, paced: { ...load, interval_ms: (1000 * load.connections) / (share * peak.perSecond) } };
+  await runLoad({ ...load, durationMs });
+  const peak = await runLoad({ ...load, durationMs });
+  return { peak, paced: { ...load, intervalMs: (1000 * load.connections) / (share * peak.perSecond) } };
 }
 
-export const resultRow = (what: string, { perSecond, p50_ms, p99_ms, p999_ms, max_ms, errors }: LoadResult): string =>
-  `${what.padEnd(14)}${String(perSecond).padStart(7)}/s   p50 ${p50_ms.toFixed(1)} ms   p99 ${p99_ms.toFixed(1)} ms   p99.9 ${p999_ms.toFixed(1)} ms   max ${max_ms.toFixed(0)} ms   failed ${errors}`;
+export const resultRow = (what: string, { perSecond, p50Ms, p99Ms, p999Ms, maxMs, errors }: LoadResult): string =>
+  `${what.padEnd(14)}${String(perSecond).padStart(7)}/s   p50 ${p50Ms.toFixed(1)} ms   p99 ${p99Ms.toFixed(1)} ms   p99.9 ${p999Ms.toFixed(1)} ms   max ${maxMs.toFixed(0)} ms   failed ${errors}`;

@@ -25,7 +25,7 @@ function constantKv(): KvService {
     contentType: 'application/octet-stream',
     revision: 123_456,
     version: 3,
-    expiresIn_ms: null,
+    expiresInMs: null,
     shard: 's1',
   };
   const stored: KvOutcome = { kind: 'stored', created: false, revision: 123_457, version: 4, shard: 's1' };
@@ -107,7 +107,7 @@ const CASES: readonly Case[] = [
 const MARK = Buffer.from('HTTP/1.1 200');
 
 /** Keeps `depth` requests open on each connection; returns how many were answered. */
-async function load(port: number, one: Case, duration_ms: number): Promise<number> {
+async function load(port: number, one: Case, durationMs: number): Promise<number> {
   const request = Buffer.from(one.request);
   let answered = 0;
   const sockets = Array.from({ length: one.connections }, () => {
@@ -131,7 +131,7 @@ async function load(port: number, one: Case, duration_ms: number): Promise<numbe
     socket.write(Buffer.concat(Array<Buffer>(one.depth).fill(request)));
     return socket;
   });
-  await new Promise((resolve) => setTimeout(resolve, duration_ms));
+  await new Promise((resolve) => setTimeout(resolve, durationMs));
   for (const socket of sockets) socket.destroy();
   return answered;
 }
@@ -145,14 +145,14 @@ async function measure(one: Case, seconds: number): Promise<void> {
     return used.user + used.system;
   };
   await load(port, one, 1_000);
-  const before_us = await cpu();
-  const began_ms = performance.now();
+  const beforeUs = await cpu();
+  const beganMs = performance.now();
   const answered = await load(port, one, seconds * 1_000);
-  const took_ms = performance.now() - began_ms;
-  const each_us = ((await cpu()) - before_us) / answered;
-  const rate = Math.round((answered / took_ms) * 1_000);
+  const tookMs = performance.now() - beganMs;
+  const eachUs = ((await cpu()) - beforeUs) / answered;
+  const rate = Math.round((answered / tookMs) * 1_000);
   console.log(
-    `${one.name.padEnd(30)} ${String(rate).padStart(7)} /s   ${each_us.toFixed(1).padStart(5)} µs CPU a request   ${String(Math.round(1e6 / each_us)).padStart(7)} /s per core`,
+    `${one.name.padEnd(30)} ${String(rate).padStart(7)} /s   ${eachUs.toFixed(1).padStart(5)} µs CPU a request   ${String(Math.round(1e6 / eachUs)).padStart(7)} /s per core`,
   );
   child.disconnect();
 }

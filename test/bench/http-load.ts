@@ -12,23 +12,23 @@ export interface Target {
 
 export interface LoadOptions {
   readonly connections: number;
-  readonly warmup_ms: number;
-  readonly duration_ms: number;
+  readonly warmupMs: number;
+  readonly durationMs: number;
   /** The i-th connection's target. */
   readonly target: (connection: number) => Target;
   /** The next request of the i-th connection, whole. */
   readonly request: (connection: number) => Buffer;
   /** No connection sends more often than this. Default: as soon as it has its answer. */
-  readonly interval_ms?: number;
+  readonly intervalMs?: number;
 }
 
 export interface LoadResult {
   readonly requests: number;
   readonly perSecond: number;
-  readonly p50_ms: number;
-  readonly p99_ms: number;
-  readonly p999_ms: number;
-  readonly max_ms: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  readonly p999Ms: number;
+  readonly maxMs: number;
   /** Answers by status class other than 2xx, and broken connections. */
   readonly errors: number;
 }
@@ -44,12 +44,12 @@ class Connection {
   readonly #socket: Socket;
   readonly #options: LoadOptions;
   readonly #index: number;
-  readonly #record: (latency_us: number, ok: boolean) => void;
+  readonly #record: (latencyUs: number, ok: boolean) => void;
   #buffer: Buffer | null = null;
   #sentAt = 0;
   stopped = false;
 
-  constructor(options: LoadOptions, index: number, record: (latency_us: number, ok: boolean) => void) {
+  constructor(options: LoadOptions, index: number, record: (latencyUs: number, ok: boolean) => void) {
     this.#options = options;
     this.#index = index;
     this.#record = record;
@@ -89,10 +89,10 @@ class Connection {
     }
     if (bytes.length < headerEnd + 4 + length) return false;
     this.#buffer = null;
-    const took_ms = performance.now() - this.#sentAt;
-    this.#record(took_ms * 1000, bytes[9] === 50);
-    const rest_ms = (this.#options.interval_ms ?? 0) - took_ms;
-    if (rest_ms > 0) setTimeout(() => this.#send(), rest_ms);
+    const tookMs = performance.now() - this.#sentAt;
+    this.#record(tookMs * 1000, bytes[9] === 50);
+    const restMs = (this.#options.intervalMs ?? 0) - tookMs;
+    if (restMs > 0) setTimeout(() => this.#send(), restMs);
     else this.#send();
     return true;
   }
@@ -103,7 +103,7 @@ class Connection {
   }
 }
 
-/** Runs for `duration_ms`, or until `over` resolves. */
+/** Runs for `durationMs`, or until `over` resolves. */
 export async function runLoad(options: LoadOptions, over?: Promise<unknown>): Promise<LoadResult> {
   const histogram: Histogram = build({
     lowestDiscernibleValue: 1,
@@ -113,29 +113,29 @@ export async function runLoad(options: LoadOptions, over?: Promise<unknown>): Pr
   let measuring = false;
   let requests = 0;
   let errors = 0;
-  const record = (latency_us: number, ok: boolean): void => {
+  const record = (latencyUs: number, ok: boolean): void => {
     if (!measuring) return;
     if (!ok) errors++;
     else {
       requests++;
-      histogram.recordValue(Math.max(1, Math.round(latency_us)));
+      histogram.recordValue(Math.max(1, Math.round(latencyUs)));
     }
   };
   const connections = Array.from({ length: options.connections }, (_, i) => new Connection(options, i, record));
-  await pause(options.warmup_ms);
+  await pause(options.warmupMs);
   measuring = true;
   const from = performance.now();
-  await (over ?? pause(options.duration_ms));
+  await (over ?? pause(options.durationMs));
   measuring = false;
-  const elapsed_s = (performance.now() - from) / 1000;
+  const elapsedSeconds = (performance.now() - from) / 1000;
   for (const connection of connections) connection.close();
   return {
     requests,
-    perSecond: Math.round(requests / elapsed_s),
-    p50_ms: histogram.getValueAtPercentile(50) / 1000,
-    p99_ms: histogram.getValueAtPercentile(99) / 1000,
-    p999_ms: histogram.getValueAtPercentile(99.9) / 1000,
-    max_ms: histogram.maxValue / 1000,
+    perSecond: Math.round(requests / elapsedSeconds),
+    p50Ms: histogram.getValueAtPercentile(50) / 1000,
+    p99Ms: histogram.getValueAtPercentile(99) / 1000,
+    p999Ms: histogram.getValueAtPercentile(99.9) / 1000,
+    maxMs: histogram.maxValue / 1000,
     errors,
   };
 }

@@ -35,16 +35,16 @@ const placeOf = ({ epoch, controller, shards }: ClusterView): string =>
 /** Resolves once nothing has changed for a while. */
 async function whenSettled(cluster: LocalCluster): Promise<ClusterView> {
   let place = '';
-  let since_ms = 0;
+  let sinceMs = 0;
   return until('nothing to change any more', SETTLE_MS, async () => {
     await sleep(LOOK_EVERY_MS);
     const view = await cluster.clusterView();
-    const now_ms = performance.now();
+    const nowMs = performance.now();
     if (!isWell(view) || placeOf(view) !== place) {
       place = placeOf(view);
-      since_ms = now_ms;
+      sinceMs = nowMs;
     }
-    return now_ms - since_ms >= UNCHANGED_MS ? view : null;
+    return nowMs - sinceMs >= UNCHANGED_MS ? view : null;
   });
 }
 
@@ -59,9 +59,9 @@ try {
   console.log(row(['node', 'leads', 'of a core', 'resident', 'own']));
   for (const [i, { id }] of cluster.nodes.entries()) {
     const leads = shards.filter(({ leader }) => leader === id).length;
-    const { resident_bytes, own_bytes } = memoryOf(pids[i]!);
+    const { residentBytes, ownBytes } = memoryOf(pids[i]!);
     const share = `${(100 * shares[i]!).toFixed(2)} %`;
-    console.log(row([id, String(leads), share, mib(resident_bytes), mib(own_bytes)]));
+    console.log(row([id, String(leads), share, mib(residentBytes), mib(ownBytes)]));
   }
   const busy = cluster.nodes.filter((_, i) => shares[i]! >= LIMIT).map(({ id }) => id);
   const limit = `${100 * LIMIT} % of a core`;

@@ -19,8 +19,8 @@ function measure(title: string, one: (i: number) => void): void {
   const begun = process.cpuUsage();
   for (let round = 0; round < ROUNDS; round++) for (let i = 0; i < KEYS; i++) one(i);
   const { user, system } = process.cpuUsage(begun);
-  const each_ns = ((user + system) * 1e3) / (ROUNDS * KEYS);
-  console.log(`${title.padEnd(40)} ${each_ns.toFixed(1).padStart(8)} ns each`);
+  const eachNs = ((user + system) * 1e3) / (ROUNDS * KEYS);
+  console.log(`${title.padEnd(40)} ${eachNs.toFixed(1).padStart(8)} ns each`);
 }
 
 measure('nothing', (i) => {
@@ -37,8 +37,8 @@ measure('slotOfKey', (i) => {
   sum += slotOfKey(keys[i]!);
 });
 
-const begin_ms = performance.now();
+const beginMs = performance.now();
 const told = meter.slots().length + meter.keys().keys.length;
-console.log(`a report of ${told} slots and keys: ${(performance.now() - begin_ms).toFixed(2)} ms`);
+console.log(`a report of ${told} slots and keys: ${(performance.now() - beginMs).toFixed(2)} ms`);
 meter.close();
 if (sum === 0) throw new Error('nothing was counted');

@@ -15,8 +15,8 @@ interface Result {
   readonly groups: number;
   readonly perSecond: number;
   readonly syncsPerSecond: number;
-  readonly p50_ms: number;
-  readonly p99_ms: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
   readonly cpuMicrosPerAppend: number;
 }
 
@@ -48,16 +48,16 @@ async function measure(
     }
   };
   await Promise.all(Array.from({ length: appenders }, (_, i) => run(i % groups)));
-  const elapsed_s = (performance.now() - start) / 1000;
+  const elapsedSeconds = (performance.now() - start) / 1000;
   const cpu = process.cpuUsage(before.cpu);
   waits.sort((a, b) => a - b);
   return {
     appenders,
     groups,
-    perSecond: Math.round(waits.length / elapsed_s),
-    syncsPerSecond: Math.round((log.stats().syncs - before.syncs) / elapsed_s),
-    p50_ms: Number(waits[waits.length >> 1]!.toFixed(3)),
-    p99_ms: Number(waits[Math.floor(waits.length * 0.99)]!.toFixed(3)),
+    perSecond: Math.round(waits.length / elapsedSeconds),
+    syncsPerSecond: Math.round((log.stats().syncs - before.syncs) / elapsedSeconds),
+    p50Ms: Number(waits[waits.length >> 1]!.toFixed(3)),
+    p99Ms: Number(waits[Math.floor(waits.length * 0.99)]!.toFixed(3)),
     cpuMicrosPerAppend: Number(((cpu.user + cpu.system) / waits.length).toFixed(1)),
   };
 }

@@ -33,7 +33,7 @@ const flags = readFlags(
     spread: { type: 'boolean', default: false, describe: 'clients know no leaders: any node is asked for any key' },
   },
 );
-const duration_ms = flags.seconds * 1000;
+const durationMs = flags.seconds * 1000;
 const counts = flags.connections;
 
 /** Like the TypeScript client: each key goes to the node that leads its shard (or, with --spread, to any). */
@@ -98,7 +98,7 @@ function print(
   const ratio =
     baseline === null ? '' : `   ${(result.perSecond / baseline.perSecond).toFixed(2)}x etcd (${baseline.perSecond}/s)`;
   console.log(
-    `${name.padEnd(5)}${cell(connections, 6)}${cell(result.perSecond, 10)}/s   p50${cell(result.p50_ms.toFixed(2), 8)} ms   p99${cell(result.p99_ms.toFixed(2), 8)} ms   p99.9${cell(result.p999_ms.toFixed(2), 8)} ms   errors ${result.errors}   ${ofBare}${ratio}`,
+    `${name.padEnd(5)}${cell(connections, 6)}${cell(result.perSecond, 10)}/s   p50${cell(result.p50Ms.toFixed(2), 8)} ms   p99${cell(result.p99Ms.toFixed(2), 8)} ms   p99.9${cell(result.p999Ms.toFixed(2), 8)} ms   errors ${result.errors}   ${ofBare}${ratio}`,
   );
 }
 
@@ -114,15 +114,15 @@ try {
   const target = (connection: number): Target => routes[connection % routes.length]!.target;
   await fill(routes);
   for (const method of ['PUT', 'GET'] as const) {
-    const heat = { connections: 64, warmup_ms: 0, duration_ms: HEAT_MS, request: requestsOf(routes, method) };
+    const heat = { connections: 64, warmupMs: 0, durationMs: HEAT_MS, request: requestsOf(routes, method) };
     await runLoad({ ...heat, target });
-    await bare.run({ ...heat, duration_ms: HEAT_MS / 2 });
+    await bare.run({ ...heat, durationMs: HEAT_MS / 2 });
     for (const connections of counts) {
       const request = requestsOf(routes, method);
-      const load = { connections, warmup_ms: 1_500, duration_ms, request };
+      const load = { connections, warmupMs: 1_500, durationMs, request };
       const result = await runLoad({ ...load, target });
       const floor = await bare.run(load);
-      const baseline = etcd === null ? null : await runEtcd(etcd, method, connections, duration_ms, VALUE);
+      const baseline = etcd === null ? null : await runEtcd(etcd, method, connections, durationMs, VALUE);
       print(method, connections, result, floor, baseline);
     }
   }

@@ -84,14 +84,14 @@ async function measure(source: StateEngine, destination: StateEngine): Promise<v
     { name: 'delete', times: REPLICAS, work: () => write(source, deletes) },
     { name: 'reclaim', times: REPLICAS, work: () => reclaim(source) },
   ];
-  let all_us = 0;
+  let allUs = 0;
   for (const { name, times, work } of steps) {
-    const each_us = (await cpuOf(work)) / moved;
-    console.log(`${name.padEnd(8)}${each_us.toFixed(1).padStart(6)} µs a key, ${times} times`);
-    all_us += times * each_us;
+    const eachUs = (await cpuOf(work)) / moved;
+    console.log(`${name.padEnd(8)}${eachUs.toFixed(1).padStart(6)} µs a key, ${times} times`);
+    allUs += times * eachUs;
   }
   const cores = availableParallelism();
-  console.log(`${all_us.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / all_us)} keys/s at most (cores: ${cores})`);
+  console.log(`${allUs.toFixed(0)} µs in all: ${Math.round((cores * 1e6) / allUs)} keys/s at most (cores: ${cores})`);
 }
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-'));

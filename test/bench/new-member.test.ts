@@ -21,11 +21,11 @@ afterAll(() => cluster.close());
 
 describe('a new member of a shard that holds data', () => {
   it('is sent all of it while clients go on: no request fails, and it has what the others have', async () => {
-    const load = { ...foregroundOn(cluster, KEYS, CLIENTS), interval_ms: 20, warmup_ms: 0, duration_ms: 0 };
+    const load = { ...foregroundOn(cluster, KEYS, CLIENTS), intervalMs: 20, warmupMs: 0, durationMs: 0 };
     await joined(cluster, 'n4');
     const arrival = addMember(cluster, 'n4', 60_000);
     const clients = await runLoad(load, arrival);
-    note('a new member', { ...(await arrival), requests: clients.requests, p99_ms: clients.p99_ms });
+    note('a new member', { ...(await arrival), requests: clients.requests, p99Ms: clients.p99Ms });
     expect(clients.errors).toBe(0);
     expect(clients.requests).toBeGreaterThan(0);
     const verified = await runCli(['verify', '--mib-per-s', '64', '--watch', '--endpoints', cluster.endpoints.join()]);

@@ -20,7 +20,7 @@ export interface Data {
 
 /** Values that nothing compresses; resolves once all members have written all of them. */
 export async function fillWithData(cluster: LocalCluster, { mib, valueBytes }: Data): Promise<void> {
-  const client = new QuorateClient({ endpoints: cluster.endpoints, timeout_ms: WRITE_MS });
+  const client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: WRITE_MS });
   const count = Math.ceil((mib * MIB) / valueBytes);
   let next = 0;
   const writer = async (): Promise<void> => {
@@ -49,31 +49,31 @@ export async function joined(cluster: LocalCluster, id: string): Promise<LocalNo
 
 export interface Arrival extends Stream {
   /** From the order until the node is a voting member. */
-  readonly member_ms: number;
+  readonly memberMs: number;
 }
 
 interface Stream {
   readonly sender: string;
   /** From the first frame to the last acknowledgement. */
-  readonly stream_ms: number;
+  readonly streamMs: number;
   /** How often one was begun: more than once where one was broken off. */
   readonly streams: number;
 }
 
 /** Makes the node a member of the shard, and resolves once it is one. */
-export async function addMember(cluster: LocalCluster, id: string, limit_ms: number): Promise<Arrival> {
+export async function addMember(cluster: LocalCluster, id: string, limitMs: number): Promise<Arrival> {
   const client = new QuorateClient({ endpoints: cluster.endpoints });
-  const ordered_ms = Date.now();
+  const orderedMs = Date.now();
   try {
     await client.changeMembers(SHARD.name, { add: [id] });
-    await until(`${id} to be a member of ${SHARD.name}`, limit_ms, async () => {
+    await until(`${id} to be a member of ${SHARD.name}`, limitMs, async () => {
       const { members, joining, waits_for } = await client.members(SHARD.name);
       return members.includes(id) && joining.length === 0 && waits_for === null;
     });
   } finally {
     client.close();
   }
-  return { ...streamTo(cluster, id, ordered_ms), member_ms: Date.now() - ordered_ms };
+  return { ...streamTo(cluster, id, orderedMs), memberMs: Date.now() - orderedMs };
 }
 
 interface LogLine {
@@ -90,14 +90,14 @@ const linesOf = (log: string): readonly LogLine[] =>
     .filter((line) => /^\{.*\}$/.test(line))
     .map((line) => JSON.parse(line) as LogLine);
 
-function streamTo(cluster: LocalCluster, id: string, since_ms: number): Stream {
+function streamTo(cluster: LocalCluster, id: string, sinceMs: number): Stream {
   const lines = cluster.nodes
     .flatMap((node) => linesOf(cluster.logOf(node)))
-    .filter(({ group, time }) => group === SHARD.group && time >= since_ms)
+    .filter(({ group, time }) => group === SHARD.group && time >= sinceMs)
     .sort((a, b) => a.time - b.time);
   const begun = lines.filter(({ msg }) => msg.startsWith('sending a snapshot ') && msg.endsWith(` to ${id}`));
   const ended = lines.find(({ msg }) => msg === `snapshot to ${id}: received whole`);
   const began = begun.findLast(({ node, time }) => node === ended?.node && time <= ended.time);
   if (ended === undefined || began === undefined) throw new Error(`${id} has become a member without a snapshot`);
-  return { sender: ended.node, stream_ms: ended.time - began.time, streams: begun.length };
+  return { sender: ended.node, streamMs: ended.time - began.time, streams: begun.length };
 }

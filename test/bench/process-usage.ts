@@ -11,9 +11,9 @@ const LOOK_EVERY_MS = 100;
 
 export interface Memory {
   /** All pages that are in memory, also those of mapped files: the kernel takes these back where it needs the room. */
-  readonly resident_bytes: number;
+  readonly residentBytes: number;
   /** Without those of files: what nobody can take back. */
-  readonly own_bytes: number;
+  readonly ownBytes: number;
 }
 
 export function pidOf(node: LocalNode): number {
@@ -23,7 +23,7 @@ export function pidOf(node: LocalNode): number {
 }
 
 /** Of all its threads, in the kernel and outside, since it began. */
-function cpuTime_ms(pid: number): number {
+function cpuTimeMs(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // The program's name stands in brackets, and may hold anything.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
@@ -31,12 +31,12 @@ function cpuTime_ms(pid: number): number {
 }
 
 /** Of one core, from now on for so long. */
-export async function cpuShares(pids: readonly number[], duration_ms: number): Promise<number[]> {
-  const before_ms = pids.map(cpuTime_ms);
-  const began_ms = performance.now();
-  await sleep(duration_ms);
-  const took_ms = performance.now() - began_ms;
-  return pids.map((pid, i) => (cpuTime_ms(pid) - before_ms[i]!) / took_ms);
+export async function cpuShares(pids: readonly number[], durationMs: number): Promise<number[]> {
+  const beforeMs = pids.map(cpuTimeMs);
+  const beganMs = performance.now();
+  await sleep(durationMs);
+  const tookMs = performance.now() - beganMs;
+  return pids.map((pid, i) => (cpuTimeMs(pid) - beforeMs[i]!) / tookMs);
 }
 
 function statusOf(pid: number): (field: string) => number {
@@ -46,7 +46,7 @@ function statusOf(pid: number): (field: string) => number {
 
 export function memoryOf(pid: number): Memory {
   const bytes = statusOf(pid);
-  return { resident_bytes: bytes('VmRSS'), own_bytes: bytes('RssAnon') };
+  return { residentBytes: bytes('VmRSS'), ownBytes: bytes('RssAnon') };
 }
 
 /**
@@ -75,8 +75,8 @@ export async function watchMemory<T>(
 function highest(peak: Memory, pid: number): Memory {
   const bytes = statusOf(pid);
   return {
-    resident_bytes: Math.max(peak.resident_bytes, bytes('VmHWM')),
-    own_bytes: Math.max(peak.own_bytes, bytes('RssAnon')),
+    residentBytes: Math.max(peak.residentBytes, bytes('VmHWM')),
+    ownBytes: Math.max(peak.ownBytes, bytes('RssAnon')),
   };
 }
 

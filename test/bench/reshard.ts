@@ -66,7 +66,7 @@ async function receiptsOf(cluster: LocalCluster, id: string): Promise<readonly R
 }
 
 function pauseRow(receipts: readonly ReceiptView[]): string {
-  const pauses = receipts.map(({ pause_ms }) => pause_ms ?? 0).sort((a, b) => a - b);
+  const pauses = receipts.map(({ pause_ms: pauseMs }) => pauseMs ?? 0).sort((a, b) => a - b);
   const at = (share: number): string => (pauses[Math.ceil(pauses.length * share) - 1] ?? 0).toFixed(0);
   return `${pauses.length} pauses: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, longest ${at(1)} ms`;
 }
@@ -76,11 +76,11 @@ async function grown(cluster: LocalCluster, shards: number, load: LoadOptions | 
   const plan = reshard(cluster, shards);
   const result = load === null ? null : await runLoad(load, plan);
   const { id, state, reason, moves } = await plan;
-  const took_s = (performance.now() - began) / 1000;
+  const tookSeconds = (performance.now() - began) / 1000;
   const keys = moves.reduce((sum, move) => sum + (move.keys ?? 0), 0);
   if (result !== null) console.log(resultRow(`to ${shards} shards`, result));
   const ended = `${state}${reason === undefined ? '' : `: ${reason}`}`;
-  const speed = `${keys} keys in ${took_s.toFixed(1)} s, ${Math.round(keys / took_s)}/s`;
+  const speed = `${keys} keys in ${tookSeconds.toFixed(1)} s, ${Math.round(keys / tookSeconds)}/s`;
   console.log(`  to ${shards}: ${ended}   ${speed}   ${pauseRow(await receiptsOf(cluster, id))}`);
   return result;
 }
@@ -92,13 +92,13 @@ async function run(cluster: LocalCluster): Promise<void> {
   }
   const { peak, paced } = await atShareOfPeak(foregroundOn(cluster, KEYS, CLIENTS), SHARE, PEAK_MS);
   console.log(resultRow('peak', peak));
-  const before = await runLoad({ ...paced, duration_ms: BASE_MS });
+  const before = await runLoad({ ...paced, durationMs: BASE_MS });
   console.log(resultRow(`${SHARE} of it`, before));
   for (const shards of [4, 2]) {
-    const during = await grown(cluster, shards, { ...paced, warmup_ms: 0, duration_ms: 0 });
-    const after = await runLoad({ ...paced, duration_ms: BASE_MS });
+    const during = await grown(cluster, shards, { ...paced, warmupMs: 0, durationMs: 0 });
+    const after = await runLoad({ ...paced, durationMs: BASE_MS });
     console.log(resultRow(`${shards} at rest`, after));
-    const times = ({ p99_ms }: LoadResult): string => `${((during?.p99_ms ?? 0) / p99_ms).toFixed(1)}x`;
+    const times = ({ p99Ms }: LoadResult): string => `${((during?.p99Ms ?? 0) / p99Ms).toFixed(1)}x`;
     console.log(`  p99 ${times(before)} of that before any reshard, ${times(after)} of that after this one`);
   }
 }

@@ -16,18 +16,18 @@ const START_MS = 60_000;
 
 const listens = (node: LocalNode): Promise<boolean> =>
   until(`${node.id} to listen`, START_MS, async () => (await fetch(`${node.http}/livez`)).ok);
-const since = (began_ms: number): string => `${((performance.now() - began_ms) / 1000).toFixed(1)} s`;
+const since = (beganMs: number): string => `${((performance.now() - beganMs) / 1000).toFixed(1)} s`;
 
 const cluster = await LocalCluster.start({ nodes: flags.nodes, shards: 4 });
 try {
   for (let run = 1; run <= flags.runs; run++) {
     await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
-    const began_ms = performance.now();
+    const beganMs = performance.now();
     for (const node of cluster.nodes) cluster.startNode(node);
     for (const node of cluster.nodes) await listens(node);
-    const listening = since(began_ms);
+    const listening = since(beganMs);
     await cluster.whenHealthy();
-    console.log(`run ${run}: ${flags.nodes} nodes listen after ${listening}, all is led after ${since(began_ms)}`);
+    console.log(`run ${run}: ${flags.nodes} nodes listen after ${listening}, all is led after ${since(beganMs)}`);
   }
 } finally {
   await cluster.close();

@@ -51,8 +51,8 @@ async function whenQuiet(cluster: LocalCluster): Promise<void> {
 /** Clients and memory as long as the work takes, which begins when the clients are under way. */
 async function measured<T>(cluster: LocalCluster, load: Foreground, work: () => Promise<T>): Promise<Measured<T>> {
   const { value, peaks } = await watchMemory(cluster.nodes.map(pidOf), async () => {
-    const done = sleep(load.warmup_ms).then(work);
-    const clients = await runLoad({ ...load, duration_ms: 0 }, done);
+    const done = sleep(load.warmupMs).then(work);
+    const clients = await runLoad({ ...load, durationMs: 0 }, done);
     return { clients, value: await done };
   });
   return { ...value, peaks };
@@ -63,16 +63,16 @@ function memoryRow(node: LocalNode, sender: string, before: Peaks, during: Peaks
   const [calm, most] = [before.get(pidOf(node))!, during.get(pidOf(node))!];
   const change = (from: number, to: number): string =>
     `${mib(from).padStart(9)} -> ${mib(to).padStart(9)} (${to < from ? '-' : '+'}${mib(Math.abs(to - from))})`;
-  return `  ${node.id} ${does.padEnd(9)} resident ${change(calm.resident_bytes, most.resident_bytes)}   own ${change(calm.own_bytes, most.own_bytes)}`;
+  return `  ${node.id} ${does.padEnd(9)} resident ${change(calm.residentBytes, most.residentBytes)}   own ${change(calm.ownBytes, most.ownBytes)}`;
 }
 
 async function run(cluster: LocalCluster): Promise<void> {
-  const began_ms = performance.now();
+  const beganMs = performance.now();
   await fillForeground(cluster, KEYS);
   await fillWithData(cluster, DATA);
   const { bytes } = (await cluster.clusterView()).shards[0]!;
-  const wrote_s = ((performance.now() - began_ms) / 1000).toFixed(1);
-  console.log(`${mib(bytes ?? 0)} in values of ${flags['value-kib']} KiB, written in ${wrote_s} s`);
+  const wroteSeconds = ((performance.now() - beganMs) / 1000).toFixed(1);
+  console.log(`${mib(bytes ?? 0)} in values of ${flags['value-kib']} KiB, written in ${wroteSeconds} s`);
   const load = foregroundOn(cluster, KEYS, flags.clients);
   await joined(cluster, NEWCOMER);
   await whenQuiet(cluster);
@@ -83,13 +83,13 @@ async function run(cluster: LocalCluster): Promise<void> {
   console.log(resultRow(`${SHARE} of it`, before.clients));
   const during = await measured(cluster, paced, () => addMember(cluster, NEWCOMER, ARRIVAL_MS));
   console.log(resultRow('meanwhile', during.clients));
-  console.log(`  p99 ${(during.clients.p99_ms / before.clients.p99_ms).toFixed(1)}x of that before`);
+  console.log(`  p99 ${(during.clients.p99Ms / before.clients.p99Ms).toFixed(1)}x of that before`);
 
-  const { sender, streams, stream_ms, member_ms } = during.value;
-  const speed = `${mib(((bytes ?? 0) * 1000) / stream_ms)}/s`;
+  const { sender, streams, streamMs, memberMs } = during.value;
+  const speed = `${mib(((bytes ?? 0) * 1000) / streamMs)}/s`;
   const again = streams === 1 ? '' : `, of ${streams} that were begun`;
   console.log(
-    `snapshot from ${sender} to ${NEWCOMER} in ${(stream_ms / 1000).toFixed(1)} s, ${speed}${again}; a member after ${(member_ms / 1000).toFixed(1)} s`,
+    `snapshot from ${sender} to ${NEWCOMER} in ${(streamMs / 1000).toFixed(1)} s, ${speed}${again}; a member after ${(memberMs / 1000).toFixed(1)} s`,
   );
   console.log('most memory in use, before and meanwhile:');
   for (const node of cluster.nodes) console.log(memoryRow(node, sender, before.peaks, during.peaks));

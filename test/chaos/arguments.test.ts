@@ -43,7 +43,7 @@ describe('the command line of a chaos run', () => {
 
   it('does everything by default, and draws a seed', () => {
     const options = optionsOf('');
-    expect(options).toMatchObject({ seed: '42', reshard: true, members: true, time_ms: 60_000, limit_ms: 10_000 });
+    expect(options).toMatchObject({ seed: '42', reshard: true, members: true, time_ms: 60_000, limitMs: 10_000 });
     expect(options.workloads.map(({ name }) => name)).toEqual(['register', 'append', 'counter', 'list', 'bank']);
     expect(namesOf('').length).toBeGreaterThan(15);
   });

@@ -26,7 +26,7 @@ export interface ChaosOptions {
   /** Where report and histories go. */
   readonly out: string;
   /** From heal until every shard serves. */
-  readonly limit_ms: number;
+  readonly limitMs: number;
 }
 
 export type Parsed =
@@ -91,7 +91,7 @@ function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
     network: networkOf(values.network ?? 'auto'),
     endpoints,
     out: values.out === '' ? wrong('--out: must name a directory') : values.out,
-    limit_ms: duration('limit', values.limit, 1_000),
+    limitMs: duration('limit', values.limit, 1_000),
   };
 }
 
@@ -100,14 +100,25 @@ function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
  * simulator. All that shapes the run is named, defaults too: they may be others in the build that it is tried with.
  */
 export function commandOf(options: ChaosOptions): string {
-  const { time_ms, limit_ms, nemesisNames, workloads, seed, nodes, shards, replicas, network, endpoints } = options;
+  const {
+    time_ms: timeMs,
+    limitMs,
+    nemesisNames,
+    workloads,
+    seed,
+    nodes,
+    shards,
+    replicas,
+    network,
+    endpoints,
+  } = options;
   const shape =
     endpoints.length > 0
       ? [`--endpoints ${endpoints.join(',')}`]
       : [`--nodes ${nodes} --shards ${shards} --replicas ${replicas} --network ${network}`];
   return [
-    `npm run chaos -- --time ${durationOf(time_ms)} --nemesis ${nemesisNames.join(',') || 'all'}`,
-    `--workload ${workloads.map(({ name }) => name).join(',')} --seed ${seed} --limit ${durationOf(limit_ms)}`,
+    `npm run chaos -- --time ${durationOf(timeMs)} --nemesis ${nemesisNames.join(',') || 'all'}`,
+    `--workload ${workloads.map(({ name }) => name).join(',')} --seed ${seed} --limit ${durationOf(limitMs)}`,
     ...shape,
   ].join(' ');
 }
@@ -121,13 +132,12 @@ function wrong(message: string): never {
 const UNITS_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 const DAY_MS = 24 * 3_600_000;
 
-function duration(name: string, text: string, least_ms: number): number {
+function duration(name: string, text: string, leastMs: number): number {
   const match = /^([1-9][0-9]{0,8})(ms|s|m|h)$/.exec(text);
   if (match === null) return wrong(`--${name} ${text}: must be a duration like 30s, 5m or 1h`);
-  const duration_ms = Number(match[1]) * UNITS_MS[match[2]!]!;
-  if (duration_ms < least_ms || duration_ms > DAY_MS)
-    wrong(`--${name} ${text}: must be from ${least_ms / 1000}s to 24h`);
-  return duration_ms;
+  const durationMs = Number(match[1]) * UNITS_MS[match[2]!]!;
+  if (durationMs < leastMs || durationMs > DAY_MS) wrong(`--${name} ${text}: must be from ${leastMs / 1000}s to 24h`);
+  return durationMs;
 }
 
 function number(name: string, text: string, least: number, most: number): number {

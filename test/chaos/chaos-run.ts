@@ -49,14 +49,14 @@ export interface NamedRun {
 
 export async function runChaos(options: ChaosOptions, plan: Feasible, ports: ChaosPorts): Promise<RunResult> {
   const random = new SimRandom(options.seed);
-  const began_ms = performance.now();
+  const beganMs = performance.now();
   // The run's own clock begins when the cluster stands.
-  let zero_ms = began_ms;
-  const journal = new Journal(() => performance.now() - zero_ms, ports.say);
+  let zeroMs = beganMs;
+  const journal = new Journal(() => performance.now() - zeroMs, ports.say);
   const foreign = options.endpoints.length > 0;
   const site = foreign ? null : await openSite(options, plan, journal, random);
   ports.onSite(site);
-  zero_ms = performance.now();
+  zeroMs = performance.now();
   const course = new Course(options, plan, { journal, random, site, interrupt: ports.interrupt });
   try {
     await course.run();
@@ -97,7 +97,7 @@ class Course {
   readonly #clientsStop = new AbortController();
   #members: MembersLane | null = null;
   #findings: Finding[] = [];
-  #end_ms: number | null = null;
+  #endMs: number | null = null;
 
   constructor(options: ChaosOptions, plan: Feasible, ports: CoursePorts) {
     this.#options = options;
@@ -160,7 +160,7 @@ class Course {
       journal,
       probe: this.#probe,
       random: random.fork('faults'),
-      limit_ms: this.#options.limit_ms,
+      limitMs: this.#options.limitMs,
       signal: over,
     });
   }
@@ -182,11 +182,11 @@ class Course {
   async #calm(reshards: ReshardLane): Promise<void> {
     const { journal, site } = this.#ports;
     for (const id of site?.ids ?? []) site?.start(id);
-    const calm_ms = journal.now();
-    const served = await this.#probe.whenServed(calm_ms, this.#options.limit_ms);
+    const calmMs = journal.now();
+    const served = await this.#probe.whenServed(calmMs, this.#options.limitMs);
     if (served === null) {
-      const unserved = this.#probe.unservedSince(calm_ms).join(', ');
-      journal.stall(`${unserved} not served within ${this.#options.limit_ms / 1000} s of calm`);
+      const unserved = this.#probe.unservedSince(calmMs).join(', ');
+      journal.stall(`${unserved} not served within ${this.#options.limitMs / 1000} s of calm`);
     }
     await Promise.all([reshards.finish(END_LIMIT_MS), this.#members?.finish(END_LIMIT_MS)]);
     // After a crash it could only say in many words who is not there.
@@ -216,7 +216,7 @@ class Course {
 
   /** The end of what is measured. */
   async #watched(): Promise<void> {
-    this.#end_ms ??= this.#ports.journal.now();
+    this.#endMs ??= this.#ports.journal.now();
     await this.#probe.stop();
     await this.#watch.stop();
   }
@@ -249,8 +249,8 @@ class Course {
       command: commandOf(this.#options),
       cluster: this.#describe(),
       machine: `${availableParallelism()} cores, load ${loadavg()[0]!.toFixed(1)} at the end`,
-      run_ms: this.#end_ms ?? journal.now(),
-      limit_ms: this.#options.limit_ms,
+      runMs: this.#endMs ?? journal.now(),
+      limitMs: this.#options.limitMs,
       journal,
       samples: this.#probe.samples,
       workloads: this.runs.map(({ name, run }) => ({
@@ -274,11 +274,11 @@ class Course {
 }
 
 /** Aborts when the time is up, or with the first of the signals. Not `AbortSignal.any`: what it makes may be collected while awaited. */
-function firstOf(time_ms: number, signals: readonly AbortSignal[]): AbortSignal {
+function firstOf(timeMs: number, signals: readonly AbortSignal[]): AbortSignal {
   const first = new AbortController();
   // A lane or a client at a time listens; there are many of them.
   setMaxListeners(0, first.signal);
-  const timer = setTimeout(() => first.abort(), time_ms);
+  const timer = setTimeout(() => first.abort(), timeMs);
   const end = (): void => {
     clearTimeout(timer);
     first.abort();
@@ -290,10 +290,10 @@ function firstOf(time_ms: number, signals: readonly AbortSignal[]): AbortSignal 
   return first.signal;
 }
 
-async function within(limit_ms: number, work: Promise<unknown>): Promise<void> {
+async function within(limitMs: number, work: Promise<unknown>): Promise<void> {
   const late = new AbortController();
-  const timer = pause(limit_ms, late.signal).then(() => {
-    if (!late.signal.aborted) throw new Error(`clients did not end within ${limit_ms / 1000} s`);
+  const timer = pause(limitMs, late.signal).then(() => {
+    if (!late.signal.aborted) throw new Error(`clients did not end within ${limitMs / 1000} s`);
   });
   await Promise.race([work, timer]).finally(() => late.abort());
 }

@@ -7,16 +7,16 @@ export interface FaultSpan {
   readonly lane: 'faults' | 'reshards' | 'members';
   readonly began_ms: number;
   /** When healing began; null: not yet. */
-  healed_ms: number | null;
+  healedMs: number | null;
   /** From there until every shard served; null: it never did, or it was not asked (what is no harm needs no healing). */
-  recovered_ms: number | null;
+  recoveredMs: number | null;
   /** How a reshard or a change of nodes and members ended, and what else is worth saying. */
   ended: string;
 }
 
 /** From then on this was so, until the next of the same group. */
 export interface LeaderChange {
-  readonly at_ms: number;
+  readonly atMs: number;
   /** A shard, or `controller`. */
   readonly group: string;
   readonly leader: string | null;
@@ -24,13 +24,13 @@ export interface LeaderChange {
 }
 
 export interface EpochChange {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly epoch: number;
   readonly shards: readonly string[];
 }
 
 export interface Note {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly text: string;
 }
 
@@ -67,8 +67,8 @@ export class Journal {
       what,
       lane,
       began_ms: this.#now(),
-      healed_ms: null,
-      recovered_ms: null,
+      healedMs: null,
+      recoveredMs: null,
       ended: '',
     };
     this.faults.push(span);
@@ -78,28 +78,28 @@ export class Journal {
 
   /** How something ended that is no harm. */
   end(span: FaultSpan, ended: string): void {
-    span.healed_ms = this.#now();
+    span.healedMs = this.#now();
     span.ended = ended;
   }
 
   /** A note that is for the report only. */
   remark(text: string): void {
-    this.notes.push({ at_ms: this.#now(), text });
+    this.notes.push({ atMs: this.#now(), text });
   }
 
   note(text: string): void {
-    this.notes.push({ at_ms: this.#now(), text });
+    this.notes.push({ atMs: this.#now(), text });
     this.#line(text);
   }
 
   crash(text: string): void {
-    this.crashes.push({ at_ms: this.#now(), text });
+    this.crashes.push({ atMs: this.#now(), text });
     this.#line(`CRASH: ${text}`);
     this.#crashed.abort();
   }
 
   stall(text: string): void {
-    this.stalls.push({ at_ms: this.#now(), text });
+    this.stalls.push({ atMs: this.#now(), text });
     this.#line(`NO PROGRESS: ${text}`);
   }
 

@@ -1,5 +1,5 @@
 /** Resolves after the time, or at once when the signal says so. Never rejects. */
-export function pause(delay_ms: number, signal?: AbortSignal): Promise<void> {
+export function pause(delayMs: number, signal?: AbortSignal): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {
     const end = (): void => {
@@ -7,7 +7,7 @@ export function pause(delay_ms: number, signal?: AbortSignal): Promise<void> {
       signal?.removeEventListener('abort', end);
       resolve();
     };
-    const timer = setTimeout(end, delay_ms);
+    const timer = setTimeout(end, delayMs);
     signal?.addEventListener('abort', end, { once: true });
   });
 }

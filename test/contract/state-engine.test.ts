@@ -34,10 +34,10 @@ stateEngineContract('simulator, no clock', async () => {
 
 /** Real timers, so that events of different delay interleave. */
 const clock: Clock = {
-  monotonic_ms: () => performance.now(),
-  wall_ms: () => Date.now(),
-  after: (delay_ms, run) => {
-    const timer = setTimeout(run, delay_ms);
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  after: (delayMs, run) => {
+    const timer = setTimeout(run, delayMs);
     return { cancel: () => clearTimeout(timer) };
   },
   soon: (run) => void setImmediate(run),
@@ -45,6 +45,6 @@ const clock: Clock = {
 
 stateEngineContract('simulator, delayed by a clock', async () => {
   let turn = 0;
-  const engines = new SimEngines({ clock, delay_ms: () => turn++ % 3 });
+  const engines = new SimEngines({ clock, delayMs: () => turn++ % 3 });
   return simulated(engines);
 });

@@ -118,7 +118,7 @@ describe('load that is not spread evenly', () => {
     await press.stop();
     note('balanced', {
       moved: moved.length,
-      pauses_ms: plan.moves.map(({ pause_ms }) => pause_ms),
+      pausesMs: plan.moves.map(({ pause_ms: pauseMs }) => pauseMs),
       requests: press.requests,
     });
     expect(press.troubles).toEqual([]);

@@ -107,10 +107,10 @@ describe('quorate dev', () => {
   it('prints how to reach the cluster, keeps its data, and leaves no process behind, by SIGTERM and by SIGINT', async () => {
     const data = newDirectory();
     const port = await freePortWith(OFFSETS);
-    const start_ms = performance.now();
+    const startMs = performance.now();
     const first = startDev(data, port);
     const endpoints = await whenReady(first);
-    const first_ms = Math.round(performance.now() - start_ms);
+    const firstMs = Math.round(performance.now() - startMs);
     expect(endpoints).toEqual([0, 1, 2].map((i) => `http://127.0.0.1:${port + i}`));
     expect(first.out().match(/^curl .*$/gm)).toHaveLength(3);
     for (const [i, base] of endpoints.entries()) expect(await put(base, `dev${i}`, `value ${i}`)).toBe(201);
@@ -118,10 +118,10 @@ describe('quorate dev', () => {
     expect(nodes).toHaveLength(3);
     expect(await stopped(first, nodes, 'SIGTERM')).toEqual({ code: 0, signal: null });
 
-    const again_ms = performance.now();
+    const againMs = performance.now();
     const second = startDev(data, port);
     await whenReady(second);
-    note('dev ready', { first_ms, again_ms: Math.round(performance.now() - again_ms) });
+    note('dev ready', { first_ms: firstMs, againMs: Math.round(performance.now() - againMs) });
     for (const [i, base] of endpoints.entries())
       expect(await get(base, `dev${(i + 1) % 3}`)).toBe(`200 value ${(i + 1) % 3}`);
     expect(await stopped(second, nodesOf(second), 'SIGINT')).toEqual({ code: 0, signal: null });

@@ -33,13 +33,13 @@ async function acknowledged(base: string, key: string, value: string): Promise<b
 }
 
 /** From the kill of the shard's leader to the first write that is acknowledged through a node that lives. */
-async function timeWithoutLeader(shard: string, key: string): Promise<{ gap_ms: number; killed: LocalNode }> {
+async function timeWithoutLeader(shard: string, key: string): Promise<{ gapMs: number; killed: LocalNode }> {
   const killed = await cluster.leaderOf(shard);
   const other = cluster.nodes.find((node) => node !== killed)!;
-  const start_ms = performance.now();
+  const startMs = performance.now();
   await cluster.kill(killed);
   await until(`a write to ${shard} after its leader's death`, 15_000, () => acknowledged(other.http, key, 'after'));
-  return { gap_ms: performance.now() - start_ms, killed };
+  return { gapMs: performance.now() - startMs, killed };
 }
 
 const median = (values: readonly number[]): number => [...values].sort((a, b) => a - b)[values.length >> 1]!;
@@ -52,26 +52,26 @@ describe('processes that end under load', () => {
       const probes: Record<string, string> = {};
       for (const shard of ['s1', 's2']) probes[shard] = (await keysOfShard(cluster, shard, 'probe/', 1))[0]!;
       const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
-      const gaps_ms: number[] = [];
+      const gapsMs: number[] = [];
       for (let round = 0; round < ROUNDS; round++) {
         const before = load.acknowledged;
         await until('load', 10_000, async () => load.acknowledged > before + UNDER_LOAD);
         const shard = round % 2 === 0 ? 's1' : 's2';
-        const { gap_ms, killed } = await timeWithoutLeader(shard, probes[shard]!);
-        gaps_ms.push(Math.round(gap_ms));
+        const { gapMs, killed } = await timeWithoutLeader(shard, probes[shard]!);
+        gapsMs.push(Math.round(gapMs));
         await cluster.whenReady(killed);
       }
       await load.stop();
       note('leader killed', {
-        gaps_ms,
-        median_ms: median(gaps_ms),
+        gaps_ms: gapsMs,
+        median_ms: median(gapsMs),
         acknowledged: load.acknowledged,
         troubles: countTroubles(load.troubles),
       });
       expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
       expect(Object.keys(countTroubles(load.troubles)).filter((trouble) => !HONEST.test(trouble))).toEqual([]);
-      expect(Math.max(...gaps_ms)).toBeLessThan(3_000);
-      expect(median(gaps_ms)).toBeLessThan(1_500);
+      expect(Math.max(...gapsMs)).toBeLessThan(3_000);
+      expect(median(gapsMs)).toBeLessThan(1_500);
     },
     30_000 + ROUNDS * 20_000,
   );
@@ -107,14 +107,14 @@ describe('processes that end under load', () => {
     const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
     await until('load', 10_000, async () => load.acknowledged > UNDER_LOAD);
     await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
-    const start_ms = performance.now();
+    const startMs = performance.now();
     for (const node of cluster.nodes) cluster.startNode(node);
     await cluster.whenHealthy();
-    const back_ms = Math.round(performance.now() - start_ms);
+    const backMs = Math.round(performance.now() - startMs);
     const again = load.acknowledged;
     await until('load after the restart', 15_000, async () => load.acknowledged > again + UNDER_LOAD);
     await load.stop();
-    note('all killed', { back_ms, acknowledged: load.acknowledged, troubles: countTroubles(load.troubles) });
+    note('all killed', { back_ms: backMs, acknowledged: load.acknowledged, troubles: countTroubles(load.troubles) });
     expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
   }, 60_000);
 
@@ -122,13 +122,18 @@ describe('processes that end under load', () => {
     const keys = keysNamed('stop/', 150);
     const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
     await until('load', 10_000, async () => load.acknowledged > UNDER_LOAD);
-    const start_ms = performance.now();
+    const startMs = performance.now();
     const codes = await Promise.all(cluster.nodes.map((node) => cluster.kill(node, 'SIGTERM')));
-    const stop_ms = Math.round(performance.now() - start_ms);
+    const stopMs = Math.round(performance.now() - startMs);
     for (const node of cluster.nodes) cluster.startNode(node);
     await cluster.whenHealthy();
     await load.stop();
-    note('all stopped', { stop_ms, codes, acknowledged: load.acknowledged, troubles: countTroubles(load.troubles) });
+    note('all stopped', {
+      stop_ms: stopMs,
+      codes,
+      acknowledged: load.acknowledged,
+      troubles: countTroubles(load.troubles),
+    });
     expect(codes).toEqual([0, 0, 0]);
     expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
   }, 60_000);

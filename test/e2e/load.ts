@@ -32,14 +32,14 @@ export interface Trouble {
   readonly code: string;
   readonly detail: string;
   /** Since the load began. */
-  readonly at_ms: number;
+  readonly atMs: number;
 }
 
 type Ended = { readonly answer: Answer } | { readonly failed: string } | { readonly unknown: string };
 
 const SAFE_TIMEOUT_MS = 20_000;
 const FILLERS = 32;
-const sleep = (delay_ms: number): Promise<void> => new Promise((done) => setTimeout(done, delay_ms));
+const sleep = (delayMs: number): Promise<void> => new Promise((done) => setTimeout(done, delayMs));
 
 export const newHistory = (): HistoryRecorder => new HistoryRecorder(() => performance.now());
 
@@ -48,12 +48,12 @@ export class Load {
   readonly troubles: Trouble[] = [];
   readonly #options: LoadOptions;
   readonly #clients: readonly QuorateClient[];
-  readonly #began_ms = performance.now();
+  readonly #beganMs = performance.now();
   #running: Promise<unknown> = Promise.resolve();
   #stopped = false;
   #acknowledged = 0;
   #number = 0;
-  #slowest = { took_ms: 0, what: 'nothing' };
+  #slowest = { tookMs: 0, what: 'nothing' };
 
   private constructor(options: LoadOptions) {
     this.#options = options;
@@ -61,7 +61,7 @@ export class Load {
     const clients = Math.min(4, options.safe);
     this.#clients = Array.from(
       { length: clients },
-      () => new QuorateClient({ endpoints: options.endpoints, timeout_ms: SAFE_TIMEOUT_MS }),
+      () => new QuorateClient({ endpoints: options.endpoints, timeoutMs: SAFE_TIMEOUT_MS }),
     );
   }
 
@@ -81,8 +81,8 @@ export class Load {
   /** The slowest of the operations that ended since this was last called, in words. */
   takeSlowest(): string {
     const slowest = this.#slowest;
-    this.#slowest = { took_ms: 0, what: 'nothing' };
-    return `${Math.round(slowest.took_ms)} ms: ${slowest.what}`;
+    this.#slowest = { tookMs: 0, what: 'nothing' };
+    return `${Math.round(slowest.tookMs)} ms: ${slowest.what}`;
   }
 
   /** Resolves when the last operation has been answered. */
@@ -93,26 +93,26 @@ export class Load {
   }
 
   async #loop(name: string, client: QuorateClient | null): Promise<void> {
-    const { keys, pause_ms = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
+    const { keys, pause_ms: pauseMs = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
     const share = client === null ? 1 : safeWrites;
     while (!this.#stopped) {
       const key = keys[Math.floor(Math.random() * keys.length)]!;
       const chance = Math.random() / share;
       const kind = chance < puts ? 'put' : chance < puts + deletes ? 'delete' : 'get';
       await this.#operation(name, client, kind, key);
-      await sleep(pause_ms * (0.5 + Math.random()));
+      await sleep(pauseMs * (0.5 + Math.random()));
     }
   }
 
   async #operation(name: string, client: QuorateClient | null, kind: 'put' | 'get' | 'delete', key: string) {
     const value = `${name}:${this.#number++}`;
     const id = this.history.invoke({ client: name, kind, key, ...(kind === 'put' ? { value } : {}) });
-    const sent_ms = performance.now();
+    const sentMs = performance.now();
     const ended = client === null ? await this.#plain(kind, key, value) : await this.#safe(client, kind, key, value);
-    const took_ms = performance.now() - sent_ms;
-    if (took_ms > this.#slowest.took_ms) {
+    const tookMs = performance.now() - sentMs;
+    if (tookMs > this.#slowest.tookMs) {
       const how = 'answer' in ended ? ended.answer.kind : 'failed' in ended ? ended.failed : ended.unknown;
-      this.#slowest = { took_ms, what: `${name} ${kind} ${key}: ${how}` };
+      this.#slowest = { tookMs, what: `${name} ${kind} ${key}: ${how}` };
     }
     if ('answer' in ended) {
       this.history.ok(id, ended.answer);
@@ -151,7 +151,7 @@ export class Load {
   }
 
   #trouble(kind: Trouble['kind'], operation: OperationKind, key: string, code: string, detail: string): void {
-    this.troubles.push({ kind, operation, key, code, detail, at_ms: performance.now() - this.#began_ms });
+    this.troubles.push({ kind, operation, key, code, detail, atMs: performance.now() - this.#beganMs });
   }
 }
 
@@ -229,7 +229,7 @@ export async function eachOnce(
   keys: readonly string[],
   history: HistoryRecorder,
 ): Promise<void> {
-  const client = new QuorateClient({ endpoints, timeout_ms: SAFE_TIMEOUT_MS });
+  const client = new QuorateClient({ endpoints, timeoutMs: SAFE_TIMEOUT_MS });
   const left = [...keys];
   const worker = async (name: string): Promise<void> => {
     for (let key = left.pop(); key !== undefined; key = left.pop()) {

@@ -215,10 +215,10 @@ export class LocalCluster {
   }
 
   /** Starts it if it does not run, and resolves once it is ready. Fails at once where the process ends before. */
-  async whenReady(node: LocalNode, timeout_ms = 30_000): Promise<void> {
+  async whenReady(node: LocalNode, timeoutMs = 30_000): Promise<void> {
     if (node.process === null) this.startNode(node);
     let ended = false;
-    await until(`${node.id} to be ready`, timeout_ms, async () => {
+    await until(`${node.id} to be ready`, timeoutMs, async () => {
       ended = node.process === null;
       return ended || (await fetch(`${node.http}/readyz`, { signal: AbortSignal.timeout(PROBE_MS) })).ok;
     });
@@ -263,8 +263,8 @@ export class LocalCluster {
   }
 
   /** Every shard has a leader and every running node is ready. */
-  async whenHealthy(timeout_ms = 30_000): Promise<ClusterView> {
-    return until('a healthy cluster', timeout_ms, async () => {
+  async whenHealthy(timeoutMs = 30_000): Promise<ClusterView> {
+    return until('a healthy cluster', timeoutMs, async () => {
       for (const node of this.running) {
         const ready = await fetch(`${node.http}/readyz`, { signal: AbortSignal.timeout(PROBE_MS) });
         if (!ready.ok) return null;

@@ -15,7 +15,7 @@ export interface PlainRequest {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
   /** Of silence. Default 15 s: longer than a node takes to answer anything. */
-  readonly timeout_ms?: number;
+  readonly timeoutMs?: number;
 }
 
 /** No answer came. `sent` false: there was no connection, so nothing can have happened. */
@@ -35,14 +35,14 @@ const agent = new Agent({ keepAlive: true, maxSockets: Number.POSITIVE_INFINITY 
 
 /** `base`: `http://host:port`. `target`: path and query. Throws `NoAnswer`. */
 export function plain(base: string, target: string, options: PlainRequest = {}): Promise<PlainAnswer> {
-  const { method = 'GET', headers = {}, body, timeout_ms = 15_000 } = options;
+  const { method = 'GET', headers = {}, body, timeoutMs = 15_000 } = options;
   const { hostname, port } = new URL(base);
   return new Promise((resolve, reject) => {
     const length = body === undefined ? {} : { 'Content-Length': String(Buffer.byteLength(body)) };
     const request = httpRequest({ agent, hostname, port, method, path: target, headers: { ...length, ...headers } });
     const fail = (error: NodeJS.ErrnoException): void => reject(new NoAnswer(error));
-    request.setTimeout(timeout_ms, () =>
-      request.destroy(Object.assign(new Error(`silence for ${timeout_ms} ms`), { code: 'ETIMEDOUT' })),
+    request.setTimeout(timeoutMs, () =>
+      request.destroy(Object.assign(new Error(`silence for ${timeoutMs} ms`), { code: 'ETIMEDOUT' })),
     );
     request.once('error', fail);
     request.once('response', (response) => {

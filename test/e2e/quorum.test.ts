@@ -65,7 +65,7 @@ describe('a cluster of three', () => {
     });
     // Under way while the majority goes: nobody can know what became of them.
     await Promise.all(away.map((node) => cluster.kill(node)));
-    const start_ms = performance.now();
+    const startMs = performance.now();
     const inFlight = await Promise.all(keys.map((key) => put(left, key, 'in flight', '2s')));
     for (const answer of inFlight) expect([503, 504]).toContain(answer.status);
 
@@ -75,13 +75,13 @@ describe('a cluster of three', () => {
       async () => codeOf(await put(left, keys[0]!, 'never', '100ms')) === 'no_leader',
     );
     for (const key of keys) {
-      const asked_ms = performance.now();
+      const askedMs = performance.now();
       const refused = await put(left, key, 'never', '500ms');
-      const took_ms = performance.now() - asked_ms;
+      const tookMs = performance.now() - askedMs;
       expect([refused.status, codeOf(refused)]).toEqual([503, 'no_leader']);
       expect(refused.headers['retry-after']).toMatch(/^\d+$/);
       expect(jsonOf<{ detail: string; shard: string; retryable: boolean }>(refused)).toMatchObject({ retryable: true });
-      expect(took_ms).toBeLessThan(2_500);
+      expect(tookMs).toBeLessThan(2_500);
       const linearizable = await plain(left.http, `${keyPath(key)}&timeout=300ms`);
       expect(linearizable.status).toBe(503);
     }
@@ -96,18 +96,18 @@ describe('a cluster of three', () => {
     const strict = await plain(left.http, `${keyPath(keys[0]!)}&consistency=stale&max_staleness=1ms&timeout=200ms`);
     expect(strict.status).toBe(503);
     await until('stale reads to end', STALE_LIMIT_MS + 5_000, async () => (await stale(keys[0]!)).status === 503);
-    const stale_ms = performance.now() - start_ms;
-    note('stale reads ended', { after_ms: Math.round(stale_ms) });
-    expect(stale_ms).toBeGreaterThan(STALE_LIMIT_MS - 2_000);
-    expect(stale_ms).toBeLessThan(STALE_LIMIT_MS + 2_000);
+    const staleMs = performance.now() - startMs;
+    note('stale reads ended', { after_ms: Math.round(staleMs) });
+    expect(staleMs).toBeGreaterThan(STALE_LIMIT_MS - 2_000);
+    expect(staleMs).toBeLessThan(STALE_LIMIT_MS + 2_000);
     const ready = await plain(left.http, '/readyz?verbose');
     expect(ready.status).toBe(503);
     expect((await plain(left.http, '/livez')).status).toBe(200);
 
-    const back_ms = performance.now();
+    const backMs = performance.now();
     for (const node of away) cluster.startNode(node);
     await cluster.whenHealthy();
-    note('majority back', { after_ms: Math.round(performance.now() - back_ms) });
+    note('majority back', { after_ms: Math.round(performance.now() - backMs) });
     for (const [i, key] of keys.entries()) {
       const found = String((await plain(left.http, keyPath(key))).body);
       const status = inFlight[i]!.status;

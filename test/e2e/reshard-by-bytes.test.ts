@@ -40,7 +40,7 @@ describe('a reshard by bytes', () => {
     expect(second).toBe(0);
     const planned = await client.reshard({ shards: 2, by: 'bytes', dryRun: true });
     expect(planned.balance?.map((share) => share.bytes_before)).toEqual([first, 0]);
-    const start_ms = performance.now();
+    const startMs = performance.now();
     const { id } = await client.reshard({ shards: 2, by: 'bytes' });
     let over = false;
     const end = planEnd(cluster, id).finally(() => {
@@ -52,7 +52,7 @@ describe('a reshard by bytes', () => {
     }
     const done = await end;
     note('by bytes', {
-      took_ms: Math.round(performance.now() - start_ms),
+      tookMs: Math.round(performance.now() - startMs),
       predicted_ms: planned.predicted?.time_ms ?? null,
       batches: planned.predicted?.batches ?? null,
     });

@@ -42,7 +42,7 @@ describe('a reshard whose leaders die', () => {
     async ({ shards, dies, pick }) => {
       const before = await cluster.map();
       const troubles = load.troubles.length;
-      const start_ms = performance.now();
+      const startMs = performance.now();
       const plan = await startReshard(cluster, shards);
       const victim = await cluster.leaderOf(pick(plan.moves));
       const midway = await untilMidway(cluster, before, plan.id);
@@ -53,7 +53,7 @@ describe('a reshard whose leaders die', () => {
       await cluster.whenReady(victim);
       const ended = await planEnd(cluster, plan.id);
       note(`to ${shards} shards, the leader of ${dies} killed`, {
-        took_ms: Math.round(performance.now() - start_ms),
+        tookMs: Math.round(performance.now() - startMs),
         pause_ms_max: Math.round(Math.max(...ended.moves.map((move) => move.pause_ms ?? 0))),
         slowest: load.takeSlowest(),
         troubles: countTroubles(load.troubles.slice(troubles)),

@@ -26,8 +26,8 @@ const firstAnswers = new Map<string, { readonly answer: PlainAnswer; readonly en
 
 /** Somewhere between the two, in ms of this process's clock: an answer's way takes time. */
 interface Instant {
-  readonly from_ms: number;
-  readonly to_ms: number;
+  readonly fromMs: number;
+  readonly toMs: number;
 }
 
 /** Clocks of shards may differ by as much. */
@@ -39,16 +39,16 @@ const endpoint = (i: number): string => cluster.endpoints[i % cluster.endpoints.
 const putTagged = (key: string, i: number, body = key): Promise<PlainAnswer> =>
   plain(endpoint(i), `${keyPath(key)}&ttl=1h`, { method: 'PUT', body, headers: { 'idempotency-key': `once-${key}` } });
 async function endOf(key: string, i: number): Promise<Instant> {
-  const asked_ms = Date.now();
-  const left_ms = Number((await plain(endpoint(i), keyPath(key))).headers['x-quorate-expires-in']);
-  return { from_ms: asked_ms + left_ms, to_ms: Date.now() + left_ms };
+  const askedMs = Date.now();
+  const leftMs = Number((await plain(endpoint(i), keyPath(key))).headers['x-quorate-expires-in']);
+  return { fromMs: askedMs + leftMs, toMs: Date.now() + leftMs };
 }
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-  const start_ms = performance.now();
+  const startMs = performance.now();
   await fill(cluster.endpoints, keys, history);
-  note('filled', { keys: KEYS, ms: Math.round(performance.now() - start_ms) });
+  note('filled', { keys: KEYS, ms: Math.round(performance.now() - startMs) });
   for (const [i, key] of tagged.entries()) {
     firstAnswers.set(key, { answer: await putTagged(key, i), ends: await endOf(key, i) });
   }
@@ -75,7 +75,7 @@ async function listUntil(over: Promise<unknown>): Promise<{ scans: number; wrong
     .then(() => {
       ended = true;
     });
-  const client = new QuorateClient({ endpoints: cluster.endpoints, timeout_ms: PATIENCE_MS });
+  const client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
   const wrong: string[] = [];
   let scans = 0;
   try {
@@ -98,13 +98,13 @@ describe(`resharding under load, with ${KEYS} keys`, () => {
       const troubles = load.troubles.length;
       load.takeSlowest();
       const acknowledged = load.acknowledged;
-      const start_ms = performance.now();
+      const startMs = performance.now();
       const { id } = await startReshard(cluster, shards);
       const end = planEnd(cluster, id);
       const [plan, lists] = await Promise.all([end, listUntil(end)]);
-      const took_ms = Math.round(performance.now() - start_ms);
+      const tookMs = Math.round(performance.now() - startMs);
       note(`to ${shards} shards`, {
-        took_ms,
+        tookMs,
         epochs: (await cluster.map()).epoch - before.epoch,
         moved: plan.moves.reduce((sum, move) => sum + (move.keys ?? 0), 0),
         pause_ms_max: Math.round(Math.max(...plan.moves.map((move) => move.pause_ms ?? 0))),
@@ -145,8 +145,8 @@ describe(`resharding under load, with ${KEYS} keys`, () => {
       const found = await plain(endpoint(i), keyPath(key));
       expect([found.headers.etag, String(found.body)]).toEqual([first.headers.etag, key]);
       const now = await endOf(key, i);
-      expect(now.from_ms).toBeLessThanOrEqual(ends.to_ms + CLOCKS_MS);
-      expect(now.to_ms).toBeGreaterThanOrEqual(ends.from_ms - CLOCKS_MS);
+      expect(now.fromMs).toBeLessThanOrEqual(ends.toMs + CLOCKS_MS);
+      expect(now.toMs).toBeGreaterThanOrEqual(ends.fromMs - CLOCKS_MS);
     }
   });
 

@@ -19,7 +19,7 @@ let cluster: LocalCluster;
 let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
-  client = new QuorateClient({ endpoints: cluster.endpoints, timeout_ms: 30_000 });
+  client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
 }, 60_000);
 afterAll(async () => {
   client.close();

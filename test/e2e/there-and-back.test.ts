@@ -47,7 +47,7 @@ const living = new Set<string>();
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   map = await cluster.map();
-  client = new QuorateClient({ endpoints: cluster.endpoints, timeout_ms: 30_000 });
+  client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
   await fill(cluster.endpoints, keys, history);
   const mix = { puts: 0.45, deletes: 0.15, safeWrites: SAFE_WRITES, pause_ms: 20 };
   load = Load.start({ endpoints: cluster.endpoints, safe: 6, plain: 6, keys, ...mix, history });
@@ -164,13 +164,13 @@ describe(`slots that go there and back ${ROUNDS} times, under load`, () => {
     async () => {
       let midway = 0;
       for (let round = 0; round < ROUNDS; round++) {
-        const begun_ms = performance.now();
+        const begunMs = performance.now();
         const troubles = load.troubles.length;
         const happened = await thereAndBack(round);
         if (happened) midway++;
         const { disturbance, way, group } = disturbanceOf(round);
         note(`there and back ${round + 1}: ${disturbance.name} on the way to ${way}, ${group}`, {
-          took_ms: Math.round(performance.now() - begun_ms),
+          tookMs: Math.round(performance.now() - begunMs),
           happened,
           slowest: load.takeSlowest(),
           troubles: countTroubles(load.troubles.slice(troubles)),

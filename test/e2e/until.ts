@@ -5,11 +5,11 @@ const POLL_MS = 25;
 /** Polls until `probe` gives something, every `poll_ms`; fails with what was last seen. */
 export async function until<T>(
   what: string,
-  timeout_ms: number,
+  timeoutMs: number,
   probe: () => Promise<T | null | false | undefined>,
-  poll_ms = POLL_MS,
+  pollMs = POLL_MS,
 ): Promise<T> {
-  const deadline = performance.now() + timeout_ms;
+  const deadline = performance.now() + timeoutMs;
   let last: unknown;
   for (;;) {
     try {
@@ -20,7 +20,7 @@ export async function until<T>(
       last = error;
     }
     if (performance.now() > deadline)
-      throw new Error(`not within ${timeout_ms} ms: ${what}${last === undefined ? '' : ` (${String(last)})`}`);
-    await new Promise((done) => setTimeout(done, poll_ms));
+      throw new Error(`not within ${timeoutMs} ms: ${what}${last === undefined ? '' : ` (${String(last)})`}`);
+    await new Promise((done) => setTimeout(done, pollMs));
   }
 }

@@ -22,7 +22,7 @@ export async function readAll(
   keys: readonly string[],
   history: HistoryRecorder,
 ): Promise<Finals> {
-  const client = new QuorateClient({ endpoints, timeout_ms: 20_000 });
+  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
   const finals = new Map<string, LastSeen | null>();
   const left = [...keys];
   const reader = async (name: string): Promise<void> => {
@@ -125,7 +125,7 @@ export async function verdictByList(
   prefix: string,
   history: HistoryRecorder,
 ): Promise<Verdict & { readonly keys: readonly string[] }> {
-  const client = new QuorateClient({ endpoints, timeout_ms: 20_000 });
+  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
   const finals = new Map<string, LastSeen | null>();
   for (const { key } of history.operations()) finals.set(key, null);
   const keys: string[] = [];

@@ -238,12 +238,12 @@ describe('keys with a TTL in a quiet cluster', () => {
     const countOf = async (): Promise<number> =>
       (await cluster.clusterView()).shards.reduce((sum, shard) => sum + (shard.keys ?? Number.NaN), 0);
     const before = await countOf();
-    const sent_ms = performance.now();
+    const sentMs = performance.now();
     for (const [i, key] of keys.entries()) {
       const put = await plain(endpoint(i), `${keyPath(key)}&ttl=${TTL_MS}ms`, { method: 'PUT', body: 'x' });
       expect(put.status).toBe(201);
     }
-    const stored_ms = performance.now();
+    const storedMs = performance.now();
     const gone = keys.map(async (key, i) => {
       await until(
         `${key} to expire`,
@@ -259,10 +259,10 @@ describe('keys with a TTL in a quiet cluster', () => {
     const counted = until('the count to go down', TTL_MS + 5_000, async () => (await countOf()) === before).then(() =>
       performance.now(),
     );
-    const ends_ms = await Promise.all([...gone, listed, counted]);
-    note('ttl', { after_ms: ends_ms.map((end) => Math.round(end - stored_ms - TTL_MS)) });
-    for (const end_ms of ends_ms.slice(0, keys.length)) expect(end_ms - sent_ms).toBeGreaterThan(TTL_MS - 100);
-    for (const end_ms of ends_ms) expect(end_ms - stored_ms).toBeLessThan(TTL_MS + 1_000);
+    const endsMs = await Promise.all([...gone, listed, counted]);
+    note('ttl', { after_ms: endsMs.map((end) => Math.round(end - storedMs - TTL_MS)) });
+    for (const endMs of endsMs.slice(0, keys.length)) expect(endMs - sentMs).toBeGreaterThan(TTL_MS - 100);
+    for (const endMs of endsMs) expect(endMs - storedMs).toBeLessThan(TTL_MS + 1_000);
   });
 
   it('tell how long they have, and a write without a TTL makes them stay', async () => {

@@ -9,8 +9,8 @@ const SRC = join(import.meta.dirname, '..', '..', 'src');
 export function newerThanBuild(folder: string, program: string): string[] {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
   // The compiler writes only what has changed, but every build ends by making the program executable, which sets its ctime.
-  const built_ms = statSync(program, { throwIfNoEntry: false })?.ctimeMs ?? 0;
-  return files.filter((name) => statSync(join(folder, name)).mtimeMs > built_ms);
+  const builtMs = statSync(program, { throwIfNoEntry: false })?.ctimeMs ?? 0;
+  return files.filter((name) => statSync(join(folder, name)).mtimeMs > builtMs);
 }
 
 export default function setup(): void {

@@ -37,7 +37,7 @@ export function violations(model: string): ReadonlyMap<number, string> {
 
 export function check(variant: Variant, limits: Limits, withRun: boolean): Outcome {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-model-'));
-  const begun_ms = Date.now();
+  const begunMs = Date.now();
   try {
     copyFileSync(MODEL, join(folder, 'move.pml'));
     const flags = Object.entries(variant.defines).map(([name, value]) => `-D${name}=${value}`);
@@ -47,7 +47,7 @@ export function check(variant: Variant, limits: Limits, withRun: boolean): Outco
     const { found, states } = read(text, violations(readFileSync(MODEL, 'utf8')));
     const bad = found !== 'quiet' && found !== 'unfinished';
     const steps = bad && (withRun || found !== variant.expected) ? replay(folder, flags, limits.time_ms) : [];
-    return { found, states, seconds: (Date.now() - begun_ms) / 1000, run: steps };
+    return { found, states, seconds: (Date.now() - begunMs) / 1000, run: steps };
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -59,11 +59,11 @@ function compileFlags(variant: Variant, limits: Limits): string[] {
   return [variant.small ? '-O0' : '-O2', ...search, '-DCOLLAPSE', '-DVECTORSZ=512', `-DMEMLIM=${limits.memory_mib}`];
 }
 
-function run(folder: string, tool: string, args: readonly string[], timeout_ms: number): string {
+function run(folder: string, tool: string, args: readonly string[], timeoutMs: number): string {
   const { status, stdout, stderr, error } = spawnSync(tool, args, {
     cwd: folder,
     encoding: 'utf8',
-    timeout: timeout_ms,
+    timeout: timeoutMs,
     maxBuffer: 1 << 28,
   });
   if (status !== 0) throw new Error(`${tool} ${args.join(' ')}: ${error?.message ?? `${stdout}${stderr}`}`);
@@ -93,8 +93,8 @@ export function read(text: string, names: ReadonlyMap<number, string>): { found:
 }
 
 /** Only what the model says aloud. */
-function replay(folder: string, flags: readonly string[], timeout_ms: number): string[] {
-  const text = run(folder, 'spin', ['-t', ...flags, 'move.pml'], timeout_ms);
+function replay(folder: string, flags: readonly string[], timeoutMs: number): string[] {
+  const text = run(folder, 'spin', ['-t', ...flags, 'move.pml'], timeoutMs);
   return text
     .split('\n')
     .map((line) => line.trim())

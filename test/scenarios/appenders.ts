@@ -37,7 +37,7 @@ export class Appenders {
   private constructor(cluster: SimCluster, lists: readonly string[], clients: number) {
     this.#cluster = cluster;
     this.#lists = lists;
-    this.#history = new HistoryRecorder(() => cluster.scheduler.now_ms);
+    this.#history = new HistoryRecorder(() => cluster.scheduler.nowMs);
     this.#clients = Array.from({ length: clients }, (_, i) => {
       const name = `c${i + 1}`;
       // Half of them know the map and go straight to leaders; the others have their requests passed on.

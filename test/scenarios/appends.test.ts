@@ -83,7 +83,7 @@ describe('appends', () => {
       reset: 0.002,
       held: 0.3,
       late: 0.3,
-      late_ms: 4_000,
+      lateMs: 4_000,
     });
     http.faults.loss = 0.03;
     const appenders = Appenders.start(cluster, LISTS, 4);

@@ -57,7 +57,7 @@ describe('the leader of the controller', () => {
       const move = { cluster, from, to };
       const plan = await startMove(cluster, SLOTS, `s${to}`, 'n4');
       // Some last less than a millisecond.
-      const seen = await cluster.scheduler.runWhile(() => !reached(move), cluster.scheduler.now_ms + 10_000);
+      const seen = await cluster.scheduler.runWhile(() => !reached(move), cluster.scheduler.nowMs + 10_000);
       expect([step, seen]).toEqual([step, true]);
       const deposed = cluster.leaderOf(0)!;
       cluster.isolate(deposed);

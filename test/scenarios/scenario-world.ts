@@ -99,13 +99,13 @@ export function clientOf(cluster: SimCluster, name: string, options: { direct?: 
   const endpoints = (options.at === undefined ? idsOf(cluster) : [options.at]).map((id) => `http://${id}`);
   return new QuorateClient({
     endpoints,
-    timeout_ms: 30_000,
+    timeoutMs: 30_000,
     direct: options.direct ?? true,
     send: http.send,
     clock: {
-      monotonic_ms: () => scheduler.now_ms,
-      wall_ms: () => scheduler.now_ms,
-      after: (delay_ms, run) => scheduler.after(delay_ms, run),
+      monotonicMs: () => scheduler.nowMs,
+      wallMs: () => scheduler.nowMs,
+      after: (delayMs, run) => scheduler.after(delayMs, run),
     },
     random: random.fork(`client ${name}`),
   });

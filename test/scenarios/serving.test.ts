@@ -52,7 +52,7 @@ describe('a shard that is down', () => {
       expect(await wrongKeys(cluster, fine, same, id)).toEqual([]);
       const asked = lost.flatMap((key) => [get(key), put(key, 'never')]);
       const outcomes = await cluster.settle(
-        Promise.all(asked.map((request) => cluster.send(id, request, { timeout_ms: 500 }))),
+        Promise.all(asked.map((request) => cluster.send(id, request, { timeoutMs: 500 }))),
       );
       for (const outcome of outcomes) {
         if (outcome.kind !== 'failed') throw new Error(`${id} answers ${JSON.stringify(outcome)}`);
@@ -63,7 +63,7 @@ describe('a shard that is down', () => {
     }
     // By now the nodes have noticed who is away: a client is told.
     await cluster.scheduler.runFor(12_000);
-    const told = await cluster.execute(up[0]!, get(lost[0]!), { timeout_ms: 500 });
+    const told = await cluster.execute(up[0]!, get(lost[0]!), { timeoutMs: 500 });
     for (const id of down) expect(JSON.stringify(told)).toContain(`${id} is down`);
     for (const id of down) await cluster.start(id);
     await cluster.untilHealthy();
@@ -97,7 +97,7 @@ describe('a client with a wrong map', () => {
     };
     const read = async (key: string, at: string): Promise<void> => {
       const least = acknowledged.get(key) ?? 0;
-      const outcome = await cluster.send(at, get(key), { noForward: true, timeout_ms: 200 });
+      const outcome = await cluster.send(at, get(key), { noForward: true, timeoutMs: 200 });
       kinds.add(outcome.kind === 'failed' ? outcome.error.code : outcome.kind);
       if (outcome.kind === 'found' && Number(outcome.value) < least)
         wrong.push(`${key}: ${outcome.value} after ${least}`);
@@ -120,10 +120,10 @@ describe('a client with a wrong map', () => {
     const clients = ['routed', 'direct'].map((name) => clientOf(cluster, name, { direct: name === 'direct' }));
     for (const client of clients) for (const key of MOVING) await cluster.settle(client.get(key));
     // Each link is as slow as chance wants: some nodes hear of new maps long after others.
-    cluster.network.setFaults({ delayMin_ms: 0.1, delayMax_ms: 60 });
+    cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 60 });
     await startMove(cluster, SLOTS, 's2');
     const { kinds, wrong } = await readDuring(cluster);
-    cluster.network.setFaults({ delayMax_ms: 1 });
+    cluster.network.setFaults({ delayMaxMs: 1 });
     expect(wrong).toEqual([]);
     expect([...kinds].filter((kind) => !/^(found|wrong_shard|slot_moving|no_leader|unavailable)$/.test(kind))).toEqual(
       [],
@@ -152,7 +152,7 @@ describe('a client with a wrong map', () => {
     const sleeper = cluster.leaderOf(1)!;
     cluster.machine(sleeper).clock!.pause();
     // They have arrived before it wakes up: it looks at them with the map that it remembers.
-    const alone = KEYS.map((key) => cluster.send(sleeper, get(key), { noForward: true, timeout_ms: 2_000 }));
+    const alone = KEYS.map((key) => cluster.send(sleeper, get(key), { noForward: true, timeoutMs: 2_000 }));
     const passedOn = KEYS.map((key) => cluster.send(sleeper, get(key)));
     const awake = idsOf(cluster).filter((id) => id !== sleeper);
     const others = (group: number): boolean => awake.some((id) => cluster.node(id).host.get(group)?.leads === true);
@@ -197,7 +197,7 @@ describe('a plan of which one source is dead', () => {
       const key = stays[i % stays.length]!;
       for (const request of [put(key, `${key} ${i}`), get(key)]) {
         asked++;
-        void cluster.send(at, request, { timeout_ms: 300 }).then((outcome) => outcomes.push(outcome));
+        void cluster.send(at, request, { timeoutMs: 300 }).then((outcome) => outcomes.push(outcome));
       }
       await cluster.scheduler.runFor(20);
     }
@@ -206,7 +206,7 @@ describe('a plan of which one source is dead', () => {
     expect(cluster.controller().plan(plan)!.status).toBe('running');
     await putAll(cluster, arrives, (key) => `${key} at s3`, at);
     expect(await wrongKeys(cluster, arrives, (key) => `${key} at s3`, at)).toEqual([]);
-    const lost = await cluster.execute(at, get(inSlots(stuck, keys)[0]!), { timeout_ms: 300 });
+    const lost = await cluster.execute(at, get(inSlots(stuck, keys)[0]!), { timeoutMs: 300 });
     expect(lost).toMatchObject({
       kind: 'failed',
       error: { code: expect.stringMatching(/^(no_leader|unavailable)$/), shard: 's1' },
@@ -223,16 +223,16 @@ describe('shards that come and go all the time', () => {
   /** Of clients that ask one after the other: how many were answered, and the slowest, in ms. */
   async function throughput(cluster: SimCluster, keys: readonly string[], until: () => boolean) {
     let count = 0;
-    let slowest_ms = 0;
+    let slowestMs = 0;
     let running = true;
-    const from_ms = cluster.scheduler.now_ms;
+    const fromMs = cluster.scheduler.nowMs;
     const client = async (i: number): Promise<void> => {
       for (let n = 0; running; n++) {
         const key = keys[(i + 7 * n) % keys.length]!;
-        const sent_ms = cluster.scheduler.now_ms;
+        const sentMs = cluster.scheduler.nowMs;
         const outcome = await cluster.send(idsOf(cluster)[i % 4]!, n % 2 === 0 ? put(key, `${n}`) : get(key));
         expect(outcome.kind).toBe(n % 2 === 0 ? 'stored' : 'found');
-        slowest_ms = Math.max(slowest_ms, cluster.scheduler.now_ms - sent_ms);
+        slowestMs = Math.max(slowestMs, cluster.scheduler.nowMs - sentMs);
         count++;
       }
     };
@@ -240,7 +240,7 @@ describe('shards that come and go all the time', () => {
     await cluster.until(until, 'the time to be over', 600_000);
     running = false;
     await cluster.settle(clients);
-    return { perSecond: (1_000 * count) / (cluster.scheduler.now_ms - from_ms), slowest_ms };
+    return { perSecond: (1_000 * count) / (cluster.scheduler.nowMs - fromMs), slowestMs };
   }
 
   it('F63 ProgressUnderChurn: keys outside the moving slots keep their throughput', async () => {
@@ -249,8 +249,8 @@ describe('shards that come and go all the time', () => {
     const keys = keysNamed('key-', 200).filter((key) => inSlots(moving, [key]).length === 0);
     await putAll(cluster, KEYS, same);
     await putAll(cluster, keys, same);
-    const end_ms = cluster.scheduler.now_ms + 3_000;
-    const quiet = await throughput(cluster, keys, () => cluster.scheduler.now_ms >= end_ms);
+    const endMs = cluster.scheduler.nowMs + 3_000;
+    const quiet = await throughput(cluster, keys, () => cluster.scheduler.nowMs >= endMs);
     let plans = 0;
     let churning = true;
     const churn = (async (): Promise<void> => {
@@ -270,7 +270,7 @@ describe('shards that come and go all the time', () => {
     await cluster.settle(churn, 120_000);
     expect(busy.perSecond).toBeGreaterThan(0.8 * quiet.perSecond);
     // No more than two syncs and two hops that some command of the move came first.
-    expect(busy.slowest_ms).toBeLessThan(quiet.slowest_ms + 15);
+    expect(busy.slowestMs).toBeLessThan(quiet.slowestMs + 15);
   });
 });
 

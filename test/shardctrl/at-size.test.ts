@@ -28,7 +28,7 @@ import { MemoryController, nodeOf, receiptOf } from './memory-controller.js';
  * User and system time together: Linux measures their sum, and guesses from samples which part was whose, so that one of them alone
  * may well be 0 for work that took milliseconds.
  */
-function cpu_ms(run: () => void): number {
+function cpuMs(run: () => void): number {
   const before = process.cpuUsage();
   run();
   const { user, system } = process.cpuUsage(before);
@@ -36,8 +36,8 @@ function cpu_ms(run: () => void): number {
 }
 
 /** Of the quickest of many: others work on this machine, too, and V8 takes a while until it has compiled the work well. */
-const quickest_ms = (run: () => void): number =>
-  Math.max(0.25, Math.min(...Array.from({ length: 20 }, () => cpu_ms(run))));
+const quickestMs = (run: () => void): number =>
+  Math.max(0.25, Math.min(...Array.from({ length: 20 }, () => cpuMs(run))));
 
 /** As many ranges as slots. */
 const dealtOut = (shards: number, slots: number): { id: number; slots: SlotRanges }[] =>
@@ -55,8 +55,8 @@ it('a plan for shards of hundreds of ranges', () => {
     );
     expect(moves.reduce((sum, move) => sum + countSlots(move.slots), 0)).toBe(slots / 4);
   };
-  const [few_ms, many_ms] = [quickest_ms(() => plan(SLOT_COUNT / 8)), quickest_ms(() => plan(SLOT_COUNT))];
-  expect(many_ms).toBeLessThan(100 * few_ms);
+  const [fewMs, manyMs] = [quickestMs(() => plan(SLOT_COUNT / 8)), quickestMs(() => plan(SLOT_COUNT))];
+  expect(manyMs).toBeLessThan(100 * fewMs);
 });
 
 it('a plan for a hundred shards by bytes, where a few slots hold most of them', () => {
@@ -90,8 +90,8 @@ it('weighing a thousand shards', () => {
     });
     assess(carriers, carried, 0.3);
   };
-  const [few_ms, many_ms] = [quickest_ms(() => weigh(128)), quickest_ms(() => weigh(1_024))];
-  expect(many_ms).toBeLessThan(70 * few_ms);
+  const [fewMs, manyMs] = [quickestMs(() => weigh(128)), quickestMs(() => weigh(1_024))];
+  expect(manyMs).toBeLessThan(70 * fewMs);
 });
 
 it('what becomes of the replicas of a node that is down', async () => {
@@ -102,13 +102,13 @@ it('what becomes of the replicas of a node that is down', async () => {
       plan: null,
       settings: { rebuildAfter_ms: 60_000 },
       healthy: (node) => node !== 'n1',
-      downFor_ms: (node) => (node === 'n1' ? 1 : null),
+      downForMs: (node) => (node === 'n1' ? 1 : null),
     });
     expect(lostReplicas(view).length).toBeGreaterThan(map.shards.length / 2);
   };
   const [few, many] = [await MemoryController.cluster(5, 128), await MemoryController.cluster(5, 1_024)];
-  const [few_ms, many_ms] = [quickest_ms(() => look(few.map)), quickest_ms(() => look(many.map))];
-  expect(many_ms).toBeLessThan(24 * few_ms);
+  const [fewMs, manyMs] = [quickestMs(() => look(few.map)), quickestMs(() => look(many.map))];
+  expect(manyMs).toBeLessThan(24 * fewMs);
 });
 
 it('a zone that is down: whoever looks for what to do asks for the state of each node once', async () => {
@@ -127,7 +127,7 @@ it('a zone that is down: whoever looks for what to do asks for the state of each
     plan: null,
     settings: { rebuildAfter_ms: 60_000 },
     healthy: (node) => !isLost(node),
-    downFor_ms: (node) => (isLost(node) ? 90_000 : null),
+    downForMs: (node) => (isLost(node) ? 90_000 : null),
   });
   const looks = [() => lostReplicas(view), () => nextRebuild(view), () => nextMemberWish(view)];
   for (const look of looks) {
@@ -152,9 +152,9 @@ it('a look for replicas that could be spread more evenly, where zones differ in 
       const view = { map, busy: new Set<number>(), healthy: () => true, calm: true, shunned: new Set(shunned) };
       expect(nextMemberWish(view)).toBeNull();
     };
-    const first_ms = cpu_ms(look);
-    const again_ms = quickest_ms(look);
-    expect(again_ms).toBeLessThan(first_ms / 8);
+    const firstMs = cpuMs(look);
+    const againMs = quickestMs(look);
+    expect(againMs).toBeLessThan(firstMs / 8);
   }
 });
 
@@ -163,40 +163,40 @@ it('how fast a plan of thousands of batches went', async () => {
   controller.apply({ kind: 'reshard', shards: 2 });
   const [move] = controller.latest.moves;
   for (let slot = move!.slots[0]![0]; slot <= move!.slots[0]![1]; slot++) {
-    controller.now_ms += 100;
+    controller.nowMs += 100;
     const begun = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[slot, slot]] });
     if (begun.kind !== 'batch_started') throw new Error(begun.kind);
-    controller.now_ms += 100;
+    controller.nowMs += 100;
     controller.apply({ kind: 'publish', move: begun.move, receipt: receiptOf({ keys: 1_000, bytes: 6_000_000 }) });
     controller.apply({ kind: 'batch_done', move: begun.move, pause_ms: 7 });
   }
   controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
   expect(controller.latest).toMatchObject({ status: 'done', receipts: 8_192 });
   const look = (): void => expect(controller.machine.pace()).toMatchObject({ plan: 'p1', pause_ms: 7 });
-  const first_ms = cpu_ms(look);
-  const again_ms = quickest_ms(look);
-  expect(again_ms).toBeLessThan(first_ms / 2);
+  const firstMs = cpuMs(look);
+  const againMs = quickestMs(look);
+  expect(againMs).toBeLessThan(firstMs / 2);
 });
 
 it('the beginning of a plan of thousands of moves', async () => {
-  const begin_ms = async (count: number): Promise<number> => {
-    const times_ms: number[] = [];
+  const beginMs = async (count: number): Promise<number> => {
+    const timesMs: number[] = [];
     for (let i = 0; i < 5; i++) {
       const controller = await MemoryController.cluster(3, 2);
       const moves = Array.from({ length: count }, (_, slot) => ({ from: 1, to: 2, slots: [[slot, slot]] as const }));
-      times_ms.push(cpu_ms(() => controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' })));
+      timesMs.push(cpuMs(() => controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' })));
       expect(controller.latest.moves).toHaveLength(count);
       expect((await controller.reopened()).latest).toEqual(controller.latest);
     }
-    return Math.min(...times_ms);
+    return Math.min(...timesMs);
   };
-  const [few_ms, many_ms] = [await begin_ms(500), await begin_ms(8_000)];
+  const [fewMs, manyMs] = [await beginMs(500), await beginMs(8_000)];
   // Sixteen times as many: 11 to 14 times as long, and 60 to 80 where all others were copied for each of them.
-  expect(many_ms).toBeLessThan(30 * few_ms);
+  expect(manyMs).toBeLessThan(30 * fewMs);
 });
 
 it('a look at a plan of thousands of moves while all places are taken, as after each step of a batch', async () => {
-  const look_ms = async (count: number): Promise<number> => {
+  const lookMs = async (count: number): Promise<number> => {
     const controller = await MemoryController.cluster(100, 64);
     const shards = controller.map.shards;
     const moves = Array.from({ length: count }, (_, i) => {
@@ -215,18 +215,18 @@ it('a look at a plan of thousands of moves while all places are taken, as after 
       controller: { state: () => controller.machine, propose: never, onChange: () => () => undefined },
       event: () => undefined,
     } as unknown as PlanDriverOptions);
-    return quickest_ms(() => {
+    return quickestMs(() => {
       driver.start();
       for (const run of due.splice(0)) run();
       driver.stop();
     });
   };
-  const [few_ms, many_ms] = [await look_ms(256), await look_ms(8_192)];
-  expect(many_ms).toBeLessThan(8 * few_ms);
+  const [fewMs, manyMs] = [await lookMs(256), await lookMs(8_192)];
+  expect(manyMs).toBeLessThan(8 * fewMs);
 });
 
 it('an audit of scattered slots', async () => {
-  const scattered_ms = async (shards: number): Promise<number> => {
+  const scatteredMs = async (shards: number): Promise<number> => {
     const controller = await MemoryController.cluster(50, shards);
     controller.apply({ kind: 'reshard', shards });
     const dealt = dealtOut(shards, SLOT_COUNT);
@@ -234,11 +234,11 @@ it('an audit of scattered slots', async () => {
       ...controller.map,
       shards: controller.map.shards.map((shard, i) => ({ ...shard, slots: dealt[(i * 389) % shards]!.slots })),
     };
-    return quickest_ms(() => expect(new ReceiptAudit(controller.latest).finish(map, []).faults).toEqual([]));
+    return quickestMs(() => expect(new ReceiptAudit(controller.latest).finish(map, []).faults).toEqual([]));
   };
   // As many slots.
-  const [few_ms, many_ms] = [await scattered_ms(32), await scattered_ms(1_024)];
-  expect(many_ms).toBeLessThan(5 * few_ms);
+  const [fewMs, manyMs] = [await scatteredMs(32), await scatteredMs(1_024)];
+  expect(manyMs).toBeLessThan(5 * fewMs);
 });
 
 it('opening the state, page after page', async () => {
@@ -247,15 +247,15 @@ it('opening the state, page after page', async () => {
     controller.apply({ kind: 'register_node', node: { ...nodeOf('n2'), http: `n2:${i}` } });
   const { rows, machine } = controller;
   const engine = rows.engine();
-  const pages_bytes: number[] = [];
+  const pagesBytes: number[] = [];
   const range = async (wanted: EngineRange) => {
     const page = await engine.range(wanted);
-    pages_bytes.push(page.reduce((sum, { value }) => sum + value.length, 0));
+    pagesBytes.push(page.reduce((sum, { value }) => sum + value.length, 0));
     return page;
   };
   const opened = new ControllerStateMachine();
   await opened.open({ ...engine, range }, rows);
   expect(opened.stateHash()).toBe(machine.stateHash());
-  const whole_bytes = JSON.stringify(controller.map).length;
-  expect(Math.max(...pages_bytes)).toBeLessThan(4 * whole_bytes);
+  const wholeBytes = JSON.stringify(controller.map).length;
+  expect(Math.max(...pagesBytes)).toBeLessThan(4 * wholeBytes);
 });

@@ -25,14 +25,14 @@ async function world() {
     shards: { commits: async () => {}, takesIn: async () => {} },
     state: () => controller.machine,
     propose: async (command): Promise<ControllerProposed> => {
-      const result = controller.apply(command, scheduler.now_ms + 1e12);
+      const result = controller.apply(command, scheduler.nowMs + 1e12);
       return { kind: 'applied', result, index: controller.index };
     },
     event: () => {},
     healthy: () => true,
     confirm: async () => true,
     explain: () => '',
-    now_ms: () => scheduler.now_ms + 1e12,
+    nowMs: () => scheduler.nowMs + 1e12,
   });
   driver.start();
   controller.apply({ kind: 'balance_settings', auto: true });
@@ -87,9 +87,9 @@ it.each([0, 3])('acts although the wall clock of its node is %i hours behind', a
     driver.stop();
     meter.close();
   };
-  clock.jumpWall(1e12 + scheduler.now_ms - clock.wall_ms() - hours * 3_600_000);
+  clock.jumpWall(1e12 + scheduler.nowMs - clock.wallMs() - hours * 3_600_000);
   const moves = [{ from: 1, to: 2, slots: [[3, 3]] as const }];
-  controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, scheduler.now_ms + 1e12);
+  controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, scheduler.nowMs + 1e12);
   carryOut(controller);
   await run(1_800, 10);
   expect(controller.machine.history()).toHaveLength(2);

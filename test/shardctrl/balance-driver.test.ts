@@ -44,14 +44,14 @@ class World {
       state: () => controller.machine,
       propose: async (command): Promise<ControllerProposed> => {
         this.proposals.push(command.kind);
-        const result = controller.apply(command, this.clock.wall_ms());
+        const result = controller.apply(command, this.clock.wallMs());
         return { kind: 'applied', result, index: controller.index };
       },
       event: (_level, text) => this.events.push(text),
       healthy: (node) => !this.away.has(node),
       confirm: async () => this.leads,
       explain: () => 's1 was too hot',
-      now_ms: () => this.clock.wall_ms(),
+      nowMs: () => this.clock.wallMs(),
     });
   }
 
@@ -158,7 +158,7 @@ describe('the watch over the balance', () => {
     await world.run(60);
     const before = world.looks;
     const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
-    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, world.clock.wall_ms());
+    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, world.clock.wallMs());
     await world.run(600);
     expect(world.looks - before).toBe(10);
     expect(world.driver.last).toMatchObject({ overloaded_ms: null });
@@ -171,8 +171,8 @@ describe('the watch over the balance', () => {
     world = await World.make();
     world.auto(true);
     const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
-    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, world.clock.wall_ms());
-    const from_ms = world.clock.wall_ms();
+    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, world.clock.wallMs());
+    const fromMs = world.clock.wallMs();
     carryOut(world.controller);
     world.load = HOT;
     await world.run(AUTO_PAUSE_MS / 1_000 - 20);
@@ -180,7 +180,7 @@ describe('the watch over the balance', () => {
     expect(world.plans).toBe(1);
     await world.run(40);
     expect(world.plans).toBe(2);
-    expect(world.controller.latest.created_ms - from_ms).toBeGreaterThanOrEqual(AUTO_PAUSE_MS);
+    expect(world.controller.latest.created_ms - fromMs).toBeGreaterThanOrEqual(AUTO_PAUSE_MS);
   });
 
   it.each<[string, (world: World) => void, (world: World) => void]>([

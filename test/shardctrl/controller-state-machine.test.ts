@@ -503,7 +503,7 @@ describe('the balance of shards', () => {
   it('is brought about by a plan like any other, one at a time', async () => {
     const controller = await MemoryController.cluster(3, 2);
     const balance: ControllerCommand = { kind: 'balance', moves, auto: false, cause: 's1 was too hot' };
-    expect(controller.machine.lastBalance_ms()).toBeNull();
+    expect(controller.machine.lastBalanceMs()).toBeNull();
     expect(controller.apply(balance)).toEqual({ kind: 'plan_started', plan: 'p1', done: false });
     expect(controller.latest).toMatchObject({
       kind: 'balance',
@@ -519,7 +519,7 @@ describe('the balance of shards', () => {
     expect(shares(controller)).toEqual([8182, 8202]);
     const again = await controller.reopened();
     expect(again.latest.cause).toBe('s1 was too hot');
-    expect(again.machine.lastBalance_ms()).toBe(controller.now_ms);
+    expect(again.machine.lastBalanceMs()).toBe(controller.nowMs);
   });
 
   it('moves only what its shards own: a proposal of yesterday changes nothing', async () => {
@@ -554,9 +554,9 @@ describe('the balance of shards', () => {
       auto: true,
       cause: '',
     };
-    expect(controller.apply(back, controller.now_ms + 599_999)).toMatchObject({ kind: 'nothing' });
+    expect(controller.apply(back, controller.nowMs + 599_999)).toMatchObject({ kind: 'nothing' });
     expect(controller.apply({ ...back, auto: false } as ControllerCommand)).toMatchObject({ kind: 'plan_started' });
     carryOut(controller);
-    expect(controller.apply(balance, controller.now_ms + 1_300_000)).toMatchObject({ kind: 'plan_started' });
+    expect(controller.apply(balance, controller.nowMs + 1_300_000)).toMatchObject({ kind: 'plan_started' });
   });
 });

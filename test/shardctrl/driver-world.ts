@@ -45,7 +45,7 @@ export interface Fate {
   readonly request?: 'arrives' | 'lost';
   readonly answer?: 'arrives' | 'lost';
   /** It is carried out (once more) so much later. */
-  readonly again_ms?: number;
+  readonly againMs?: number;
 }
 
 export interface DriverHandle {
@@ -58,7 +58,7 @@ export interface DriverHandle {
 export interface CopyRecord {
   readonly since: CopyMark | null;
   readonly began_ms: number;
-  readonly takes_ms: number;
+  readonly takesMs: number;
   readonly keys: number;
 }
 
@@ -67,7 +67,7 @@ const ARRIVES: Fate = {};
 /** What the source's leader sends behind the last changes, if they do not take longer than this. */
 interface Install {
   readonly command: SlotCommand;
-  readonly within_ms: number;
+  readonly withinMs: number;
 }
 type Answered = { readonly kind: 'answered'; readonly answer: SlotAnswer };
 
@@ -87,9 +87,9 @@ export class DriverWorld {
   /** Decides over every call; tests replace it. */
   fate: (call: Call) => Fate = () => ARRIVES;
   /** How long a source takes to remove what has left it. */
-  purge_ms = (): number => this.random.between(5, 60);
+  purgeMs = (): number => this.random.between(5, 60);
   /** How long copying one key takes. */
-  copy_ms = 0.01;
+  copyMs = 0.01;
   /** Who leads the sources now: marks of others mean nothing. */
   exporter = 'n1/1';
   /** Copies that deliver something broken. */
@@ -106,7 +106,7 @@ export class DriverWorld {
     this.controller = controller;
     this.random = new SimRandom(seed);
     this.#settings = settings;
-    this.shards.now_ms = () => this.clock.monotonic_ms();
+    this.shards.nowMs = () => this.clock.monotonicMs();
     for (const shard of controller.map.shards) this.shards.create(shard.id, shard.slots);
     controller.machine.onChange(() => this.#follow());
   }
@@ -132,12 +132,12 @@ export class DriverWorld {
   }
 
   /** Clients that write to these slots for ever, where somebody serves them. */
-  writers(slots: readonly number[], every_ms: number): void {
+  writers(slots: readonly number[], everyMs: number): void {
     let value = 1_000;
     const write = (): void => {
       const slot = this.random.pick(slots);
       this.shards.write(slot, `k${this.random.int(0, 5)}`, this.random.chance(0.3) ? null : value++);
-      this.scheduler.after(every_ms, write);
+      this.scheduler.after(everyMs, write);
     };
     write();
   }
@@ -207,7 +207,7 @@ export class DriverWorld {
             timer.cancel();
             resolve(proposed);
           };
-          if (fate.again_ms !== undefined) this.scheduler.after(fate.again_ms, () => this.apply(command));
+          if (fate.againMs !== undefined) this.scheduler.after(fate.againMs, () => this.apply(command));
           if (fate.request === 'lost') return;
           this.scheduler.after(this.#latency(), () => {
             if (handle.cutOff !== null) return answer({ kind: 'refused' });
@@ -219,13 +219,13 @@ export class DriverWorld {
   }
 
   apply(command: ControllerCommand) {
-    const result = this.controller.apply(command, this.clock.monotonic_ms());
+    const result = this.controller.apply(command, this.clock.monotonicMs());
     expectWhole(this.controller.map);
     return result;
   }
 
-  #call<T>(handle: DriverHandle, what: string, shard: GroupId, timeout_ms: number, work: () => T): Promise<T> {
-    return this.#longCall(handle, what, shard, timeout_ms, 0, () => work);
+  #call<T>(handle: DriverHandle, what: string, shard: GroupId, timeoutMs: number, work: () => T): Promise<T> {
+    return this.#longCall(handle, what, shard, timeoutMs, 0, () => work);
   }
 
   /** `begin` when the request arrives; what it returns so much later. */
@@ -233,24 +233,24 @@ export class DriverWorld {
     handle: DriverHandle,
     what: string,
     shard: GroupId,
-    timeout_ms: number,
-    takes_ms: number,
+    timeoutMs: number,
+    takesMs: number,
     begin: () => () => T,
   ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const fate = this.#fateOf(what, shard, handle);
       const lost = (): void => reject(new ShardUnavailable(`s${shard} did not answer ${what}`));
-      const timer = this.scheduler.after(timeout_ms, lost);
+      const timer = this.scheduler.after(timeoutMs, lost);
       const away = (): boolean => this.down.has(shard) || (shard !== 0 && !this.shards.all.has(shard));
       const carryOut = (done: (value: T) => void): void => {
         if (away()) return;
         const end = begin();
-        if (takes_ms === 0) return done(end());
-        this.scheduler.after(takes_ms, () => {
+        if (takesMs === 0) return done(end());
+        this.scheduler.after(takesMs, () => {
           if (!away()) done(end());
         });
       };
-      if (fate.again_ms !== undefined) this.scheduler.after(fate.again_ms, () => carryOut(() => undefined));
+      if (fate.againMs !== undefined) this.scheduler.after(fate.againMs, () => carryOut(() => undefined));
       if (fate.request === 'lost') return;
       this.scheduler.after(this.#latency(), () =>
         carryOut((value) => {
@@ -267,21 +267,21 @@ export class DriverWorld {
   #shardPort(handle: DriverHandle): ShardPort {
     const { shards } = this;
     return {
-      slotCommand: (shard, command, timeout_ms) =>
-        this.#call(handle, command.kind, shard, timeout_ms, () => this.#command(shard, command)),
-      copy: async (order, timeout_ms) => (await this.#copy(handle, order, null, timeout_ms)) as CopyAnswer,
-      cutOver: (order, timeout_ms) =>
-        this.#call(handle, 'cut_over', order.from, timeout_ms, () => this.#cutOver(handle, order)).then((end) => end),
-      slotStats: (shard, slots, timeout_ms) =>
-        this.#call(handle, 'stats', shard, timeout_ms, () => this.#stats(shard, slots)),
-      purged: (shard, slots, timeout_ms) =>
-        this.#call(handle, 'purged', shard, timeout_ms, () => shards.isPurged(shard, slots)),
-      ready: (shard, timeout_ms) => this.#call(handle, 'ready', shard, timeout_ms, () => undefined),
-      commits: (shard, timeout_ms) => this.#call(handle, 'takes_in', shard, timeout_ms, () => undefined),
-      takesIn: (shard, timeout_ms) => this.#call(handle, 'takes_in', shard, timeout_ms, () => undefined),
-      reclaim: (shard, run, timeout_ms) => {
+      slotCommand: (shard, command, timeoutMs) =>
+        this.#call(handle, command.kind, shard, timeoutMs, () => this.#command(shard, command)),
+      copy: async (order, timeoutMs) => (await this.#copy(handle, order, null, timeoutMs)) as CopyAnswer,
+      cutOver: (order, timeoutMs) =>
+        this.#call(handle, 'cut_over', order.from, timeoutMs, () => this.#cutOver(handle, order)).then((end) => end),
+      slotStats: (shard, slots, timeoutMs) =>
+        this.#call(handle, 'stats', shard, timeoutMs, () => this.#stats(shard, slots)),
+      purged: (shard, slots, timeoutMs) =>
+        this.#call(handle, 'purged', shard, timeoutMs, () => shards.isPurged(shard, slots)),
+      ready: (shard, timeoutMs) => this.#call(handle, 'ready', shard, timeoutMs, () => undefined),
+      commits: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
+      takesIn: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
+      reclaim: (shard, run, timeoutMs) => {
         this.reclaimRuns.push(run);
-        return this.#call(handle, 'reclaim', shard, timeout_ms, () => {
+        return this.#call(handle, 'reclaim', shard, timeoutMs, () => {
           this.reclaimed.push(shard);
         });
       },
@@ -306,7 +306,7 @@ export class DriverWorld {
         if (this.down.has(shard)) this.scheduler.after(50, purge);
         else this.shards.purge(shard, command.move, command.slots);
       };
-      this.scheduler.after(this.purge_ms(), purge);
+      this.scheduler.after(this.purgeMs(), purge);
     }
     return answer;
   }
@@ -329,25 +329,25 @@ export class DriverWorld {
   }
 
   async #cutOverOnce(handle: DriverHandle, order: CutOverOrder): Promise<CutOverAnswer> {
-    const { from, to, move, round, slots, since, max_pause_ms } = order;
-    const began_ms = this.clock.monotonic_ms();
-    const passed_ms = (): number => this.clock.monotonic_ms() - began_ms;
+    const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
+    const beganMs = this.clock.monotonicMs();
+    const passedMs = (): number => this.clock.monotonicMs() - beganMs;
     const answer = this.#command(from, { kind: 'freeze', move, round, slots });
     await new Promise<void>((resume) => this.scheduler.after(this.#latency(), resume));
     if (answer.kind !== 'frozen') return { kind: 'refused', shard: from, answer };
     const frozen = answer.receipt;
-    const { digest, revision, clock_ms } = frozen;
-    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms };
-    const within_ms = max_pause_ms - passed_ms();
+    const { digest, revision, clock_ms: clockMs } = frozen;
+    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs };
+    const withinMs = maxPauseMs - passedMs();
     const late: CutOverAnswer = { kind: 'late', frozen, mark: since };
     try {
       const copy = { from, to, move, slots, since, maxRate: null, notesMax: null };
-      const copied = await this.#copy(handle, copy, { command, within_ms }, within_ms + 2 * passed_ms());
+      const copied = await this.#copy(handle, copy, { command, withinMs }, withinMs + 2 * passedMs());
       if (copied.kind === 'copied') return { ...late, mark: copied.mark };
       const word = copied.answer;
       if (word.kind === 'mismatch') return { kind: 'mismatch', frozen, sums: word.sums };
       if (word.kind !== 'installed') return { kind: 'refused', shard: to, answer: word };
-      return { kind: 'installed', frozen, installed: word, pause_ms: passed_ms() };
+      return { kind: 'installed', frozen, installed: word, pause_ms: passedMs() };
     } catch (error) {
       if (error instanceof ShardUnavailable) return late;
       throw error;
@@ -358,7 +358,7 @@ export class DriverWorld {
     handle: DriverHandle,
     { from, to, move, slots, since, maxRate }: CopyOrder,
     install: Install | null,
-    timeout_ms: number,
+    timeoutMs: number,
   ): Promise<CopyAnswer | Answered> {
     const note = since === null || since.by === this.exporter ? (since?.note ?? null) : 0;
     const source = this.shards.all.get(from);
@@ -385,17 +385,17 @@ export class DriverWorld {
         throw new ShardUnavailable(`s${to} does not answer`);
       const refusal = goes ? this.shards.mergePage(to, move, page) : null;
       if (refusal !== null) return { kind: 'refused', answer: refusal };
-      if (install !== null && takes_ms <= install.within_ms) {
+      if (install !== null && takesMs <= install.withinMs) {
         return { kind: 'answered', answer: this.#command(to, install.command) };
       }
       const left = this.shards.notedAfter(from, slots, upTo);
       return { kind: 'copied', records: keys, bytes: keys * 10, mark: { by: this.exporter, note: upTo }, left };
     };
-    const paced_ms = maxRate === null ? 0 : (keys * 10 * 1000) / maxRate;
-    const takes_ms = Math.max(keys * this.copy_ms, paced_ms);
-    this.copies.push({ since, began_ms: this.clock.monotonic_ms(), takes_ms, keys });
+    const pacedMs = maxRate === null ? 0 : (keys * 10 * 1000) / maxRate;
+    const takesMs = Math.max(keys * this.copyMs, pacedMs);
+    this.copies.push({ since, began_ms: this.clock.monotonicMs(), takesMs, keys });
     const [what, whose] = install === null ? ['copy', from] : ['install', to];
-    return this.#longCall(handle, what, whose, timeout_ms, takes_ms, () => {
+    return this.#longCall(handle, what, whose, timeoutMs, takesMs, () => {
       const begun = settled(begin);
       return () => settled(() => begun()());
     }).then((one) => one());
@@ -416,8 +416,8 @@ export class DriverWorld {
     return this.plan;
   }
 
-  async until(condition: () => boolean, what: string, limit_ms = 600_000): Promise<void> {
-    const held = await this.scheduler.runWhile(() => !condition(), this.scheduler.now_ms + limit_ms);
+  async until(condition: () => boolean, what: string, limitMs = 600_000): Promise<void> {
+    const held = await this.scheduler.runWhile(() => !condition(), this.scheduler.nowMs + limitMs);
     if (!held) {
       const batches = JSON.stringify(this.controller.machine.batches());
       throw new Error(

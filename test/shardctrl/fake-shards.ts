@@ -126,7 +126,7 @@ export class FakeShards {
   readonly truth = new Map<number, Map<string, number>>();
   /** Every effect, in words: what a failing test shows. */
   readonly story: string[] = [];
-  now_ms: () => number = () => 0;
+  nowMs: () => number = () => 0;
 
   shard(id: GroupId): FakeShard {
     const shard = this.all.get(id);
@@ -183,7 +183,7 @@ export class FakeShards {
       const receipt = {
         ...shard.sums(command.slots),
         revision: shard.revision,
-        clock_ms: this.now_ms(),
+        clock_ms: this.nowMs(),
         index: shard.index,
       };
       return { kind: 'frozen', receipt };
@@ -341,7 +341,7 @@ export class FakeShards {
   }
 
   #tell(what: string): void {
-    this.story.push(`${this.now_ms()} ${what}`);
+    this.story.push(`${this.nowMs()} ${what}`);
   }
 
   #check(slots: SlotRanges): void {

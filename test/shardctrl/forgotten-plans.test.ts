@@ -25,12 +25,12 @@ it('what a script asks for every few minutes, and is so already, is one plan and
   ask();
   carryOut(controller);
   for (let i = 0; i < PLANS_KEPT; i++) {
-    controller.now_ms += 300_000;
+    controller.nowMs += 300_000;
     expect(ask()).toEqual({ kind: 'plan_started', plan: 'p2', done: true });
   }
   expect(controller.machine.receipts('p1')).toHaveLength(1);
   expect(controller.machine.history().map(({ id }) => id)).toEqual(['p2', 'p1']);
-  expect(controller.latest.created_ms).toBe(controller.now_ms);
+  expect(controller.latest.created_ms).toBe(controller.nowMs);
   expect((await controller.reopened()).machine.stateHash()).toBe(controller.machine.stateHash());
   controller.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
   expect(controller.latest.id).toBe('p3');

@@ -20,11 +20,11 @@ export const LEADER_ENDS: Readonly<Record<string, (world: Led) => Fate>> = {
   },
   'dies, and the call arrives when its successor is at work': (world) => {
     world.crash();
-    return { request: 'lost', again_ms: 260 };
+    return { request: 'lost', againMs: 260 };
   },
   'dies, and the call arrives long after': (world) => {
     world.crash();
-    return { request: 'lost', again_ms: 5_000 };
+    return { request: 'lost', againMs: 5_000 };
   },
   'is cut off, does not know it and goes on': (world) => {
     world.cutOff();

@@ -14,11 +14,11 @@ it('a node is drained at once, however many shards have no leader', async () => 
   world.elect();
   // The driver has looked around: nothing is due by itself.
   await world.scheduler.runFor(10_000);
-  const asked_ms = world.clock.monotonic_ms();
+  const askedMs = world.clock.monotonicMs();
   expect(world.apply({ kind: 'drain_node', node: 'n1' }).kind).toBe('ok');
   await world.scheduler.runWhile(
-    () => world.controller.machine.changes().length === 0 && world.clock.monotonic_ms() < asked_ms + 600_000,
+    () => world.controller.machine.changes().length === 0 && world.clock.monotonicMs() < askedMs + 600_000,
   );
-  const waited_ms = world.clock.monotonic_ms() - asked_ms;
-  expect(waited_ms).toBeLessThan(10_000);
+  const waitedMs = world.clock.monotonicMs() - askedMs;
+  expect(waitedMs).toBeLessThan(10_000);
 });

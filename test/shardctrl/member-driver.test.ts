@@ -5,14 +5,14 @@ import { LEADER_ENDS } from './leader-ends.js';
 import { type MemberCall, MemberWorld } from './member-world.js';
 
 const SETTINGS: Partial<DriverSettings> = {
-  repairEvery_ms: 200,
-  memberPoll_ms: 100,
-  call_timeout_ms: 400,
-  newcomerPatience_ms: 1_000,
-  spreadEvery_ms: 1_000,
-  backOffLast_ms: 400,
-  newcomerBackOff_ms: 5_000,
-  catchUpPatience_ms: 4_000,
+  repairEveryMs: 200,
+  memberPollMs: 100,
+  callTimeoutMs: 400,
+  newcomerPatienceMs: 1_000,
+  spreadEveryMs: 1_000,
+  backOffLastMs: 400,
+  newcomerBackOffMs: 5_000,
+  catchUpPatienceMs: 4_000,
 };
 const LIMIT_MS = 1_000;
 /** What is sent late has arrived by then. */
@@ -49,11 +49,11 @@ function onRebuild(world: MemberWorld, act: () => void): void {
 
 async function untilSettled(world: MemberWorld): Promise<void> {
   // Nothing is due by itself any more either.
-  for (let quiet_ms = 0; quiet_ms < 1_000; quiet_ms += 100) {
+  for (let quietMs = 0; quietMs < 1_000; quietMs += 100) {
     await world.scheduler.runFor(100);
     if (world.isSettled()) continue;
     await world.until(() => world.isSettled(), 'groups do not come to rest');
-    quiet_ms = 0;
+    quietMs = 0;
   }
 }
 
@@ -123,7 +123,7 @@ describe('the driver of members', () => {
   });
 
   it('goes elsewhere where a node answers and makes no replica that works, and tries that one again after a while', async () => {
-    const world = await MemberWorld.make(3, 1, 2, { ...SETTINGS, newcomerBackOff_ms: 60_000 });
+    const world = await MemberWorld.make(3, 1, 2, { ...SETTINGS, newcomerBackOffMs: 60_000 });
     // It carries the least, and always will.
     world.broken.add('n4');
     world.elect();
@@ -163,7 +163,7 @@ describe('the driver of members', () => {
   });
 
   it('does not spread replicas again and again to a node that makes none that work', async () => {
-    const world = await MemberWorld.make(3, 4, 1, { ...SETTINGS, newcomerBackOff_ms: 60_000 });
+    const world = await MemberWorld.make(3, 4, 1, { ...SETTINGS, newcomerBackOffMs: 60_000 });
     world.broken.add('n4');
     world.elect();
     await world.scheduler.runFor(50_000);
@@ -184,11 +184,11 @@ describe('the driver of members', () => {
     ['gets nothing', () => ({ match: 0, behind: 100, frames: 0 })],
     [
       'gets the beginnings of snapshots only',
-      (age_ms: number) => ({ match: 0, behind: 100, frames: Math.floor((age_ms % 700) / 50) }),
+      (ageMs: number) => ({ match: 0, behind: 100, frames: Math.floor((ageMs % 700) / 50) }),
     ],
   ])('goes elsewhere where a newcomer is there and %s', async (_, progress) => {
-    const world = await MemberWorld.make(3, 2, 2, { ...SETTINGS, newcomerBackOff_ms: 60_000 });
-    world.filled = (node, age_ms) => (node === 'n4' ? progress(age_ms) : FULL);
+    const world = await MemberWorld.make(3, 2, 2, { ...SETTINGS, newcomerBackOffMs: 60_000 });
+    world.filled = (node, ageMs) => (node === 'n4' ? progress(ageMs) : FULL);
     world.elect();
     world.apply({ kind: 'drain_node', node: 'n3' });
     await world.until(() => hasLeft(world, 'n3'), 'n3 is not drained', 40_000);
@@ -198,9 +198,9 @@ describe('the driver of members', () => {
 
   it('does not give up a snapshot that takes long, also where it has to begin again once', async () => {
     const world = await MemberWorld.make(3, 1, 1, SETTINGS);
-    world.filled = (node, age_ms) => {
-      if (node !== 'n4' || age_ms > 60_000) return FULL;
-      return { match: 0, behind: age_ms, frames: Math.floor((age_ms % 30_000) / 1_000) };
+    world.filled = (node, ageMs) => {
+      if (node !== 'n4' || ageMs > 60_000) return FULL;
+      return { match: 0, behind: ageMs, frames: Math.floor((ageMs % 30_000) / 1_000) };
     };
     world.elect();
     world.apply(replace(1, 'n1', 'n4'));
@@ -210,8 +210,7 @@ describe('the driver of members', () => {
 
   it('does not add up the moments in which a newcomer could not be heard', async () => {
     const world = await MemberWorld.make(3, 1, 1, SETTINGS);
-    world.filled = (node, age_ms) =>
-      node === 'n4' && age_ms < 20_000 ? { match: age_ms, behind: 100, frames: 0 } : FULL;
+    world.filled = (node, ageMs) => (node === 'n4' && ageMs < 20_000 ? { match: ageMs, behind: 100, frames: 0 } : FULL);
     world.elect();
     world.apply(replace(1, 'n1', 'n4'));
     for (let moment = 0; moment < 6; moment++) {
@@ -232,7 +231,7 @@ describe('the driver of members', () => {
     const into = ['n5', 'n4', 'n3', 'n2'].find((node) => !world.nodesOf(1).includes(node))!;
     const before = triesOn(world, into);
     // The others write as fast as it can take it.
-    world.filled = (node, age_ms) => (node === into ? { match: age_ms, behind: 100, frames: 0 } : FULL);
+    world.filled = (node, ageMs) => (node === into ? { match: ageMs, behind: 100, frames: 0 } : FULL);
     expect(world.apply(replace(1, out, into)).kind).toBe('change_started');
     const drained = world.nodesOf(2).find((node) => node !== into)!;
     world.apply({ kind: 'drain_node', node: drained });
@@ -428,7 +427,7 @@ async function untilOver(world: MemberWorld, { name, over }: Play): Promise<void
 /** How the leader goes. Its successor is there 200 ms later. */
 const ends: Record<string, (world: MemberWorld) => Fate> = {
   ...LEADER_ENDS,
-  'makes way while the call is under way': () => ({ request: 'lost', again_ms: 700 }),
+  'makes way while the call is under way': () => ({ request: 'lost', againMs: 700 }),
 };
 
 describe('F24 F57: the leader of the controller goes at each call of the driver of members', () => {
@@ -469,7 +468,7 @@ describe('F45: under all faults at once', () => {
       return {
         request: random.chance(0.05) ? 'lost' : 'arrives',
         answer: random.chance(0.05) ? 'lost' : 'arrives',
-        ...(random.chance(0.1) ? { again_ms: random.between(1, 8_000) } : {}),
+        ...(random.chance(0.1) ? { againMs: random.between(1, 8_000) } : {}),
       };
     };
     world.elect();

@@ -91,11 +91,11 @@ class Storm {
   #settle(): void {
     const { machine } = this.#controller;
     const healthy = (node: string): boolean => !this.#down.has(node);
-    const downFor_ms = (node: string): number | null => (healthy(node) ? null : 3_600_000);
+    const downForMs = (node: string): number | null => (healthy(node) ? null : 3_600_000);
     for (let changes = 0; changes < CHANGES_MAX; changes++) {
       const { map } = this.#controller;
       for (const node of emptied(map)) this.#apply({ kind: 'remove_node', node });
-      const seen = { changes: machine.changes(), plan: null, settings: machine.settings(), healthy, downFor_ms };
+      const seen = { changes: machine.changes(), plan: null, settings: machine.settings(), healthy, downForMs };
       const view = rebuildView({ map: this.#controller.map, ...seen });
       const wish = nextRebuild(view) ?? nextMemberWish(view);
       if (wish === null) return;

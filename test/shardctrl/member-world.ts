@@ -65,7 +65,7 @@ interface FakeGroup {
 /** What a node holds of a group. */
 interface FakeReplica {
   readonly id: ReplicaId;
-  readonly since_ms: number;
+  readonly sinceMs: number;
   sound: boolean;
 }
 
@@ -96,10 +96,10 @@ export class MemberWorld {
   /** A majority of the group knows of its configuration for good. */
   settled: (group: GroupId) => boolean = () => true;
   /** How far a sound replica is that was made so long ago; it has caught up when it is not behind. */
-  filled: (node: NodeId, age_ms: number) => Omit<NewcomerProgress, 'id'> = (_, age_ms) =>
-    age_ms < FILL_MS ? { match: 0, behind: 100, frames: 0 } : { match: 100, behind: 0, frames: 0 };
+  filled: (node: NodeId, ageMs: number) => Omit<NewcomerProgress, 'id'> = (_, ageMs) =>
+    ageMs < FILL_MS ? { match: 0, behind: 100, frames: 0 } : { match: 100, behind: 0, frames: 0 };
   readonly #settings: Partial<DriverSettings>;
-  readonly #downSince_ms = new Map<NodeId, number>();
+  readonly #downSinceMs = new Map<NodeId, number>();
   readonly #replicas = new Map<NodeId, Map<GroupId, FakeReplica>>();
   #number = 0;
   #index = 100;
@@ -133,17 +133,17 @@ export class MemberWorld {
 
   goDown(node: NodeId): void {
     this.#tell(`${node} goes down`);
-    this.#downSince_ms.set(node, this.clock.monotonic_ms());
+    this.#downSinceMs.set(node, this.clock.monotonicMs());
   }
 
   comeBack(node: NodeId): void {
     this.#tell(`${node} comes back`);
-    this.#downSince_ms.delete(node);
+    this.#downSinceMs.delete(node);
     this.#followSoon(node);
   }
 
   isUp(node: NodeId): boolean {
-    return !this.#downSince_ms.has(node);
+    return !this.#downSinceMs.has(node);
   }
 
   /** The node's replica of the group does not work, as long as it is this one. */
@@ -160,10 +160,10 @@ export class MemberWorld {
     return this.#replicas.get(node)?.has(group) === true;
   }
 
-  #hold(node: NodeId, group: GroupId, id: ReplicaId, since_ms: number): void {
+  #hold(node: NodeId, group: GroupId, id: ReplicaId, sinceMs: number): void {
     const held = this.#replicas.get(node) ?? new Map<GroupId, FakeReplica>();
     this.#replicas.set(node, held);
-    held.set(group, { id, since_ms, sound: !this.broken.has(node) });
+    held.set(group, { id, sinceMs, sound: !this.broken.has(node) });
   }
 
   /** Nodes make and remove replicas as the map says, as soon as they hear of it. */
@@ -179,7 +179,7 @@ export class MemberWorld {
         const own = [...joining, ...members].find((member) => member.node === node);
         const held = this.#replicas.get(node)?.get(group);
         if (held !== undefined && held.id !== own?.replica) this.#replicas.get(node)!.delete(group);
-        if (own !== undefined && held?.id !== own.replica) this.#hold(node, group, own.replica, this.scheduler.now_ms);
+        if (own !== undefined && held?.id !== own.replica) this.#hold(node, group, own.replica, this.scheduler.nowMs);
       }
     });
   }
@@ -247,7 +247,7 @@ export class MemberWorld {
   #filled(group: GroupId, member: { readonly node: NodeId; readonly id: ReplicaId }): Omit<NewcomerProgress, 'id'> {
     const replica = this.#replicaOf(group, member);
     if (replica === null) return { match: 0, behind: 100, frames: 0 };
-    return this.filled(member.node, this.scheduler.now_ms - replica.since_ms);
+    return this.filled(member.node, this.scheduler.nowMs - replica.sinceMs);
   }
 
   #step(id: GroupId, seenAt: number, step: MemberStep): StepAnswer | null {
@@ -321,7 +321,7 @@ export class MemberWorld {
       controller: this.#controllerPort(office),
       event: (level, text) => this.#tell(`${level}: ${text}`),
       healthy: (node) => this.#isHeard(node),
-      downFor_ms: (node) => this.#downFor_ms(node),
+      downForMs: (node) => this.#downForMs(node),
       steady: (node) => this.#isHeard(node),
       confirm: () => this.#call(office, 'confirm', 0, 500, () => office.cutOff === null, false),
       settings: this.#settings,
@@ -332,9 +332,9 @@ export class MemberWorld {
     return office;
   }
 
-  #downFor_ms(node: NodeId): number | null {
-    const since_ms = this.#downSince_ms.get(node);
-    return since_ms === undefined ? null : this.clock.monotonic_ms() - since_ms;
+  #downForMs(node: NodeId): number | null {
+    const sinceMs = this.#downSinceMs.get(node);
+    return sinceMs === undefined ? null : this.clock.monotonicMs() - sinceMs;
   }
 
   /** The process is gone. */
@@ -369,7 +369,7 @@ export class MemberWorld {
   }
 
   apply(command: ControllerCommand) {
-    const result = this.controller.apply(command, this.clock.monotonic_ms());
+    const result = this.controller.apply(command, this.clock.monotonicMs());
     this.#tell(`${JSON.stringify(command)}: ${result.kind}`);
     return result;
   }
@@ -396,15 +396,15 @@ export class MemberWorld {
     office: MemberOffice,
     what: string,
     group: GroupId,
-    timeout_ms: number,
+    timeoutMs: number,
     work: () => T | null,
     unanswered: T,
     late: () => void = work,
   ): Promise<T> {
     return new Promise<T>((resolve) => {
       const fate = this.#fateOf(what, group, office);
-      const timer = this.scheduler.after(timeout_ms, () => resolve(unanswered));
-      if (fate.again_ms !== undefined) this.scheduler.after(fate.again_ms, late);
+      const timer = this.scheduler.after(timeoutMs, () => resolve(unanswered));
+      if (fate.againMs !== undefined) this.scheduler.after(fate.againMs, late);
       if (fate.request === 'lost') return;
       this.scheduler.after(this.#latency(), () => {
         const done = work();
@@ -417,8 +417,8 @@ export class MemberWorld {
     });
   }
 
-  async #askGroup<T>(office: MemberOffice, what: string, group: GroupId, timeout_ms: number, work: () => T | null) {
-    const answer = await this.#call<T | null>(office, what, group, timeout_ms, work, null);
+  async #askGroup<T>(office: MemberOffice, what: string, group: GroupId, timeoutMs: number, work: () => T | null) {
+    const answer = await this.#call<T | null>(office, what, group, timeoutMs, work, null);
     if (answer === null) throw new ShardUnavailable(`group ${group} did not answer ${what}`);
     return answer;
   }
@@ -436,15 +436,15 @@ export class MemberWorld {
       commits: none,
       takesIn: none,
       reclaim: none,
-      membership: (group, timeout_ms) =>
-        this.#askGroup(office, 'membership', group, timeout_ms, () => this.#membership(group)),
-      memberStep: (group, seenAt, step, timeout_ms) =>
-        this.#askGroup(office, `step ${step.kind}`, group, timeout_ms, () => this.#step(group, seenAt, step)),
-      sound: (group, member, timeout_ms) =>
-        this.#call<boolean | null>(office, 'sound', group, timeout_ms, () => this.#isSound(group, member), null),
-      remains: (group, members, timeout_ms) => {
+      membership: (group, timeoutMs) =>
+        this.#askGroup(office, 'membership', group, timeoutMs, () => this.#membership(group)),
+      memberStep: (group, seenAt, step, timeoutMs) =>
+        this.#askGroup(office, `step ${step.kind}`, group, timeoutMs, () => this.#step(group, seenAt, step)),
+      sound: (group, member, timeoutMs) =>
+        this.#call<boolean | null>(office, 'sound', group, timeoutMs, () => this.#isSound(group, member), null),
+      remains: (group, members, timeoutMs) => {
         const silent: Remains = { hosting: [], silent: members.map(({ node }) => node) };
-        return this.#call(office, 'remains', group, timeout_ms, () => this.#remains(group, members), silent);
+        return this.#call(office, 'remains', group, timeoutMs, () => this.#remains(group, members), silent);
       },
     };
   }
@@ -466,8 +466,8 @@ export class MemberWorld {
 
   // ---------------------------------------------------------------------------------------------------------------- ends
 
-  async until(condition: () => boolean, what: string, limit_ms = 300_000): Promise<void> {
-    const held = await this.scheduler.runWhile(() => !condition(), this.scheduler.now_ms + limit_ms);
+  async until(condition: () => boolean, what: string, limitMs = 300_000): Promise<void> {
+    const held = await this.scheduler.runWhile(() => !condition(), this.scheduler.nowMs + limitMs);
     if (!held) this.#fail(what);
   }
 
@@ -506,7 +506,7 @@ export class MemberWorld {
   }
 
   #tell(what: string): void {
-    this.story.push(`${this.scheduler.now_ms.toFixed(0)} ${what}`);
+    this.story.push(`${this.scheduler.nowMs.toFixed(0)} ${what}`);
   }
 
   #fail(what: string): never {

@@ -55,7 +55,7 @@ export class MemoryController {
   readonly rows: MemoryRows;
   machine: ControllerStateMachine;
   #index: number;
-  now_ms = 1_000;
+  nowMs = 1_000;
 
   private constructor(rows: MemoryRows, machine: ControllerStateMachine, at: number) {
     this.rows = rows;
@@ -84,8 +84,8 @@ export class MemoryController {
     return MemoryController.open(copy, this.#index);
   }
 
-  apply(command: ControllerCommand, stamp_ms = this.now_ms): ControllerResult {
-    return this.applyBytes(encodeControllerCommand(command, stamp_ms));
+  apply(command: ControllerCommand, stampMs = this.nowMs): ControllerResult {
+    return this.applyBytes(encodeControllerCommand(command, stampMs));
   }
 
   applyBytes(data: Uint8Array): ControllerResult {

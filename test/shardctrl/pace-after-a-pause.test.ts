@@ -35,17 +35,17 @@ it('the forecast of the next plan does not hold the night against it', async () 
 it.each([
   ['before its first batch', NIGHT_MS, 0],
   ['after its last', 0, NIGHT_MS],
-])('nor that of a plan that has waited for a night %s, and then was carried out', async (_, before_ms, after_ms) => {
+])('nor that of a plan that has waited for a night %s, and then was carried out', async (_, beforeMs, afterMs) => {
   const controller = await MemoryController.cluster(3, 2);
   controller.apply({ kind: 'move', slots: [[0, 9]], to: 2, downNodes: [], ...FREE }, 10_000);
   const { id } = controller.latest;
-  const begun_ms = 11_000 + before_ms;
-  const started = controller.apply({ kind: 'start_batch', plan: id, planMove: 'm1', slots: [[0, 9]] }, begun_ms);
+  const begunMs = 11_000 + beforeMs;
+  const started = controller.apply({ kind: 'start_batch', plan: id, planMove: 'm1', slots: [[0, 9]] }, begunMs);
   if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
   const receipt = receiptOf({ keys: 4_000, bytes: 400_000 });
-  controller.apply({ kind: 'publish', move: started.move, receipt }, begun_ms + 1_000);
-  controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, begun_ms + 1_100);
-  controller.apply({ kind: 'plan_finished', plan: id, warnings: [] }, begun_ms + 1_200 + after_ms);
+  controller.apply({ kind: 'publish', move: started.move, receipt }, begunMs + 1_000);
+  controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, begunMs + 1_100);
+  controller.apply({ kind: 'plan_finished', plan: id, warnings: [] }, begunMs + 1_200 + afterMs);
   expect(controller.latest.status).toBe('done');
   expect(controller.machine.pace()).toMatchObject({ plan: id });
   expect(controller.machine.pace()!.around_ms).toBeLessThan(60_000);

@@ -29,12 +29,12 @@ async function mergedAmongSilent(shards: number): Promise<PlanState> {
 }
 
 /** Sixty keys of a slot that are written in turn, for ever. */
-function busyKeys(world: DriverWorld, slot: number, every_ms: number): void {
+function busyKeys(world: DriverWorld, slot: number, everyMs: number): void {
   for (let i = 0; i < 60; i++) world.shards.write(slot, `k${i}`, i);
   let writes = 0;
   const write = (): void => {
     world.shards.write(slot, `k${writes % 60}`, writes++);
-    world.scheduler.after(every_ms, write);
+    world.scheduler.after(everyMs, write);
   };
   write();
 }
@@ -164,7 +164,7 @@ describe('the driver', () => {
   ])(
     'F63: a destination that goes away at its %s for long (%s) has its source note changes only for a while',
     async (step) => {
-      const world = await DriverWorld.make(2, 1, { destinationPatience_ms: 10_000 });
+      const world = await DriverWorld.make(2, 1, { destinationPatienceMs: 10_000 });
       world.fill([[4, 4]], 100);
       world.writers([4], 20);
       world.fate = (call) => {
@@ -186,7 +186,7 @@ describe('the driver', () => {
   it('F54: drivers that come and go, more often than a move may fail, do not make the plan fail', async () => {
     const world = await DriverWorld.make(2);
     world.fill([[4, 4]], 3_000);
-    world.copy_ms = 1;
+    world.copyMs = 1;
     world.elect();
     world.apply({ kind: 'move', slots: [[4, 4]], to: 2 });
     const underWay = (): boolean => world.controller.machine.batches().some(({ phase }) => phase === 'running');
@@ -215,7 +215,7 @@ describe('the driver', () => {
   it('F62: the pause does not grow with what there is to copy: that is copied while the slots are served', async () => {
     const world = await DriverWorld.make(2);
     world.fill([[4, 4]], 3_000);
-    world.copy_ms = 1;
+    world.copyMs = 1;
     world.writers([4], 40);
     world.elect();
     world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
@@ -228,7 +228,7 @@ describe('the driver', () => {
   it('F62: a slot whose last changes never fit into the pause is thawed again and again, then undone; the plan fails saying so', async () => {
     const world = await DriverWorld.make(2, 1, { attemptsMax: 3, freezesMax: 5 });
     busyKeys(world, 4, 0.5);
-    world.copy_ms = 10;
+    world.copyMs = 10;
     world.elect();
     world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 20 });
     const plan = await world.untilOver();
@@ -250,7 +250,7 @@ describe('the driver', () => {
     world.writers([0, 5, 9], 2);
     let lost = 0;
     world.fate = (call): Fate =>
-      call.what === 'install' && lost++ < 2 ? { request: 'lost', again_ms: world.random.between(60, 3_000) } : {};
+      call.what === 'install' && lost++ < 2 ? { request: 'lost', againMs: world.random.between(60, 3_000) } : {};
     world.elect();
     world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
     expect((await world.untilOver()).status).toBe('done');
@@ -265,7 +265,7 @@ describe('the driver', () => {
   it('F62: a batch that is never drained is frozen all the same: what is left fits into the pause', async () => {
     const world = await DriverWorld.make(2);
     busyKeys(world, 4, 4);
-    world.copy_ms = 5;
+    world.copyMs = 5;
     world.elect();
     world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 1_000 });
     expect((await world.untilOver()).status).toBe('done');
@@ -288,10 +288,10 @@ describe('the driver', () => {
         return {};
       };
       await world.until(() => world.down.has(2), 'nothing moves');
-      const began_ms = world.scheduler.now_ms;
+      const beganMs = world.scheduler.nowMs;
       await world.until(() => isMoved(moveTo(3)), 'the other move does not go on', 60_000);
       // Some fifty batches; a turn that is lost takes two seconds.
-      expect(world.scheduler.now_ms - began_ms).toBeLessThan(15_000);
+      expect(world.scheduler.nowMs - beganMs).toBeLessThan(15_000);
       world.down.delete(2);
       expect((await world.untilOver()).status).toBe('done');
       world.expectTidy();
@@ -326,10 +326,10 @@ describe('the driver', () => {
     world.apply({ kind: 'move', slots: [[4, 4]], to: 2, maxRate: 200 });
     await world.until(() => world.calls.includes('copy'), 'nothing is copied');
     await world.scheduler.runFor(1_000);
-    const cancelled_ms = world.scheduler.now_ms;
+    const cancelledMs = world.scheduler.nowMs;
     world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
     await world.until(() => world.plan.status === 'cancelled', 'it is not cancelled');
-    expect(world.scheduler.now_ms - cancelled_ms).toBeLessThan(1_000);
+    expect(world.scheduler.nowMs - cancelledMs).toBeLessThan(1_000);
     await world.scheduler.runFor(60_000);
     world.expectTidy();
     expect(world.shards.shard(1).serves(4)).toBe(true);
@@ -355,18 +355,18 @@ describe('the driver', () => {
     const world = await DriverWorld.make(2);
     world.fill([[0, 9]], 3);
     world.elect();
-    let [frozen_ms, confirmed_ms, installs] = [0, 0, 0];
+    let [frozenMs, confirmedMs, installs] = [0, 0, 0];
     world.fate = (call): Fate => {
-      if (call.what === 'cut_over') frozen_ms ||= world.scheduler.now_ms;
+      if (call.what === 'cut_over') frozenMs ||= world.scheduler.nowMs;
       // The source is away for long, then its way to the destination is.
-      if (call.what === 'cut_over' && world.scheduler.now_ms < frozen_ms + 20_000) return { answer: 'lost' };
-      if (call.what === 'cut_over') confirmed_ms ||= world.scheduler.now_ms;
+      if (call.what === 'cut_over' && world.scheduler.nowMs < frozenMs + 20_000) return { answer: 'lost' };
+      if (call.what === 'cut_over') confirmedMs ||= world.scheduler.nowMs;
       if (call.what === 'install' && installs++ < 1_000 && !world.calls.includes('thaw')) return { request: 'lost' };
       return {};
     };
     world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 50 });
     await world.until(() => world.calls.includes('thaw'), 'it is not thawed');
-    expect(world.scheduler.now_ms - confirmed_ms).toBeLessThan(200);
+    expect(world.scheduler.nowMs - confirmedMs).toBeLessThan(200);
     expect((await world.untilOver()).status).toBe('done');
     world.expectTidy();
   });
@@ -374,13 +374,13 @@ describe('the driver', () => {
   it('F62: nothing is frozen while a commit takes too long, and not put off for ever', async () => {
     const world = await DriverWorld.make(2);
     busyKeys(world, 4, 20);
-    world.copy_ms = 30;
+    world.copyMs = 30;
     world.elect();
     world.apply({ kind: 'move', slots: [[4, 4]], to: 2, max_pause_ms: 50 });
     await world.scheduler.runFor(2_100);
     expect(world.calls).toContain('copy');
     expect(world.calls).not.toContain('cut_over');
-    world.copy_ms = 0.1;
+    world.copyMs = 0.1;
     await world.until(() => world.calls.includes('install'), 'it is not frozen', 5_000);
     expect((await world.untilOver()).status).toBe('done');
     expect(world.calls).not.toContain('thaw');
@@ -419,9 +419,9 @@ describe('the driver', () => {
     const bulk = world.copies.filter(({ since, keys }) => since === null && keys > 0);
     expect(bulk.reduce((sum, { keys }) => sum + keys, 0)).toBe(200);
     const [first, last] = [bulk[0]!, bulk.at(-1)!];
-    expect(last.began_ms + last.takes_ms - first.began_ms).toBeGreaterThanOrEqual(1_000);
+    expect(last.began_ms + last.takesMs - first.began_ms).toBeGreaterThanOrEqual(1_000);
     for (let i = 1; i < bulk.length; i++)
-      expect(bulk[i]!.began_ms).toBeGreaterThanOrEqual(bulk[i - 1]!.began_ms + bulk[i - 1]!.takes_ms);
+      expect(bulk[i]!.began_ms).toBeGreaterThanOrEqual(bulk[i - 1]!.began_ms + bulk[i - 1]!.takesMs);
   });
 
   it('copies a slot that takes longer than a call at the rate that is allowed', async () => {
@@ -436,7 +436,7 @@ describe('the driver', () => {
   it('gives a batch up whose notes of changes would grow and grow, and says so', async () => {
     const world = await DriverWorld.make(2, 1, { notesMax: 20, attemptsMax: 2, drainedAt: 2 });
     world.fill([[4, 4]], 100);
-    world.copy_ms = 10;
+    world.copyMs = 10;
     world.elect();
     let written = 0;
     const write = (): void => {
@@ -491,9 +491,9 @@ describe('the driver', () => {
   });
 
   it('F54: a source whose leader dies while it copies is asked again within the pause', async () => {
-    const world = await DriverWorld.make(2, 1, { call_timeout_ms: 500 });
+    const world = await DriverWorld.make(2, 1, { callTimeoutMs: 500 });
     world.fill([[0, 9]], 3);
-    world.fate = (call): Fate => (call.what === 'copy' && world.scheduler.now_ms < 300 ? { answer: 'lost' } : {});
+    world.fate = (call): Fate => (call.what === 'copy' && world.scheduler.nowMs < 300 ? { answer: 'lost' } : {});
     world.elect();
     world.apply({ kind: 'move', slots: [[0, 9]], to: 2, max_pause_ms: 2_000 });
     expect((await world.untilOver()).status).toBe('done');
@@ -509,7 +509,7 @@ describe('the driver', () => {
       if (call.what === 'delete') expect(published).toBe(true);
       if (call.what !== 'propose publish' || published) return {};
       published = world.controller.machine.batches().some((batch) => batch.phase === 'published');
-      return { request: world.scheduler.now_ms < 3_000 ? 'lost' : 'arrives' };
+      return { request: world.scheduler.nowMs < 3_000 ? 'lost' : 'arrives' };
     };
     world.controller.machine.onChange(() => {
       published ||= world.controller.machine.batches().some((batch) => batch.phase === 'published');
@@ -525,7 +525,7 @@ describe('the driver', () => {
     world.fill([[0, 9]], 3);
     world.writers([0, 5, 9], 2);
     // Everything comes a second time, seconds later: often in the middle of the way back.
-    world.fate = (call): Fate => (call.shard === 0 ? {} : { again_ms: world.random.between(50, 9_000) });
+    world.fate = (call): Fate => (call.shard === 0 ? {} : { againMs: world.random.between(50, 9_000) });
     world.elect();
     for (let i = 0; i < 12; i++) {
       world.apply({ kind: 'move', slots: [[0, 9]], to: 2 - (i % 2) });
@@ -734,19 +734,19 @@ const plays: Play[] = [
     prepare: () => {},
     fate: (call, world) => {
       const early = call.what === 'install' && world.calls.filter((what) => what === 'install').length <= 2;
-      return early ? { request: 'lost', again_ms: 2_600 } : {};
+      return early ? { request: 'lost', againMs: 2_600 } : {};
     },
   },
   {
     name: 'a move whose Install is answered too late',
     moved: [[0, 9]],
     prepare: () => {},
-    fate: (call, world) => (call.what === 'install' && world.scheduler.now_ms < 2_500 ? { answer: 'lost' } : {}),
+    fate: (call, world) => (call.what === 'install' && world.scheduler.nowMs < 2_500 ? { answer: 'lost' } : {}),
   },
 ];
 
 async function stage(play: Play): Promise<DriverWorld> {
-  const world = await DriverWorld.make(2, 3, { batchSlots: 5, call_timeout_ms: 400, copiesMax: 2 });
+  const world = await DriverWorld.make(2, 3, { batchSlots: 5, callTimeoutMs: 400, copiesMax: 2 });
   world.fill([[0, 9]], 2);
   world.writers([0, 4, 7, 100, 9_000], 20);
   play.prepare(world);
@@ -787,7 +787,7 @@ describe('RecoverController FencedController F54 F57: the leader goes at each of
 
 describe('F45 F50 F54 F56 F58: under all faults at once', () => {
   it.each([1, 2, 3, 4, 5, 6, 7, 8])('plans end, each slot has one owner, nothing is lost (seed %i)', async (seed) => {
-    const world = await DriverWorld.make(2, seed, { batchSlots: 700, call_timeout_ms: 500 });
+    const world = await DriverWorld.make(2, seed, { batchSlots: 700, callTimeoutMs: 500 });
     const { random } = world;
     let calm = false;
     for (let slot = 0; slot < 16_384; slot += 10) world.fill([[slot, slot]], 2);
@@ -798,7 +798,7 @@ describe('F45 F50 F54 F56 F58: under all faults at once', () => {
         : {
             request: random.chance(0.05) ? 'lost' : 'arrives',
             answer: random.chance(0.05) ? 'lost' : 'arrives',
-            ...(random.chance(0.1) ? { again_ms: random.between(1, 8_000) } : {}),
+            ...(random.chance(0.1) ? { againMs: random.between(1, 8_000) } : {}),
           };
     world.elect();
     for (let turn = 0; turn < 4; turn++) {

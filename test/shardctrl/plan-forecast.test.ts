@@ -20,19 +20,19 @@ import { receiptOf } from './memory-controller.js';
 const DRIVER = { ...DRIVER_DEFAULTS, batchKeys: 1_000 };
 const FREE = { max_pause_ms: null, maxRate: null };
 
-const receipt = (from_ms: number, to_ms: number, keys: number, pause_ms: number | null = 40): StoredReceipt => ({
-  ...receiptOf({ keys, bytes: keys * 100, pause_ms }),
+const receipt = (fromMs: number, toMs: number, keys: number, pauseMs: number | null = 40): StoredReceipt => ({
+  ...receiptOf({ keys, bytes: keys * 100, pause_ms: pauseMs }),
   move: 1,
   planMove: 'm1',
   slots: [],
   epoch: 2,
-  started_ms: from_ms,
-  published_ms: to_ms,
+  started_ms: fromMs,
+  published_ms: toMs,
 });
 
 describe('the pace of a plan', () => {
   const ended = { id: 'p3', created_ms: 0, ended_ms: 8_000 } as PlanState;
-  const { batch_ms, keys_per_s, bytes_per_s } = PACE_DEFAULT;
+  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = PACE_DEFAULT;
 
   it('is not known without receipts that tell when their batches ran', () => {
     expect(paceOf(ended, [])).toBeNull();
@@ -42,12 +42,12 @@ describe('the pace of a plan', () => {
 
   it('is that of the defaults, as many times slower as the batches were: what ran at once counts once', () => {
     const pace = paceOf(ended, [receipt(500, 1_500, 4_000), receipt(500, 1_560, 4_000), receipt(5_500, 6_500, 2_000)])!;
-    const expected_ms = 3 * batch_ms + 10_000_000 / keys_per_s + 1_000_000_000 / bytes_per_s;
-    const times = 2_060 / expected_ms;
+    const expectedMs = 3 * batchMs + 10_000_000 / keysPerSecond + 1_000_000_000 / bytesPerSecond;
+    const times = 2_060 / expectedMs;
     expect(pace).toMatchObject({ plan: 'p3', batches: 3 });
-    expect(pace.batch_ms).toBeCloseTo(batch_ms * times, 6);
-    expect(pace.keys_per_s).toBeCloseTo(keys_per_s / times, 6);
-    expect(pace.bytes_per_s).toBeCloseTo(bytes_per_s / times, 3);
+    expect(pace.batch_ms).toBeCloseTo(batchMs * times, 6);
+    expect(pace.keys_per_s).toBeCloseTo(keysPerSecond / times, 6);
+    expect(pace.bytes_per_s).toBeCloseTo(bytesPerSecond / times, 3);
   });
 
   it('tells also what comes before the first batch and after the last, but nothing of pauses in between', () => {
@@ -66,7 +66,7 @@ describe('the pace of a plan', () => {
   });
 
   it('tells the pause in the middle and the longest', () => {
-    const pauses = [90, 10, 30, null].map((pause_ms, i) => receipt(i * 100, i * 100 + 50, 1, pause_ms));
+    const pauses = [90, 10, 30, null].map((pauseMs, i) => receipt(i * 100, i * 100 + 50, 1, pauseMs));
     expect(paceOf(ended, pauses)).toMatchObject({ pause_ms: 30, pause_ms_max: 90 });
     expect(paceOf(ended, [receipt(0, 10, 1, null)])).toMatchObject({ pause_ms: PACE_DEFAULT.pause_ms });
   });

@@ -16,7 +16,7 @@ const sizes = new SlotSizes(figuresOf(1, stats, []));
 const moves = [{ from: 1, to: 2, slots: [[0, SLOT_COUNT / 2 - 1]] as const }];
 const FREE = { max_pause_ms: null, maxRate: null };
 
-async function forecastAfter(maxRate: number | null, batch_ms: number, keys: number): Promise<number> {
+async function forecastAfter(maxRate: number | null, batchMs: number, keys: number): Promise<number> {
   const controller = await MemoryController.cluster(3, 2);
   const limits = { max_pause_ms: null, maxRate };
   controller.apply({ kind: 'move', slots: [[0, 9]], to: 2, downNodes: [], ...limits }, 10_000);
@@ -24,9 +24,9 @@ async function forecastAfter(maxRate: number | null, batch_ms: number, keys: num
   const started = controller.apply({ kind: 'start_batch', plan: plan.id, planMove: 'm1', slots: [[0, 9]] }, 10_000);
   if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
   const receipt = receiptOf({ keys, bytes: keys * 1_024 });
-  controller.apply({ kind: 'publish', move: started.move, receipt }, 10_000 + batch_ms);
-  controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, 10_100 + batch_ms);
-  controller.apply({ kind: 'plan_finished', plan: plan.id, warnings: [] }, 10_100 + batch_ms);
+  controller.apply({ kind: 'publish', move: started.move, receipt }, 10_000 + batchMs);
+  controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, 10_100 + batchMs);
+  controller.apply({ kind: 'plan_finished', plan: plan.id, warnings: [] }, 10_100 + batchMs);
   return forecastOf(moves, sizes, controller.machine.pace() ?? PACE_DEFAULT, DRIVER_DEFAULTS, FREE)!.time_ms;
 }
 

@@ -204,9 +204,9 @@ describe('a plan that is ended', () => {
 
   it('leaves receipts that tell when each batch ran', async () => {
     const controller = await growing();
-    controller.now_ms = 2_000;
+    controller.nowMs = 2_000;
     const move = start(controller, 8_192, 16_383);
-    controller.now_ms = 2_500;
+    controller.nowMs = 2_500;
     controller.apply({ kind: 'publish', move, receipt: receiptOf({ keys: 1_000 }) });
     controller.apply({ kind: 'batch_done', move, pause_ms: 9 });
     expect(controller.machine.receipts('p1')).toMatchObject([{ started_ms: 2_000, published_ms: 2_500, pause_ms: 9 }]);

@@ -47,16 +47,16 @@ export class RandomCommands {
       const slots = this.#partOf(slotsToStart(planMove, plan.id, batches));
       return { kind: 'start_batch', plan: plan.id, planMove: planMove.id, slots };
     }
-    const pause_ms = random.pick([null, 3.5]);
-    const published: ControllerCommand = { kind: 'publish', move, receipt: receiptOf({ keys: 5, pause_ms }) };
+    const pauseMs = random.pick([null, 3.5]);
+    const published: ControllerCommand = { kind: 'publish', move, receipt: receiptOf({ keys: 5, pause_ms: pauseMs }) };
     return random.pick<ControllerCommand>([
       published,
       published,
       published,
-      { kind: 'batch_done', move, pause_ms },
-      { kind: 'batch_done', move, pause_ms },
+      { kind: 'batch_done', move, pause_ms: pauseMs },
+      { kind: 'batch_done', move, pause_ms: pauseMs },
       { kind: 'cancel_batch', move, reason: 'r' },
-      { kind: 'batch_aborted', move, pause_ms },
+      { kind: 'batch_aborted', move, pause_ms: pauseMs },
       { kind: 'shard_retired', shard: random.pick([BYGONE, ...plan.retiring]) },
       { kind: 'plan_finished', plan: plan.id, warnings: random.pick([[], ['w']]) },
     ]);

@@ -18,16 +18,16 @@ async function run(seed: number, effective: Set<string>): Promise<void> {
   const steady = await MemoryController.cluster(random.int(3, 5), random.int(1, 3));
   let restless = await steady.reopened();
   const commands = new RandomCommands(random, steady);
-  let now_ms = 1_000;
+  let nowMs = 1_000;
   for (let step = 0; step < STEPS; step++) {
     const command = commands.next();
-    now_ms += random.pick([0, 1, 1_000.5, 300_000]);
+    nowMs += random.pick([0, 1, 1_000.5, 300_000]);
     // A new leader's clock may be behind.
-    const stamp_ms = now_ms - random.pick([0, 500]);
+    const stampMs = nowMs - random.pick([0, 500]);
     if (random.chance(0.05)) restless = await restless.reopened();
     const told = (): string => `seed ${seed}, step ${step}: ${JSON.stringify(command).slice(0, 500)}`;
-    const answer = applied(steady, command, stamp_ms, told);
-    expect(applied(restless, command, stamp_ms, told), told()).toEqual(answer);
+    const answer = applied(steady, command, stampMs, told);
+    expect(applied(restless, command, stampMs, told), told()).toEqual(answer);
     expect(restless.machine.stateHash(), told()).toBe(steady.machine.stateHash());
     expectWhole(steady.map);
     if (!WITHOUT_EFFECT.test(answer.kind)) effective.add(command.kind);
@@ -40,11 +40,11 @@ async function run(seed: number, effective: Set<string>): Promise<void> {
 function applied(
   at: MemoryController,
   command: ControllerCommand,
-  stamp_ms: number,
+  stampMs: number,
   told: () => string,
 ): ControllerResult {
   try {
-    return at.apply(command, stamp_ms);
+    return at.apply(command, stampMs);
   } catch (error) {
     throw new Error(told(), { cause: error });
   }

@@ -18,8 +18,10 @@ it.each<[string, number, ControllerCommand]>([
   world.elect();
   world.apply(plan);
   await world.scheduler.runFor(400_000);
-  const bulk = world.copies.filter(({ since, keys }) => since === null && keys > 0).map(({ began_ms }) => began_ms);
+  const bulk = world.copies
+    .filter(({ since, keys }) => since === null && keys > 0)
+    .map(({ began_ms: beganMs }) => beganMs);
   expect(bulk.length).toBeGreaterThan(5);
-  const gaps = bulk.slice(1).map((began_ms, i) => began_ms - bulk[i]!);
+  const gaps = bulk.slice(1).map((beganMs, i) => beganMs - bulk[i]!);
   expect(Math.min(...gaps)).toBeGreaterThan(COPY_MS);
 });

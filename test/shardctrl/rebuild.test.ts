@@ -21,17 +21,17 @@ interface Scene {
   readonly suspect?: readonly string[];
   readonly changes?: readonly MemberChange[];
   readonly retiring?: readonly number[];
-  readonly limit_ms?: number | null;
+  readonly limitMs?: number | null;
 }
 
-const see = (map: ShardMap, { down = {}, suspect = [], changes = [], retiring, limit_ms }: Scene): RebuildView =>
+const see = (map: ShardMap, { down = {}, suspect = [], changes = [], retiring, limitMs }: Scene): RebuildView =>
   rebuildView({
     map,
     changes,
     plan: retiring === undefined ? null : { retiring, status: 'running' },
-    settings: { rebuildAfter_ms: limit_ms === undefined ? LIMIT_MS : limit_ms },
+    settings: { rebuildAfter_ms: limitMs === undefined ? LIMIT_MS : limitMs },
     healthy: (node) => down[node] === undefined && !suspect.includes(node),
-    downFor_ms: (node) => down[node] ?? null,
+    downForMs: (node) => down[node] ?? null,
   });
 
 const next = (map: ShardMap, scene: Scene) => nextRebuild(see(map, scene));
@@ -64,7 +64,7 @@ describe('a replica whose node stays away', () => {
   });
 
   it('is not, as long as they have not allowed it', () => {
-    const scene = { down: { n3: 1e12 }, limit_ms: null };
+    const scene = { down: { n3: 1e12 }, limitMs: null };
     expect(next(map, scene)).toBeNull();
     expect(outlooks(map, scene)).toEqual({ '1/n3': { kind: 'not_allowed' } });
   });
@@ -119,7 +119,7 @@ describe('a replica whose node stays away', () => {
     const scene = { down: { n3: LIMIT_MS } };
     const rebuilding = { kind: 'rebuilding', to: ['n4'] };
     expect(outlooks(map, { ...scene, changes: [change(map, 1, 'n3', 'n4')] })['1/n3']).toEqual(rebuilding);
-    expect(outlooks(map, { ...scene, limit_ms: null, changes: [change(map, 1, 'n3', 'n4')] })['1/n3']).toEqual(
+    expect(outlooks(map, { ...scene, limitMs: null, changes: [change(map, 1, 'n3', 'n4')] })['1/n3']).toEqual(
       rebuilding,
     );
     expect(outlooks(map, { ...scene, changes: [change(map, 1, 'n3', null)] })['1/n3']).toEqual({

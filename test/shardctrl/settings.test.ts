@@ -30,9 +30,11 @@ describe('settings', () => {
     expect(controller.map.epoch).toBe(1);
   });
 
-  it.each([0, -1, 999, 1_000.5])('are refused as they cannot be: %s', async (rebuildAfter_ms) => {
+  it.each([0, -1, 999, 1_000.5])('are refused as they cannot be: %s', async (rebuildAfterMs) => {
     const controller = await MemoryController.cluster(3, 1);
-    expect(controller.apply({ kind: 'change_settings', rebuildAfter_ms })).toMatchObject({ kind: 'malformed' });
+    expect(controller.apply({ kind: 'change_settings', rebuildAfter_ms: rebuildAfterMs })).toMatchObject({
+      kind: 'malformed',
+    });
     expect(controller.machine.settings()).toMatchObject({ rebuildAfter_ms: null });
   });
 

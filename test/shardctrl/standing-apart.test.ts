@@ -15,7 +15,7 @@ function settle(c: MemoryController, down: readonly string[] = []): number {
       plan: null,
       settings: c.machine.settings(),
       healthy,
-      downFor_ms: (node) => (healthy(node) ? null : 3_600_000),
+      downForMs: (node) => (healthy(node) ? null : 3_600_000),
     });
     const wish = nextRebuild(view) ?? nextMemberWish(view);
     if (wish === null) return steps;

@@ -99,12 +99,12 @@ describe('an Install that comes late', () => {
   it('is of the move that has frozen, is late each time it is sent, and not for ever', async () => {
     const { ambush, network, scheduler } = ambushed(['late_install']);
     ambush.applied(begun, { kind: 'ok' }, 1);
-    expect(network.heldUp_ms(install(MOVE))).toBeNull();
+    expect(network.heldUpMs(install(MOVE))).toBeNull();
     for (let i = 0; i < 20; i++) ambush.applied(freeze, { kind: 'frozen', receipt }, 1);
-    expect(network.heldUp_ms(install(MOVE))).toBeGreaterThan(0);
-    expect(network.heldUp_ms(install(MOVE))).toBeGreaterThan(0);
-    expect(network.heldUp_ms(install(MOVE + 1))).toBeNull();
+    expect(network.heldUpMs(install(MOVE))).toBeGreaterThan(0);
+    expect(network.heldUpMs(install(MOVE))).toBeGreaterThan(0);
+    expect(network.heldUpMs(install(MOVE + 1))).toBeNull();
     await scheduler.runFor(7_000);
-    expect(network.heldUp_ms(install(MOVE))).toBeNull();
+    expect(network.heldUpMs(install(MOVE))).toBeNull();
   });
 });

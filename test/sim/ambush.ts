@@ -66,7 +66,7 @@ export class Ambush {
   readonly #hangUp: number;
   readonly #lateInstall: number;
   readonly #victims = new Map<number, Victim>();
-  #nextOust_ms = 0;
+  #nextOustMs = 0;
 
   constructor(options: AmbushOptions) {
     this.#options = options;
@@ -149,8 +149,8 @@ export class Ambush {
   #oustDriver(): void {
     const { scheduler, handOver } = this.#options;
     const driver = this.#leaderOf(0);
-    if (driver === undefined || scheduler.now_ms < this.#nextOust_ms) return;
-    this.#nextOust_ms = scheduler.now_ms + OUST_PAUSE_MS;
+    if (driver === undefined || scheduler.nowMs < this.#nextOustMs) return;
+    this.#nextOustMs = scheduler.nowMs + OUST_PAUSE_MS;
     handOver(driver);
   }
 

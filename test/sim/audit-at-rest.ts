@@ -2,7 +2,7 @@
 import { IDEMPOTENCY_LIFE_MS, type KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRow } from '../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../src/shardctrl/index.js';
-import { SIM_EPOCH_ms } from './fakes/clock.js';
+import { SIM_EPOCH_MS } from './fakes/clock.js';
 import type { SimEngine } from './fakes/sim-engine-handle.js';
 import { FinalVerification } from './final-verification.js';
 import { handOver } from './hand-overs.js';
@@ -100,19 +100,19 @@ function membersAgree({ cluster, fail }: Run): void {
 /** Shards at rest write nothing: once what had a time to live has gone, their logs grow no more. */
 function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
   // What is remembered of writes goes some minutes after them, and that is written, too.
-  const expiring_ms = scheduler.now_ms > IDEMPOTENCY_LIFE_MS ? IDEMPOTENCY_LIFE_MS : 0;
+  const expiringMs = scheduler.nowMs > IDEMPOTENCY_LIFE_MS ? IDEMPOTENCY_LIFE_MS : 0;
   let ends = '';
-  let since_ms = scheduler.now_ms;
+  let sinceMs = scheduler.nowMs;
   return until(() => {
     const now = cluster
       .replicas()
       .flatMap(({ group, replica }) =>
         group !== 0 && replica.leads ? [`s${group} ${replica.term}:${replica.lastIndex}`] : [],
       );
-    if (now.join() !== ends) since_ms = scheduler.now_ms;
+    if (now.join() !== ends) sinceMs = scheduler.nowMs;
     ends = now.join();
-    return scheduler.now_ms - since_ms > QUIET_MS;
-  }, CALM_LIMIT_MS + expiring_ms);
+    return scheduler.nowMs - sinceMs > QUIET_MS;
+  }, CALM_LIMIT_MS + expiringMs);
 }
 
 /** What a node has heard of slots before its map said so must not outlive what it was about. */
@@ -133,9 +133,9 @@ function askTheOwners({ cluster, fail }: Run): void {
 
 /** Whoever has asked while things went wrong has long been told something. */
 function allAnswered({ scheduler, fail, queues }: AuditedRun, { node, group, replica }: ReplicaView): void {
-  const asked_ms = queues.oldestRead_ms(replica);
-  const waits_ms = asked_ms === null ? 0 : scheduler.now_ms - asked_ms;
-  if (waits_ms > READ_LIMIT_MS) fail(`a read of ${nameOf(group)} has waited at ${node} for ${waits_ms.toFixed(0)} ms`);
+  const askedMs = queues.oldestReadMs(replica);
+  const waitsMs = askedMs === null ? 0 : scheduler.nowMs - askedMs;
+  if (waitsMs > READ_LIMIT_MS) fail(`a read of ${nameOf(group)} has waited at ${node} for ${waitsMs.toFixed(0)} ms`);
 }
 
 /** What the rows have is forgotten by the log, but for the limit and the last entry. Pages of long ago may arrive even now, and be refused. */
@@ -183,11 +183,11 @@ async function rotIsNoticed({ cluster, random, until, fail }: Run): Promise<void
 
 /** What has had its time goes from the disk, whoever asks for it. Before any hand-over: a new leader looks at all rows anew. */
 async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise<void> {
-  const by_ms = Math.floor(SIM_EPOCH_ms + scheduler.now_ms - OVERDUE_MS);
+  const byMs = Math.floor(SIM_EPOCH_MS + scheduler.nowMs - OVERDUE_MS);
   const kept = (): string[] =>
     cluster.replicas().flatMap(({ node, group, replica }) => {
       const key =
-        group !== 0 && cluster.isSound(cluster.node(node)) ? overdueKey(replica.engine as SimEngine, by_ms) : null;
+        group !== 0 && cluster.isSound(cluster.node(node)) ? overdueKey(replica.engine as SimEngine, byMs) : null;
       return key === null ? [] : [`s${group} on ${node} keeps ${key}`];
     });
   if (kept().length > 0 && !(await until(() => kept().length === 0, OVERDUE_MS)))

@@ -35,7 +35,7 @@ const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.fr
 /** Longer than a look at the balance takes to come, and shorter than what it remembers. */
 const HOT_MS = [20_000, 60_000] as const;
 const READ = { kind: 'get', consistency: 'stale', maxStaleness_ms: null } as const;
-const CONTEXT = { timeout_ms: 500, noForward: true, requestId: 'heat' };
+const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
 const NOBODY = (): void => {};
 
 export class AutoBalance {
@@ -45,7 +45,7 @@ export class AutoBalance {
   readonly #byHand: boolean;
   #isSet = false;
   #hot: readonly Buffer[] = [];
-  #hotUntil_ms = 0;
+  #hotUntilMs = 0;
 
   constructor(options: AutoBalanceOptions) {
     this.#options = options;
@@ -80,8 +80,10 @@ export class AutoBalance {
   }
 
   #allowRebuilds(): void {
-    const rebuildAfter_ms = this.#random.pick(REBUILD_AFTER_MS);
-    this.#ask(`rebuild after ${rebuildAfter_ms} ms`, (admin) => admin.changeSettings({ rebuildAfter_ms }, TIMEOUT_MS));
+    const rebuildAfterMs = this.#random.pick(REBUILD_AFTER_MS);
+    this.#ask(`rebuild after ${rebuildAfterMs} ms`, (admin) =>
+      admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS),
+    );
   }
 
   #show(): void {
@@ -125,7 +127,7 @@ export class AutoBalance {
     const node = this.#random.pick(nodes);
     const kv = node.node?.kv;
     if (kv === undefined) return;
-    if (scheduler.now_ms >= this.#hotUntil_ms) this.#choose(node);
+    if (scheduler.nowMs >= this.#hotUntilMs) this.#choose(node);
     const keys = this.#hot;
     if (keys.length === 0) return;
     node.clock?.run(() => {
@@ -139,7 +141,7 @@ export class AutoBalance {
     const { id, slots } = this.#random.pick(shards);
     const held = NAMES.filter((name) => containsSlot(slots, slotOfKey(name)));
     this.#hot = this.#random.shuffle(held).slice(0, HOT_KEYS);
-    this.#hotUntil_ms = this.#options.scheduler.now_ms + this.#random.between(...HOT_MS);
+    this.#hotUntilMs = this.#options.scheduler.nowMs + this.#random.between(...HOT_MS);
     this.#options.trace.add('nemesis', `${this.#hot.length} keys of s${id} are read again and again`);
   }
 }

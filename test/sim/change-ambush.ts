@@ -36,7 +36,7 @@ export class ChangeAmbush {
   /** Not in all runs: most changes are to end, so that others can begin. */
   readonly #lurks: boolean;
   readonly #vain: SimRandom;
-  #next_ms = 0;
+  #nextMs = 0;
 
   constructor(options: ChangeAmbushOptions) {
     this.#options = options;
@@ -60,8 +60,8 @@ export class ChangeAmbush {
   committed(view: ReplicaView): void {
     const { scheduler, random, handOver, bounce } = this.#options;
     const { learners, outgoing } = view.replica.conf;
-    if (!this.#lurks || learners.length + outgoing.length === 0 || scheduler.now_ms < this.#next_ms) return;
-    this.#next_ms = scheduler.now_ms + random.between(0, 2) * PACE_MS;
+    if (!this.#lurks || learners.length + outgoing.length === 0 || scheduler.nowMs < this.#nextMs) return;
+    this.#nextMs = scheduler.nowMs + random.between(0, 2) * PACE_MS;
     const strike = random.chance(0.6) ? handOver : bounce;
     scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => {
       if (view.replica.role === 'leader') strike(view);

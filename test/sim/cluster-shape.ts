@@ -12,7 +12,7 @@ const HOSTS = ['h1', 'h2', 'h3'] as const;
 export const CLOCK_RATE_OFF = 0.05;
 
 type Faults = ReadonlySet<Fault>;
-type Drawn = 'id' | 'bootstrap' | 'founders' | 'joins' | 'raft' | 'journal' | 'labels' | 'clockRate' | 'sync_ms';
+type Drawn = 'id' | 'bootstrap' | 'founders' | 'joins' | 'raft' | 'journal' | 'labels' | 'clockRate' | 'syncMs';
 
 export interface ClusterShape {
   /** The founders, and then those who may join. */
@@ -51,7 +51,7 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
     },
     labels: sharesHosts ? { host: seed.fork(`host of ${id}`).pick(HOSTS) } : {},
     clockRate: faults.has('clock_rate') ? random.between(1 - CLOCK_RATE_OFF, 1 + CLOCK_RATE_OFF) : 1,
-    sync_ms: faults.has('slow_disk') ? random.between(5, 150) : 2,
+    syncMs: faults.has('slow_disk') ? random.between(5, 150) : 2,
   }));
   return { nodes, raft, replicas: bootstrap.replicas ?? Math.min(3, count) };
 }
@@ -61,8 +61,8 @@ function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftS
   // A leader that is cut off with writes under way is to miss entries that are gone when it is back.
   const forgetful = faults.has('muffle') && seed.fork('short logs').chance(0.7);
   return {
-    heartbeat_ms: 100,
-    election_timeout_ms: 1_000,
+    heartbeatMs: 100,
+    electionTimeoutMs: 1_000,
     snapshotLogBytes: logBytes(random, faults, forgetful),
     // Nothing in some: then a follower may need one snapshot after the other while there are writes.
     catchUpLogBytes: forgetful ? 0 : seed.fork('catch-up').pick([0, 20_000, 16 * MIB, 16 * MIB]),

@@ -86,7 +86,7 @@ export class Coup {
     };
     if (when === 'now') strike();
     else if (when === 'commit') this.#awaited = view;
-    else scheduler.after(random.between(0, when === 'soon' ? 8 * network.faults.delayMax_ms : 500), strike);
+    else scheduler.after(random.between(0, when === 'soon' ? 8 * network.faults.delayMaxMs : 500), strike);
   }
 
   committed(view: ReplicaView): void {

@@ -25,7 +25,7 @@ export interface DiskNemesisOptions {
   readonly membersChange: boolean;
   /** This node's loss might be one too many, as members change now. */
   readonly spared: (node: SimNode) => boolean;
-  readonly reviveWithin: (node: SimNode, limit_ms: number) => void;
+  readonly reviveWithin: (node: SimNode, limitMs: number) => void;
   /** Clients read a key at a node whose disk has lost a bit of its value. */
   readonly readRotten: (node: string, key: string) => void;
 }
@@ -97,17 +97,17 @@ export class DiskNemesis {
 
   /** A disk that answers, but late: longer than an election takes, in some cases (F37). */
   #stall(node: SimNode): void {
-    const most_ms = this.#random.pick([300, 1_500, 4_000]);
-    this.#options.trace.add('nemesis', `syncs of ${node.id} take up to ${most_ms} ms`);
-    node.setSyncLatency(most_ms);
+    const mostMs = this.#random.pick([300, 1_500, 4_000]);
+    this.#options.trace.add('nemesis', `syncs of ${node.id} take up to ${mostMs} ms`);
+    node.setSyncLatency(mostMs);
     this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.setSyncLatency(null));
   }
 
   #fill(node: SimNode): void {
-    const free_bytes = this.#random.int(0, 3_000);
-    this.#options.trace.add('nemesis', `the disk of ${node.id} has ${free_bytes} bytes left`);
+    const freeBytes = this.#random.int(0, 3_000);
+    this.#options.trace.add('nemesis', `the disk of ${node.id} has ${freeBytes} bytes left`);
     // Others may fill a disk faster than anybody looks.
-    node.limitDisk(free_bytes, free_bytes % 2 === 0);
+    node.limitDisk(freeBytes, freeBytes % 2 === 0);
     this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.limitDisk(Number.POSITIVE_INFINITY));
   }
 

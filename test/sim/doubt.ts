@@ -77,7 +77,7 @@ export class Doubt {
 
   #companionOf({ replica }: ReplicaView): string | null {
     const { nodes, random } = this.#options;
-    const companions = random.fork(`companion ${this.#options.scheduler.now_ms}`);
+    const companions = random.fork(`companion ${this.#options.scheduler.nowMs}`);
     const strangers = nodes.filter(({ id }) => !replica.members.some(({ node }) => node === id));
     return strangers.length > 0 && companions.chance(0.5) ? companions.pick(strangers).id : null;
   }
@@ -111,12 +111,12 @@ export class Doubt {
     const asked = companion ?? deposed.node;
     void renewElsewhere(companion === null ? [asked] : [deposed.node, asked], deposed.group).then((keys) => {
       trace.add('nemesis', `doubt: ${asked} is asked, and let in again`);
-      const stagger_ms = random.pick(STAGGER_MS);
+      const staggerMs = random.pick(STAGGER_MS);
       for (let i = 0; i < LAST_READS; i++) {
-        const delay_ms = i === 0 ? 0 : this.#handOvers.between(0, stagger_ms);
-        scheduler.after(delay_ms, () => readAt(asked, deposed.group, keys));
+        const delayMs = i === 0 ? 0 : this.#handOvers.between(0, staggerMs);
+        scheduler.after(delayMs, () => readAt(asked, deposed.group, keys));
       }
-      scheduler.after(random.between(0, stagger_ms) + (companion === null ? 0 : PASSED_ON_MS), () => this.end());
+      scheduler.after(random.between(0, staggerMs) + (companion === null ? 0 : PASSED_ON_MS), () => this.end());
     });
   }
 

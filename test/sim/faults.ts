@@ -240,15 +240,15 @@ const isOneOf = (methods: ReadonlySet<number>, method: number | null): boolean =
 
 export function networkFaults(faults: ReadonlySet<Fault>, r: SimRandom): Partial<NetworkFaults> {
   return {
-    delayMin_ms: 0.1,
-    delayMax_ms: faults.has('slow_network') ? r.between(5, 60) : r.between(0.3, 3),
+    delayMinMs: 0.1,
+    delayMaxMs: faults.has('slow_network') ? r.between(5, 60) : r.between(0.3, 3),
     loss: faults.has('loss') ? r.between(0.001, 0.08) : 0,
     duplicate: faults.has('duplicate') ? r.between(0.01, 0.2) : 0,
     reorder: faults.has('reorder') ? r.between(0.005, 0.1) : 0,
     reset: faults.has('reset') ? r.between(0.0005, 0.01) : 0,
     held: faults.has('late_rpc') ? r.between(0, 0.2) : 0,
     late: faults.has('late_rpc') ? r.between(0.3, 0.9) : 0,
-    late_ms: r.pick([4_000, 20_000, 60_000]),
+    lateMs: r.pick([4_000, 20_000, 60_000]),
     torn: faults.has('torn_page') ? r.between(0.05, 0.3) : 0,
     tear: tornPage,
     repeatable: (frame) => isOneOf(REPEATED, requestedMethod(frame)),

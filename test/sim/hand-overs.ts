@@ -56,9 +56,9 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
     const isOrder = ({ type }: Message): boolean => type === MessageType.TimeoutNow;
     network.filterRaft((frame) => without(frame, leader.group, isOrder));
     ask();
-    const end_ms = scheduler.now_ms + GIVEN_UP_MS;
+    const endMs = scheduler.nowMs + GIVEN_UP_MS;
     // The controller may have asked for one, too, whose order got lost as well: who asks again then joins it.
-    const givenUp = (): boolean => scheduler.now_ms >= end_ms && leader.replica.status().transferTo === 0;
+    const givenUp = (): boolean => scheduler.nowMs >= endMs && leader.replica.status().transferTo === 0;
     await until(givenUp, 3 * GIVEN_UP_MS);
     network.filterRaft(null);
   } else if (leader.replica.status().transferTo !== 0) {

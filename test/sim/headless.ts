@@ -46,7 +46,7 @@ const officeOf = (view: ReplicaView | undefined): string | null =>
 export class Headless {
   readonly #options: HeadlessOptions;
   readonly #installed = new Set<number>();
-  #next_ms = 0;
+  #nextMs = 0;
   #active = true;
 
   constructor(options: HeadlessOptions) {
@@ -58,7 +58,7 @@ export class Headless {
     const { random, scheduler } = this.#options;
     if (command.kind === 'install' && answer.kind === 'installed') this.#installed.add(command.move);
     if (command.kind !== 'freeze' || answer.kind !== 'frozen') return;
-    if (scheduler.now_ms >= this.#next_ms && random.chance(LIKELIHOOD)) this.#behead(command, group);
+    if (scheduler.nowMs >= this.#nextMs && random.chance(LIKELIHOOD)) this.#behead(command, group);
   }
 
   #behead(freeze: Freeze, from: number): void {
@@ -71,7 +71,7 @@ export class Headless {
     const before = officesOf();
     // What stays on one node cannot be held up.
     if (newestLeaderOf(leaders(), from)?.node === newestLeaderOf(leaders(), to)?.node) return;
-    this.#next_ms = scheduler.now_ms + THAWED_MS + PAUSE_MS;
+    this.#nextMs = scheduler.nowMs + THAWED_MS + PAUSE_MS;
     const late: readonly KvCommand['kind'][] = random.chance(SILENCE) ? ['install', 'bar'] : ['install'];
     trace.add(
       'nemesis',
@@ -82,8 +82,8 @@ export class Headless {
     // Without a leader of either that can write nobody could.
     let stayed = !late.includes('bar');
     const logs: (readonly number[])[] = [];
-    for (let after_ms = 0; after_ms <= THAWED_MS; after_ms += LOOK_MS) {
-      scheduler.after(after_ms, () => {
+    for (let afterMs = 0; afterMs <= THAWED_MS; afterMs += LOOK_MS) {
+      scheduler.after(afterMs, () => {
         stayed &&= officesOf().every((office, i) => office !== null && office === before[i]);
         if (!stayed) return;
         const replicas = [from, to].map((shard) => newestLeaderOf(leaders(), shard)!.replica);

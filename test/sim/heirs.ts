@@ -26,7 +26,7 @@ const PAUSE_MS = 3_000;
 
 export class Heirs {
   readonly #options: HeirsOptions;
-  #next_ms = 0;
+  #nextMs = 0;
 
   constructor(options: HeirsOptions) {
     this.#options = options;
@@ -36,11 +36,11 @@ export class Heirs {
   applied(command: KvCommand, answer: KvResult, group: number): void {
     const { leaders, random, scheduler } = this.#options;
     const moves = command.kind === 'freeze' ? answer.kind === 'frozen' : command.kind === 'thaw';
-    if (!moves || scheduler.now_ms < this.#next_ms || !random.chance(LIKELIHOOD)) return;
+    if (!moves || scheduler.nowMs < this.#nextMs || !random.chance(LIKELIHOOD)) return;
     const leader = leaderOf(leaders(), group);
     const others = leader?.replica.members.filter(({ node }) => node !== leader.node) ?? [];
     if (leader === undefined || others.length === 0) return;
-    this.#next_ms = scheduler.now_ms + PAUSE_MS;
+    this.#nextMs = scheduler.nowMs + PAUSE_MS;
     this.#prepare(group, random.pick(others).node);
   }
 

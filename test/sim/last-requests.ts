@@ -31,7 +31,7 @@ const PUBLISHED_MS = 5_000;
 const EVERY_MS = 200;
 /** Of these some are in any shard that has more than a few slots. */
 const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
-const CONTEXT = { timeout_ms: TIMEOUT_MS, noForward: true, requestId: 'last' };
+const CONTEXT = { timeoutMs: TIMEOUT_MS, noForward: true, requestId: 'last' };
 
 export class LastRequests {
   readonly #options: LastRequestsOptions;
@@ -60,7 +60,7 @@ export class LastRequests {
 
   async #outlast({ id, members }: ShardMap['shards'][number], key: Buffer, ttl: number, asked: string): Promise<void> {
     const { http, nodes, random } = this.#options;
-    const client = http.client({ endpoints: [`http://${asked}:80`], timeout_ms: TIMEOUT_MS, direct: false, random });
+    const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     try {
       await client.put(key, 'last', { ttl }).catch((error: unknown) => {
         throw new Error(`${asked} refuses a write to ${shardName(id)}: ${(error as Error).message}`);
@@ -74,7 +74,7 @@ export class LastRequests {
 
   async #untilGone(node: SimNode, shard: number, key: Buffer): Promise<void> {
     const { scheduler } = this.#options;
-    const end_ms = scheduler.now_ms + GONE_MS;
+    const endMs = scheduler.nowMs + GONE_MS;
     for (;;) {
       const outcome = await this.#read(node, key);
       if (outcome.kind === 'missing') return;
@@ -82,7 +82,7 @@ export class LastRequests {
         if (await this.#hasLeft(node, shard)) return;
         throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
       }
-      if (scheduler.now_ms > end_ms)
+      if (scheduler.nowMs > endMs)
         throw new Error(`${node.id} still has ${key}, which was to live for less than a second, after ${GONE_MS} ms`);
       await this.#rest();
     }
@@ -92,7 +92,7 @@ export class LastRequests {
   async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
     const { nodes, scheduler } = this.#options;
     const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);
-    for (const end_ms = scheduler.now_ms + PUBLISHED_MS; hosts() && scheduler.now_ms < end_ms; ) await this.#rest();
+    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs; ) await this.#rest();
     return !hosts();
   }
 

@@ -38,7 +38,7 @@ type Freeze = Extract<KvCommand, { readonly kind: 'freeze' }>;
 interface Mortal {
   readonly key: Uint8Array;
   readonly revision: number;
-  readonly due_ms: number;
+  readonly dueMs: number;
 }
 
 /** Of a shard: some moves back, since most have half a dozen steps here. */
@@ -80,8 +80,8 @@ export class LateSteps {
   applied(command: KvCommand, answer: KvResult, group: number): void {
     if (this.#echoes && command.kind === 'freeze' && answer.kind === 'frozen') this.#echo(group, command);
     if (this.#likelihood === 0) return;
-    if (command.kind === 'put' && command.ttl_ms > 0 && answer.kind === 'stored')
-      this.#mortals.push({ ...command, ...answer, due_ms: this.#options.scheduler.now_ms + command.ttl_ms });
+    if (command.kind === 'put' && command.ttlMs > 0 && answer.kind === 'stored')
+      this.#mortals.push({ ...command, ...answer, dueMs: this.#options.scheduler.nowMs + command.ttlMs });
     if (!isStep(command)) return;
     const kept = this.#kept.get(group) ?? [];
     this.#kept.set(group, kept);
@@ -107,19 +107,19 @@ export class LateSteps {
 
   #expire(group: number, { slots }: Freeze): void {
     const { scheduler } = this.#options;
-    this.#mortals = this.#mortals.filter(({ due_ms }) => due_ms + JUST_DUE_MS > scheduler.now_ms);
-    for (const { key, revision, due_ms } of this.#mortals) {
+    this.#mortals = this.#mortals.filter(({ dueMs }) => dueMs + JUST_DUE_MS > scheduler.nowMs);
+    for (const { key, revision, dueMs } of this.#mortals) {
       if (!containsSlot(slots, slotOfKey(Buffer.from(key)))) continue;
       const expire: KvCommand = { kind: 'expire', keys: [{ key: Buffer.from(key), revision }], idempotency: [] };
-      scheduler.after(Math.max(0, due_ms - scheduler.now_ms) + JUST_DUE_MS / 2, () =>
+      scheduler.after(Math.max(0, dueMs - scheduler.nowMs) + JUST_DUE_MS / 2, () =>
         this.#propose(group, expire, 'what is due'),
       );
     }
   }
 
   #freezes({ move, round, slots }: Freeze, receipt: FreezeReceipt): void {
-    const { digest, revision, clock_ms } = receipt;
-    this.#installs.set(move, { kind: 'install', move, round, slots, digest, revision, clock_ms });
+    const { digest, revision, clock_ms: clockMs } = receipt;
+    this.#installs.set(move, { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
   }
 
   #follow(group: number, command: Step, kept: readonly Step[]): void {
@@ -140,12 +140,12 @@ export class LateSteps {
     const { leaders, nodes, trace } = this.#options;
     const leader = leaderOf(leaders(), group);
     if (leader === undefined) return;
-    const { clock_ms } = leader.replica.machine as KvStateMachine;
+    const { clock_ms: clockMs } = leader.replica.machine as KvStateMachine;
     trace.add('nemesis', `${what} comes to s${group} late`);
     nodes
       .find(({ id }) => id === leader.node)
       ?.clock?.run(() => {
-        leader.replica.propose(encodeCommand(command, clock_ms), NOBODY_WAITS);
+        leader.replica.propose(encodeCommand(command, clockMs), NOBODY_WAITS);
       });
   }
 }

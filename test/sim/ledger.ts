@@ -93,7 +93,7 @@ export interface LedgerTotal {
 export function totalOf(text: string, src: string): LedgerTotal {
   const seeds = new Set<number>();
   const failed = new Set<number>();
-  let simulated_s = 0;
+  let simulatedSeconds = 0;
   for (const line of text.split('\n')) {
     if (line === '') continue;
     const entry = JSON.parse(line) as LedgerLine;
@@ -103,9 +103,9 @@ export function totalOf(text: string, src: string): LedgerTotal {
       failed.delete(seed);
     }
     for (const seed of entry.failed) failed.add(seed);
-    simulated_s += entry.simulated_s;
+    simulatedSeconds += entry.simulated_s;
   }
-  return { seeds: seeds.size, simulated_s, failed: [...failed] };
+  return { seeds: seeds.size, simulated_s: simulatedSeconds, failed: [...failed] };
 }
 
 export const ledgerText = (): string => (existsSync(LEDGER) ? readFileSync(LEDGER, 'utf8') : '');

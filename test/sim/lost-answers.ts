@@ -33,7 +33,7 @@ const PAUSE_MS = 1_500;
 
 export class LostAnswers {
   readonly #options: LostAnswersOptions;
-  readonly #next_ms = new Map<string, number>();
+  readonly #nextMs = new Map<string, number>();
 
   constructor(options: LostAnswersOptions) {
     this.#options = options;
@@ -45,8 +45,8 @@ export class LostAnswers {
     if (command.kind !== 'put' || command.idempotency !== null || answer.kind !== 'stored') return;
     const leader = leaderOf(leaders(), group)?.node;
     const { kind } = command.condition;
-    if (leader === undefined || scheduler.now_ms < (this.#next_ms.get(kind) ?? 0) || !random.chance(LIKELIHOOD)) return;
-    this.#next_ms.set(kind, scheduler.now_ms + PAUSE_MS);
+    if (leader === undefined || scheduler.nowMs < (this.#nextMs.get(kind) ?? 0) || !random.chance(LIKELIHOOD)) return;
+    this.#nextMs.set(kind, scheduler.nowMs + PAUSE_MS);
     const slot = slotOfKey(command.key);
     const byClient = random.chance(0.5);
     scheduler.after(0, () => {

@@ -70,7 +70,7 @@ async function one(seed: number): Promise<number> {
   const result = await runSeed(seed, true);
   if (flags.trace || result.violation !== null) for (const line of result.trace) console.log(line);
   console.log(
-    `seed ${seed}: ${(result.simulated_ms / 1000).toFixed(1)} s simulated in ${result.steps} steps, ${result.epochs} epochs, faults ${result.faults.join(' ')}`,
+    `seed ${seed}: ${(result.simulatedMs / 1000).toFixed(1)} s simulated in ${result.steps} steps, ${result.epochs} epochs, faults ${result.faults.join(' ')}`,
   );
   console.log(`operations: ${JSON.stringify(result.operations)}; trace ${result.digest}`);
   if (result.violation === null) return 0;
@@ -101,9 +101,9 @@ async function shrinkOne(seed: number): Promise<number> {
 
 async function total(): Promise<number> {
   const { src } = await currentHashes();
-  const { seeds, simulated_s, failed } = totalOf(ledgerText(), src);
+  const { seeds, simulated_s: simulatedSeconds, failed } = totalOf(ledgerText(), src);
   console.log(
-    `src ${src}: ${seeds} seeds, ${(simulated_s / 3600).toFixed(1)} simulated hours, ${failed.length} failed ${failed.join(' ')}`,
+    `src ${src}: ${seeds} seeds, ${(simulatedSeconds / 3600).toFixed(1)} simulated hours, ${failed.length} failed ${failed.join(' ')}`,
   );
   return failed.length === 0 ? 0 : 1;
 }
@@ -114,8 +114,8 @@ async function many(next: () => Play | undefined, from: number): Promise<number>
   const hashes = await currentHashes();
   const failed: number[] = [];
   let done = 0;
-  let simulated_ms = 0;
-  let cpu_ms = 0;
+  let simulatedMs = 0;
+  let cpuMs = 0;
   let operations = 0;
   const fail = ({ seed, seconds }: Play, violation: string): void => {
     failed.push(seed);
@@ -127,10 +127,10 @@ async function many(next: () => Play | undefined, from: number): Promise<number>
       const play = flags.first && failed.length > 0 ? undefined : next();
       return play === undefined ? undefined : { ...play, only: only ?? null };
     },
-    done: ({ result, cpu_ms: spent_ms }, job) => {
+    done: ({ result, cpuMs: spentMs }, job) => {
       done++;
-      cpu_ms += spent_ms;
-      simulated_ms += result.simulated_ms;
+      cpuMs += spentMs;
+      simulatedMs += result.simulatedMs;
       operations += result.operations.ok;
       if (result.violation !== null) fail(job, result.violation);
     },
@@ -139,9 +139,9 @@ async function many(next: () => Play | undefined, from: number): Promise<number>
       fail(job, why);
     },
   });
-  const wall_s = (performance.now() - started) / 1000;
+  const wallSeconds = (performance.now() - started) / 1000;
   console.log(
-    `${done} seeds, ${(simulated_ms / 1000).toFixed(0)} simulated seconds in ${wall_s.toFixed(0)} s (${(simulated_ms / cpu_ms).toFixed(0)} per second of CPU), ${operations} operations`,
+    `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations`,
   );
   if (flags.ledger) {
     enter({
@@ -151,8 +151,8 @@ async function many(next: () => Play | undefined, from: number): Promise<number>
       from,
       seeds: done,
       failed,
-      simulated_s: Math.round(simulated_ms / 1000),
-      cpu_s: Math.round(cpu_ms / 1000),
+      simulated_s: Math.round(simulatedMs / 1000),
+      cpu_s: Math.round(cpuMs / 1000),
     });
   }
   console.log(`sim: ${done - failed.length} passed, ${failed.length} failed`);
@@ -169,8 +169,8 @@ else if (flags.seed !== undefined) {
 
 /** Known ones first, then as many as were asked for, or as there is time for. */
 function seedsToPlay(known: Play[]): () => Play | undefined {
-  const { from, time: time_ms = Number.POSITIVE_INFINITY } = flags;
-  const deadline = performance.now() + time_ms;
+  const { from, time: timeMs = Number.POSITIVE_INFINITY } = flags;
+  const deadline = performance.now() + timeMs;
   const count = flags.seeds ?? (flags.time === undefined ? 100 : Number.POSITIVE_INFINITY);
   const played = new Set(known.filter((play) => play.seconds === seconds).map(({ seed }) => seed));
   let at = from;

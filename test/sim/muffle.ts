@@ -96,7 +96,7 @@ export class Muffle {
     this.end();
     if (!cutOff) return crash(node);
     network.isolate(node, nodes);
-    if (group !== 0) for (const at_ms of RENEWED_MS) scheduler.after(at_ms, () => renewElsewhere([node], group));
+    if (group !== 0) for (const atMs of RENEWED_MS) scheduler.after(atMs, () => renewElsewhere([node], group));
     scheduler.after(random.between(...CUT_OFF_MS), () => network.heal());
   }
 

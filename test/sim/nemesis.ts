@@ -123,9 +123,9 @@ type Answer = { ok: true; value: { id: string } } | { ok: false; error: { code: 
 export class Nemesis {
   readonly #options: NemesisOptions;
   readonly #random: SimRandom;
-  readonly #pace_ms: number;
-  readonly #shuttlePace_ms: number;
-  readonly #pauses_ms: readonly number[];
+  readonly #paceMs: number;
+  readonly #shuttlePaceMs: number;
+  readonly #pausesMs: readonly number[];
   readonly #ranges: readonly string[];
   readonly #coup: Coup;
   readonly #ambush: Ambush;
@@ -150,7 +150,7 @@ export class Nemesis {
   readonly #switchOff: SwitchOff;
   readonly #calls: OpenCalls;
   readonly #strikes: readonly Fault[];
-  #lastReshard_ms = Number.NEGATIVE_INFINITY;
+  #lastReshardMs = Number.NEGATIVE_INFINITY;
   #active = true;
 
   constructor(options: NemesisOptions) {
@@ -158,9 +158,9 @@ export class Nemesis {
     const random = options.random.fork('nemesis');
     this.#random = random;
     this.#calls = new OpenCalls(options.scheduler);
-    this.#pace_ms = random.between(800, 6_000);
-    this.#shuttlePace_ms = random.between(100, 1_500);
-    this.#pauses_ms = options.random.fork('pauses').chance(0.15) ? HOPELESS_PAUSES_MS : PAUSES_MS;
+    this.#paceMs = random.between(800, 6_000);
+    this.#shuttlePaceMs = random.between(100, 1_500);
+    this.#pausesMs = options.random.fork('pauses').chance(0.15) ? HOPELESS_PAUSES_MS : PAUSES_MS;
     this.#ranges = this.#drawRanges();
     this.#coup = new Coup({
       ...options,
@@ -185,7 +185,7 @@ export class Nemesis {
       random: random.fork('disks'),
       membersChange: options.faults.has('members') || options.faults.has('auto_balance'),
       spared: (node) => options.faults.has('members') && !this.#roster.mayLose(node),
-      reviveWithin: (node, limit_ms) => this.#reviveWithin(node, limit_ms),
+      reviveWithin: (node, limitMs) => this.#reviveWithin(node, limitMs),
     });
     this.#doubt = new Doubt({
       ...options,
@@ -247,7 +247,7 @@ export class Nemesis {
       ...options,
       random: random.fork('plan options'),
       calls: this.#calls,
-      pauses_ms: [null, ...this.#pauses_ms],
+      pausesMs: [null, ...this.#pausesMs],
       slowDisks: options.faults.has('slow_disk'),
     });
     this.#autoBalance = new AutoBalance({ ...options, random: random.fork('auto balance'), calls: this.#calls });
@@ -261,17 +261,17 @@ export class Nemesis {
     const { faults, network, http } = options;
     network.setFaults(networkFaults(faults, random));
     http.faults.loss = faults.has('client_loss') ? random.between(0.01, 0.2) : 0;
-    http.faults.delayMax_ms = faults.has('slow_network') ? 30 : 3;
+    http.faults.delayMaxMs = faults.has('slow_network') ? 30 : 3;
     http.faults.late = faults.has('late_request') ? random.fork('late requests').between(0.01, 0.1) : 0;
   }
 
   start(): void {
-    if (this.#strikes.length > 0) this.#repeat(this.#pace_ms, () => this.#strike());
+    if (this.#strikes.length > 0) this.#repeat(this.#paceMs, () => this.#strike());
     const { faults, nodes } = this.#options;
     if (faults.has('disk_full')) for (const node of nodes) node.engineFailures = ENGINE_FAILURES;
-    if (faults.has('shuttle')) this.#repeat(this.#shuttlePace_ms, () => this.#shuttle());
+    if (faults.has('shuttle')) this.#repeat(this.#shuttlePaceMs, () => this.#shuttle());
     if (faults.has('transfer')) this.#repeat(2_000, () => this.#transfer());
-    if (faults.has('coup')) this.#repeat(2 * this.#pace_ms, () => this.#coup.begin());
+    if (faults.has('coup')) this.#repeat(2 * this.#paceMs, () => this.#coup.begin());
     if (faults.has('doubt')) this.#repeat(DOUBT_PACE_MS, () => this.#doubt.begin());
     if (faults.has('muffle')) this.#repeat(MUFFLE_PACE_MS, () => this.#muffle.begin());
     if (faults.has('stillborn')) this.#repeat(STILLBORN_PACE_MS, () => this.#stillborn.begin());
@@ -346,12 +346,12 @@ export class Nemesis {
     if (this.#options.faults.has('lost_answer')) this.#lostAnswers.applied(command, answer, group);
   }
 
-  #repeat(pace_ms: number, strike: () => void): void {
+  #repeat(paceMs: number, strike: () => void): void {
     if (!this.#active) return;
-    this.#options.scheduler.after(this.#random.between(0.2, 1.8) * pace_ms, () => {
+    this.#options.scheduler.after(this.#random.between(0.2, 1.8) * paceMs, () => {
       if (!this.#active) return;
       strike();
-      this.#repeat(pace_ms, strike);
+      this.#repeat(paceMs, strike);
     });
   }
 
@@ -428,8 +428,8 @@ export class Nemesis {
     this.#reviveWithin(node, this.#random.pick([5, 50, 500]));
   }
 
-  #reviveWithin(node: SimNode, limit_ms: number): void {
-    this.#options.scheduler.after(this.#random.between(1, limit_ms), () => node.start());
+  #reviveWithin(node: SimNode, limitMs: number): void {
+    this.#options.scheduler.after(this.#random.between(1, limitMs), () => node.start());
   }
 
   /** Its process has ended by itself. */
@@ -469,29 +469,29 @@ export class Nemesis {
     const paused = this.#leaderOr(node);
     const clock = paused.clock;
     if (clock === null) return;
-    const pause_ms = this.#random.between(50, 4_000);
+    const pauseMs = this.#random.between(50, 4_000);
     // Some wake up with nobody there to tell them what has happened meanwhile, as after a virtual machine's migration.
-    const alone_ms = this.#random.chance(0.5) ? this.#random.between(0, 2_000) : null;
+    const aloneMs = this.#random.chance(0.5) ? this.#random.between(0, 2_000) : null;
     // Or its machine sleeps: then its monotonic clock does not go on either.
     const sleeps = this.#random.chance(0.3);
-    trace.add('nemesis', `${paused.id} ${sleeps ? 'sleeps' : 'pauses'}${alone_ms === null ? '' : ' and is cut off'}`);
+    trace.add('nemesis', `${paused.id} ${sleeps ? 'sleeps' : 'pauses'}${aloneMs === null ? '' : ' and is cut off'}`);
     if (sleeps) clock.suspend();
     else clock.pause();
-    scheduler.after(pause_ms, () => {
+    scheduler.after(pauseMs, () => {
       clock.resume();
       this.#options.awoke();
     });
-    if (alone_ms === null) return;
+    if (aloneMs === null) return;
     network.isolate(paused.id, nodes);
-    scheduler.after(pause_ms + alone_ms, () => network.heal());
+    scheduler.after(pauseMs + aloneMs, () => network.heal());
   }
 
   /** Nobody sets the clock of a machine that sleeps: it would look as if no time had passed. */
   #jumpWall({ id, clock }: SimNode): void {
-    const by_ms = this.#random.between(-20_000, 20_000);
+    const byMs = this.#random.between(-20_000, 20_000);
     if (clock === null || clock.asleep) return;
-    this.#options.trace.add('nemesis', `wall clock of ${id} jumps by ${(by_ms / 1_000).toFixed(1)} s`);
-    clock.jumpWall(by_ms);
+    this.#options.trace.add('nemesis', `wall clock of ${id} jumps by ${(byMs / 1_000).toFixed(1)} s`);
+    clock.jumpWall(byMs);
   }
 
   /** The answer lets it go on. */
@@ -547,10 +547,10 @@ export class Nemesis {
     if (others.length === 0) return;
     const to = `s${this.#random.pick(others).id}`;
     // Rounds that come to nothing are what steps can be late of.
-    const max_pause_ms = this.#options.faults.has('late_step') ? this.#random.pick(this.#pauses_ms) : LONG_PAUSE_MS;
+    const maxPauseMs = this.#options.faults.has('late_step') ? this.#random.pick(this.#pausesMs) : LONG_PAUSE_MS;
     this.#options.trace.add('nemesis', `asks ${node.id} to move ${slots} to ${to}`);
     node.clock?.run(() => {
-      const asked = admin.move({ slots, to, dry_run: false, max_pause_ms }, ASK_MS);
+      const asked = admin.move({ slots, to, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
       void this.#calls.track(asked, ASK_MS).then((answer) => {
         // The shard may have been retired since this node's map was looked at; the refusal is right if it is gone here too.
         const gone = node.node?.maps.map?.shards.every((shard) => `s${shard.id}` !== to) ?? true;
@@ -562,16 +562,16 @@ export class Nemesis {
   #reshard(node: SimNode): void {
     const { scheduler, trace } = this.#options;
     const admin = node.node?.admin;
-    if (admin === undefined || scheduler.now_ms - this.#lastReshard_ms < RESHARD_PAUSE_MS) return;
-    this.#lastReshard_ms = scheduler.now_ms;
+    if (admin === undefined || scheduler.nowMs - this.#lastReshardMs < RESHARD_PAUSE_MS) return;
+    this.#lastReshardMs = scheduler.nowMs;
     const known = node.node?.maps.map?.shards ?? [];
     const owners = known.filter(({ slots }) => slots.length > 0).length;
     // What a plan has made that was cancelled is to go again.
     const shards = owners > 0 && owners < known.length && this.#random.chance(0.7) ? owners : this.#random.int(1, 4);
-    const max_pause_ms = this.#random.pick(this.#pauses_ms);
-    trace.add('nemesis', `asks ${node.id} for ${shards} shards, pausing for ${max_pause_ms} ms`);
+    const maxPauseMs = this.#random.pick(this.#pausesMs);
+    trace.add('nemesis', `asks ${node.id} for ${shards} shards, pausing for ${maxPauseMs} ms`);
     node.clock?.run(() => {
-      const asked = admin.reshard({ shards, dry_run: false, max_pause_ms }, ASK_MS);
+      const asked = admin.reshard({ shards, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
       void this.#calls.track(asked, ASK_MS).then((answer) => this.#heard(answer));
     });
   }
@@ -609,14 +609,14 @@ export class Nemesis {
       held: 0,
       late: 0,
       torn: 0,
-      delayMin_ms: 0.1,
-      delayMax_ms: 1,
+      delayMinMs: 0.1,
+      delayMaxMs: 1,
     });
     network.heal();
     network.letGo();
     http.faults.loss = 0;
     http.faults.late = 0;
-    http.faults.delayMax_ms = 1;
+    http.faults.delayMaxMs = 1;
     for (const node of nodes) {
       node.clock?.resume();
       node.limitDisk(Number.POSITIVE_INFINITY);

@@ -36,8 +36,8 @@ class Trio {
   own: { learners: readonly string[]; confIndex: number } = { learners: [], confIndex: 0 };
   groups: readonly number[] = [GROUP];
   begun = false;
-  exchanged_ms: number | null = null;
-  revived_ms: number | null = null;
+  exchangedMs: number | null = null;
+  revivedMs: number | null = null;
 
   #other(id: string): SimNode {
     const other = this.others[id]!;
@@ -62,7 +62,7 @@ class Trio {
     } as unknown as SimNode;
   }
 
-  async play(change: () => void = () => {}, change_ms = 30_000): Promise<void> {
+  async play(change: () => void = () => {}, changeMs = 30_000): Promise<void> {
     const { scheduler } = this;
     const node = {
       id: 'n1',
@@ -78,7 +78,7 @@ class Trio {
       },
       crash: () => {},
       putBack: () => {
-        this.exchanged_ms ??= scheduler.now_ms;
+        this.exchangedMs ??= scheduler.nowMs;
       },
     } as unknown as SimNode;
     const oldCopy = new OldCopy({
@@ -91,10 +91,10 @@ class Trio {
       allowed: () => true,
       claim: () => {},
       reviveWithin: () => {
-        this.revived_ms ??= scheduler.now_ms;
+        this.revivedMs ??= scheduler.nowMs;
       },
     });
-    scheduler.at(change_ms, change);
+    scheduler.at(changeMs, change);
     oldCopy.begin(node);
     await scheduler.runFor(60_000);
   }
@@ -104,8 +104,8 @@ describe('an old copy of a disk', () => {
   it('is put back when the others hold all that the node has promised (F26)', async () => {
     const trio = new Trio();
     await trio.play();
-    expect(trio.exchanged_ms).not.toBeNull();
-    expect(trio.exchanged_ms).toBe(trio.revived_ms);
+    expect(trio.exchangedMs).not.toBeNull();
+    expect(trio.exchangedMs).toBe(trio.revivedMs);
   });
 
   it.each<[string, Partial<Other>]>([
@@ -120,8 +120,8 @@ describe('an old copy of a disk', () => {
     const trio = new Trio();
     Object.assign(trio.others['n3']!, state);
     await trio.play();
-    expect(trio.exchanged_ms).toBeNull();
-    expect(trio.revived_ms).not.toBeNull();
+    expect(trio.exchangedMs).toBeNull();
+    expect(trio.revivedMs).not.toBeNull();
   });
 
   it('does not care for what is confirmed, but not committed, once all others are of a later term', async () => {
@@ -129,7 +129,7 @@ describe('an old copy of a disk', () => {
     for (const other of Object.values(trio.others))
       Object.assign(other, { promised: { ...PROMISED, term: 5, vote: 0 }, holds: 18 });
     await trio.play();
-    expect(trio.exchanged_ms).not.toBeNull();
+    expect(trio.exchangedMs).not.toBeNull();
   });
 });
 
@@ -140,7 +140,7 @@ describe('an old copy of a disk, where members change', () => {
   it('is put back under the configuration that it was taken under', async () => {
     const trio = trioOf();
     await trio.play();
-    expect(trio.exchanged_ms).not.toBeNull();
+    expect(trio.exchangedMs).not.toBeNull();
   });
 
   it('is not put back where anybody knows of another one', async () => {
@@ -149,8 +149,8 @@ describe('an old copy of a disk, where members change', () => {
       trio.others['n3']!.voters = ['n1', 'n2', 'n4'];
     }, 0);
     expect(trio.begun).toBe(true);
-    expect(trio.exchanged_ms).toBeNull();
-    expect(trio.revived_ms).not.toBeNull();
+    expect(trio.exchangedMs).toBeNull();
+    expect(trio.revivedMs).not.toBeNull();
   });
 
   it('is not put back where the node has come into another group since, or left one', async () => {
@@ -160,7 +160,7 @@ describe('an old copy of a disk, where members change', () => {
         trio.groups = groups;
       }, 0);
       expect(trio.begun).toBe(true);
-      expect(trio.exchanged_ms).toBeNull();
+      expect(trio.exchangedMs).toBeNull();
     }
   });
 

@@ -36,7 +36,7 @@ export interface OldCopyOptions {
   readonly allowed: (node: SimNode) => boolean;
   /** This node is the one. */
   readonly claim: (node: SimNode) => void;
-  readonly reviveWithin: (node: SimNode, limit_ms: number) => void;
+  readonly reviveWithin: (node: SimNode, limitMs: number) => void;
 }
 
 /** By group: its configuration, as text. */
@@ -75,18 +75,18 @@ export class OldCopy {
     this.#taken = true;
     trace.add('nemesis', `the disk of ${node.id} is copied`);
     const copy = { disk: node.copy(), bonds };
-    const age_ms = random.between(500, membersChange ? AGE_MAX_WHILE_MEMBERS_CHANGE_MS : AGE_MAX_MS);
-    scheduler.after(age_ms, () => this.#exchange(node, copy, scheduler.now_ms + LIMIT_MS));
+    const ageMs = random.between(500, membersChange ? AGE_MAX_WHILE_MEMBERS_CHANGE_MS : AGE_MAX_MS);
+    scheduler.after(ageMs, () => this.#exchange(node, copy, scheduler.nowMs + LIMIT_MS));
   }
 
   /** Whoever starts the node meanwhile finds it off again. */
-  #exchange(node: SimNode, copy: Copy, until_ms: number): void {
+  #exchange(node: SimNode, copy: Copy, untilMs: number): void {
     const { allowed, claim, random, reviveWithin, scheduler, trace } = this.#options;
     if (!this.#active) return;
     node.crash('power-cut');
-    const may = scheduler.now_ms < until_ms && allowed(node) && hasGroupsOf(node, copy.bonds);
+    const may = scheduler.nowMs < untilMs && allowed(node) && hasGroupsOf(node, copy.bonds);
     if (may && !this.#dispensable(node, copy.bonds)) {
-      scheduler.after(LOOK_MS, () => this.#exchange(node, copy, until_ms));
+      scheduler.after(LOOK_MS, () => this.#exchange(node, copy, untilMs));
       return;
     }
     this.#taken = false;

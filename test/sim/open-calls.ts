@@ -3,21 +3,21 @@ import type { SimScheduler } from './fakes/clock.js';
 
 interface Call {
   /** Whoever was asked has given it up by then; or has died, and never says so. */
-  readonly until_ms: number;
+  readonly untilMs: number;
   over: boolean;
 }
 
 export class OpenCalls {
-  readonly #scheduler: Pick<SimScheduler, 'now_ms'>;
+  readonly #scheduler: Pick<SimScheduler, 'nowMs'>;
   #calls: Call[] = [];
 
-  constructor(scheduler: Pick<SimScheduler, 'now_ms'>) {
+  constructor(scheduler: Pick<SimScheduler, 'nowMs'>) {
     this.#scheduler = scheduler;
   }
 
   /** The answer, as it is. */
-  async track<T>(answer: Promise<T>, timeout_ms: number): Promise<T> {
-    const call = { until_ms: this.#scheduler.now_ms + timeout_ms, over: false };
+  async track<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
+    const call = { untilMs: this.#scheduler.nowMs + timeoutMs, over: false };
     this.#calls.push(call);
     try {
       return await answer;
@@ -27,7 +27,7 @@ export class OpenCalls {
   }
 
   get none(): boolean {
-    this.#calls = this.#calls.filter(({ until_ms, over }) => !over && until_ms > this.#scheduler.now_ms);
+    this.#calls = this.#calls.filter(({ untilMs, over }) => !over && untilMs > this.#scheduler.nowMs);
     return this.#calls.length === 0;
   }
 }

@@ -33,7 +33,7 @@ async function asked(answer: (request: ReshardRequest) => Answer<PlanView>, slow
     nodes: [node],
     random: new SimRandom(3),
     trace: new Trace(scheduler, false),
-    pauses_ms: [null, 40],
+    pausesMs: [null, 40],
     slowDisks,
     failed: (what) => failures.push(what),
   });
@@ -42,7 +42,7 @@ async function asked(answer: (request: ReshardRequest) => Answer<PlanView>, slow
   return { requests, failures };
 }
 
-const isShown = ({ max_pause_ms }: ReshardRequest): boolean => max_pause_ms === SHOWN_ONLY_PAUSE_MS;
+const isShown = ({ max_pause_ms: maxPauseMs }: ReshardRequest): boolean => maxPauseMs === SHOWN_ONLY_PAUSE_MS;
 
 describe('plans with all that can be asked for', () => {
   it('are asked for in all ways, and rates only where they do not last beyond the calm', async () => {

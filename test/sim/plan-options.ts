@@ -20,7 +20,7 @@ export interface PlanOptionsOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   /** What plans may be held to; null: nothing. */
-  readonly pauses_ms: readonly (number | null)[];
+  readonly pausesMs: readonly (number | null)[];
   /** Disks take long for each step: batches that go one by one, as they do where a rate is set, would go on beyond the calm. */
   readonly slowDisks: boolean;
   readonly failed: (what: string) => void;
@@ -64,7 +64,7 @@ export class PlanOptions {
     const shards = random.int(1, 4);
     const now = map.shards.map(({ id }) => shardName(id));
     const next = shardName(Math.max(...map.shards.map(({ id }) => id)) + 1);
-    const max_pause_ms = random.pick(this.#options.pauses_ms);
+    const maxPauseMs = random.pick(this.#options.pausesMs);
     const known = shards > now.length ? [...now, next] : now;
     const weighed = random.chance(0.8) ? random.shuffle(known).slice(0, random.int(1, 2)) : [];
     const excluded = random.chance(0.4) ? [random.pick(now)] : [];
@@ -78,7 +78,7 @@ export class PlanOptions {
       ...(excluded.length === 0 ? {} : { exclude_shards: excluded }),
       ...(random.chance(0.25) ? { exclude_nodes: [random.pick(map.nodes).id] } : {}),
       ...(random.chance(0.2) && !this.#options.slowDisks ? { max_rate_bytes: random.pick(RATES) } : {}),
-      ...(max_pause_ms === null ? {} : { max_pause_ms }),
+      ...(maxPauseMs === null ? {} : { max_pause_ms: maxPauseMs }),
     };
   }
 

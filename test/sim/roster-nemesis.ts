@@ -71,8 +71,8 @@ export class RosterNemesis {
   /** Shards that are about to be retired, and whose members were to change all the same. */
   readonly #dying = new Set<GroupId>();
   #drains = 0;
-  #rebuildAfter_ms: number | null = null;
-  #awayUntil_ms = 0;
+  #rebuildAfterMs: number | null = null;
+  #awayUntilMs = 0;
   #calm = false;
 
   constructor(options: RosterNemesisOptions) {
@@ -104,15 +104,15 @@ export class RosterNemesis {
     // Only where there is a node more than a shard needs there is a place to rebuild anything.
     const late = nodes.find((node) => !node.started);
     if (late !== undefined) return revive(late);
-    if (this.#rebuildAfter_ms === null || random.chance(0.1)) {
-      const rebuildAfter_ms = random.pick(REBUILD_AFTER_MS);
-      const what = `rebuild after ${rebuildAfter_ms} ms`;
+    if (this.#rebuildAfterMs === null || random.chance(0.1)) {
+      const rebuildAfterMs = random.pick(REBUILD_AFTER_MS);
+      const what = `rebuild after ${rebuildAfterMs} ms`;
       const done = (): void => {
-        this.#rebuildAfter_ms = rebuildAfter_ms;
+        this.#rebuildAfterMs = rebuildAfterMs;
       };
-      this.#ask(what, (admin) => admin.changeSettings({ rebuildAfter_ms }, TIMEOUT_MS), done, random);
+      this.#ask(what, (admin) => admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS), done, random);
     }
-    if (scheduler.now_ms < this.#awayUntil_ms || !random.chance(0.6)) return;
+    if (scheduler.nowMs < this.#awayUntilMs || !random.chance(0.6)) return;
     const shards = newestMap(this.#options.nodes)?.shards ?? [];
     const hosts = nodes.filter(({ id }) => shards.some(({ members }) => members.some((member) => member.node === id)));
     if (hosts.length === 0) return;
@@ -124,14 +124,14 @@ export class RosterNemesis {
   #comeback(random: SimRandom): boolean {
     const { nodes, scheduler } = this.#options;
     const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MEMBERS_MIN) ?? [];
-    if (shards.length === 0 || scheduler.now_ms < this.#awayUntil_ms) return false;
+    if (shards.length === 0 || scheduler.nowMs < this.#awayUntilMs) return false;
     const shard = random.pick(shards);
     const { node, replica } = random.pick(shard.members);
     this.#sendAway(nodes.find(({ id }) => id === node)!, DEAF_MS[1]);
-    const until_ms = this.#awayUntil_ms;
+    const untilMs = this.#awayUntilMs;
     const step = (): void => {
       const now = newestMap(nodes)?.shards.find(({ id }) => id === shard.id);
-      if (now === undefined || this.#calm || scheduler.now_ms >= until_ms) return;
+      if (now === undefined || this.#calm || scheduler.nowMs >= untilMs) return;
       const member = [...now.members, ...now.joining].find((one) => one.node === node);
       if (member === undefined) this.#askForChange(now, [node], [], random);
       else if (member.replica === replica) this.#askForChange(now, [], [node], random);
@@ -145,14 +145,14 @@ export class RosterNemesis {
     this.#calm = true;
   }
 
-  #sendAway(node: SimNode, away_ms: number): void {
+  #sendAway(node: SimNode, awayMs: number): void {
     const { scheduler, trace } = this.#options;
     const { clock } = node;
-    if (clock === null || node.paused || scheduler.now_ms < this.#awayUntil_ms) return;
-    this.#awayUntil_ms = scheduler.now_ms + away_ms;
-    trace.add('nemesis', `${node.id} stays away for ${away_ms.toFixed(0)} ms`);
+    if (clock === null || node.paused || scheduler.nowMs < this.#awayUntilMs) return;
+    this.#awayUntilMs = scheduler.nowMs + awayMs;
+    trace.add('nemesis', `${node.id} stays away for ${awayMs.toFixed(0)} ms`);
     clock.pause();
-    scheduler.after(away_ms, () => clock.resume());
+    scheduler.after(awayMs, () => clock.resume());
   }
 
   /** Of this node's loss, for good, each group recovers: it is one of at least three, and nobody waits for it to take anything over. */

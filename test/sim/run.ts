@@ -14,7 +14,7 @@ export interface Run {
   /** To be forked, not drawn from. */
   readonly random: SimRandom;
   /** Lets time go by, all invariants watching. False: the limit has passed, or something is violated. */
-  readonly until: (condition: () => boolean, limit_ms: number) => Promise<boolean>;
+  readonly until: (condition: () => boolean, limitMs: number) => Promise<boolean>;
   /** Only the first violation counts. */
   readonly fail: (what: string) => void;
 }

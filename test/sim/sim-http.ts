@@ -26,14 +26,14 @@ export interface HttpHost {
 export interface HttpFaults {
   /** Probability that a request, or an answer, never arrives. */
   loss: number;
-  delayMax_ms: number;
+  delayMaxMs: number;
   /** Probability that a request arrives seconds late, when its client has long given it up: a line was down meanwhile. */
   late: number;
 }
 
 export interface SimClientOptions {
   readonly endpoints: readonly string[];
-  readonly timeout_ms: number;
+  readonly timeoutMs: number;
   readonly direct: boolean;
   readonly random: SimRandom;
 }
@@ -46,9 +46,9 @@ export class SimHttp {
   readonly #scheduler: SimScheduler;
   readonly #nodes: ReadonlyMap<string, HttpHost>;
   readonly #random: SimRandom;
-  readonly faults: HttpFaults = { loss: 0, delayMax_ms: 1, late: 0 };
+  readonly faults: HttpFaults = { loss: 0, delayMaxMs: 1, late: 0 };
   readonly #lateness: SimRandom;
-  #brokenUntil_ms = 0;
+  #brokenUntilMs = 0;
   #onSent: SentListener = () => {};
 
   constructor(scheduler: SimScheduler, nodes: ReadonlyMap<string, HttpHost>, random: SimRandom) {
@@ -65,9 +65,9 @@ export class SimHttp {
       ...options,
       send: this.send,
       clock: {
-        monotonic_ms: () => scheduler.now_ms,
-        wall_ms: () => scheduler.now_ms,
-        after: (delay_ms, run) => scheduler.after(delay_ms, run),
+        monotonicMs: () => scheduler.nowMs,
+        wallMs: () => scheduler.nowMs,
+        after: (delayMs, run) => scheduler.after(delayMs, run),
       },
     });
   }
@@ -85,7 +85,7 @@ export class SimHttp {
 
   #carry(request: HttpRequest): Promise<HttpResponse> {
     return new Promise((resolve, reject) => {
-      const timer = this.#scheduler.after(request.timeout_ms, () => reject(new Error('timed out')));
+      const timer = this.#scheduler.after(request.timeoutMs, () => reject(new Error('timed out')));
       const settle = (act: () => void): void => {
         this.#scheduler.after(this.#delay(), () => {
           timer.cancel();
@@ -93,10 +93,10 @@ export class SimHttp {
         });
       };
       const url = placeOf(request.url);
-      const late_ms = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
-      this.#scheduler.after(this.#delay() + late_ms, () => {
+      const lateMs = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
+      this.#scheduler.after(this.#delay() + lateMs, () => {
         // Lines that are still down when it gets calm take what they hold with them.
-        if (late_ms > 0 && this.faults.late === 0) return;
+        if (lateMs > 0 && this.faults.late === 0) return;
         const sim = this.#nodes.get(url.hostname);
         const node = sim?.node ?? null;
         if (sim === undefined || node === null) {
@@ -115,7 +115,7 @@ export class SimHttp {
               // What a process thinks of in the step that it died in nobody hears.
               if (gone) return;
               offCrash();
-              if (this.#scheduler.now_ms < this.#brokenUntil_ms) settle(() => reject(new Error('connection reset')));
+              if (this.#scheduler.nowMs < this.#brokenUntilMs) settle(() => reject(new Error('connection reset')));
               else if (!this.#lost()) settle(() => resolve(response));
             },
             (error: unknown) => {
@@ -128,12 +128,12 @@ export class SimHttp {
   }
 
   /** Connections break before nodes have answered, for so long. */
-  breakOff(for_ms: number): void {
-    this.#brokenUntil_ms = this.#scheduler.now_ms + for_ms;
+  breakOff(forMs: number): void {
+    this.#brokenUntilMs = this.#scheduler.nowMs + forMs;
   }
 
   #delay(): number {
-    return this.#random.between(0.05, this.faults.delayMax_ms);
+    return this.#random.between(0.05, this.faults.delayMaxMs);
   }
 
   #lost(): boolean {

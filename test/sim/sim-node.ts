@@ -37,7 +37,7 @@ export interface SimNodeOptions {
   readonly clockRate: number;
   readonly labels: Readonly<Record<string, string>>;
   /** Of each sync of its log, at most. */
-  readonly sync_ms: number;
+  readonly syncMs: number;
   readonly failed: (what: string) => void;
   /** A process or a replica may have come or gone. */
   readonly changed: () => void;
@@ -119,7 +119,7 @@ export class SimNode {
   /** The life that is coming to its end by itself. */
   #stopping: Life | null = null;
   /** In the lives before this one. */
-  #slept_ms = 0;
+  #sleptMs = 0;
   #lives = 0;
   #relocations = 0;
   /** null: those that it began with. */
@@ -158,16 +158,16 @@ export class SimNode {
     const reads = random.fork('slow reads');
     const slow = reads.chance(0.15);
     const now: Clock = {
-      monotonic_ms: () => this.#life!.clock.monotonic_ms(),
-      wall_ms: () => this.#life!.clock.wall_ms(),
-      after: (delay_ms, run) => this.#life!.clock.after(delay_ms, run),
+      monotonicMs: () => this.#life!.clock.monotonicMs(),
+      wallMs: () => this.#life!.clock.wallMs(),
+      after: (delayMs, run) => this.#life!.clock.after(delayMs, run),
       soon: (run) => this.#life!.clock.soon(run),
     };
     const refusals = random.fork('engines refused');
     return new SimEngines({
       clock: now,
       refused: () => refusals.chance(this.engineFailures),
-      delay_ms: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
+      delayMs: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
     });
   }
 
@@ -233,8 +233,8 @@ export class SimNode {
   }
 
   /** For how long its machine has slept: as much is missing in what it has measured. */
-  get slept_ms(): number {
-    return this.#slept_ms + (this.#life?.clock.sleptSoFar_ms ?? 0);
+  get sleptMs(): number {
+    return this.#sleptMs + (this.#life?.clock.sleptSoFarMs ?? 0);
   }
 
   /** Runs once, when the present life ends. The answer cancels it. */
@@ -269,8 +269,8 @@ export class SimNode {
       random: stream.fork('log'),
       // In many small steps, between which groups write, forget and go.
       maintenanceBytes: stream.fork('cleaner').pick([1_024, 64 * 1024]),
-      syncLatencyMin_ms: Math.min(0.2, this.#options.sync_ms / 4),
-      syncLatencyMax_ms: this.#options.sync_ms,
+      syncLatencyMinMs: Math.min(0.2, this.#options.syncMs / 4),
+      syncLatencyMaxMs: this.#options.syncMs,
     });
     if (log === null) return;
     network.restart(id);
@@ -313,7 +313,7 @@ export class SimNode {
         log,
         transport,
         engines: this.#engines.ofOneLife(),
-        busy_ms: () => this.#busyShare * clock.monotonic_ms(),
+        busyMs: () => this.#busyShare * clock.monotonicMs(),
         nearlyFull: () => this.#disk.nearlyFull,
       },
       {
@@ -405,20 +405,20 @@ export class SimNode {
   }
 
   /** Room for `free_bytes` more in the log, or for any (F36). `told`: the file system says so before. */
-  limitDisk(free_bytes: number, told = false): void {
+  limitDisk(freeBytes: number, told = false): void {
     this.#disk.nearlyFull = told;
-    this.#disk.limitTo(this.#disk.usedBytes() + free_bytes);
+    this.#disk.limitTo(this.#disk.usedBytes() + freeBytes);
   }
 
   /** From now on each sync takes this long, at most (F37). */
-  setSyncLatency(max_ms: number | null, min_ms?: number): void {
-    const most_ms = max_ms ?? this.#options.sync_ms;
-    this.#life?.log.setSyncLatency(min_ms ?? most_ms / 4, most_ms);
+  setSyncLatency(maxMs: number | null, minMs?: number): void {
+    const mostMs = maxMs ?? this.#options.syncMs;
+    this.#life?.log.setSyncLatency(minMs ?? mostMs / 4, mostMs);
   }
 
   /** From now on its log takes this long from one step to the next. */
-  slowLogDown(pause_ms: number): void {
-    if (this.#life !== null) this.#life.log.pause_ms = pause_ms;
+  slowLogDown(pauseMs: number): void {
+    if (this.#life !== null) this.#life.log.pause_ms = pauseMs;
   }
 
   /** The run fails where a power cut, with this luck, would do its log any harm now. Nothing else comes of it. */
@@ -618,8 +618,8 @@ export class SimNode {
     const look = (): void => {
       if (this.#life !== life || this.#doomed) return;
       // A process that was paused has all of its time from when it goes on.
-      const left_ms = life.clock.paused ? STOP_LIMIT_MS : life.clock.awakeSince_ms + STOP_LIMIT_MS - scheduler.now_ms;
-      if (left_ms >= 1) limit = scheduler.after(left_ms, look);
+      const leftMs = life.clock.paused ? STOP_LIMIT_MS : life.clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
+      if (leftMs >= 1) limit = scheduler.after(leftMs, look);
       else failed(`${this.id} was asked to stop, and has not within ${STOP_LIMIT_MS} ms`);
     };
     let limit = scheduler.after(STOP_LIMIT_MS, look);
@@ -643,7 +643,7 @@ export class SimNode {
     this.#death = null;
     this.#options.trace.add(this.id, `crashes (${kind})`);
     this.#life = null;
-    this.#slept_ms += life?.clock.sleptSoFar_ms ?? 0;
+    this.#sleptMs += life?.clock.sleptSoFarMs ?? 0;
     this.#options.changed();
     life?.clock.stop();
     this.#options.network.crash(this.id, kind === 'kill' ? 'process' : 'host');

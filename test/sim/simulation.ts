@@ -47,7 +47,7 @@ export interface SimulationResult {
   /** null: nothing was violated. */
   readonly violation: string | null;
   readonly digest: string;
-  readonly simulated_ms: number;
+  readonly simulatedMs: number;
   readonly steps: number;
   readonly faults: readonly Fault[];
   readonly operations: WorkloadStats;
@@ -78,7 +78,7 @@ export class Simulation {
   #violation: string | null = null;
   /** Replicas have come or gone. */
   #stale = true;
-  #nextMilestone_ms = 0;
+  #nextMilestoneMs = 0;
   #nemesis: Nemesis | null = null;
 
   constructor(options: SimulationOptions) {
@@ -122,7 +122,7 @@ export class Simulation {
 
   #fail(what: string): void {
     if (this.#violation !== null) return;
-    this.#violation = `${this.#scheduler.now_ms.toFixed(0)} ms: ${what}`;
+    this.#violation = `${this.#scheduler.nowMs.toFixed(0)} ms: ${what}`;
     // Stacks name the checkout, which a trace must not.
     this.#trace.add('VIOLATION', what.replaceAll(CHECKOUT, '.'));
   }
@@ -132,7 +132,7 @@ export class Simulation {
     const http = new SimHttp(this.#scheduler, new Map(nodes.map((node) => [node.id, node])), this.#random);
     const sentOnce = new SentOnce((what) => this.#fail(what));
     http.onSent((request, response) => sentOnce.sent(request, response));
-    const history = new HistoryRecorder(() => this.#scheduler.now_ms);
+    const history = new HistoryRecorder(() => this.#scheduler.nowMs);
     const workload = new Workload({
       scheduler: this.#scheduler,
       http,
@@ -140,8 +140,8 @@ export class Simulation {
       endpoints: nodes.filter((node) => node.founder).map((node) => `http://${node.id}:80`),
       random: this.#random,
       history,
-      early_ms: () => this.#invariants.expiryTolerance_ms(),
-      late_ms: STALE_TOLERANCE_MS,
+      earlyMs: () => this.#invariants.expiryToleranceMs(),
+      lateMs: STALE_TOLERANCE_MS,
       rotten: () => nodes.some((node) => node.harm === 'rotten'),
       trace: this.#trace,
       failed: (what) => this.#fail(what),
@@ -160,7 +160,7 @@ export class Simulation {
     return {
       seed: this.#options.seed,
       violation: this.#violation,
-      simulated_ms: this.#scheduler.now_ms,
+      simulatedMs: this.#scheduler.nowMs,
       steps: this.#scheduler.steps,
       faults: [...this.#faults],
       operations: workload.stats,
@@ -228,8 +228,8 @@ export class Simulation {
     this.#invariants.verdicts.onApplied((group, command, answer) => nemesis.applied(command, answer, group));
     this.#invariants.watch.onLeader((view, what) => nemesis.leads(view, what));
     nemesis.start();
-    const end_ms = this.#scheduler.now_ms + this.#options.seconds * 1000;
-    await this.#until(() => this.#scheduler.now_ms >= end_ms, this.#options.seconds * 1000 + 1);
+    const endMs = this.#scheduler.nowMs + this.#options.seconds * 1000;
+    await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
     if (this.#violation !== null) return;
     nemesis.calm();
     const healed = (): boolean => nemesis.hasLetGo && this.#cluster.healthy() && this.#cluster.planOver();
@@ -252,7 +252,7 @@ export class Simulation {
       scheduler: this.#scheduler,
       network: this.#network,
       random: this.#random,
-      until: (condition, limit_ms) => this.#until(condition, limit_ms),
+      until: (condition, limitMs) => this.#until(condition, limitMs),
       fail: (what) => this.#fail(what),
       seed: this.#options.seed,
       committed: this.#invariants.committed,
@@ -286,27 +286,27 @@ export class Simulation {
   }
 
   /** Runs, checking at every step, until the condition holds (true), the limit passes or something is violated (false). */
-  async #until(condition: () => boolean, limit_ms: number): Promise<boolean> {
-    const until_ms = this.#scheduler.now_ms + limit_ms;
+  async #until(condition: () => boolean, limitMs: number): Promise<boolean> {
+    const untilMs = this.#scheduler.nowMs + limitMs;
     let held = false;
     // A timer keeps the clock going even if nothing else would.
     const beat = (): void => {
       this.#milestone();
       held = condition();
-      if (!held && this.#scheduler.now_ms < until_ms) this.#scheduler.after(BEAT_MS, beat);
+      if (!held && this.#scheduler.nowMs < untilMs) this.#scheduler.after(BEAT_MS, beat);
     };
     beat();
     await this.#scheduler.runWhile(() => {
       this.#check();
       return !held && this.#violation === null;
-    }, until_ms);
+    }, untilMs);
     return held && this.#violation === null;
   }
 
   /** Once a simulated second: so that two runs that part do so in the trace as well, whether or not anybody was told. */
   #milestone(): void {
-    if (this.#scheduler.now_ms < this.#nextMilestone_ms) return;
-    this.#nextMilestone_ms = this.#scheduler.now_ms + 1_000;
+    if (this.#scheduler.nowMs < this.#nextMilestoneMs) return;
+    this.#nextMilestoneMs = this.#scheduler.nowMs + 1_000;
     const { delivered, lost, duplicated, reordered, resets } = this.#network.stats;
     const logs = this.#invariants.watch.replicas.map(
       ({ node, group, replica }) => `${node}/${group} ${replica.role} ${replica.term}:${replica.lastIndex}`,

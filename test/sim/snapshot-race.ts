@@ -71,14 +71,14 @@ export class SnapshotRace {
     const race = { group, leader, follower };
     this.#race = race;
     this.#cut = false;
-    const step_ms = random.between(300, 900);
+    const stepMs = random.between(300, 900);
     trace.add(
       'nemesis',
-      `snapshot race: ${follower} syncs nothing, others but ${leader} every ${step_ms.toFixed(0)} ms`,
+      `snapshot race: ${follower} syncs nothing, others but ${leader} every ${stepMs.toFixed(0)} ms`,
     );
     for (const node of nodes) {
       if (node.id === follower) node.setSyncLatency(FOLLOWER_SYNC_MS, FOLLOWER_SYNC_MS / 2);
-      else if (node.id !== leader) node.setSyncLatency(step_ms, step_ms / 2);
+      else if (node.id !== leader) node.setSyncLatency(stepMs, stepMs / 2);
     }
     scheduler.after(LIMIT_MS, () => {
       if (!this.#cut) this.#over(race);
@@ -123,13 +123,13 @@ export class SnapshotRace {
   }
 
   /** Goes on when it holds; or ends the race when it takes too long. */
-  #await(race: Race, limit_ms: number, holds: () => boolean, then: () => void): void {
+  #await(race: Race, limitMs: number, holds: () => boolean, then: () => void): void {
     const { scheduler } = this.#options;
-    const until_ms = scheduler.now_ms + limit_ms;
+    const untilMs = scheduler.nowMs + limitMs;
     const look = (): void => {
       if (this.#race !== race) return;
       if (holds()) then();
-      else if (scheduler.now_ms >= until_ms) this.#over(race);
+      else if (scheduler.nowMs >= untilMs) this.#over(race);
       else scheduler.after(LOOK_MS, look);
     };
     look();

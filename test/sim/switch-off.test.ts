@@ -6,12 +6,12 @@ import { SwitchOff } from './switch-off.js';
 import { Trace } from './trace.js';
 
 /** What it says to a cluster that answers as it is told to. */
-function switchOff(isOk: (now_ms: number) => boolean) {
+function switchOff(isOk: (nowMs: number) => boolean) {
   const scheduler = new SimScheduler();
   const said: string[] = [];
   const answer = async (what: string, request: object) => {
     said.push(`${what} ${JSON.stringify(request)}`);
-    return { ok: isOk(scheduler.now_ms) };
+    return { ok: isOk(scheduler.nowMs) };
   };
   const admin = {
     setBalance: (request: object) => answer('balance', request),
@@ -40,7 +40,7 @@ describe('switching off what a cluster does by itself', () => {
   });
 
   it('goes on as long as nobody has confirmed it', async () => {
-    const { off, scheduler } = switchOff((now_ms) => now_ms > 20_000);
+    const { off, scheduler } = switchOff((nowMs) => nowMs > 20_000);
     off.begin();
     await scheduler.runFor(20_000);
     expect(off.over).toBe(false);

@@ -24,7 +24,7 @@ const PATIENCE_MS = 6_000;
 
 export class SwitchOff {
   readonly #options: SwitchOffOptions;
-  #begun_ms = 0;
+  #begunMs = 0;
   #over = false;
 
   constructor(options: SwitchOffOptions) {
@@ -37,7 +37,7 @@ export class SwitchOff {
   }
 
   begin(): void {
-    this.#begun_ms = this.#options.scheduler.now_ms;
+    this.#begunMs = this.#options.scheduler.nowMs;
     this.#again();
   }
 
@@ -52,11 +52,11 @@ export class SwitchOff {
     const node = random.pick(nodes);
     const admin = node.node?.admin;
     if (admin === undefined) return;
-    const asked_ms = scheduler.now_ms;
+    const askedMs = scheduler.nowMs;
     const ask = async (): Promise<void> => {
       const balance = await admin.setBalance({ auto: false }, TIMEOUT_MS);
       const rebuilds = await admin.changeSettings({ rebuildAfter_ms: null }, TIMEOUT_MS);
-      if (!balance.ok || !rebuilds.ok || asked_ms < this.#begun_ms + PATIENCE_MS || this.#over) return;
+      if (!balance.ok || !rebuilds.ok || askedMs < this.#begunMs + PATIENCE_MS || this.#over) return;
       this.#over = true;
       trace.add('nemesis', 'nothing begins by itself any more');
     };

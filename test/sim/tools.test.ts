@@ -88,7 +88,7 @@ describe('what was acknowledged of a key', () => {
     acknowledged.note('k', 9, 2_000);
     acknowledged.note('k', 7, 3_000);
     acknowledged.note('other', 99, 0);
-    expect([999, 1_000, 1_999, 2_000, 9_999].map((at_ms) => acknowledged.by('k', at_ms))).toEqual([0, 5, 5, 9, 9]);
+    expect([999, 1_000, 1_999, 2_000, 9_999].map((atMs) => acknowledged.by('k', atMs))).toEqual([0, 5, 5, 9, 9]);
     expect(acknowledged.by('nobody', 9_999)).toBe(0);
   });
 });

@@ -20,7 +20,7 @@ export class Trace {
   /** Throws where it names a place of this machine, as a stack does: elsewhere the same seed would have another trace. */
   add(who: string, what: string): void {
     if (what.includes(CHECKOUT)) throw new Error(`a trace names the checkout: ${what}`);
-    const line = `${this.#scheduler.now_ms.toFixed(3)} ${who} ${what}`;
+    const line = `${this.#scheduler.nowMs.toFixed(3)} ${who} ${what}`;
     this.count++;
     this.#hash.update(`${line}\n`);
     this.#lines.push(line);

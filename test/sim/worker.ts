@@ -14,14 +14,14 @@ export interface Job {
 export interface Report {
   readonly result: Omit<SimulationResult, 'trace'>;
   /** Of the process, in user mode: unlike wall time it does not depend on what else the machine does. */
-  readonly cpu_ms: number;
+  readonly cpuMs: number;
 }
 
 async function carryOut({ seed, seconds, only }: Job): Promise<Report> {
   const before = process.cpuUsage();
   const simulation = new Simulation({ seed, seconds, keepTrace: false, ...(only === null ? {} : { only }) });
   const { trace: _, ...result } = await simulation.run();
-  return { result, cpu_ms: process.cpuUsage(before).user / 1000 };
+  return { result, cpuMs: process.cpuUsage(before).user / 1000 };
 }
 
 process.on('message', (job: Job) => {

@@ -20,9 +20,9 @@ export interface WorkloadOptions {
   readonly history: HistoryRecorder;
   readonly trace: Trace;
   /** How much earlier than by true time a key may expire: clocks jump, or run fast, in some runs. */
-  readonly early_ms: () => number;
+  readonly earlyMs: () => number;
   /** By how much a stale read may miss its bound: by what a leader does not know yet, and clocks that run apart. */
-  readonly late_ms: number;
+  readonly lateMs: number;
   /** Bits have flipped on a disk: then a read may be answered with the checksum's error (F38). */
   readonly rotten: () => boolean;
   readonly failed: (what: string) => void;
@@ -95,7 +95,7 @@ export class Workload {
   /** Keys that clients contend for. */
   readonly contended: readonly string[];
   readonly #clientCount: number;
-  readonly #think_ms: number;
+  readonly #thinkMs: number;
   /** By key, what was ever to be written: what a stale read may show. */
   readonly #written = new Map<string, Set<string>>();
   readonly #acknowledged = new Acknowledged();
@@ -117,7 +117,7 @@ export class Workload {
     this.contended = Array.from({ length: random.int(2, 10) }, (_, i) => (random.chance(0.4) ? `{t}k${i}` : `k${i}`));
     this.#clientCount = random.int(3, 8);
     // Operations a second of all clients together. Busier is not better: a seed costs CPU by the operation.
-    this.#think_ms = (1_000 * this.#clientCount) / random.between(5, 22);
+    this.#thinkMs = (1_000 * this.#clientCount) / random.between(5, 22);
     this.#bursts = random.chance(0.15);
     this.#hasty = random.fork('haste');
     this.#hastyClients = Array.from({ length: HASTY_CLIENTS }, (_, i) => this.#client(`hasty-${i}`));
@@ -141,8 +141,8 @@ export class Workload {
     );
   }
 
-  #clientOf(random: SimRandom, endpoints: readonly string[], timeout_ms: number, direct: boolean): QuorateClient {
-    const client = this.#options.http.client({ endpoints, timeout_ms, direct, random });
+  #clientOf(random: SimRandom, endpoints: readonly string[], timeoutMs: number, direct: boolean): QuorateClient {
+    const client = this.#options.http.client({ endpoints, timeoutMs, direct, random });
     this.#clients.push(client);
     return client;
   }
@@ -152,7 +152,7 @@ export class Workload {
     for (const [i, key] of FIXED_KEYS.entries()) {
       const value = `value ${i}`;
       this.#written.set(key, new Set([value]));
-      await client.put(key, value, { timeout_ms: 20_000 });
+      await client.put(key, value, { timeoutMs: 20_000 });
     }
   }
 
@@ -176,13 +176,13 @@ export class Workload {
     for (const client of this.#clients) client.close();
   }
 
-  #pause(random: SimRandom, mean_ms: number): Promise<void> {
-    return new Promise((resolve) => this.#options.scheduler.after(random.between(0, 2 * mean_ms), resolve));
+  #pause(random: SimRandom, meanMs: number): Promise<void> {
+    return new Promise((resolve) => this.#options.scheduler.after(random.between(0, 2 * meanMs), resolve));
   }
 
   /** A pause between operations. Who is stopped meanwhile begins none: what is checked at rest, and the epilogues, count on calm. */
-  async #goesOnAfter(random: SimRandom, mean_ms: number): Promise<boolean> {
-    await this.#pause(random, mean_ms);
+  async #goesOnAfter(random: SimRandom, meanMs: number): Promise<boolean> {
+    await this.#pause(random, meanMs);
     return this.#running;
   }
 
@@ -191,7 +191,7 @@ export class Workload {
     const random = this.#random.fork(`ops-${id}`);
     /** Revisions this client has seen, for conditions. */
     const seen = new Map<string, string>();
-    for (let n = 1; await this.#goesOnAfter(random, this.#think_ms); n++) {
+    for (let n = 1; await this.#goesOnAfter(random, this.#thinkMs); n++) {
       const key = random.pick(this.contended);
       const idempotencyKey = random.chance(0.3) ? (false as const) : undefined;
       const options = idempotencyKey === undefined ? {} : { idempotencyKey };
@@ -239,19 +239,17 @@ export class Workload {
 
   /** A value that somebody wrote, never one of nobody; and none that was overwritten longer ago than the read allows. */
   async #staleGet(client: QuorateClient, key: string): Promise<void> {
-    const { scheduler, late_ms, failed } = this.#options;
+    const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
     // Every other one: what has been drawn from the seed stays what it was.
-    const max_ms = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
-    const due = this.#acknowledged.by(key, scheduler.now_ms - max_ms - late_ms);
+    const maxMs = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
+    const due = this.#acknowledged.by(key, scheduler.nowMs - maxMs - lateMs);
     try {
-      const bound = max_ms === STALE_MAX_MS ? { maxStaleness_ms: max_ms } : {};
+      const bound = maxMs === STALE_MAX_MS ? { maxStaleness_ms: maxMs } : {};
       const found = await client.get(key, { consistency: 'stale', ...bound });
       this.stats.stale++;
       if (found !== null && Number(found.revision) < due)
-        failed(
-          `a read of ${key}, at most ${max_ms} ms old, showed revision ${found.revision}: ${due} was acknowledged`,
-        );
+        failed(`a read of ${key}, at most ${maxMs} ms old, showed revision ${found.revision}: ${due} was acknowledged`);
       const value = found?.value.toString();
       if (value !== undefined && this.#written.get(key)?.has(value) !== true)
         this.#options.failed(`a stale read of ${key} showed ${value}, which nobody wrote`);
@@ -278,7 +276,7 @@ export class Workload {
         this.#options.failed(`${key} was ${created ? '' : 'not '}created, as version ${version}`);
       seen.set(key, revision);
       this.#newest.set(key, revision);
-      this.#acknowledged.note(key, Number(revision), this.#options.scheduler.now_ms);
+      this.#acknowledged.note(key, Number(revision), this.#options.scheduler.nowMs);
       return { kind: 'stored', revision: Number(revision), version, created };
     });
   }
@@ -378,8 +376,8 @@ export class Workload {
     const endpoints = this.#options.endpoints.filter(known);
     if (endpoints.length === 0) return null;
     // Who knows one node only has nobody else to ask, and waits.
-    const timeout_ms = endpoints.length === 1 ? 5_000 : 2_000;
-    const client = this.#knowers.get(name) ?? this.#clientOf(this.#random.fork(name), endpoints, timeout_ms, false);
+    const timeoutMs = endpoints.length === 1 ? 5_000 : 2_000;
+    const client = this.#knowers.get(name) ?? this.#clientOf(this.#random.fork(name), endpoints, timeoutMs, false);
     this.#knowers.set(name, client);
     return client;
   }
@@ -406,14 +404,14 @@ export class Workload {
 
   /** A client of its own in the history: such operations overlap. */
   #inHaste(
-    delay_ms: number,
+    delayMs: number,
     what: 'delete' | 'put' | 'get',
     key: string,
     client = this.#hasty.pick(this.#hastyClients),
   ): Promise<void> {
     const id = HASTY + this.#hastyOperations++;
     const run = async (): Promise<void> => {
-      if (delay_ms > 0) await new Promise<void>((resolve) => this.#options.scheduler.after(delay_ms, resolve));
+      if (delayMs > 0) await new Promise<void>((resolve) => this.#options.scheduler.after(delayMs, resolve));
       if (!this.#running) return;
       if (what === 'delete') await this.#delete(client, id, key, {});
       else if (what === 'put') await this.#put(client, id, key, `h${id}`, this.#hastyOptions(key), new Map());
@@ -446,7 +444,7 @@ export class Workload {
     const first = await this.#put(client, id, key, value, { idempotencyKey }, seen);
     if (first?.kind !== 'stored') return;
     await this.#again(false, async () => {
-      const { revision } = await client.put(key, value, { idempotencyKey, timeout_ms: REPEATED_MS });
+      const { revision } = await client.put(key, value, { idempotencyKey, timeoutMs: REPEATED_MS });
       if (Number(revision) !== first.revision)
         this.#options.failed(
           `${key} was stored as ${first.revision}, and under the same idempotency key as ${revision}`,
@@ -477,7 +475,7 @@ export class Workload {
     await this.#recorded(id, { kind: 'delete', key }, async () => {
       const deleted = await client.delete(key, options);
       if (deleted === null) return { kind: 'missing' };
-      this.#acknowledged.note(key, Number(deleted.revision), this.#options.scheduler.now_ms);
+      this.#acknowledged.note(key, Number(deleted.revision), this.#options.scheduler.nowMs);
       return { kind: 'deleted', revision: Number(deleted.revision) };
     });
   }
@@ -545,12 +543,12 @@ export class Workload {
 
   /** No older than it may be, whoever answers: that a key is missing may be right, it may have been removed. */
   async #staleList(client: QuorateClient): Promise<void> {
-    const { scheduler, late_ms, failed } = this.#options;
+    const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
-    const until_ms = scheduler.now_ms - STALE_MAX_MS - late_ms;
-    const due = new Map(this.contended.map((key) => [key, this.#acknowledged.by(key, until_ms)]));
+    const untilMs = scheduler.nowMs - STALE_MAX_MS - lateMs;
+    const due = new Map(this.contended.map((key) => [key, this.#acknowledged.by(key, untilMs)]));
     try {
-      for await (const item of client.list({ consistency: 'stale', maxStaleness_ms: STALE_MAX_MS })) {
+      for await (const item of client.list({ consistency: 'stale', maxStalenessMs: STALE_MAX_MS })) {
         const [key, revision] = [item.key.toString(), Number(item.revision)];
         if (revision < (due.get(key) ?? 0))
           failed(
@@ -617,10 +615,10 @@ export class Workload {
   }
 
   /** Written again, without an end, just when its time comes: what was to expire is not what is there now. */
-  async #outlive(client: QuorateClient, random: SimRandom, key: string, due_ms: number): Promise<void> {
+  async #outlive(client: QuorateClient, random: SimRandom, key: string, dueMs: number): Promise<void> {
     const { scheduler, failed } = this.#options;
-    const wait_ms = Math.max(0, due_ms - scheduler.now_ms + random.between(-200, 200));
-    await new Promise<void>((resolve) => scheduler.after(wait_ms, resolve));
+    const waitMs = Math.max(0, dueMs - scheduler.nowMs + random.between(-200, 200));
+    await new Promise<void>((resolve) => scheduler.after(waitMs, resolve));
     const { revision, version, created } = await client.put(key, 'lasting');
     if (created !== (version === 1)) failed(`${key} was ${created ? '' : 'not '}created, as version ${version}`);
     await this.#pause(random, 1_000);
@@ -650,7 +648,7 @@ export class Workload {
 
   /** Keys with a time to live: there until then, gone soon after. */
   async #expire(): Promise<void> {
-    const { scheduler, early_ms, failed } = this.#options;
+    const { scheduler, earlyMs, failed } = this.#options;
     const client = this.#client('expiry');
     const random = this.#random.fork('expiries');
     // In some runs their time comes in slots that are on the move.
@@ -658,14 +656,14 @@ export class Workload {
     const restless = places.chance(0.35);
     for (let n = 0; await this.#goesOnAfter(random, 2_500); n++) {
       const key = restless ? `${tagOf(places.pick(this.contended))}ttl/${n}` : `ttl/${n}`;
-      const ttl_ms = random.int(500, 6_000);
+      const ttlMs = random.int(500, 6_000);
       this.#open++;
       try {
-        const put_ms = scheduler.now_ms;
-        const { revision } = await client.put(key, 'short-lived', { ttl: ttl_ms });
-        const stored_ms = scheduler.now_ms;
+        const putMs = scheduler.nowMs;
+        const { revision } = await client.put(key, 'short-lived', { ttl: ttlMs });
+        const storedMs = scheduler.nowMs;
         if (random.chance(0.4)) {
-          await this.#outlive(client, random, key, put_ms + ttl_ms);
+          await this.#outlive(client, random, key, putMs + ttlMs);
           continue;
         }
         // Some look all the time as it comes to the end: then the record is still there, and counts for nothing.
@@ -673,13 +671,13 @@ export class Workload {
         // What else is written there tells the shard how late it is, before anybody has had the time to remove the record.
         const beside = restless ? `${key}/late` : `{${key}}/late`;
         for (;;) {
-          await this.#pause(random, eager && scheduler.now_ms > put_ms + ttl_ms - EAGER_MS ? 2 : 250);
-          if (eager && scheduler.now_ms > put_ms + ttl_ms) await client.put(beside, '');
-          const asked_ms = scheduler.now_ms;
+          await this.#pause(random, eager && scheduler.nowMs > putMs + ttlMs - EAGER_MS ? 2 : 250);
+          if (eager && scheduler.nowMs > putMs + ttlMs) await client.put(beside, '');
+          const askedMs = scheduler.nowMs;
           const found = await client.get(key);
           if (found === null) {
-            if (scheduler.now_ms - put_ms < ttl_ms - early_ms())
-              failed(`${key} was to live for ${ttl_ms} ms, but was gone ${scheduler.now_ms - put_ms} ms after its put`);
+            if (scheduler.nowMs - putMs < ttlMs - earlyMs())
+              failed(`${key} was to live for ${ttlMs} ms, but was gone ${scheduler.nowMs - putMs} ms after its put`);
             this.stats.expired++;
             if (eager) {
               await this.#conditionsOnGone(client, random, key, revision);
@@ -691,8 +689,8 @@ export class Workload {
             break;
           }
           if (found.revision !== revision) failed(`${key} has revision ${found.revision}, it was put as ${revision}`);
-          if (asked_ms - stored_ms > ttl_ms + FORGOTTEN_MS)
-            failed(`${key} was to live for ${ttl_ms} ms, but is there ${asked_ms - stored_ms} ms after its put`);
+          if (askedMs - storedMs > ttlMs + FORGOTTEN_MS)
+            failed(`${key} was to live for ${ttlMs} ms, but is there ${askedMs - storedMs} ms after its put`);
         }
       } catch (error) {
         if (!(error instanceof QuorateError)) throw error;

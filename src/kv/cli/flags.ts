@@ -53,13 +53,13 @@ const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, 
 /** Milliseconds of `50ms`, `8s`, `5m`, `2h`, `30d`. */
 export function duration(flag: string, text: string): number {
   const match = DURATION.exec(text);
-  const unit_ms = UNIT_MS[match?.[2] ?? ''];
-  if (match === null || unit_ms === undefined) {
+  const unitMs = UNIT_MS[match?.[2] ?? ''];
+  if (match === null || unitMs === undefined) {
     throw new UsageError(
       `${flag}: must be a whole number with ms, s, m, h or d (like 50ms), not ${JSON.stringify(text)}`,
     );
   }
-  return Number(match[1]) * unit_ms;
+  return Number(match[1]) * unitMs;
 }
 
 const SIZE = /^([1-9][0-9]{0,11})(B|KiB|MiB|GiB)$/;
@@ -68,13 +68,13 @@ const UNIT_BYTES: Readonly<Record<string, number>> = { B: 1, KiB: 1024, MiB: 102
 /** Bytes of `500KiB`, `10MiB`, `1GiB`. */
 export function byteSize(flag: string, text: string): number {
   const match = SIZE.exec(text);
-  const unit_bytes = UNIT_BYTES[match?.[2] ?? ''];
-  if (match === null || unit_bytes === undefined) {
+  const unitBytes = UNIT_BYTES[match?.[2] ?? ''];
+  if (match === null || unitBytes === undefined) {
     throw new UsageError(
       `${flag}: must be a whole number with B, KiB, MiB or GiB (like 10MiB), not ${JSON.stringify(text)}`,
     );
   }
-  return Number(match[1]) * unit_bytes;
+  return Number(match[1]) * unitBytes;
 }
 
 /** What both kinds of plans may be held to. */
@@ -84,8 +84,8 @@ export const PLAN_LIMIT_OPTIONS = {
 } as const;
 
 export interface PlanLimits {
-  readonly maxPause_ms?: number;
-  readonly maxRate_bytes?: number;
+  readonly maxPauseMs?: number;
+  readonly maxRateBytes?: number;
 }
 
 const RATE_BYTES_MIN = 1024;
@@ -96,13 +96,13 @@ export function planLimits(args: {
   readonly maxRate: string | undefined;
 }): PlanLimits {
   const { maxPause, maxRate } = args;
-  const rate_bytes = maxRate === undefined ? undefined : byteSize('--max-rate', maxRate);
-  if (rate_bytes !== undefined && rate_bytes < RATE_BYTES_MIN) {
+  const rateBytes = maxRate === undefined ? undefined : byteSize('--max-rate', maxRate);
+  if (rateBytes !== undefined && rateBytes < RATE_BYTES_MIN) {
     throw new UsageError(`--max-rate: must be 1KiB or more, not ${JSON.stringify(maxRate)}`);
   }
   return {
-    ...(maxPause === undefined ? {} : { maxPause_ms: duration('--max-pause', maxPause) }),
-    ...(rate_bytes === undefined ? {} : { maxRate_bytes: rate_bytes }),
+    ...(maxPause === undefined ? {} : { maxPauseMs: duration('--max-pause', maxPause) }),
+    ...(rateBytes === undefined ? {} : { maxRateBytes: rateBytes }),
   };
 }
 

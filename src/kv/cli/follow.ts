@@ -18,7 +18,7 @@ export interface Following<T> {
   readonly place?: (now: T) => string;
   /** Nothing has changed for long: called once for each place. May throw to end the waiting. */
   readonly stuck?: (now: T) => void | Promise<void>;
-  readonly patience_ms?: number;
+  readonly patienceMs?: number;
   /** In place of the first answer. */
   readonly first?: T;
 }
@@ -28,24 +28,24 @@ const isPassing = (error: unknown): boolean =>
 
 /** Resolves with the first state that is over. @throws what `ask` throws and no waiting helps against, and what `stuck` throws */
 export async function follow<T>(following: Following<T>): Promise<T> {
-  const { ask, over, show, place = () => '', stuck = () => {}, patience_ms = PATIENCE_MS } = following;
+  const { ask, over, show, place = () => '', stuck = () => {}, patienceMs = PATIENCE_MS } = following;
   let now = following.first ?? (await ask());
-  let heard_ms = performance.now();
-  let since = { place: place(now), at_ms: heard_ms, told: false };
+  let heardMs = performance.now();
+  let since = { place: place(now), atMs: heardMs, told: false };
   for (;;) {
     show(now);
     if (over(now)) return now;
-    if (place(now) !== since.place) since = { place: place(now), at_ms: heard_ms, told: false };
-    if (!since.told && performance.now() - since.at_ms >= patience_ms) {
+    if (place(now) !== since.place) since = { place: place(now), atMs: heardMs, told: false };
+    if (!since.told && performance.now() - since.atMs >= patienceMs) {
       since.told = true;
       await stuck(now);
     }
     await sleep(POLL_MS);
     try {
       now = await ask();
-      heard_ms = performance.now();
+      heardMs = performance.now();
     } catch (error) {
-      if (!isPassing(error) || performance.now() - heard_ms > SILENCE_MS_MAX) throw error;
+      if (!isPassing(error) || performance.now() - heardMs > SILENCE_MS_MAX) throw error;
     }
   }
 }

@@ -30,9 +30,9 @@ interface Load {
   readonly share: number;
 }
 
-const loadCells = ({ reads_per_s, writes_per_s, share }: Load): string[] => [
-  rateText(reads_per_s),
-  rateText(writes_per_s),
+const loadCells = ({ reads_per_s: readsPerSecond, writes_per_s: writesPerSecond, share }: Load): string[] => [
+  rateText(readsPerSecond),
+  rateText(writesPerSecond),
   shareText(share),
 ];
 

@@ -17,17 +17,17 @@ const hasBegun = ({ phase }: PlanMoveView): boolean => phase !== 'waiting' && ph
 
 /** How far moves are, in percent: what has passed against what the controller says is left. */
 class Shares {
-  readonly #since_ms = new Map<string, number>();
+  readonly #sinceMs = new Map<string, number>();
   readonly #shown = new Map<string, number>();
 
   of(move: PlanMoveView): number {
     if (move.phase === 'done') return 100;
-    const now_ms = performance.now();
-    const since_ms = this.#since_ms.get(move.id) ?? now_ms;
-    if (hasBegun(move)) this.#since_ms.set(move.id, since_ms);
-    const elapsed_ms = now_ms - since_ms;
+    const nowMs = performance.now();
+    const sinceMs = this.#sinceMs.get(move.id) ?? nowMs;
+    if (hasBegun(move)) this.#sinceMs.set(move.id, sinceMs);
+    const elapsedMs = nowMs - sinceMs;
     const estimate =
-      move.phase === 'purging' ? 99 : move.eta_ms === null ? 0 : (100 * elapsed_ms) / (elapsed_ms + move.eta_ms + 1);
+      move.phase === 'purging' ? 99 : move.eta_ms === null ? 0 : (100 * elapsedMs) / (elapsedMs + move.eta_ms + 1);
     // An estimate may fall, a bar never does.
     const share = Math.min(99, Math.max(this.#shown.get(move.id) ?? 0, Math.floor(estimate)));
     this.#shown.set(move.id, share);

@@ -56,8 +56,8 @@ export function wishText({ by = 'slots', excluded_shards = [], excluded_nodes = 
 /** Empty where the plan says nothing of it. */
 export function predictedText({ predicted }: PlanView): string {
   if (predicted === undefined) return '';
-  const { time_ms, pause_ms, pause_ms_max, batches, from } = predicted;
-  const pauses = `slots pause for ${durationText(pause_ms)} or so, the longest for ${durationText(pause_ms_max)} or so`;
-  const what = batches === null ? '' : `${durationText(time_ms)} or so in ${batches} batches; ${pauses} (`;
+  const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
+  const pauses = `slots pause for ${durationText(pauseMs)} or so, the longest for ${durationText(pause_ms_max)} or so`;
+  const what = batches === null ? '' : `${durationText(timeMs)} or so in ${batches} batches; ${pauses} (`;
   return `predicted: ${what}${from}${what === '' ? '' : ')'}`;
 }

@@ -156,7 +156,7 @@ export async function renderReceipts(colors: Colors, id: string, receipts: reado
     String(receipt.epoch),
     receipt.source_checksum === receipt.destination_checksum ? receipt.source_checksum : colors.red('differs'),
   ]);
-  const pauses = receipts.flatMap(({ pause_ms }) => pause_ms ?? []).sort((a, b) => a - b);
+  const pauses = receipts.flatMap(({ pause_ms: pauseMs }) => pauseMs ?? []).sort((a, b) => a - b);
   const at = (share: number): string => durationText(pauses[Math.ceil(pauses.length * share) - 1] ?? null);
   const head = `plan ${id}: ${receipts.length} ${receipts.length === 1 ? 'batch' : 'batches'}, pauses: median ${at(0.5)}, p99 ${at(0.99)}, longest ${at(1)}`;
   return `${colors.bold(head)}\n${await renderTable(colors, BATCH_COLUMNS, rows)}`;

@@ -49,11 +49,11 @@ export function byteText(bytes: number | null): string {
 export const countText = (count: number | null): string => (count === null ? '-' : String(count));
 
 /** `850ms`, `12.3s`, `4m10s`, `3h05m`; `-` for what is not known. */
-export function durationText(duration_ms: number | null): string {
-  if (duration_ms === null) return '-';
-  if (duration_ms < 1_000) return `${Math.round(duration_ms)}ms`;
-  if (duration_ms < 60_000) return `${(duration_ms / 1_000).toFixed(1)}s`;
-  const seconds = Math.round(duration_ms / 1_000);
+export function durationText(durationMs: number | null): string {
+  if (durationMs === null) return '-';
+  if (durationMs < 1_000) return `${Math.round(durationMs)}ms`;
+  if (durationMs < 60_000) return `${(durationMs / 1_000).toFixed(1)}s`;
+  const seconds = Math.round(durationMs / 1_000);
   if (seconds < 3_600) return `${Math.floor(seconds / 60)}m${String(seconds % 60).padStart(2, '0')}s`;
   return `${Math.floor(seconds / 3_600)}h${String(Math.floor((seconds % 3_600) / 60)).padStart(2, '0')}m`;
 }

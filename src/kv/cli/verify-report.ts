@@ -29,10 +29,10 @@ const BAD: ReadonlySet<string> = new Set(['failed', 'unanswered', 'differences']
 const tinted = (colors: Colors, word: string): string =>
   GOOD.has(word) ? colors.green(word) : BAD.has(word) ? colors.red(word) : colors.yellow(word);
 
-function readText({ state, bytes, read_bytes }: VerifyReplicaView): string {
+function readText({ state, bytes, read_bytes: readBytes }: VerifyReplicaView): string {
   if (state === 'read') return '100 %';
   if (bytes === null) return '-';
-  return `${bytes === 0 ? 100 : Math.floor((100 * read_bytes) / bytes)} %`;
+  return `${bytes === 0 ? 100 : Math.floor((100 * readBytes) / bytes)} %`;
 }
 
 function replicaRows(colors: Colors, shard: VerifyShardView): string[][] {

@@ -20,14 +20,16 @@ export function doneShare({ shards }: VerifyView): number {
   return shards.length === 0 ? 0 : shards.reduce((sum, shard) => sum + shareOf(shard), 0) / shards.length;
 }
 
-function progressText(view: VerifyView, elapsed_ms: number): string {
+function progressText(view: VerifyView, elapsedMs: number): string {
   const { shards, plan } = view;
   const share = doneShare(view);
-  const read = shards.flatMap(({ replicas }) => replicas).reduce((sum, { read_bytes }) => sum + read_bytes, 0);
+  const read = shards
+    .flatMap(({ replicas }) => replicas)
+    .reduce((sum, { read_bytes: readBytes }) => sum + readBytes, 0);
   const busy = shards
     .filter(({ state }) => state !== 'waiting' && state !== 'done')
     .map(({ id, state }) => `${id} ${state}`);
-  const eta = share > 0.01 && share < 1 ? `, ETA ${durationText((elapsed_ms * (1 - share)) / share)}` : '';
+  const eta = share > 0.01 && share < 1 ? `, ETA ${durationText((elapsedMs * (1 - share)) / share)}` : '';
   const receipts =
     plan === null || plan.checked === plan.receipts ? '' : `${plan.checked} of ${plan.receipts} receipts, `;
   return `${receipts}${Math.floor(share * PERCENT)} %, ${byteText(read)} read${busy.length === 0 ? '' : `, ${busy.join(', ')}`}${eta}`;
@@ -50,7 +52,7 @@ class Lines {
 export async function watchVerification(client: BasicClient, begun: VerifyView): Promise<VerifyView> {
   const line = await progressLine(PERCENT);
   const lines = process.stderr.isTTY === true ? null : new Lines();
-  const begun_ms = performance.now();
+  const begunMs = performance.now();
   try {
     return await follow({
       first: begun,
@@ -63,7 +65,7 @@ export async function watchVerification(client: BasicClient, begun: VerifyView):
       },
       over: ({ state }) => state !== 'running',
       show: (view) => {
-        line.show(progressText(view, performance.now() - begun_ms), Math.floor(doneShare(view) * PERCENT));
+        line.show(progressText(view, performance.now() - begunMs), Math.floor(doneShare(view) * PERCENT));
         lines?.show(view);
       },
     });

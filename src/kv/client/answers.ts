@@ -69,7 +69,7 @@ export function readFound(response: HttpResponse): GetResult {
     revision,
     version: Number(headers['x-quorate-version']),
     shard: headers['x-quorate-shard'] ?? '',
-    expiresIn_ms: expires === undefined ? null : Number(expires),
+    expiresInMs: expires === undefined ? null : Number(expires),
   };
 }
 
@@ -83,7 +83,7 @@ function readItem(item: unknown): ListedKey {
     revision: text(item, 'revision'),
     version: number(item, 'version'),
     contentType: typeof contentType === 'string' ? contentType : null,
-    expiresIn_ms: typeof expires === 'number' ? expires : null,
+    expiresInMs: typeof expires === 'number' ? expires : null,
   };
 }
 

@@ -61,13 +61,13 @@ class Connecting {
   }
 }
 
-/** `waited_ms`: if it was cut off. */
-function failure(error: unknown, waited_ms: number, mayHaveLeft: boolean): Error {
+/** `waitedMs`: if it was cut off. */
+function failure(error: unknown, waitedMs: number, mayHaveLeft: boolean): Error {
   // A name with several addresses fails as an AggregateError with a code of its own and often without a message.
   const code = axios.isAxiosError(error) ? (error.code ?? '') : '';
   const message = error instanceof Error ? error.message || code : String(error);
   const what = mayHaveLeft ? 'answer' : 'connection';
-  const why = code === 'ERR_CANCELED' ? `no ${what} within ${Math.round(waited_ms)} ms` : message;
+  const why = code === 'ERR_CANCELED' ? `no ${what} within ${Math.round(waitedMs)} ms` : message;
   return mayHaveLeft ? new Error(why) : new NotSent(why);
 }
 
@@ -91,14 +91,14 @@ export function createAxiosSend(): AxiosSend {
     transformRequest: [(data: unknown) => data],
     transformResponse: [(data: unknown) => data],
   });
-  const send: HttpSend = async ({ method, url, headers, body, timeout_ms, connect_ms = timeout_ms }) => {
+  const send: HttpSend = async ({ method, url, headers, body, timeoutMs, connectMs = timeoutMs }) => {
     const connecting = new Connecting();
     const cutOff = new AbortController();
     // axios's own timeout watches the socket only once there is one; these cover the queue for a connection, name lookup and connecting too.
-    const end = setTimeout(() => cutOff.abort(), timeout_ms);
+    const end = setTimeout(() => cutOff.abort(), timeoutMs);
     const connected = setTimeout(() => {
       if (!connecting.done) cutOff.abort();
-    }, connect_ms);
+    }, connectMs);
     try {
       const response = await instance.request({
         method,
@@ -110,7 +110,7 @@ export function createAxiosSend(): AxiosSend {
       });
       return answer(response);
     } catch (error) {
-      throw failure(error, connecting.done ? timeout_ms : connect_ms, connecting.done);
+      throw failure(error, connecting.done ? timeoutMs : connectMs, connecting.done);
     } finally {
       clearTimeout(end);
       clearTimeout(connected);

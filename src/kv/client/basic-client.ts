@@ -60,17 +60,17 @@ function checkEndpoint(endpoint: string): string {
   return endpoint.replace(/\/+$/, '');
 }
 
-function readQuery({ consistency, maxStaleness_ms }: ReadOptions): string[] {
+function readQuery({ consistency, maxStalenessMs }: ReadOptions): string[] {
   return [
     ...(consistency === undefined ? [] : [`consistency=${consistency}`]),
-    ...(maxStaleness_ms === undefined ? [] : [`max_staleness=${maxStaleness_ms}ms`]),
+    ...(maxStalenessMs === undefined ? [] : [`max_staleness=${maxStalenessMs}ms`]),
   ];
 }
 
 /** Goes to the endpoints given, in turn; nodes pass its requests on. Has the same methods and retries as `QuorateClient`. */
 export class BasicClient {
   readonly #options: BasicClientOptions;
-  readonly #timeout_ms: number;
+  readonly #timeoutMs: number;
   readonly #directory: LeaderDirectory;
   readonly #caller: RetryingCaller;
   readonly #ownSend: AxiosSend | null;
@@ -81,10 +81,10 @@ export class BasicClient {
     const clock = options.clock ?? systemClock;
     const random = options.random ?? systemRandom;
     this.#options = options;
-    this.#timeout_ms = options.timeout_ms ?? TIMEOUT_MS_DEFAULT;
+    this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
     this.#directory = new LeaderDirectory({
       endpoints: [...new Set(options.endpoints.map(checkEndpoint))],
-      now_ms: () => clock.monotonic_ms(),
+      nowMs: () => clock.monotonicMs(),
       chance: () => random.next(),
       slots,
     });
@@ -187,26 +187,16 @@ export class BasicClient {
 
   /** Plans, and unless `dryRun` starts. Never sent twice: after `OutcomeUnknown` ask `planStatus()`. */
   async reshard(wish: ReshardOptions): Promise<PlanView> {
-    const {
-      shards,
-      replicas,
-      dryRun,
-      maxPause_ms,
-      maxRate_bytes,
-      by,
-      weights,
-      excludeShards,
-      excludeNodes,
-      ...options
-    } = wish;
-    const limits = { max_pause_ms: maxPause_ms, max_rate_bytes: maxRate_bytes };
+    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, by, weights, excludeShards, excludeNodes, ...options } =
+      wish;
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     const parts = { by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
     return this.#plan('/v1/admin/reshard', body, options, dryRun);
   }
 
-  async move({ slots, to, dryRun, maxPause_ms, maxRate_bytes, ...options }: MoveOptions): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPause_ms, max_rate_bytes: maxRate_bytes };
+  async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, ...options }: MoveOptions): Promise<PlanView> {
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     return this.#plan('/v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, dryRun);
   }
 
@@ -258,14 +248,19 @@ export class BasicClient {
    * Relieves overloaded shards. Where there is nothing to move, nothing is started and the plan's state is `planned`. Never
    * sent twice, as `reshard`.
    */
-  async balance({ dryRun, maxPause_ms, maxRate_bytes, ...options }: BalanceOptions = {}): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPause_ms, max_rate_bytes: maxRate_bytes };
+  async balance({ dryRun, maxPauseMs, maxRateBytes, ...options }: BalanceOptions = {}): Promise<PlanView> {
+    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     return this.#plan('/v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, dryRun);
   }
 
   /** What is left out stays as it is. */
-  async setBalance({ auto, limitPercent, hold_s, ...options }: BalanceSettingsOptions): Promise<BalanceSettingsView> {
-    const body = { auto, limit_percent: limitPercent, hold_s };
+  async setBalance({
+    auto,
+    limitPercent,
+    holdSeconds,
+    ...options
+  }: BalanceSettingsOptions): Promise<BalanceSettingsView> {
+    const body = { auto, limit_percent: limitPercent, hold_s: holdSeconds };
     const response = await this.#command('PUT', '/v1/admin/balance', body, 'repeatable', options);
     return readView<BalanceSettingsView>(response, 'auto');
   }
@@ -315,8 +310,8 @@ export class BasicClient {
   }
 
   /** Begins a verification; `verification()` tells how far it is. Never sent twice: after `OutcomeUnknown` see `verifications()`. */
-  async verify({ shards, plan, mibPerS, giveUp_ms, ...options }: VerifyOptions = {}): Promise<VerifyView> {
-    const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUp_ms };
+  async verify({ shards, plan, mibPerS, giveUpMs, ...options }: VerifyOptions = {}): Promise<VerifyView> {
+    const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs };
     return readView<VerifyView>(await this.#command('POST', '/v1/admin/verify', body, 'once', options), 'state');
   }
 
@@ -358,15 +353,15 @@ export class BasicClient {
   }
 
   #timeoutOf(options: CallOptions): number {
-    const timeout_ms = options.timeout_ms ?? this.#timeout_ms;
-    if (!(timeout_ms > 0 && timeout_ms <= TIMEOUT_MS_MAX)) {
-      throw new RangeError(`timeout_ms: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
+    const timeoutMs = options.timeoutMs ?? this.#timeoutMs;
+    if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
+      throw new RangeError(`timeoutMs: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
     }
-    return timeout_ms;
+    return timeoutMs;
   }
 
   #read(path: string, query: readonly string[], options: CallOptions, slot: number | null, waits = true) {
-    const timeout_ms = this.#timeoutOf(options);
+    const timeoutMs = this.#timeoutOf(options);
     return this.#caller.call({
       method: 'GET',
       path,
@@ -375,7 +370,7 @@ export class BasicClient {
       slot,
       safety: 'read',
       idempotencyKey: null,
-      timeout_ms,
+      timeoutMs,
       waits,
     });
   }
@@ -406,7 +401,7 @@ export class BasicClient {
       slot,
       safety,
       idempotencyKey,
-      timeout_ms: this.#timeoutOf(options),
+      timeoutMs: this.#timeoutOf(options),
       waits: true,
     };
     return this.#caller.call(call);
@@ -428,7 +423,7 @@ export class BasicClient {
       slot: null,
       safety,
       idempotencyKey: null,
-      timeout_ms: this.#timeoutOf(options),
+      timeoutMs: this.#timeoutOf(options),
       waits: true,
       // Of these only plans that are to be shown: for them all shards are asked what their slots hold.
       takesLong: safety === 'read',

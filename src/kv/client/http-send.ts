@@ -10,9 +10,9 @@ export interface HttpRequest {
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
   /** The promise settles by then. */
-  readonly timeout_ms: number;
-  /** What is sent only once is not given the whole time to reach a node that is not there: `NotSent` by then. Default: `timeout_ms`. */
-  readonly connect_ms?: number;
+  readonly timeoutMs: number;
+  /** What is sent only once is not given the whole time to reach a node that is not there: `NotSent` by then. Default: `timeoutMs`. */
+  readonly connectMs?: number;
 }
 
 export interface HttpResponse {

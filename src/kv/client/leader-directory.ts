@@ -18,12 +18,12 @@ interface Knowledge {
   readonly shards: readonly string[];
   /** Base URLs by node id. */
   readonly nodes: ReadonlyMap<string, string>;
-  readonly at_ms: number;
+  readonly atMs: number;
 }
 
 interface Penalty {
   failures: number;
-  until_ms: number;
+  untilMs: number;
 }
 
 /** The arithmetic of slots, as `shardctrl` has it. */
@@ -37,7 +37,7 @@ export interface SlotMath {
 export interface DirectoryOptions {
   /** Base URLs without a trailing slash; at least one. */
   readonly endpoints: readonly string[];
-  readonly now_ms: () => number;
+  readonly nowMs: () => number;
   /** Uniform in [0, 1). */
   readonly chance: () => number;
   /** null: nothing is learnt of the map; every call goes to the endpoints in turn. */
@@ -57,7 +57,7 @@ export class LeaderDirectory {
   #candidates: readonly string[];
   #turn: number;
   #newestEpoch = -1;
-  #refreshed_ms = Number.NEGATIVE_INFINITY;
+  #refreshedMs = Number.NEGATIVE_INFINITY;
   #leaderLost = false;
 
   constructor(options: DirectoryOptions) {
@@ -80,16 +80,16 @@ export class LeaderDirectory {
   /** Where to send next: the slot's leader if known and not failing, else any node in turn. `avoid` was tried last. */
   pick(slot: number | null, avoid: string | null): string {
     const leader = slot === null ? null : this.#leaderOf(slot);
-    if (leader !== null && leader !== avoid && this.#penalty_ms(leader) <= 0) return leader;
+    if (leader !== null && leader !== avoid && this.#penaltyMs(leader) <= 0) return leader;
     let best: string | null = null;
-    let bestPenalty_ms = Number.POSITIVE_INFINITY;
+    let bestPenaltyMs = Number.POSITIVE_INFINITY;
     for (let i = 0; i < this.#candidates.length; i++) {
       const base = this.#candidates[(this.#turn + i) % this.#candidates.length];
       if (base === undefined || (base === avoid && this.#candidates.length > 1)) continue;
-      const penalty_ms = Math.max(0, this.#penalty_ms(base));
-      if (penalty_ms < bestPenalty_ms) {
+      const penaltyMs = Math.max(0, this.#penaltyMs(base));
+      if (penaltyMs < bestPenaltyMs) {
         best = base;
-        bestPenalty_ms = penalty_ms;
+        bestPenaltyMs = penaltyMs;
       }
     }
     this.#turn = (this.#turn + 1) % this.#candidates.length;
@@ -105,9 +105,9 @@ export class LeaderDirectory {
     return node === undefined ? null : (known.nodes.get(node) ?? null);
   }
 
-  #penalty_ms(base: string): number {
+  #penaltyMs(base: string): number {
     const penalty = this.#penalties.get(base);
-    return penalty === undefined ? 0 : penalty.until_ms - this.#options.now_ms();
+    return penalty === undefined ? 0 : penalty.untilMs - this.#options.nowMs();
   }
 
   /** A node answered, whatever it said. */
@@ -119,9 +119,9 @@ export class LeaderDirectory {
   /** A node did not answer, or refused what it should have led. */
   failed(base: string, slot: number | null, unreachable: boolean): void {
     if (unreachable) {
-      const penalty = this.#penalties.get(base) ?? { failures: 0, until_ms: 0 };
-      const wait_ms = Math.min(PENALTY_MS.max, PENALTY_MS.first * 2 ** penalty.failures);
-      this.#penalties.set(base, { failures: penalty.failures + 1, until_ms: this.#options.now_ms() + wait_ms });
+      const penalty = this.#penalties.get(base) ?? { failures: 0, untilMs: 0 };
+      const waitMs = Math.min(PENALTY_MS.max, PENALTY_MS.first * 2 ** penalty.failures);
+      this.#penalties.set(base, { failures: penalty.failures + 1, untilMs: this.#options.nowMs() + waitMs });
     }
     if (slot === null || this.#leaderOf(slot) !== base) return;
     const known = this.#known;
@@ -146,14 +146,14 @@ export class LeaderDirectory {
   /** True, at most twice a second, when what is known is missing, outdated or was found wrong. The caller then fetches. */
   takeRefresh(): boolean {
     if (this.#options.slots === null) return false;
-    const now_ms = this.#options.now_ms();
-    if (now_ms - this.#refreshed_ms < REFRESH_GAP_MS) return false;
+    const nowMs = this.#options.nowMs();
+    if (nowMs - this.#refreshedMs < REFRESH_GAP_MS) return false;
     const known = this.#known;
     const due =
       known === null
         ? this.#newestEpoch >= 0
-        : known.epoch < this.#newestEpoch || this.#leaderLost || now_ms - known.at_ms > REFRESH_AFTER_MS;
-    if (due) this.#refreshed_ms = now_ms;
+        : known.epoch < this.#newestEpoch || this.#leaderLost || nowMs - known.atMs > REFRESH_AFTER_MS;
+    if (due) this.#refreshedMs = nowMs;
     return due;
   }
 
@@ -176,7 +176,7 @@ export class LeaderDirectory {
       owners,
       shards: view.shards.map((shard) => shard.id),
       nodes,
-      at_ms: this.#options.now_ms(),
+      atMs: this.#options.nowMs(),
     };
     this.#leaderLost = false;
     this.#candidates = [...new Set([...this.#options.endpoints, ...nodes.values()])];

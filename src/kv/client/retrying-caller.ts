@@ -5,7 +5,7 @@
  * here the deadline, the pauses and their jitter come from injected ports, so that a simulated run repeats exactly; and
  * what may be retried depends on what all attempts so far may have done, not on the last one alone.
  */
-import { clocksApart_ms, type Random } from '../../raft/index.js';
+import { clocksApartMs, type Random } from '../../raft/index.js';
 import type { ClusterView, ErrorCode } from '../server/api.js';
 import { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 import type { HttpRequest, HttpResponse, HttpSend } from './http-send.js';
@@ -31,7 +31,7 @@ export interface Call {
   readonly slot: number | null;
   readonly safety: Safety;
   readonly idempotencyKey: string | null;
-  readonly timeout_ms: number;
+  readonly timeoutMs: number;
   /** False: the path answers at once, and no `?timeout=` is sent along. */
   readonly waits: boolean;
   /** A node has to ask others a lot: where the first attempt has not brought it, the next one has all the time that is left. */
@@ -70,11 +70,11 @@ const STOOD_STILL_MS_MAX = 60_000;
 
 /** What all attempts of one call have come to. */
 interface Course {
-  readonly end_ms: number;
+  readonly endMs: number;
   /** How far the two clocks were apart when it began. */
-  readonly apart_ms: number;
+  readonly apartMs: number;
   /** What a node has for one attempt, the way there and back included. */
-  readonly attempt_ms: number;
+  readonly attemptMs: number;
   avoid: string | null;
   /** An attempt that may have been carried out. */
   uncertain: Problem | null;
@@ -89,10 +89,10 @@ interface Course {
   /** Connections refused in a row. */
   refusals: number;
   /** Of the attempts so far that were answered. */
-  slowest_ms: number;
+  slowestMs: number;
 }
 
-type Times = Pick<HttpRequest, 'timeout_ms' | 'connect_ms'>;
+type Times = Pick<HttpRequest, 'timeoutMs' | 'connectMs'>;
 
 /**
  * The refusals that an idempotency record gives again, so that they speak for every earlier attempt too. Not any 404: a proxy says that of itself
@@ -115,13 +115,13 @@ export class RetryingCaller {
    */
   async call(call: Call): Promise<HttpResponse> {
     const { clock, directory } = this.#ports;
-    const end_ms = clock.monotonic_ms() + call.timeout_ms;
-    const share_ms = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, call.timeout_ms / ATTEMPTS_PER_CALL));
-    const attempt_ms = call.safety === 'once' ? call.timeout_ms : share_ms;
+    const endMs = clock.monotonicMs() + call.timeoutMs;
+    const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, call.timeoutMs / ATTEMPTS_PER_CALL));
+    const attemptMs = call.safety === 'once' ? call.timeoutMs : shareMs;
     const course: Course = {
-      end_ms,
-      apart_ms: clocksApart_ms(clock),
-      attempt_ms,
+      endMs,
+      apartMs: clocksApartMs(clock),
+      attemptMs,
       avoid: null,
       uncertain: null,
       said: null,
@@ -130,29 +130,29 @@ export class RetryingCaller {
       attempts: 0,
       cutOff: 0,
       refusals: 0,
-      slowest_ms: 0,
+      slowestMs: 0,
     };
-    const sameTarget = this.#target(call, Math.min(attempt_ms, call.timeout_ms));
+    const sameTarget = this.#target(call, Math.min(attemptMs, call.timeoutMs));
     for (;;) {
-      const left_ms = course.end_ms - clock.monotonic_ms();
+      const leftMs = course.endMs - clock.monotonicMs();
       const rounds = 2 ** Math.floor(course.cutOff / directory.size);
       // What is sent only once may take all the time there is, but not to reach a node that is not there: others are.
       const whole = call.safety === 'once' || (call.takesLong === true && (course.cutOff > 0 || course.said !== null));
       const times = {
-        timeout_ms: whole ? left_ms : Math.min(left_ms, attempt_ms * rounds),
-        connect_ms: Math.min(left_ms, share_ms * rounds),
+        timeoutMs: whole ? leftMs : Math.min(leftMs, attemptMs * rounds),
+        connectMs: Math.min(leftMs, shareMs * rounds),
       };
-      const target = whole ? this.#target(call, left_ms) : sameTarget;
+      const target = whole ? this.#target(call, leftMs) : sameTarget;
       const attempt = await this.#attempt(call, target, course.avoid, times);
-      const took_ms = clock.monotonic_ms() - (course.end_ms - left_ms);
-      if (attempt.kind === 'answer') course.slowest_ms = Math.max(course.slowest_ms, took_ms);
-      else if (took_ms >= CUT_OFF * share_ms * rounds) course.cutOff++;
-      const pause_ms = this.#next(call, course, attempt);
-      if (pause_ms === null) {
+      const tookMs = clock.monotonicMs() - (course.endMs - leftMs);
+      if (attempt.kind === 'answer') course.slowestMs = Math.max(course.slowestMs, tookMs);
+      else if (tookMs >= CUT_OFF * shareMs * rounds) course.cutOff++;
+      const pauseMs = this.#next(call, course, attempt);
+      if (pauseMs === null) {
         if (attempt.kind !== 'answer') throw new Error('invariant: only an answer ends a call well');
         return attempt.response;
       }
-      await new Promise<void>((resolve) => clock.after(pause_ms, resolve));
+      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
       this.#endIfTooLate(call, course);
     }
   }
@@ -161,22 +161,22 @@ export class RetryingCaller {
   #endIfTooLate(call: Call, course: Course): void {
     const { last, uncertain } = course;
     if (last === null) throw new Error('invariant: only what has failed is followed by a pause');
-    if (this.#ports.clock.monotonic_ms() >= course.end_ms) throw this.#end(call, course, course.said ?? last);
+    if (this.#ports.clock.monotonicMs() >= course.endMs) throw this.#end(call, course, course.said ?? last);
     if (call.safety === 'keyed' && uncertain !== null && this.#stoodStill(course))
       throw this.#unknown(call, course, uncertain);
   }
 
   /** So long that an idempotency key may protect the call no more from a second effect, nor the caller who would repeat it. */
-  #stoodStill({ apart_ms: before_ms, end_ms }: Course): boolean {
+  #stoodStill({ apartMs: beforeMs, endMs }: Course): boolean {
     const { clock } = this.#ports;
-    const slept_ms = clocksApart_ms(clock) - before_ms;
-    return Math.max(slept_ms, clock.monotonic_ms() - end_ms) > STOOD_STILL_MS_MAX;
+    const sleptMs = clocksApartMs(clock) - beforeMs;
+    return Math.max(sleptMs, clock.monotonicMs() - endMs) > STOOD_STILL_MS_MAX;
   }
 
   /** The same for every attempt under an idempotency key: the query is part of what it stands for. */
-  #target(call: Call, attempt_ms: number): string {
-    const server_ms = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(attempt_ms - ANSWER_MARGIN_MS, attempt_ms / 2));
-    const timeout = call.waits ? [`timeout=${Math.max(1, Math.round(server_ms))}ms`] : [];
+  #target(call: Call, attemptMs: number): string {
+    const serverMs = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(attemptMs - ANSWER_MARGIN_MS, attemptMs / 2));
+    const timeout = call.waits ? [`timeout=${Math.max(1, Math.round(serverMs))}ms`] : [];
     const query = [...call.query, ...timeout];
     return `${call.path}?${query.join('&')}`;
   }
@@ -241,16 +241,16 @@ export class RetryingCaller {
   }
 
   /** Exponential with jitter; at least what the server asked for. Throws where the deadline comes first. */
-  #pause(call: Call, course: Course, problem: Problem, asked_ms: number | null): number {
+  #pause(call: Call, course: Course, problem: Problem, askedMs: number | null): number {
     const { clock, random } = this.#ports;
-    const ceiling_ms = Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** Math.min(course.attempts, 16));
-    const pause_ms = Math.max(asked_ms ?? 0, ceiling_ms * (0.5 + 0.5 * random.next()));
+    const ceilingMs = Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** Math.min(course.attempts, 16));
+    const pauseMs = Math.max(askedMs ?? 0, ceilingMs * (0.5 + 0.5 * random.next()));
     // A write that certainly was not carried out is not sent once more, only to be cut off: nobody would know then.
-    const needed_ms = call.safety === 'read' ? 0 : Math.min(2 * course.slowest_ms, course.attempt_ms);
-    if (clock.monotonic_ms() + pause_ms + needed_ms >= course.end_ms) {
+    const neededMs = call.safety === 'read' ? 0 : Math.min(2 * course.slowestMs, course.attemptMs);
+    if (clock.monotonicMs() + pauseMs + neededMs >= course.endMs) {
       throw this.#end(call, course, course.said ?? problem);
     }
-    return pause_ms;
+    return pauseMs;
   }
 
   #end(call: Call, course: Course, last: Problem): QuorateError {
@@ -295,7 +295,7 @@ export class RetryingCaller {
     const base = directory.pick(null, null);
     try {
       const url = `${base}/v1/cluster`;
-      const response = await send({ method: 'GET', url, headers: {}, timeout_ms: REFRESH_TIMEOUT_MS });
+      const response = await send({ method: 'GET', url, headers: {}, timeoutMs: REFRESH_TIMEOUT_MS });
       if (response.status === 200) directory.learn(JSON.parse(response.body.toString('utf8')) as ClusterView);
     } catch {
       directory.failed(base, null, true);

@@ -4,10 +4,10 @@ import type { Random, Timer } from '../../raft/index.js';
 import type { ClientClock } from './types.js';
 
 export const systemClock: ClientClock = {
-  monotonic_ms: () => performance.now(),
-  wall_ms: () => Date.now(),
-  after(delay_ms: number, run: () => void): Timer {
-    const timer = setTimeout(run, delay_ms);
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  after(delayMs: number, run: () => void): Timer {
+    const timer = setTimeout(run, delayMs);
     return { cancel: () => clearTimeout(timer) };
   },
 };

@@ -5,13 +5,13 @@ import type { HttpSend } from './http-send.js';
 import type { KeyInput } from './key-path.js';
 
 /** By the wall clock the client knows that its machine has slept. */
-export type ClientClock = Pick<Clock, 'monotonic_ms' | 'wall_ms' | 'after'>;
+export type ClientClock = Pick<Clock, 'monotonicMs' | 'wallMs' | 'after'>;
 
 export interface BasicClientOptions {
   /** Base URLs of one or more nodes: `http://127.0.0.1:7001`. The others are found through them. */
   readonly endpoints: readonly string[];
   /** For each call with all its retries. Default 10 s, at most 300 s: idempotency records live ten minutes. */
-  readonly timeout_ms?: number;
+  readonly timeoutMs?: number;
   /**
    * Give up before the deadline once every node known has refused the connection twice in a row: nobody is there. For
    * people who wait; a program had better outlast a restart. Default false.
@@ -31,14 +31,14 @@ export interface QuorateClientOptions extends BasicClientOptions {
 }
 
 export interface CallOptions {
-  readonly timeout_ms?: number;
+  readonly timeoutMs?: number;
 }
 
 export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
   readonly consistency?: Consistency;
   /** With `stale`: the oldest state that will do. */
-  readonly maxStaleness_ms?: number;
+  readonly maxStalenessMs?: number;
 }
 
 export interface WriteOptions extends CallOptions {
@@ -75,7 +75,7 @@ export interface GetResult {
   readonly version: number;
   readonly shard: string;
   /** null: never. */
-  readonly expiresIn_ms: number | null;
+  readonly expiresInMs: number | null;
 }
 
 export interface ListOptions extends ReadOptions {
@@ -96,7 +96,7 @@ export interface ListedKey {
   readonly revision: string;
   readonly version: number;
   readonly contentType: string | null;
-  readonly expiresIn_ms: number | null;
+  readonly expiresInMs: number | null;
 }
 
 export interface ListedPage {
@@ -110,9 +110,9 @@ export interface ReshardOptions extends CallOptions {
   readonly replicas?: number;
   /** Only the plan. */
   readonly dryRun?: boolean;
-  readonly maxPause_ms?: number;
+  readonly maxPauseMs?: number;
   /** Bytes a second that its copies may send. */
-  readonly maxRate_bytes?: number;
+  readonly maxRateBytes?: number;
   /** What is evened out; default: slots. */
   readonly by?: 'slots' | 'bytes' | 'keys';
   /** By shard, kept until they are changed. */
@@ -129,15 +129,15 @@ export interface MoveOptions extends CallOptions {
   /** `s2`. */
   readonly to: string;
   readonly dryRun?: boolean;
-  readonly maxPause_ms?: number;
-  readonly maxRate_bytes?: number;
+  readonly maxPauseMs?: number;
+  readonly maxRateBytes?: number;
 }
 
 export interface BalanceOptions extends CallOptions {
   /** Only the plan. */
   readonly dryRun?: boolean;
-  readonly maxPause_ms?: number;
-  readonly maxRate_bytes?: number;
+  readonly maxPauseMs?: number;
+  readonly maxRateBytes?: number;
 }
 
 export interface BalanceSettingsOptions extends CallOptions {
@@ -146,7 +146,7 @@ export interface BalanceSettingsOptions extends CallOptions {
   /** A shard is overloaded when it carries so much more than its fair share. */
   readonly limitPercent?: number;
   /** It counts once it has been so for as long. */
-  readonly hold_s?: number;
+  readonly holdSeconds?: number;
 }
 
 /** Node ids; at least one in all, each at most once. */
@@ -168,7 +168,7 @@ export interface VerifyOptions extends CallOptions {
   /** What each node reads at most. Default 8. */
   readonly mibPerS?: number;
   /** A view that has been open for so long is given up. Default 6 hours. */
-  readonly giveUp_ms?: number;
+  readonly giveUpMs?: number;
 }
 
 export type PlanAction = 'pause' | 'resume' | 'cancel';

@@ -21,7 +21,7 @@ export type Verdict =
   /** `lasting`: sending it again promises little (500). */
   | { readonly kind: 'uncertain'; readonly problem: Problem; readonly lasting: boolean };
 
-function retryAfter_ms(response: HttpResponse): number | null {
+function retryAfterMs(response: HttpResponse): number | null {
   const text = response.headers['retry-after'];
   return text !== undefined && /^\d{1,6}$/.test(text) ? Number(text) * 1000 : null;
 }
@@ -34,7 +34,7 @@ function judgeProblem(problem: Problem, response: HttpResponse): Verdict {
       // Another node may know more, and the server has waited already: only 429 asks to be left alone.
       return { kind: 'definite', problem, pause_ms: null };
     case 'overloaded':
-      return { kind: 'definite', problem, pause_ms: retryAfter_ms(response) };
+      return { kind: 'definite', problem, pause_ms: retryAfterMs(response) };
     case 'wrong_shard':
       return { kind: 'definite', problem, pause_ms: null };
     case 'outcome_unknown':

@@ -80,11 +80,11 @@ export function parseReshard(body: unknown): Parsed<ReshardRequest> {
 
 /** Limits only where they were said. */
 function planRequestOf(said: { readonly [M in keyof PlanRequest]?: PlanRequest[M] | undefined }): PlanRequest {
-  const { dry_run = false, max_pause_ms, max_rate_bytes } = said;
+  const { dry_run = false, max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes } = said;
   return {
     dry_run,
-    ...(max_pause_ms === undefined ? {} : { max_pause_ms }),
-    ...(max_rate_bytes === undefined ? {} : { max_rate_bytes }),
+    ...(maxPauseMs === undefined ? {} : { max_pause_ms: maxPauseMs }),
+    ...(maxRateBytes === undefined ? {} : { max_rate_bytes: maxRateBytes }),
   };
 }
 
@@ -130,8 +130,8 @@ export const membersSchema = namesSchema.superRefine(({ add = [], remove = [] },
 const REBUILD_AFTER_MAX_MS = 36_500 * 86_400_000;
 
 const isRebuildAfter = (text: string): boolean => {
-  const duration_ms = parseDuration(text);
-  return duration_ms !== null && duration_ms >= REBUILD_AFTER_MIN_MS && duration_ms <= REBUILD_AFTER_MAX_MS;
+  const durationMs = parseDuration(text);
+  return durationMs !== null && durationMs >= REBUILD_AFTER_MIN_MS && durationMs <= REBUILD_AFTER_MAX_MS;
 };
 
 export const settingsSchema = z.strictObject({
@@ -184,13 +184,13 @@ export const balanceSettingsSchema = z
 export function parseBalanceSettings(body: unknown): Parsed<BalanceSettingsRequest> {
   const parsed = parseBody(balanceSettingsSchema, body);
   if (!parsed.ok) return parsed;
-  const { auto, limit_percent, hold_s } = parsed.value;
+  const { auto, limit_percent, hold_s: holdSeconds } = parsed.value;
   return {
     ok: true,
     value: {
       ...(auto === undefined ? {} : { auto }),
       ...(limit_percent === undefined ? {} : { limit_percent }),
-      ...(hold_s === undefined ? {} : { hold_s }),
+      ...(holdSeconds === undefined ? {} : { hold_s: holdSeconds }),
     },
   };
 }
@@ -214,8 +214,13 @@ export const verifySchema = z.strictObject({
 export function parseVerify(body: unknown): Parsed<VerifyRequest> {
   const parsed = parseBody(verifySchema, body === undefined ? {} : body);
   if (!parsed.ok) return parsed;
-  const { shards = [], plan = null, mib_per_s = MIB_PER_S_DEFAULT, give_up_ms = GIVE_UP_MS_DEFAULT } = parsed.value;
-  return { ok: true, value: { shards, plan, mib_per_s, give_up_ms } };
+  const {
+    shards = [],
+    plan = null,
+    mib_per_s: mibPerSecond = MIB_PER_S_DEFAULT,
+    give_up_ms: giveUpMs = GIVE_UP_MS_DEFAULT,
+  } = parsed.value;
+  return { ok: true, value: { shards, plan, mib_per_s: mibPerSecond, give_up_ms: giveUpMs } };
 }
 
 /** The `{id}` of a path that names a node. */

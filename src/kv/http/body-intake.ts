@@ -21,7 +21,7 @@ export type Shard = number | null;
 /** A body of which a part is here. */
 interface Arriving {
   /** `performance.now()` of when it last came a step further. */
-  readonly step_ms: number;
+  readonly stepMs: number;
   readonly shard: Shard;
   /** What is here. */
   readonly bytes: number;
@@ -33,25 +33,25 @@ interface Arriving {
  * first byte on: many large writes for a shard that answers nothing, sent again and again, must leave room to those of others (F44).
  */
 export class BodyBudget {
-  readonly limit_bytes: number;
-  #inflight_bytes = 0;
+  readonly limitBytes: number;
+  #inflightBytes = 0;
   readonly #byShard = new Map<Shard, number>();
   /** The one whose last step is longest ago comes first. Only of bodies that come in several pieces. */
   readonly #arriving = new Set<Arriving>();
 
-  constructor(limit_bytes: number) {
-    this.limit_bytes = limit_bytes;
+  constructor(limitBytes: number) {
+    this.limitBytes = limitBytes;
   }
 
   get inflight_bytes(): number {
-    return this.#inflight_bytes;
+    return this.#inflightBytes;
   }
 
   /** Whether there is room for so many bytes, if need be of bodies that have stalled. */
   fits(bytes: number, shard: Shard): boolean {
-    const missing_bytes = this.#takenBy(shard) + bytes - (this.limit_bytes - this.#inflight_bytes);
-    if (missing_bytes <= 0) return true;
-    const stalled = this.#stalledFor(missing_bytes, shard);
+    const missingBytes = this.#takenBy(shard) + bytes - (this.limitBytes - this.#inflightBytes);
+    if (missingBytes <= 0) return true;
+    const stalled = this.#stalledFor(missingBytes, shard);
     for (const body of stalled) body.giveWay();
     return stalled.length > 0;
   }
@@ -64,17 +64,17 @@ export class BodyBudget {
    * Bodies that make enough room together, or none: no client is to lose what it has sent for a write that is refused all the same.
    * Nor for one of a shard that holds more than its own: that one is short of room by its own fault.
    */
-  #stalledFor(missing_bytes: number, shard: Shard): Arriving[] {
+  #stalledFor(missingBytes: number, shard: Shard): Arriving[] {
     const stalled: Arriving[] = [];
-    const latest_ms = performance.now() - STALLED_MS;
-    let left_bytes = missing_bytes;
+    const latestMs = performance.now() - STALLED_MS;
+    let leftBytes = missingBytes;
     for (const body of this.#arriving) {
-      if (body.step_ms > latest_ms) break;
+      if (body.stepMs > latestMs) break;
       if (body.shard !== null && this.#takenBy(body.shard) < this.#takenBy(shard)) continue;
       stalled.push(body);
       // One of the same shard also counts no more for what that has taken.
-      left_bytes -= shard !== null && body.shard === shard ? 2 * body.bytes : body.bytes;
-      if (left_bytes <= 0) return stalled;
+      leftBytes -= shard !== null && body.shard === shard ? 2 * body.bytes : body.bytes;
+      if (leftBytes <= 0) return stalled;
     }
     return [];
   }
@@ -91,13 +91,13 @@ export class BodyBudget {
   }
 
   take(bytes: number, shard: Shard): void {
-    this.#inflight_bytes += bytes;
+    this.#inflightBytes += bytes;
     if (shard !== null) this.#byShard.set(shard, (this.#byShard.get(shard) ?? 0) + bytes);
   }
 
   give(bytes: number, shard: Shard): void {
     this.take(-bytes, shard);
-    if (this.#inflight_bytes < 0) throw new Error('invariant: more body bytes given back than taken');
+    if (this.#inflightBytes < 0) throw new Error('invariant: more body bytes given back than taken');
   }
 }
 
@@ -137,20 +137,20 @@ export function expectsContinue(req: IncomingMessage): boolean {
  */
 export function takeBody(
   req: IncomingMessage,
-  declared_bytes: number | null,
+  declaredBytes: number | null,
   limits: IntakeLimits,
   done: (result: IntakeResult) => void,
 ): void {
-  if (declared_bytes === 0) {
+  if (declaredBytes === 0) {
     done({ kind: 'whole', body: EMPTY_BODY });
     return;
   }
-  new BodyIntake(req, declared_bytes, limits, done).listen();
+  new BodyIntake(req, declaredBytes, limits, done).listen();
 }
 
 class BodyIntake implements Arriving {
   readonly #req: IncomingMessage;
-  readonly #declared_bytes: number | null;
+  readonly #declaredBytes: number | null;
   readonly #limits: IntakeLimits;
   readonly #done: (result: IntakeResult) => void;
   readonly #chunks: Buffer[] = [];
@@ -158,18 +158,18 @@ class BodyIntake implements Arriving {
   #joined = 0;
   bytes = 0;
   /** So many bytes make the next step. */
-  #nextStep_bytes = 0;
+  #nextStepBytes = 0;
   #finished = false;
-  step_ms = 0;
+  stepMs = 0;
 
   constructor(
     req: IncomingMessage,
-    declared_bytes: number | null,
+    declaredBytes: number | null,
     limits: IntakeLimits,
     done: (result: IntakeResult) => void,
   ) {
     this.#req = req;
-    this.#declared_bytes = declared_bytes;
+    this.#declaredBytes = declaredBytes;
     this.#limits = limits;
     this.#done = done;
   }
@@ -181,7 +181,7 @@ class BodyIntake implements Arriving {
   listen(): void {
     this.#req.on('data', (chunk: Buffer) => this.#onChunk(chunk));
     // The last chunk of a body without a declared length is known by the end only.
-    if (this.#declared_bytes === null) this.#req.on('end', () => this.#finishWhole());
+    if (this.#declaredBytes === null) this.#req.on('end', () => this.#finishWhole());
     this.#req.on('close', () => this.#fail('aborted'));
   }
 
@@ -205,13 +205,13 @@ class BodyIntake implements Arriving {
       this.#chunks.push(Buffer.concat(this.#chunks.splice(this.#joined)));
       this.#joined++;
     }
-    if (this.bytes === this.#declared_bytes) this.#finishWhole();
-    else if (this.bytes >= this.#nextStep_bytes) this.#step();
+    if (this.bytes === this.#declaredBytes) this.#finishWhole();
+    else if (this.bytes >= this.#nextStepBytes) this.#step();
   }
 
   #step(): void {
-    this.#nextStep_bytes = this.bytes + STEP_BYTES;
-    this.step_ms = performance.now();
+    this.#nextStepBytes = this.bytes + STEP_BYTES;
+    this.stepMs = performance.now();
     this.#limits.budget.stepped(this);
   }
 

@@ -34,10 +34,10 @@ export class Connections {
   }
 
   /** Resolves when the last one is gone; what is left after `grace_ms` is cut off. */
-  close(grace_ms: number): Promise<void> {
+  close(graceMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => this.#cutOff(), grace_ms);
-      const rest = setTimeout(() => this.#endIdle(), Math.min(REST_MS, grace_ms));
+      const timer = setTimeout(() => this.#cutOff(), graceMs);
+      const rest = setTimeout(() => this.#endIdle(), Math.min(REST_MS, graceMs));
       // This alone stops accepting, and ends nothing. Requests that still come are answered, each as the last of its connection.
       TcpServer.prototype.close.call(this.#server, (error) => {
         clearTimeout(timer);

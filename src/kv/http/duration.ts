@@ -9,6 +9,6 @@ const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, 
 export function parseDuration(text: string): number | null {
   const match = DURATION.exec(text);
   if (match === null) return null;
-  const duration_ms = Number(match[1]) * UNIT_MS[match[2]!]!;
-  return Number.isSafeInteger(duration_ms) ? duration_ms : Number.POSITIVE_INFINITY;
+  const durationMs = Number(match[1]) * UNIT_MS[match[2]!]!;
+  return Number.isSafeInteger(durationMs) ? durationMs : Number.POSITIVE_INFINITY;
 }

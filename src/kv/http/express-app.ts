@@ -106,13 +106,13 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
   const refusal = (detail: string): HttpResponse => refusalResponse(refuse('invalid_body', detail), kv.epoch());
   const tooLarge = (): HttpResponse => refusal(`the body is larger than ${JSON_BYTES_MAX} bytes`);
   return (req, res, next) => {
-    const declared_bytes = declaredLength(req);
-    if (declared_bytes !== null && declared_bytes > JSON_BYTES_MAX) {
+    const declaredBytes = declaredLength(req);
+    if (declaredBytes !== null && declaredBytes > JSON_BYTES_MAX) {
       responder.sendBeforeBody(callOf(res, req), tooLarge(), JSON_BYTES_MAX);
       return;
     }
     if (expectsContinue(req)) res.writeContinue();
-    takeBody(req, declared_bytes, JSON_LIMITS, (result) => {
+    takeBody(req, declaredBytes, JSON_LIMITS, (result) => {
       if (result.kind === 'whole') {
         JSON_LIMITS.budget.give(result.body.length, null);
         const parsed = parseJson(result.body);

@@ -39,7 +39,7 @@ export interface HttpApi {
    * Stops accepting, lets requests in flight finish and ends their connections; what is left after `grace_ms` is cut off.
    * Resolves when the last connection is gone.
    */
-  close(grace_ms?: number): Promise<void>;
+  close(graceMs?: number): Promise<void>;
 }
 
 /** Idle connections live longer than those of common load balancers and client pools (60 s), so that it is they who close. */
@@ -125,9 +125,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   return {
     server,
     inflightBytes: () => listener.inflight_bytes,
-    close: (grace_ms = GRACE_MS) => {
+    close: (graceMs = GRACE_MS) => {
       responder.beginClosing();
-      return connections.close(grace_ms);
+      return connections.close(graceMs);
     },
   };
 }

@@ -38,10 +38,10 @@ export class KvListener {
   }
 
   onKey(req: IncomingMessage, res: ServerResponse, target: string): void {
-    const began_ms = performance.now();
+    const beganMs = performance.now();
     const head = parseKvHead(req.method ?? '', target, req.headers);
     if (!head.ok) {
-      this.#refuse(callOf(req, res, 'invalid', began_ms), head);
+      this.#refuse(callOf(req, res, 'invalid', beganMs), head);
       return;
     }
     const call: Call = {
@@ -49,20 +49,20 @@ export class KvListener {
       res,
       operation: OPERATIONS[head.method],
       requestId: head.context.requestId,
-      began_ms,
+      began_ms: beganMs,
     };
     if (head.method === 'PUT') this.#put(call, head);
     else this.#run(call, head, EMPTY_BODY, null);
   }
 
   onList(req: IncomingMessage, res: ServerResponse, target: string): void {
-    const began_ms = performance.now();
+    const beganMs = performance.now();
     const head = parseListHead(req.method ?? '', target, req.headers);
     if (!head.ok) {
-      this.#refuse(callOf(req, res, 'invalid', began_ms), head);
+      this.#refuse(callOf(req, res, 'invalid', beganMs), head);
       return;
     }
-    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, began_ms };
+    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, began_ms: beganMs };
     runList(this.#kv, head).then(
       (response) => this.#responder.send(call, response),
       (error: unknown) => this.#failed(call, error),
@@ -77,14 +77,14 @@ export class KvListener {
     const valueBytes = this.#valueBytes;
     const budget = this.#budget;
     const shard = this.#kv.shardOf(head.key);
-    const declared_bytes = declaredLength(call.req);
-    if (declared_bytes !== null && declared_bytes > valueBytes) {
+    const declaredBytes = declaredLength(call.req);
+    if (declaredBytes !== null && declaredBytes > valueBytes) {
       this.#refuse(call, valueTooLarge(valueBytes));
-    } else if (declared_bytes !== null && !budget.fits(declared_bytes, shard)) {
+    } else if (declaredBytes !== null && !budget.fits(declaredBytes, shard)) {
       this.#refuse(call, OVERLOADED);
     } else {
       if (expectsContinue(call.req)) call.res.writeContinue();
-      takeBody(call.req, declared_bytes, { valueBytes, budget, shard }, (result) =>
+      takeBody(call.req, declaredBytes, { valueBytes, budget, shard }, (result) =>
         this.#onBody(call, head, result, shard),
       );
     }
@@ -143,6 +143,6 @@ const STALLED = refuse(
   'the value came so slowly that its room was given to other writes: this node holds as many bytes of unfinished ones as it may',
 );
 
-function callOf(req: IncomingMessage, res: ServerResponse, operation: ApiOperation, began_ms: number): Call {
-  return { req, res, operation, requestId: requestIdOf(req.headers), began_ms };
+function callOf(req: IncomingMessage, res: ServerResponse, operation: ApiOperation, beganMs: number): Call {
+  return { req, res, operation, requestId: requestIdOf(req.headers), began_ms: beganMs };
 }

@@ -49,7 +49,7 @@ export interface KvHead {
   readonly idempotencyKey: string | null;
   readonly contentType: string;
   /** 0: never expires. */
-  readonly ttl_ms: number;
+  readonly ttlMs: number;
 }
 
 const NO_CONDITION: Condition = { kind: 'none' };
@@ -90,15 +90,15 @@ const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', byt
 const KEY_BASE64URL = { ...KEY_LITERAL, base64url: true };
 
 export function parseContext(query: Query, headers: RequestHeaders): Parsed<RequestContext> {
-  let timeout_ms = TIMEOUT_MS_DEFAULT;
+  let timeoutMs = TIMEOUT_MS_DEFAULT;
   if (query.size > 0) {
     const timeout = timeoutParameter(query);
     if (!timeout.ok) return timeout;
-    timeout_ms = timeout.value;
+    timeoutMs = timeout.value;
   }
   const noForward = parseNoForward(headers);
   if (!noForward.ok) return noForward;
-  return { ok: true, value: { timeout_ms, noForward: noForward.value, requestId: requestIdOf(headers) } };
+  return { ok: true, value: { timeoutMs, noForward: noForward.value, requestId: requestIdOf(headers) } };
 }
 
 export interface ReadMode {
@@ -152,7 +152,7 @@ function parseRead(
     condition: NO_CONDITION,
     idempotencyKey: null,
     contentType: CONTENT_TYPE_DEFAULT,
-    ttl_ms: 0,
+    ttlMs: 0,
   };
 }
 
@@ -184,7 +184,7 @@ function parseWrite(
     condition: condition.value,
     idempotencyKey: idempotencyKey.value,
     contentType: contentType.value,
-    ttl_ms: ttl.value ?? 0,
+    ttlMs: ttl.value ?? 0,
   };
 }
 
@@ -197,7 +197,7 @@ function idempotencyOf(head: KvHead, body: Buffer): Idempotency | null {
   const { condition } = head;
   const revision = condition.kind === 'revision' ? condition.revision : '';
   // A JSON array delimits its parts: no two requests share a text.
-  const text = JSON.stringify([head.method, head.ttl_ms, condition.kind, revision, head.contentType]);
+  const text = JSON.stringify([head.method, head.ttlMs, condition.kind, revision, head.contentType]);
   const digest = createHash('sha256').update(text).update(body).digest();
   return { key: head.idempotencyKey, fingerprint: new Uint8Array(digest.subarray(0, 16)) };
 }
@@ -214,7 +214,7 @@ export function kvRequestOf(head: KvHead, body: Buffer): KvRequest {
         key: head.key,
         value: body,
         contentType: head.contentType,
-        ttl_ms: head.ttl_ms,
+        ttlMs: head.ttlMs,
         condition: head.condition,
         idempotency: idempotencyOf(head, body),
       };

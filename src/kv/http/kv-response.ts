@@ -43,8 +43,8 @@ function renderFound(head: KvHead, outcome: KvOutcome & { kind: 'found' }, epoch
     'X-Content-Type-Options',
     'nosniff',
   ];
-  if (outcome.expiresIn_ms !== null)
-    headers.push('X-Quorate-Expires-In', String(Math.max(0, Math.ceil(outcome.expiresIn_ms))));
+  if (outcome.expiresInMs !== null)
+    headers.push('X-Quorate-Expires-In', String(Math.max(0, Math.ceil(outcome.expiresInMs))));
   if (notModified) return { status: 304, headers, body: EMPTY_BODY };
   headers.push('Content-Type', contentType, 'Content-Length', String(outcome.value.length));
   if (contentType !== CONTENT_TYPE_DEFAULT && ACTIVE_CONTENT.test(contentType)) {

@@ -30,7 +30,7 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
 
 function renderItem(item: ListedItem, keysOnly: boolean): string {
   const value = keysOnly ? '' : `${valueMembers(item.value)},`;
-  const expiry = item.expiresIn_ms === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(item.expiresIn_ms))}`;
+  const expiry = item.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(item.expiresInMs))}`;
   const type = JSON.stringify(item.contentType);
   return `{${keyMembers(item.key)},${value}"revision":"${item.revision}","version":${item.version},"content_type":${type}${expiry}}`;
 }

@@ -33,7 +33,7 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
   });
   let turn = 0;
   return {
-    answered(operation, status, duration_ms) {
+    answered(operation, status, durationMs) {
       countedOf(byOperation, operation, status).count += 1;
       turn = (turn + 1) % SAMPLE;
       const hot = operation === 'get' || operation === 'put' || operation === 'delete' || operation === 'head';
@@ -43,7 +43,7 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
         attributes = { operation };
         durationAttributes.set(operation, attributes);
       }
-      durations.record(duration_ms, attributes);
+      durations.record(durationMs, attributes);
     },
   };
 }

@@ -63,16 +63,16 @@ export function textParameter(query: Query, name: string): Parsed<string | null>
   return { ok: true, value: text };
 }
 
-export function durationParameter(query: Query, name: string, max_ms: number, maxText: string): Parsed<number | null> {
+export function durationParameter(query: Query, name: string, maxMs: number, maxText: string): Parsed<number | null> {
   const text = textParameter(query, name);
   if (!text.ok) return text;
   if (text.value === null) return NOT_GIVEN;
-  const duration_ms = parseDuration(text.value);
-  if (duration_ms === null) {
+  const durationMs = parseDuration(text.value);
+  if (durationMs === null) {
     return refuse('invalid_argument', `${name} is a whole number from 1 on with ms, s, m, h or d, such as 500ms or 8s`);
   }
-  if (duration_ms > max_ms) return refuse('invalid_argument', `${name} is at most ${maxText}`);
-  return { ok: true, value: duration_ms };
+  if (durationMs > maxMs) return refuse('invalid_argument', `${name} is at most ${maxText}`);
+  return { ok: true, value: durationMs };
 }
 
 export function timeoutParameter(query: Query): Parsed<number> {

@@ -83,10 +83,10 @@ export class Responder {
   }
 
   /** An answer before the body is read. The connection goes on where that is declared, and no longer than `keep_bytes`. */
-  sendBeforeBody(call: Call, response: HttpResponse, keep_bytes: number): void {
-    const declared_bytes = declaredLength(call.req);
+  sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
+    const declaredBytes = declaredLength(call.req);
     if (expectsContinue(call.req)) this.sendAndClose(call, response);
-    else if (declared_bytes === null || declared_bytes > keep_bytes) this.sendAndLinger(call, response);
+    else if (declaredBytes === null || declaredBytes > keepBytes) this.sendAndLinger(call, response);
     else this.send(call, response);
   }
 
@@ -98,7 +98,7 @@ export class Responder {
     const { req, res } = call;
     this.#writeHead(call, response, true);
     res.write(response.body);
-    let dropped_bytes = 0;
+    let droppedBytes = 0;
     const finish = (): void => {
       clearTimeout(timer);
       req.removeAllListeners('data');
@@ -106,8 +106,8 @@ export class Responder {
     };
     const timer = setTimeout(finish, LINGER_MS_MAX);
     req.on('data', (chunk: Buffer) => {
-      dropped_bytes += chunk.length;
-      if (dropped_bytes > LINGER_BYTES_MAX) finish();
+      droppedBytes += chunk.length;
+      if (droppedBytes > LINGER_BYTES_MAX) finish();
     });
     req.once('end', finish);
     req.once('close', finish);
@@ -143,16 +143,16 @@ export class Responder {
   }
 
   #account(call: Call, status: number): void {
-    const took_ms = performance.now() - call.began_ms;
-    this.#metrics.answered(call.operation, status, took_ms);
-    const slow = took_ms > SLOW_MS && call.waits !== true;
+    const tookMs = performance.now() - call.began_ms;
+    this.#metrics.answered(call.operation, status, tookMs);
+    const slow = tookMs > SLOW_MS && call.waits !== true;
     if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
     const fields = {
       request_id: call.requestId,
       method: call.req.method,
       url: call.req.url,
       status,
-      took_ms: Math.round(took_ms * 1_000) / 1_000,
+      tookMs: Math.round(tookMs * 1_000) / 1_000,
     };
     if (status === 500) this.#log.error(fields, 'answered 500');
     else if (slow) this.#log.info(fields, 'slow request');

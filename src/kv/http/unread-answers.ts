@@ -14,9 +14,9 @@ const UNREAD_BYTES_MAX = 256 * 1_048_576;
 interface Unread {
   readonly socket: AnsweringSocket;
   readonly bytes: number;
-  left_bytes: number;
+  leftBytes: number;
   /** `performance.now()` of when it was last seen to come a step further. */
-  step_ms: number;
+  stepMs: number;
 }
 
 export class UnreadAnswers {
@@ -27,7 +27,7 @@ export class UnreadAnswers {
   add(res: ServerResponse, bytes: number): void {
     const socket: AnsweringSocket | null = res.socket;
     if (socket === null || res.destroyed) return;
-    const answer = { socket, bytes, left_bytes: leftOf(socket), step_ms: performance.now() };
+    const answer = { socket, bytes, leftBytes: leftOf(socket), stepMs: performance.now() };
     this.#unread.add(answer);
     this.#bytes += bytes;
     res.once('close', () => this.#drop(answer));
@@ -39,13 +39,13 @@ export class UnreadAnswers {
   }
 
   #makeRoom(): void {
-    const now_ms = performance.now();
+    const nowMs = performance.now();
     for (const answer of this.#unread) {
-      const left_bytes = leftOf(answer.socket);
-      if (answer.left_bytes - left_bytes >= STEP_BYTES) {
-        answer.left_bytes = left_bytes;
-        answer.step_ms = now_ms;
-      } else if (now_ms - answer.step_ms >= STALLED_MS) {
+      const leftBytes = leftOf(answer.socket);
+      if (answer.leftBytes - leftBytes >= STEP_BYTES) {
+        answer.leftBytes = leftBytes;
+        answer.stepMs = nowMs;
+      } else if (nowMs - answer.stepMs >= STALLED_MS) {
         this.#drop(answer);
         answer.socket.destroy();
         if (this.#bytes <= UNREAD_BYTES_MAX) return;

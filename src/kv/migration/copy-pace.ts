@@ -26,7 +26,7 @@ export interface NodeWork {
   /** How many requests of clients it has taken. */
   readonly requests: () => number;
   /** For how long its event loop has been at work, milliseconds. */
-  readonly busy_ms: () => number;
+  readonly busyMs: () => number;
 }
 
 export interface CopyPaceOptions extends NodeWork {
@@ -34,27 +34,27 @@ export interface CopyPaceOptions extends NodeWork {
   /** Bytes a second; null: no limit. */
   readonly maxRate: number | null;
   /** Monotonic: when it has to be done; Infinity: when it is done. */
-  readonly deadline_ms: number;
+  readonly deadlineMs: number;
 }
 
 export class CopyPace {
   readonly #options: CopyPaceOptions;
-  readonly #began_ms: number;
-  #sent_bytes = 0;
+  readonly #beganMs: number;
+  #sentBytes = 0;
   #requests: number;
-  #looked_ms: number;
-  #busy_ms: number;
-  #restLeft_ms: number;
+  #lookedMs: number;
+  #busyMs: number;
+  #restLeftMs: number;
   #alone = false;
   /** Of the node between the last two looks, from 0 to 1. */
   #utilization = 0;
 
   constructor(options: CopyPaceOptions) {
     this.#options = options;
-    this.#began_ms = this.#looked_ms = options.clock.monotonic_ms();
+    this.#beganMs = this.#lookedMs = options.clock.monotonicMs();
     this.#requests = options.requests();
-    this.#busy_ms = options.busy_ms();
-    this.#restLeft_ms = (options.deadline_ms - this.#began_ms) * RESTING_SHARE;
+    this.#busyMs = options.busyMs();
+    this.#restLeftMs = (options.deadlineMs - this.#beganMs) * RESTING_SHARE;
   }
 
   /** How many pages may be on their way. */
@@ -66,18 +66,18 @@ export class CopyPace {
    * How long to rest after a page of so many bytes that was begun then and has been confirmed. `fullness`: its part of a whole page; how long a
    * page took that holds next to nothing only says how long things wait there.
    */
-  rest_ms(bytes: number, pageBegan_ms: number, fullness: number): number {
+  restMs(bytes: number, pageBeganMs: number, fullness: number): number {
     const { clock, maxRate } = this.#options;
-    const now_ms = clock.monotonic_ms();
-    this.#look(now_ms);
-    this.#sent_bytes += bytes;
+    const nowMs = clock.monotonicMs();
+    this.#look(nowMs);
+    this.#sentBytes += bytes;
     const rests = 1 + (restsAt(this.#utilization) - 1) * Math.min(1, fullness);
-    const most_ms = Math.min(REST_MS_MAX, this.#restLeft_ms * REST_SHARE_MAX);
-    const fair_ms = this.#alone ? 0 : Math.min(rests * (now_ms - pageBegan_ms), most_ms);
-    this.#restLeft_ms -= fair_ms;
-    if (maxRate === null) return fair_ms;
-    const due_ms = this.#began_ms + (this.#sent_bytes * 1000) / maxRate;
-    return Math.max(fair_ms, due_ms - now_ms);
+    const mostMs = Math.min(REST_MS_MAX, this.#restLeftMs * REST_SHARE_MAX);
+    const fairMs = this.#alone ? 0 : Math.min(rests * (nowMs - pageBeganMs), mostMs);
+    this.#restLeftMs -= fairMs;
+    if (maxRate === null) return fairMs;
+    const dueMs = this.#beganMs + (this.#sentBytes * 1000) / maxRate;
+    return Math.max(fairMs, dueMs - nowMs);
   }
 
   /**
@@ -85,19 +85,19 @@ export class CopyPace {
    * to tell.
    */
   load(): number | null {
-    const now_ms = this.#options.clock.monotonic_ms();
-    if (now_ms - this.#looked_ms >= LOOK_MS / 2) this.#look(now_ms);
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#lookedMs >= LOOK_MS / 2) this.#look(nowMs);
     return this.#alone ? null : this.#utilization;
   }
 
-  #look(now_ms: number): void {
-    const [requests, busy_ms] = [this.#options.requests(), this.#options.busy_ms()];
-    const passed_ms = now_ms - this.#looked_ms;
+  #look(nowMs: number): void {
+    const [requests, busyMs] = [this.#options.requests(), this.#options.busyMs()];
+    const passedMs = nowMs - this.#lookedMs;
     this.#alone = requests === this.#requests;
-    this.#utilization = passed_ms <= 0 ? 0 : (busy_ms - this.#busy_ms) / passed_ms;
+    this.#utilization = passedMs <= 0 ? 0 : (busyMs - this.#busyMs) / passedMs;
     this.#requests = requests;
-    this.#busy_ms = busy_ms;
-    this.#looked_ms = now_ms;
+    this.#busyMs = busyMs;
+    this.#lookedMs = nowMs;
   }
 }
 

@@ -18,21 +18,21 @@ const ANSWER_MS = 2_000;
 export class Lulls {
   readonly #clock: Clock;
   /** null: it was not crowded at the last look. */
-  #crowdedSince_ms: number | null = null;
-  #looked_ms = Number.NEGATIVE_INFINITY;
+  #crowdedSinceMs: number | null = null;
+  #lookedMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** How long to wait before asking again; 0: go on. `load`: as `CopyPace` says. `deadline_ms`: of the copy, monotonic. */
-  wait_ms(load: number | null, deadline_ms: number): number {
+  /** How long to wait before asking again; 0: go on. `load`: as `CopyPace` says. `deadlineMs`: of the copy, monotonic. */
+  waitMs(load: number | null, deadlineMs: number): number {
     if (load === null) return 0;
-    const now_ms = this.#clock.monotonic_ms();
-    if (now_ms - this.#looked_ms > REMEMBERED_MS) this.#crowdedSince_ms = null;
-    this.#looked_ms = now_ms;
-    this.#crowdedSince_ms = load > CROWDED ? (this.#crowdedSince_ms ?? now_ms) : null;
-    if (this.#crowdedSince_ms === null) return 0;
-    return now_ms < Math.min(this.#crowdedSince_ms + PASSING_MS, deadline_ms - ANSWER_MS) ? LOOK_MS : 0;
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - this.#lookedMs > REMEMBERED_MS) this.#crowdedSinceMs = null;
+    this.#lookedMs = nowMs;
+    this.#crowdedSinceMs = load > CROWDED ? (this.#crowdedSinceMs ?? nowMs) : null;
+    if (this.#crowdedSinceMs === null) return 0;
+    return nowMs < Math.min(this.#crowdedSinceMs + PASSING_MS, deadlineMs - ANSWER_MS) ? LOOK_MS : 0;
   }
 }

@@ -67,7 +67,7 @@ export interface AdminServiceOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   /** The cluster's time, which plans are stamped with: this node's own may be hours off. */
-  readonly now_ms: () => number;
+  readonly nowMs: () => number;
   readonly host: ReplicaHost;
   readonly maps: MapKeeper;
   readonly leaders: Leaders;
@@ -108,33 +108,33 @@ export class AdminServiceImpl implements AdminService {
       clock,
       shards,
       controller,
-      map: (timeout_ms) => this.#freshMap(timeout_ms),
+      map: (timeoutMs) => this.#freshMap(timeoutMs),
       down: () => this.#down(),
     });
     this.#balance = new BalanceAdmin({
       ...options,
       drafts: this.#drafts,
       down: () => this.#down(),
-      start: (command, timeout_ms) => this.#command(command, timeout_ms),
+      start: (command, timeoutMs) => this.#command(command, timeoutMs),
     });
   }
 
-  async cluster(timeout_ms: number): Promise<Answer<ClusterView>> {
+  async cluster(timeoutMs: number): Promise<Answer<ClusterView>> {
     const map = this.#options.maps.map;
-    return map === null ? fail(this.#noMap()) : ok(await this.#reporter.report(map, timeout_ms));
+    return map === null ? fail(this.#noMap()) : ok(await this.#reporter.report(map, timeoutMs));
   }
 
-  async map(epoch: number | null, waitEpoch: number | null, timeout_ms: number): Promise<Answer<MapView>> {
+  async map(epoch: number | null, waitEpoch: number | null, timeoutMs: number): Promise<Answer<MapView>> {
     const { maps, controller } = this.#options;
     if (epoch !== null) {
       const known = this.#knownMap(epoch);
       if (known !== null) return ok(mapView(known));
-      const answer = await controller.map(epoch, timeout_ms);
+      const answer = await controller.map(epoch, timeoutMs);
       if (answer === 'missing')
         return fail({ code: 'not_found', detail: `there is no epoch ${epoch}; the newest is ${maps.epoch}` });
       return answer === null ? fail(this.#controllerAway('unavailable')) : ok(mapView(answer.map));
     }
-    if (waitEpoch !== null && maps.epoch < waitEpoch) await this.#waitForEpoch(waitEpoch, timeout_ms);
+    if (waitEpoch !== null && maps.epoch < waitEpoch) await this.#waitForEpoch(waitEpoch, timeoutMs);
     return maps.map === null ? fail(this.#noMap()) : ok(mapView(maps.map));
   }
 
@@ -147,10 +147,10 @@ export class AdminServiceImpl implements AdminService {
     return (replica.machine as ControllerStateMachine).mapAt(epoch);
   }
 
-  #waitForEpoch(epoch: number, timeout_ms: number): Promise<void> {
+  #waitForEpoch(epoch: number, timeoutMs: number): Promise<void> {
     const { maps, clock } = this.#options;
     return new Promise((resolve) => {
-      const timer = clock.after(timeout_ms, () => settle());
+      const timer = clock.after(timeoutMs, () => settle());
       const unsubscribe = maps.onChange(() => {
         if (maps.epoch >= epoch) settle();
       });
@@ -176,15 +176,15 @@ export class AdminServiceImpl implements AdminService {
     });
   }
 
-  async reshard(request: ReshardRequest, timeout_ms: number): Promise<Answer<PlanView>> {
+  async reshard(request: ReshardRequest, timeoutMs: number): Promise<Answer<PlanView>> {
     const { clock } = this.#options;
-    const deadline_ms = clock.monotonic_ms() + timeout_ms;
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
     const wish = wishOf(request);
     if (!wish.ok) return wish;
-    if (request.dry_run) return this.#drafts.reshard(wish.value, limitsOf(request), timeout_ms);
-    const figures = await this.#drafts.figures(wish.value, timeout_ms);
+    if (request.dry_run) return this.#drafts.reshard(wish.value, limitsOf(request), timeoutMs);
+    const figures = await this.#drafts.figures(wish.value, timeoutMs);
     if (!figures.ok) return figures;
-    const left_ms = Math.max(1, deadline_ms - clock.monotonic_ms());
+    const leftMs = Math.max(1, deadlineMs - clock.monotonicMs());
     const command = {
       kind: 'reshard',
       ...wish.value,
@@ -192,20 +192,20 @@ export class AdminServiceImpl implements AdminService {
       downNodes: this.#down(),
       ...limitsOf(request),
     } as const;
-    return this.#command(command, left_ms);
+    return this.#command(command, leftMs);
   }
 
-  async move(request: MoveRequest, timeout_ms: number): Promise<Answer<PlanView>> {
+  async move(request: MoveRequest, timeoutMs: number): Promise<Answer<PlanView>> {
     const slots = parseSlots(request.slots);
     if (!slots.ok) return fail({ code: 'invalid_argument', detail: `slots: ${slots.detail}` });
     const to = parseShardName(request.to);
     if (to === null)
       return fail({ code: 'invalid_argument', detail: `to: "${request.to}" is not the name of a shard like s1` });
     if (request.dry_run) {
-      return this.#drafts.move(slots.slots, to, limitsOf(request), timeout_ms, (map) => noShard(shardName(to), map));
+      return this.#drafts.move(slots.slots, to, limitsOf(request), timeoutMs, (map) => noShard(shardName(to), map));
     }
     const command = { kind: 'move', slots: slots.slots, to, downNodes: this.#down(), ...limitsOf(request) } as const;
-    const started = await this.#command(command, timeout_ms);
+    const started = await this.#command(command, timeoutMs);
     const { map } = this.#options.maps;
     const unknown = map?.shards.some((shard) => shard.id === to) === false;
     if (!started.ok && started.error.code === 'plan_impossible' && unknown) return fail(noShard(shardName(to), map));
@@ -216,28 +216,28 @@ export class AdminServiceImpl implements AdminService {
   #down(): NodeId[] {
     const { self, maps, hello } = this.#options;
     const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
-    return nodes.filter((id) => id !== self && (hello.downFor_ms(id) ?? 0) > 0);
+    return nodes.filter((id) => id !== self && (hello.downForMs(id) ?? 0) > 0);
   }
 
-  async #freshMap(timeout_ms: number): Promise<Answer<MapAnswer>> {
-    const answer = await this.#options.controller.map(null, timeout_ms);
+  async #freshMap(timeoutMs: number): Promise<Answer<MapAnswer>> {
+    const answer = await this.#options.controller.map(null, timeoutMs);
     if (answer === 'missing') return fail(this.#noMap());
     return answer === null ? fail(this.#controllerAway('unavailable')) : ok(answer);
   }
 
-  steerPlan(id: string, action: PlanAction, timeout_ms: number): Promise<Answer<PlanView>> {
-    return this.#command({ kind: 'plan_control', plan: id, action }, timeout_ms);
+  steerPlan(id: string, action: PlanAction, timeoutMs: number): Promise<Answer<PlanView>> {
+    return this.#command({ kind: 'plan_control', plan: id, action }, timeoutMs);
   }
 
   /** Starts a plan or steers it; gives the plan. */
-  async #command(command: ControllerCommand, timeout_ms: number): Promise<Answer<PlanView>> {
-    const answer = await this.#options.controller.propose(command, timeout_ms);
+  async #command(command: ControllerCommand, timeoutMs: number): Promise<Answer<PlanView>> {
+    const answer = await this.#options.controller.propose(command, timeoutMs);
     if (answer.kind === 'unavailable') return fail(this.#controllerAway('no_leader'));
     if (answer.kind === 'unknown') return fail(this.#controllerAway('outcome_unknown'));
     const { result, report } = answer;
     if (result.kind !== 'plan_started' && result.kind !== 'ok') return fail(this.#planRefusal(result));
     if (report === null || report.plan === null) throw new Error('invariant: the plan is not reported');
-    return ok(planView({ ...report, plan: report.plan }, this.#options.now_ms()));
+    return ok(planView({ ...report, plan: report.plan }, this.#options.nowMs()));
   }
 
   #planRefusal(result: ControllerResult): ApiError {
@@ -259,14 +259,14 @@ export class AdminServiceImpl implements AdminService {
 
   async plan(
     id: string | null,
-    timeout_ms: number,
+    timeoutMs: number,
   ): Promise<Answer<PlanView & { history?: readonly { id: string; state: string; created: string }[] }>> {
-    const report: PlanReport | null = await this.#options.controller.plan(id, timeout_ms);
+    const report: PlanReport | null = await this.#options.controller.plan(id, timeoutMs);
     if (report === null) return fail(this.#controllerAway('unavailable'));
     if (report.plan === null) {
       return fail(id === null ? { code: 'not_found', detail: 'there has been no plan yet' } : noPlan(id));
     }
-    const view = planView({ ...report, plan: report.plan }, this.#options.now_ms());
+    const view = planView({ ...report, plan: report.plan }, this.#options.nowMs());
     if (id !== null) return ok(view);
     const history = report.history.map((past) => ({
       id: past.id,
@@ -276,8 +276,8 @@ export class AdminServiceImpl implements AdminService {
     return ok({ ...view, history });
   }
 
-  async receipts(id: string, after: number, limit: number, timeout_ms: number): Promise<Answer<ReceiptsView>> {
-    const answer = await this.#options.controller.receipts(id, after, limit, timeout_ms);
+  async receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<Answer<ReceiptsView>> {
+    const answer = await this.#options.controller.receipts(id, after, limit, timeoutMs);
     if (answer === null) return fail(this.#controllerAway('unavailable'));
     if (answer.plan?.forgotten === true)
       return fail({ code: 'not_found', detail: `plan ${id} is so old that its receipts are no longer kept` });
@@ -315,65 +315,65 @@ export class AdminServiceImpl implements AdminService {
     return { ready: checks.every((check) => check.ok), checks };
   }
 
-  async hot(limit: number, timeout_ms: number): Promise<Answer<HotReport>> {
+  async hot(limit: number, timeoutMs: number): Promise<Answer<HotReport>> {
     const { map } = this.#options.maps;
-    return map === null ? fail(this.#noMap()) : this.#balance.hot(map, limit, timeout_ms);
+    return map === null ? fail(this.#noMap()) : this.#balance.hot(map, limit, timeoutMs);
   }
 
-  balance(timeout_ms: number): Promise<Answer<BalanceView>> {
-    return this.#balance.balance(timeout_ms);
+  balance(timeoutMs: number): Promise<Answer<BalanceView>> {
+    return this.#balance.balance(timeoutMs);
   }
 
-  startBalance(request: PlanRequest, timeout_ms: number): Promise<Answer<PlanView>> {
-    return this.#balance.start(request, timeout_ms);
+  startBalance(request: PlanRequest, timeoutMs: number): Promise<Answer<PlanView>> {
+    return this.#balance.start(request, timeoutMs);
   }
 
-  setBalance(request: BalanceSettingsRequest, timeout_ms: number): Promise<Answer<BalanceSettingsView>> {
-    return this.#balance.set(request, timeout_ms);
+  setBalance(request: BalanceSettingsRequest, timeoutMs: number): Promise<Answer<BalanceSettingsView>> {
+    return this.#balance.set(request, timeoutMs);
   }
 
-  addNode({ peer }: AddNodeRequest, timeout_ms: number): Promise<Answer<NodeView>> {
-    return this.#members.addNode(peer, timeout_ms);
+  addNode({ peer }: AddNodeRequest, timeoutMs: number): Promise<Answer<NodeView>> {
+    return this.#members.addNode(peer, timeoutMs);
   }
 
-  removeNode(id: string, timeout_ms: number): Promise<Answer<NodeView>> {
-    return this.#members.removeNode(id, timeout_ms);
+  removeNode(id: string, timeoutMs: number): Promise<Answer<NodeView>> {
+    return this.#members.removeNode(id, timeoutMs);
   }
 
-  changeMembers(shard: string, request: MembersRequest, timeout_ms: number): Promise<Answer<MembersView>> {
-    return this.#members.changeMembers(shard, request, timeout_ms);
+  changeMembers(shard: string, request: MembersRequest, timeoutMs: number): Promise<Answer<MembersView>> {
+    return this.#members.changeMembers(shard, request, timeoutMs);
   }
 
-  members(shard: string, timeout_ms: number): Promise<Answer<MembersView>> {
-    return this.#members.members(shard, timeout_ms);
+  members(shard: string, timeoutMs: number): Promise<Answer<MembersView>> {
+    return this.#members.members(shard, timeoutMs);
   }
 
-  transferLeader(shard: string, to: string, timeout_ms: number): Promise<Answer<LeaderView>> {
-    return this.#members.transferLeader(shard, to, timeout_ms);
+  transferLeader(shard: string, to: string, timeoutMs: number): Promise<Answer<LeaderView>> {
+    return this.#members.transferLeader(shard, to, timeoutMs);
   }
 
-  settings(timeout_ms: number): Promise<Answer<SettingsView>> {
-    return this.#settings.settings(timeout_ms);
+  settings(timeoutMs: number): Promise<Answer<SettingsView>> {
+    return this.#settings.settings(timeoutMs);
   }
 
-  changeSettings(request: SettingsRequest, timeout_ms: number): Promise<Answer<SettingsView>> {
-    return this.#settings.change(request, timeout_ms);
+  changeSettings(request: SettingsRequest, timeoutMs: number): Promise<Answer<SettingsView>> {
+    return this.#settings.change(request, timeoutMs);
   }
 
-  verify(request: VerifyRequest, timeout_ms: number): Promise<Answer<VerifyView>> {
-    return this.#options.verifier.start(request, timeout_ms);
+  verify(request: VerifyRequest, timeoutMs: number): Promise<Answer<VerifyView>> {
+    return this.#options.verifier.start(request, timeoutMs);
   }
 
-  verification(id: string, timeout_ms: number): Promise<Answer<VerifyView>> {
-    return this.#options.verifier.show(id, timeout_ms);
+  verification(id: string, timeoutMs: number): Promise<Answer<VerifyView>> {
+    return this.#options.verifier.show(id, timeoutMs);
   }
 
-  verifications(timeout_ms: number): Promise<Answer<VerifyRunsView>> {
-    return this.#options.verifier.list(timeout_ms);
+  verifications(timeoutMs: number): Promise<Answer<VerifyRunsView>> {
+    return this.#options.verifier.list(timeoutMs);
   }
 
-  cancelVerification(id: string, timeout_ms: number): Promise<Answer<VerifyView>> {
-    return this.#options.verifier.cancel(id, timeout_ms);
+  cancelVerification(id: string, timeoutMs: number): Promise<Answer<VerifyView>> {
+    return this.#options.verifier.cancel(id, timeoutMs);
   }
 
   #noMap(): ApiError {

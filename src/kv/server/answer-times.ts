@@ -8,30 +8,30 @@ import type { NodeId } from '../../raft/index.js';
 const REMEMBERED_MS = 10_000;
 
 interface Slow {
-  readonly took_ms: number;
-  readonly until_ms: number;
+  readonly tookMs: number;
+  readonly untilMs: number;
 }
 
 export class AnswerTimes {
   /** What is answered within half of this needs no patience beyond it. */
-  readonly #usual_ms: number;
+  readonly #usualMs: number;
   readonly #slow = new Map<NodeId, Slow>();
 
-  constructor(usual_ms: number) {
-    this.#usual_ms = usual_ms;
+  constructor(usualMs: number) {
+    this.#usualMs = usualMs;
   }
 
-  note(node: NodeId, took_ms: number, now_ms: number): void {
-    if (took_ms * 2 <= this.#usual_ms) return;
+  note(node: NodeId, tookMs: number, nowMs: number): void {
+    if (tookMs * 2 <= this.#usualMs) return;
     const known = this.#slow.get(node);
-    if (known !== undefined && known.until_ms > now_ms && known.took_ms > took_ms) return;
-    this.#slow.set(node, { took_ms, until_ms: now_ms + REMEMBERED_MS });
+    if (known !== undefined && known.untilMs > nowMs && known.tookMs > tookMs) return;
+    this.#slow.set(node, { tookMs, untilMs: nowMs + REMEMBERED_MS });
   }
 
   /** How long to wait for an answer before asking again, which there must be time for. */
-  patience_ms(node: NodeId, now_ms: number, deadline_ms: number): number {
+  patienceMs(node: NodeId, nowMs: number, deadlineMs: number): number {
     const slow = this.#slow.get(node);
-    if (slow === undefined || slow.until_ms <= now_ms) return this.#usual_ms;
-    return Math.max(this.#usual_ms, Math.min(2 * slow.took_ms, (deadline_ms - now_ms) / 2));
+    if (slow === undefined || slow.untilMs <= nowMs) return this.#usualMs;
+    return Math.max(this.#usualMs, Math.min(2 * slow.tookMs, (deadlineMs - nowMs) / 2));
   }
 }

@@ -23,18 +23,18 @@ export type * from './api/verification.js';
 export * from './cluster-limits.js';
 
 export interface AdminService {
-  cluster(timeout_ms: number): Promise<Answer<ClusterView>>;
+  cluster(timeoutMs: number): Promise<Answer<ClusterView>>;
   /** `epoch` null: now. `waitEpoch`: answers once the map has reached it, or at the deadline with the map as it is. */
-  map(epoch: number | null, waitEpoch: number | null, timeout_ms: number): Promise<Answer<MapView>>;
+  map(epoch: number | null, waitEpoch: number | null, timeoutMs: number): Promise<Answer<MapView>>;
   locate(key: Buffer): Answer<LocateView>;
-  reshard(request: ReshardRequest, timeout_ms: number): Promise<Answer<PlanView>>;
-  move(request: MoveRequest, timeout_ms: number): Promise<Answer<PlanView>>;
+  reshard(request: ReshardRequest, timeoutMs: number): Promise<Answer<PlanView>>;
+  move(request: MoveRequest, timeoutMs: number): Promise<Answer<PlanView>>;
   /** The plan as it is then: what is under way ends first. */
-  steerPlan(id: string, action: PlanAction, timeout_ms: number): Promise<Answer<PlanView>>;
+  steerPlan(id: string, action: PlanAction, timeoutMs: number): Promise<Answer<PlanView>>;
   /** Without an id: the latest, with `history` (ids and states of all, newest first). */
   plan(
     id: string | null,
-    timeout_ms: number,
+    timeoutMs: number,
   ): Promise<
     Answer<
       PlanView & {
@@ -43,35 +43,35 @@ export interface AdminService {
     >
   >;
   /** Of one plan, oldest first: those that follow the first `after`. */
-  receipts(id: string, after: number, limit: number, timeout_ms: number): Promise<Answer<ReceiptsView>>;
+  receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<Answer<ReceiptsView>>;
   /** The slots and keys that are asked for most, at most `limit` of each. */
-  hot(limit: number, timeout_ms: number): Promise<Answer<HotReport>>;
-  balance(timeout_ms: number): Promise<Answer<BalanceView>>;
+  hot(limit: number, timeoutMs: number): Promise<Answer<HotReport>>;
+  balance(timeoutMs: number): Promise<Answer<BalanceView>>;
   /** Starts a plan that relieves overloaded shards. Where there is nothing to move it is only `planned`: nothing was started. */
-  startBalance(request: PlanRequest, timeout_ms: number): Promise<Answer<PlanView>>;
-  setBalance(request: BalanceSettingsRequest, timeout_ms: number): Promise<Answer<BalanceSettingsView>>;
+  startBalance(request: PlanRequest, timeoutMs: number): Promise<Answer<PlanView>>;
+  setBalance(request: BalanceSettingsRequest, timeoutMs: number): Promise<Answer<BalanceSettingsView>>;
   /** The node as it is then: known to the cluster. Again for a node that belongs to it already: no effect. */
-  addNode(request: AddNodeRequest, timeout_ms: number): Promise<Answer<NodeView>>;
+  addNode(request: AddNodeRequest, timeoutMs: number): Promise<Answer<NodeView>>;
   /**
    * Begins to move the node's replicas off; once none is left, the node leaves the cluster for good. The answer is the node as
    * it is then (`draining`). Again: no effect, and `not_found` once it has left.
    */
-  removeNode(id: string, timeout_ms: number): Promise<Answer<NodeView>>;
+  removeNode(id: string, timeoutMs: number): Promise<Answer<NodeView>>;
   /** Begins to change the members of a shard; the answer is what has begun. `conflict` while another change is under way. */
-  changeMembers(shard: string, request: MembersRequest, timeout_ms: number): Promise<Answer<MembersView>>;
-  members(shard: string, timeout_ms: number): Promise<Answer<MembersView>>;
+  changeMembers(shard: string, request: MembersRequest, timeoutMs: number): Promise<Answer<MembersView>>;
+  members(shard: string, timeoutMs: number): Promise<Answer<MembersView>>;
   /** Answers once `to` leads the shard. */
-  transferLeader(shard: string, to: string, timeout_ms: number): Promise<Answer<LeaderView>>;
+  transferLeader(shard: string, to: string, timeoutMs: number): Promise<Answer<LeaderView>>;
   /** What is set for the whole cluster. */
-  settings(timeout_ms: number): Promise<Answer<SettingsView>>;
+  settings(timeoutMs: number): Promise<Answer<SettingsView>>;
   /** Again: no effect. */
-  changeSettings(request: SettingsRequest, timeout_ms: number): Promise<Answer<SettingsView>>;
+  changeSettings(request: SettingsRequest, timeoutMs: number): Promise<Answer<SettingsView>>;
   /** Begins a verification, which this node carries on; `conflict` while it is at another one. */
-  verify(request: VerifyRequest, timeout_ms: number): Promise<Answer<VerifyView>>;
+  verify(request: VerifyRequest, timeoutMs: number): Promise<Answer<VerifyView>>;
   /** From whichever node: the id tells which one knows it. */
-  verification(id: string, timeout_ms: number): Promise<Answer<VerifyView>>;
-  verifications(timeout_ms: number): Promise<Answer<VerifyRunsView>>;
+  verification(id: string, timeoutMs: number): Promise<Answer<VerifyView>>;
+  verifications(timeoutMs: number): Promise<Answer<VerifyRunsView>>;
   /** Again, or too late: no effect. */
-  cancelVerification(id: string, timeout_ms: number): Promise<Answer<VerifyView>>;
+  cancelVerification(id: string, timeoutMs: number): Promise<Answer<VerifyView>>;
   readiness(): ReadinessView;
 }

@@ -23,15 +23,15 @@ export class Attempt implements ProposalWaiter, ReadWaiter {
   readonly shard: GroupId;
   /** The node that was asked. */
   readonly to: NodeId;
-  readonly sent_ms: number;
+  readonly sentMs: number;
 
-  constructor(owner: AttemptOwner, operation: Operation, to: NodeId, sent_ms: number) {
+  constructor(owner: AttemptOwner, operation: Operation, to: NodeId, sentMs: number) {
     this.owner = owner;
     this.operation = operation;
     this.number = operation.attempt;
     this.shard = operation.shard;
     this.to = to;
-    this.sent_ms = sent_ms;
+    this.sentMs = sentMs;
   }
 
   /** The operation's present attempt. */

@@ -33,7 +33,7 @@ export interface BalanceAdminOptions {
   /** Nodes that are down, as this one sees it. */
   readonly down: () => readonly NodeId[];
   /** Has the controller start a plan, and gives the plan. */
-  readonly start: (command: ControllerCommand, timeout_ms: number) => Promise<Answer<PlanView>>;
+  readonly start: (command: ControllerCommand, timeoutMs: number) => Promise<Answer<PlanView>>;
 }
 
 type Failure = { readonly ok: false; readonly error: ApiError };
@@ -51,41 +51,41 @@ export class BalanceAdmin {
     this.#options = options;
   }
 
-  async hot(map: ShardMap, limit: number, timeout_ms: number): Promise<Answer<HotReport>> {
-    const gather_ms = Math.max(1, Math.min(GATHER_MS, timeout_ms - 100));
-    const load = await this.#options.loads.gather(map, { sizes: false }, gather_ms);
+  async hot(map: ShardMap, limit: number, timeoutMs: number): Promise<Answer<HotReport>> {
+    const gatherMs = Math.max(1, Math.min(GATHER_MS, timeoutMs - 100));
+    const load = await this.#options.loads.gather(map, { sizes: false }, gatherMs);
     return { ok: true, value: hotReport(map, load, limit) };
   }
 
-  async balance(timeout_ms: number): Promise<Answer<BalanceView>> {
-    const standing = await this.#options.balance.ask(timeout_ms);
+  async balance(timeoutMs: number): Promise<Answer<BalanceView>> {
+    const standing = await this.#options.balance.ask(timeoutMs);
     if (standing === null) return AWAY;
-    const plan = await this.#draft(standing, limitsOf({}), timeout_ms);
+    const plan = await this.#draft(standing, limitsOf({}), timeoutMs);
     return plan.ok ? { ok: true, value: balanceView(standing, plan.value) } : plan;
   }
 
   /** As a dry run shows it; `warnings` say why there is nothing to move. */
-  #draft(standing: Standing, limits: PlanLimits, timeout_ms: number): Promise<Answer<PlanView>> {
+  #draft(standing: Standing, limits: PlanLimits, timeoutMs: number): Promise<Answer<PlanView>> {
     const moves = movesOf(standing);
     const warnings = moves.length === 0 ? [`nothing to move: ${balanceSentence(standing)}`] : [];
-    return this.#options.drafts.balance(moves, warnings, limits, timeout_ms);
+    return this.#options.drafts.balance(moves, warnings, limits, timeoutMs);
   }
 
-  async start(request: PlanRequest, timeout_ms: number): Promise<Answer<PlanView>> {
-    const standing = await this.#options.balance.ask(timeout_ms);
+  async start(request: PlanRequest, timeoutMs: number): Promise<Answer<PlanView>> {
+    const standing = await this.#options.balance.ask(timeoutMs);
     if (standing === null) return AWAY;
     if (standing.assessment === null) return fail('unavailable', `${balanceSentence(standing)}: try again`);
     const moves = movesOf(standing);
     const limits = limitsOf(request);
-    if (request.dry_run || moves.length === 0) return this.#draft(standing, limits, timeout_ms);
+    if (request.dry_run || moves.length === 0) return this.#draft(standing, limits, timeoutMs);
     const { worst } = standing.assessment;
     const cause = worst === null ? '' : `asked for by an operator: ${shardName(worst.shard)} was overloaded`;
     const { start, down } = this.#options;
-    return start({ kind: 'balance', moves: [...moves], auto: false, cause, downNodes: down(), ...limits }, timeout_ms);
+    return start({ kind: 'balance', moves: [...moves], auto: false, cause, downNodes: down(), ...limits }, timeoutMs);
   }
 
-  async set(request: BalanceSettingsRequest, timeout_ms: number): Promise<Answer<BalanceSettingsView>> {
-    const answer = await this.#options.controller.propose({ kind: 'balance_settings', ...request }, timeout_ms);
+  async set(request: BalanceSettingsRequest, timeoutMs: number): Promise<Answer<BalanceSettingsView>> {
+    const answer = await this.#options.controller.propose({ kind: 'balance_settings', ...request }, timeoutMs);
     if (answer.kind === 'unavailable') return fail('no_leader', AWAY_DETAIL);
     if (answer.kind === 'unknown') {
       return fail('outcome_unknown', 'the controller did not confirm the settings: look at GET /v1/admin/balance');

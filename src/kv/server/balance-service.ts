@@ -36,7 +36,7 @@ export class BalanceService {
   constructor(options: BalanceServiceOptions) {
     this.#options = options;
     const { rpc, failed } = options;
-    handleJson(rpc, Method.Balance, requestSchema, ({ measure_ms }) => this.#here(measure_ms), failed);
+    handleJson(rpc, Method.Balance, requestSchema, ({ measure_ms: measureMs }) => this.#here(measureMs), failed);
   }
 
   /** As this node saw it last, if it leads the controller. */
@@ -45,8 +45,8 @@ export class BalanceService {
   }
 
   /** null: no answer in time. */
-  async ask(timeout_ms: number): Promise<Standing | null> {
-    const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeout_ms / 2)) };
+  async ask(timeoutMs: number): Promise<Standing | null> {
+    const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
     const here = (): Promise<LeaderAnswer<Standing>> => this.#here(request.measure_ms);
     try {
@@ -56,7 +56,7 @@ export class BalanceService {
         () => request,
         leaderAnswers.standing,
         here,
-        timeout_ms,
+        timeoutMs,
         ATTEMPT_MS,
       );
     } catch (error) {
@@ -66,12 +66,12 @@ export class BalanceService {
   }
 
   /** After a barrier: what has just been set must be seen, and a leader that has been deposed must not speak. */
-  async #here(measure_ms: number): Promise<LeaderAnswer<Standing>> {
+  async #here(measureMs: number): Promise<LeaderAnswer<Standing>> {
     const { clock, host, driver } = this.#options;
     const replica = host.get(CONTROLLER);
     const own = driver();
     if (own !== null && replica?.leads === true && (await readBarrier(replica, clock, BARRIER_MS))) {
-      const standing = await own.look(measure_ms);
+      const standing = await own.look(measureMs);
       if (standing !== null) return { ok: true, value: standing };
     }
     return { ok: false, leader: replica?.leaderNode ?? null };

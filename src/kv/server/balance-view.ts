@@ -29,10 +29,10 @@ export function balanceSentence(standing: Standing): string {
 }
 
 function sinceWhen(standing: Standing): string {
-  const { settings, overloaded_ms } = standing;
+  const { settings, overloaded_ms: overloadedMs } = standing;
   if (isHeld(standing)) return '';
-  if (overloaded_ms === null) return ' while slots are on the move';
-  return ` for ${Math.round(overloaded_ms / 1_000)} s, which counts from ${settings.hold_s} s on`;
+  if (overloadedMs === null) return ' while slots are on the move';
+  return ` for ${Math.round(overloadedMs / 1_000)} s, which counts from ${settings.hold_s} s on`;
 }
 
 function remedy({ moves, hot, rest }: Assessment): string {
@@ -57,12 +57,12 @@ export function balanceLine(standing: Standing): BalanceLine {
 }
 
 export function balanceView(standing: Standing, plan: BalanceView['plan']): BalanceView {
-  const { settings, assessment, silent, overloaded_ms } = standing;
+  const { settings, assessment, silent, overloaded_ms: overloadedMs } = standing;
   return {
     ...balanceLine(standing),
     limit_percent: settings.limit_percent,
     hold_s: settings.hold_s,
-    overloaded_s: overloaded_ms === null ? null : Math.round(overloaded_ms / 1_000),
+    overloaded_s: overloadedMs === null ? null : Math.round(overloadedMs / 1_000),
     shards: (assessment?.shards ?? []).map(({ id, load, loadShare, bytes, bytesShare, fairShare }) => ({
       id: shardName(id),
       requests_per_s: roundedRate(load),

@@ -10,7 +10,7 @@ import { Router } from './router.js';
 
 export interface ClientWorkOptions extends NodeBasis, Pick<NodeSetup, 'maxOperations' | 'inflightBytes'> {
   /** How long an attempt that may be repeated is waited for. */
-  readonly attempt_ms: number;
+  readonly attemptMs: number;
   /** Members of the shard that are not healthy, in words; empty if all are. */
   readonly away: (shard: GroupId) => string;
 }

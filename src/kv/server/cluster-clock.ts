@@ -17,9 +17,9 @@ const GONE_AFTER_MS = 1_000;
 
 interface Sample {
   /** The peer's wall clock minus our monotonic clock, in the middle of the round trip. */
-  readonly offset_ms: number;
-  readonly asked_ms: number;
-  readonly heard_ms: number;
+  readonly offsetMs: number;
+  readonly askedMs: number;
+  readonly heardMs: number;
 }
 
 export class ClusterClock {
@@ -29,10 +29,10 @@ export class ClusterClock {
   /** Offsets of the others, ascending. */
   #offsets: number[] = [];
   /** When the oldest of the samples is to be forgotten. */
-  #forget_ms = Number.POSITIVE_INFINITY;
+  #forgetMs = Number.POSITIVE_INFINITY;
   readonly #parting: ClockParting;
   /** When our two clocks were found to have parted, on the monotonic one. */
-  #parted_ms = Number.NEGATIVE_INFINITY;
+  #partedMs = Number.NEGATIVE_INFINITY;
 
   /** `peers`: how many other nodes the cluster has. */
   constructor(clock: Clock, peers: () => number) {
@@ -47,47 +47,47 @@ export class ClusterClock {
    * knowing the time. It still bounds our own clock: it may be the wall clock that was set.
    */
   watch(): void {
-    const now = this.#clock.monotonic_ms();
-    if (this.#parting.look(now) > 0) this.#parted_ms = now;
+    const now = this.#clock.monotonicMs();
+    if (this.#parting.look(now) > 0) this.#partedMs = now;
   }
 
-  #counts({ asked_ms }: Sample): boolean {
-    return asked_ms >= this.#parted_ms;
+  #counts({ askedMs }: Sample): boolean {
+    return askedMs >= this.#partedMs;
   }
 
   /**
    * An answer of `node`, which read `wall_ms` off its clock at some time during the `roundTrip_ms` that end now: right to
    * within half of that (Cristian 1989). What nobody asked for does not count: it may have been under way for long.
    */
-  heard(node: NodeId, wall_ms: number, roundTrip_ms: number): void {
-    if (roundTrip_ms > ROUND_TRIP_MAX_MS) return;
+  heard(node: NodeId, wallMs: number, roundTripMs: number): void {
+    if (roundTripMs > ROUND_TRIP_MAX_MS) return;
     this.watch();
-    const now = this.#clock.monotonic_ms();
-    const offset_ms = wall_ms + roundTrip_ms / 2 - now;
-    this.#samples.set(node, { offset_ms, asked_ms: now - roundTrip_ms, heard_ms: now });
+    const now = this.#clock.monotonicMs();
+    const offsetMs = wallMs + roundTripMs / 2 - now;
+    this.#samples.set(node, { offsetMs, askedMs: now - roundTripMs, heardMs: now });
     this.#sort(now);
   }
 
   #sort(now: number): void {
-    this.#forget_ms = Number.POSITIVE_INFINITY;
-    for (const [node, { heard_ms }] of this.#samples) {
-      if (now - heard_ms >= FORGET_MS) this.#samples.delete(node);
-      else this.#forget_ms = Math.min(this.#forget_ms, heard_ms + FORGET_MS);
+    this.#forgetMs = Number.POSITIVE_INFINITY;
+    for (const [node, { heardMs }] of this.#samples) {
+      if (now - heardMs >= FORGET_MS) this.#samples.delete(node);
+      else this.#forgetMs = Math.min(this.#forgetMs, heardMs + FORGET_MS);
     }
     const samples = [...this.#samples.values()];
     const counting = samples.filter((sample) => this.#counts(sample));
     // As soon as one is new, those of before rule no more: if the machine slept, they are all behind by the same.
     const ruling = counting.length > 0 ? counting : samples;
-    this.#offsets = ruling.map(({ offset_ms }) => offset_ms).sort((a, b) => a - b);
+    this.#offsets = ruling.map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
   }
 
-  monotonic_ms(): number {
-    return this.#clock.monotonic_ms();
+  monotonicMs(): number {
+    return this.#clock.monotonicMs();
   }
 
   /** What this node's own wall clock says. */
-  own_ms(): number {
-    return this.#clock.wall_ms();
+  ownMs(): number {
+    return this.#clock.wallMs();
   }
 
   /** A majority of the nodes, this one included, has said lately what time it is. Without it the median means little. */
@@ -104,8 +104,8 @@ export class ClusterClock {
   }
 
   /** A key with a TTL is to be gone by now (README): only a shard that can commit nothing still has it. Never where the time is not agreed on. */
-  isOverdue(expires_ms: number): boolean {
-    return expires_ms !== 0 && this.now_ms() >= expires_ms + GONE_AFTER_MS && this.agreed;
+  isOverdue(expiresMs: number): boolean {
+    return expiresMs !== 0 && this.nowMs() >= expiresMs + GONE_AFTER_MS && this.agreed;
   }
 
   /** What time `node` has was heard lately. */
@@ -125,15 +125,15 @@ export class ClusterClock {
   }
 
   #forget(): void {
-    const now = this.#clock.monotonic_ms();
-    if (now >= this.#forget_ms) this.#sort(now);
+    const now = this.#clock.monotonicMs();
+    if (now >= this.#forgetMs) this.#sort(now);
   }
 
   /** Whole milliseconds since 1970. */
-  now_ms(): number {
-    const now = this.#clock.monotonic_ms();
-    if (now >= this.#forget_ms) this.#sort(now);
-    const own = this.#clock.wall_ms() - now;
+  nowMs(): number {
+    const now = this.#clock.monotonicMs();
+    if (now >= this.#forgetMs) this.#sort(now);
+    const own = this.#clock.wallMs() - now;
     // The median of the others and our own: our own, kept between the two that would be its neighbours there. Of an even
     // number it is the lower one of the two in the middle: neither of two nodes is believed more, and time should not jump
     // ahead.

@@ -53,7 +53,7 @@ export class ClusterNode {
     this.#shards = new ShardWork({
       ...basis,
       controller,
-      work: { requests: () => this.#clients.taken, busy_ms: ports.busy_ms },
+      work: { requests: () => this.#clients.taken, busyMs: ports.busyMs },
       wake: () => this.#clients.router.wake(),
       down,
     });
@@ -61,14 +61,14 @@ export class ClusterNode {
       ...basis,
       ...setup,
       self,
-      attempt_ms: Math.max(500, setup.raft.election_timeout_ms),
+      attemptMs: Math.max(500, setup.raft.electionTimeoutMs),
       away: (shard) => this.#neighbours.hello.away(maps.membersOf(shard)),
     });
     const { meter, router } = this.#clients;
     const { caller, port: shards, views } = this.#shards;
     const loads = new LoadService({ ...basis, meter, down });
     const balance = new BalanceService({ ...basis, caller, driver: () => this.#controllerKeeper.balance });
-    this.#groups = new GroupKeeper({ ...basis, newestMap: (timeout_ms) => this.#newestMap(timeout_ms) });
+    this.#groups = new GroupKeeper({ ...basis, newestMap: (timeoutMs) => this.#newestMap(timeoutMs) });
     this.#watcher = new MapWatcher({ ...basis, controller });
     this.#neighbours = new Neighbours({
       ...basis,
@@ -95,7 +95,7 @@ export class ClusterNode {
     this.#verifier = new VerifyAdmin({ ...basis, controller, caller, shards, views, down });
     const admin = new AdminServiceImpl({
       ...basis,
-      now_ms: () => clusterClock.now_ms(),
+      nowMs: () => clusterClock.nowMs(),
       controller,
       hello,
       shards,
@@ -169,8 +169,8 @@ export class ClusterNode {
     this.#clients.router.wake();
   }
 
-  async #newestMap(timeout_ms: number): Promise<MapAnswer | null> {
-    const answer = await this.#controller.map(null, timeout_ms);
+  async #newestMap(timeoutMs: number): Promise<MapAnswer | null> {
+    const answer = await this.#controller.map(null, timeoutMs);
     return answer === 'missing' ? null : answer;
   }
 
@@ -196,7 +196,7 @@ export class ClusterNode {
       await host.close();
     } finally {
       // Last: who still passes requests on to this node is told that it does not lead, and asks another one.
-      await delay(clock, this.#setup.raft.heartbeat_ms);
+      await delay(clock, this.#setup.raft.heartbeatMs);
       rpc.close();
     }
   }

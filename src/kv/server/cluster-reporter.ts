@@ -78,7 +78,7 @@ type MemberView = ShardView['members'][number];
 
 export class ClusterReporter {
   readonly #options: ClusterReporterOptions;
-  #asked_ms = Number.NEGATIVE_INFINITY;
+  #askedMs = Number.NEGATIVE_INFINITY;
   /** Of the next round of questions, which has not begun: whoever asks meanwhile shares it. */
   #next: Promise<ClusterView> | null = null;
 
@@ -111,28 +111,28 @@ export class ClusterReporter {
    * All that it says was so after it was asked for. Each client asks as soon as it hears of a new epoch or misses a leader, and during a
    * plan that is twice a second: were all nodes asked for each of them, a thousand clients would leave them no time for anything else.
    */
-  report(map: ShardMap, timeout_ms: number): Promise<ClusterView> {
-    const rest_ms = this.#asked_ms + REST_MS * map.nodes.length - this.#options.clock.monotonic_ms();
-    if (rest_ms <= 0 || timeout_ms < rest_ms + ASK_MS + SPARE_MS) return this.#ask(map, timeout_ms);
-    this.#next ??= this.#askLater(map, rest_ms);
+  report(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
+    const restMs = this.#askedMs + REST_MS * map.nodes.length - this.#options.clock.monotonicMs();
+    if (restMs <= 0 || timeoutMs < restMs + ASK_MS + SPARE_MS) return this.#ask(map, timeoutMs);
+    this.#next ??= this.#askLater(map, restMs);
     return this.#next;
   }
 
-  async #askLater(map: ShardMap, rest_ms: number): Promise<ClusterView> {
+  async #askLater(map: ShardMap, restMs: number): Promise<ClusterView> {
     const { clock, maps } = this.#options;
-    await delay(clock, rest_ms);
+    await delay(clock, restMs);
     this.#next = null;
     return this.#ask(maps.map ?? map, ASK_MS + SPARE_MS);
   }
 
-  async #ask(map: ShardMap, timeout_ms: number): Promise<ClusterView> {
+  async #ask(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
     const { self, rpc, hello, controller, clock } = this.#options;
-    this.#asked_ms = clock.monotonic_ms();
-    const ask_ms = Math.max(1, Math.min(ASK_MS, timeout_ms - SPARE_MS));
+    this.#askedMs = clock.monotonicMs();
+    const askMs = Math.max(1, Math.min(ASK_MS, timeoutMs - SPARE_MS));
     const reports = new Map<NodeId, NodeReport>();
-    const asked = controller.planShards(ask_ms);
+    const asked = controller.planShards(askMs);
     const missing = anyDown(map, hello, self);
-    const wanted = missing ? controller.members(ask_ms) : null;
+    const wanted = missing ? controller.members(askMs) : null;
     await Promise.all(
       map.nodes.map(async ({ id }) => {
         if (id === self) {
@@ -140,7 +140,7 @@ export class ClusterReporter {
           return;
         }
         if (hello.state(id) === 'down') return;
-        const called = await callJson(rpc, id, Method.NodeReport, {}, reportSchema, ask_ms);
+        const called = await callJson(rpc, id, Method.NodeReport, {}, reportSchema, askMs);
         if (called.kind === 'answer') reports.set(id, called.value);
       }),
     );

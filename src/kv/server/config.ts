@@ -44,8 +44,8 @@ export interface NodeConfig {
   /** Peer addresses `host:port` of a running cluster to join; none next to `bootstrap`. */
   readonly join: readonly string[];
   readonly raft: {
-    readonly heartbeat_ms: number;
-    readonly electionTimeout_ms: number;
+    readonly heartbeatMs: number;
+    readonly electionTimeoutMs: number;
     readonly snapshotLogBytes: number;
   };
   readonly limits: { readonly valueBytes: number; readonly inflightBytes: number };
@@ -146,8 +146,8 @@ function complete(checked: CheckedConfig): NodeConfig {
         : { nodes: bootstrap.nodes, shards: bootstrap.shards, replicas: bootstrap.replicas ?? null },
     join: checked.join,
     raft: {
-      heartbeat_ms: raft.heartbeat_ms,
-      electionTimeout_ms: raft.election_timeout_ms,
+      heartbeatMs: raft.heartbeat_ms,
+      electionTimeoutMs: raft.election_timeout_ms,
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes },

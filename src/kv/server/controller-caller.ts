@@ -147,16 +147,16 @@ export class ControllerCaller {
     });
   }
 
-  async propose(command: ControllerCommand, timeout_ms: number): Promise<ControllerAnswer> {
-    const answer = await this.#ask({ op: 'propose', command }, timeout_ms);
+  async propose(command: ControllerCommand, timeoutMs: number): Promise<ControllerAnswer> {
+    const answer = await this.#ask({ op: 'propose', command }, timeoutMs);
     if (answer === null) return { kind: 'unavailable' };
     if (!answer.ok) return { kind: 'unknown' };
     return { kind: 'result', ...(answer.value as { result: ControllerResult; report: PlanReport | null }) };
   }
 
   /** `epoch` null: the newest. Null: no answer in time, or no such epoch (`missing`). */
-  async map(epoch: number | null, timeout_ms: number): Promise<MapAnswer | 'missing' | null> {
-    const answer = await this.#ask({ op: 'map', epoch }, timeout_ms);
+  async map(epoch: number | null, timeoutMs: number): Promise<MapAnswer | 'missing' | null> {
+    const answer = await this.#ask({ op: 'map', epoch }, timeoutMs);
     if (answer === null || !answer.ok) return null;
     if (answer.value === null) return 'missing';
     const parsed = mapAnswerSchema.safeParse(answer.value);
@@ -164,39 +164,39 @@ export class ControllerCaller {
   }
 
   /** The newest map with the changes of members that are under way, and what is set; null: no answer in time. */
-  async members(timeout_ms: number): Promise<MembersAnswer | null> {
-    const answer = await this.#ask({ op: 'members' }, timeout_ms);
+  async members(timeoutMs: number): Promise<MembersAnswer | null> {
+    const answer = await this.#ask({ op: 'members' }, timeoutMs);
     if (answer === null || !answer.ok || answer.value === null) return null;
     const { map, changes, settings } = answer.value as Partial<MembersAnswer> & Omit<MembersAnswer, 'settings'>;
     return { map, changes, settings: completedSettings(settings) };
   }
 
-  async plan(id: string | null, timeout_ms: number): Promise<PlanReport | null> {
-    const answer = await this.#ask({ op: 'plan', id, brief: false }, timeout_ms);
+  async plan(id: string | null, timeoutMs: number): Promise<PlanReport | null> {
+    const answer = await this.#ask({ op: 'plan', id, brief: false }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as PlanReport);
   }
 
   /** Of the plan that runs; null: none does, or no answer in time. For those who ask often: neither moves nor history. */
-  async planShards(timeout_ms: number): Promise<PlanShards | null> {
-    const answer = await this.#ask({ op: 'plan', id: null, brief: true }, timeout_ms);
+  async planShards(timeoutMs: number): Promise<PlanShards | null> {
+    const answer = await this.#ask({ op: 'plan', id: null, brief: true }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as { readonly plan: PlanShards | null }).plan;
   }
 
   /** Of a plan, those that follow the first `after`; `plan` null: there is none of that id. Null: no answer in time. */
-  async receipts(id: string, after: number, limit: number, timeout_ms: number): Promise<ReceiptsAnswer | null> {
-    const answer = await this.#ask({ op: 'receipts', id, after, limit }, timeout_ms);
+  async receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<ReceiptsAnswer | null> {
+    const answer = await this.#ask({ op: 'receipts', id, after, limit }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as ReceiptsAnswer);
   }
 
   /** How fast the newest plan went; null: none has moved anything yet, or nobody says so in time. */
-  async pace(timeout_ms: number): Promise<PlanPace | null> {
-    const answer = await this.#ask({ op: 'pace' }, timeout_ms);
+  async pace(timeoutMs: number): Promise<PlanPace | null> {
+    const answer = await this.#ask({ op: 'pace' }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as PlanPace | null);
   }
 
   /** For the verification of a plan; null: no answer in time. */
-  async audit(plan: string, timeout_ms: number): Promise<PlanAudit | null> {
-    const answer = await this.#ask({ op: 'audit', plan }, timeout_ms);
+  async audit(plan: string, timeoutMs: number): Promise<PlanAudit | null> {
+    const answer = await this.#ask({ op: 'audit', plan }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as PlanAudit);
   }
 
@@ -205,33 +205,33 @@ export class ControllerCaller {
     plan: string,
     first: number,
     limit: number,
-    timeout_ms: number,
+    timeoutMs: number,
   ): Promise<readonly AuditedReceipt[] | null> {
-    const answer = await this.#ask({ op: 'audited_receipts', plan, first, limit }, timeout_ms);
+    const answer = await this.#ask({ op: 'audited_receipts', plan, first, limit }, timeoutMs);
     return answer === null || !answer.ok ? null : (answer.value as readonly AuditedReceipt[]);
   }
 
   /** null: certainly not carried out. `ok: false`: unknown. */
-  async #ask(request: Request, timeout_ms: number): Promise<Answer | null> {
+  async #ask(request: Request, timeoutMs: number): Promise<Answer | null> {
     const { clock, leaders, members, rpc, self } = this.#options;
-    const deadline = clock.monotonic_ms() + timeout_ms;
+    const deadline = clock.monotonicMs() + timeoutMs;
     for (let attempt = 1; ; attempt++) {
       // A proposal is made once and waited for; a question is asked elsewhere after a while.
-      const patience_ms = request.op === 'propose' ? timeout_ms : ATTEMPT_MS;
-      const left_ms = Math.max(1, Math.min(patience_ms, deadline - clock.monotonic_ms()));
+      const patienceMs = request.op === 'propose' ? timeoutMs : ATTEMPT_MS;
+      const leftMs = Math.max(1, Math.min(patienceMs, deadline - clock.monotonicMs()));
       const to = leaders.candidate(CONTROLLER, members(), attempt);
       let answer: Answer | null = null;
       if (to === self) {
-        answer = await within(clock, this.#here(request), left_ms, LOST);
+        answer = await within(clock, this.#here(request), leftMs, LOST);
       } else if (to !== null) {
-        const called = await callJson(rpc, to, Method.Controller, request, answerSchema, left_ms);
+        const called = await callJson(rpc, to, Method.Controller, request, answerSchema, leftMs);
         answer = called.kind === 'answer' ? called.value : called.kind === 'lost' ? LOST : null;
         if (answer?.ok !== true) leaders.wrong(CONTROLLER, to);
       }
       if (answer?.ok === true) return answer;
       if (request.op === 'propose' && answer?.unknown === true) return answer;
       if (answer?.leader != null) leaders.hint(CONTROLLER, answer.leader);
-      if (clock.monotonic_ms() + PAUSE_MS >= deadline) return null;
+      if (clock.monotonicMs() + PAUSE_MS >= deadline) return null;
       await delay(clock, PAUSE_MS);
     }
   }

@@ -193,10 +193,10 @@ export class ControllerKeeper {
     this.#driver.start();
     const healthy = (node: NodeId): boolean => node === this.#options.self.id || this.#options.hello.isThere(node);
     const confirm = (): Promise<boolean> => readBarrier(replica, clock, CONFIRM_MS);
-    const downFor_ms = (node: NodeId): number | null =>
-      node === this.#options.self.id ? null : this.#options.hello.downFor_ms(node);
+    const downForMs = (node: NodeId): number | null =>
+      node === this.#options.self.id ? null : this.#options.hello.downForMs(node);
     const steady = (node: NodeId): boolean => this.#steady(node);
-    this.#members = new MemberDriver({ clock, shards, controller, event, healthy, downFor_ms, steady, confirm });
+    this.#members = new MemberDriver({ clock, shards, controller, event, healthy, downForMs, steady, confirm });
     this.#members.start();
     this.#balance = new BalanceDriver({
       clock,
@@ -208,7 +208,7 @@ export class ControllerKeeper {
       healthy,
       confirm,
       explain: (standing) => `by itself: ${balanceSentence(standing)}`,
-      now_ms: () => this.#options.stamp.next((replica.machine as ControllerStateMachine).clock_ms),
+      nowMs: () => this.#options.stamp.next((replica.machine as ControllerStateMachine).clock_ms),
     });
     this.#balance.start();
   }
@@ -216,7 +216,7 @@ export class ControllerKeeper {
   #steady(node: NodeId): boolean {
     const { hello, self } = this.#options;
     if (node !== self.id && hello.state(node) !== 'healthy') return false;
-    return hello.healthyFor_ms(node) >= STEADY_MS;
+    return hello.healthyForMs(node) >= STEADY_MS;
   }
 
   #stopDriver(): void {

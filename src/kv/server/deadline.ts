@@ -5,21 +5,21 @@
 import type { Clock } from '../../raft/index.js';
 
 export class Deadline {
-  readonly #clock: Pick<Clock, 'monotonic_ms'>;
-  readonly #at_ms: number;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #atMs: number;
 
-  constructor(clock: Pick<Clock, 'monotonic_ms'>, timeout_ms: number) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>, timeoutMs: number) {
     this.#clock = clock;
-    this.#at_ms = clock.monotonic_ms() + timeout_ms;
+    this.#atMs = clock.monotonicMs() + timeoutMs;
   }
 
   /** Never below zero. */
-  get left_ms(): number {
-    return Math.max(0, this.#at_ms - this.#clock.monotonic_ms());
+  get leftMs(): number {
+    return Math.max(0, this.#atMs - this.#clock.monotonicMs());
   }
 
   /** Nothing that takes `needed_ms` would be ready in time. */
-  isOver(needed_ms = 0): boolean {
-    return this.left_ms <= needed_ms;
+  isOver(neededMs = 0): boolean {
+    return this.leftMs <= neededMs;
   }
 }

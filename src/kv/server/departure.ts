@@ -67,8 +67,8 @@ export class Departure {
 
   async #part(): Promise<void> {
     const { clock, underWay, left } = this.#options;
-    const end_ms = clock.monotonic_ms() + FAREWELL_MS;
-    while (underWay() > 0 && clock.monotonic_ms() < end_ms) await delay(clock, POLL_MS);
+    const endMs = clock.monotonicMs() + FAREWELL_MS;
+    while (underWay() > 0 && clock.monotonicMs() < endMs) await delay(clock, POLL_MS);
     this.#parted = true;
     left();
   }
@@ -118,9 +118,9 @@ export function untilDeparted({ kv, admin }: Services, departure: Departure): Se
       plan: guard(admin.plan.bind(admin)),
       receipts: guard(admin.receipts.bind(admin)),
       addNode: guard(admin.addNode.bind(admin)),
-      removeNode: (id, timeout_ms) => {
+      removeNode: (id, timeoutMs) => {
         const error = departure.saysOf(id);
-        return error === null ? removeNode(id, timeout_ms) : Promise.resolve({ ok: false, error });
+        return error === null ? removeNode(id, timeoutMs) : Promise.resolve({ ok: false, error });
       },
       changeMembers: guard(admin.changeMembers.bind(admin)),
       members: guard(admin.members.bind(admin)),

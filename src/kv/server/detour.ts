@@ -34,7 +34,7 @@ const answerSchema = z.discriminatedUnion('kind', [
 ]);
 
 export interface DetourOptions {
-  readonly host: Pick<ReplicaHost, 'unread_ms'>;
+  readonly host: Pick<ReplicaHost, 'unreadMs'>;
   readonly rpc: Rpc;
   readonly hello: Pick<HelloService, 'waysTo'>;
   readonly failed: (error: unknown) => void;
@@ -49,10 +49,10 @@ export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
     const { value } = called;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
   };
-  rpc.detourBy((to, method, body, timeout_ms) => {
+  rpc.detourBy((to, method, body, timeoutMs) => {
     if (NOT_PASSED_ON.includes(method)) return null;
     const ways = hello.waysTo(to);
-    return ways.length === 0 ? null : passOn(ways[turn++ % ways.length]!, { to, method, body, timeout_ms });
+    return ways.length === 0 ? null : passOn(ways[turn++ % ways.length]!, { to, method, body, timeout_ms: timeoutMs });
   });
   handleJson(
     rpc,
@@ -60,8 +60,8 @@ export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
     requestSchema,
     // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
     // this: two nodes might each take the other for the way.
-    async ({ to, method, body, timeout_ms }) =>
-      host.unread_ms() > OVERSLEPT_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeout_ms),
+    async ({ to, method, body, timeout_ms: timeoutMs }) =>
+      host.unreadMs() > OVERSLEPT_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
     failed,
   );
 }

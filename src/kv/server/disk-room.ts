@@ -22,7 +22,7 @@ const LOOK_EVERY_MS = 50;
 export class DiskRoom {
   readonly #options: DiskRoomOptions;
   #nearlyFull = false;
-  #looked_ms = Number.NEGATIVE_INFINITY;
+  #lookedMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: DiskRoomOptions) {
     this.#options = options;
@@ -35,9 +35,9 @@ export class DiskRoom {
 
   #own(): boolean {
     const { clock, nearlyFull } = this.#options;
-    const now_ms = clock.monotonic_ms();
-    if (now_ms - this.#looked_ms >= LOOK_EVERY_MS) {
-      this.#looked_ms = now_ms;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - this.#lookedMs >= LOOK_EVERY_MS) {
+      this.#lookedMs = nowMs;
       this.#nearlyFull = nearlyFull();
     }
     return this.#nearlyFull;

@@ -68,10 +68,10 @@ export function decodeGetRequest(bytes: Buffer): GetForward | null {
   };
 }
 
-export function encodeResultReply(clock_ms: number, result: Uint8Array): Buffer {
+export function encodeResultReply(clockMs: number, result: Uint8Array): Buffer {
   const bytes = Buffer.allocUnsafe(9 + result.length);
   bytes[0] = 0;
-  bytes.writeDoubleLE(clock_ms, 1);
+  bytes.writeDoubleLE(clockMs, 1);
   bytes.set(result, 9);
   return bytes;
 }

@@ -57,7 +57,7 @@ export class ForwardService {
     this.taken++;
     const { host } = this.#options;
     // Where all nodes stood still this one leads as before, but results that repetitions need are forgotten with the next stamp.
-    if (host.unread_ms() > OVERSLEPT_MS) return reply(encodeRefusal('not_leader', null));
+    if (host.unreadMs() > OVERSLEPT_MS) return reply(encodeRefusal('not_leader', null));
     const replica = host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
     if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
@@ -90,9 +90,9 @@ export class ForwardService {
     this.taken++;
     const replica = this.#options.host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
-    const { maxStaleness_ms } = request;
-    if (maxStaleness_ms !== null) {
-      if (replica.staleness_ms() <= maxStaleness_ms) {
+    const { maxStaleness_ms: maxStalenessMs } = request;
+    if (maxStalenessMs !== null) {
+      if (replica.stalenessMs() <= maxStalenessMs) {
         const found = onStateNow(replica, () => this.#lookUp(replica, request));
         return reply(found ?? encodeRefusal('not_here', null));
       }

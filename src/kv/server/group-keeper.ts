@@ -27,7 +27,7 @@ export interface GroupKeeperOptions {
   readonly host: Pick<ReplicaHost, 'knows' | 'is' | 'create' | 'join' | 'remove'>;
   readonly maps: MapKeeper;
   /** The newest map, from the controller; null: it did not answer. */
-  readonly newestMap: (timeout_ms: number) => Promise<MapAnswer | null>;
+  readonly newestMap: (timeoutMs: number) => Promise<MapAnswer | null>;
   readonly failed: (error: unknown) => void;
 }
 

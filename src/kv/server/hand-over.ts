@@ -8,7 +8,7 @@ import { delay } from './waiting.js';
 const POLL_MS = 10;
 
 /**
- * Resolves when others lead all that this node hosts, and the writes that it took as a leader are answered; or after `limit_ms`:
+ * Resolves when others lead all that this node hosts, and the writes that it took as a leader are answered; or after `limitMs`:
  * where nobody can take over, the node stops all the same.
  */
 export async function handOver(
@@ -16,13 +16,13 @@ export async function handOver(
   clock: Clock,
   self: NodeId,
   healthy: (node: NodeId) => boolean,
-  limit_ms: number,
+  limitMs: number,
 ): Promise<void> {
-  const deadline_ms = clock.monotonic_ms() + limit_ms;
+  const deadlineMs = clock.monotonicMs() + limitMs;
   for (;;) {
     const leading = host.groups().filter((group) => host.get(group)?.isLeader === true);
     const owing = host.groups().some((group) => owes(host.get(group)));
-    if ((leading.length === 0 && !owing) || clock.monotonic_ms() >= deadline_ms) return;
+    if ((leading.length === 0 && !owing) || clock.monotonicMs() >= deadlineMs) return;
     for (const group of leading) {
       const replica = host.get(group)!;
       const heir = heirOf(replica, (node) => node !== self && healthy(node));

@@ -68,11 +68,11 @@ export type NodeState = 'healthy' | 'suspect' | 'down';
 
 interface Heard {
   readonly hello: Hello;
-  readonly heard_ms: number;
+  readonly heardMs: number;
   /** Since when the node has been in its present state, on this node's wall clock. */
-  readonly healthySince_ms: number;
+  readonly healthySinceMs: number;
   /** The same, on the monotonic clock. */
-  readonly healthyFrom_ms: number;
+  readonly healthyFromMs: number;
 }
 
 export interface HelloOptions {
@@ -91,23 +91,23 @@ export class HelloService {
   readonly #options: HelloOptions;
   readonly #heard = new Map<NodeId, Heard>();
   /** When each has answered last, on the monotonic clock. */
-  readonly #answered_ms = new Map<NodeId, number>();
+  readonly #answeredMs = new Map<NodeId, number>();
   /** Questions under way. */
   readonly #asked = new Map<NodeId, number>();
-  readonly #started_ms: number;
+  readonly #startedMs: number;
   /** On the monotonic clock. */
-  readonly #begun_ms: number;
-  #watched_ms: number;
+  readonly #begunMs: number;
+  #watchedMs: number;
   /** How long the nodes that are down have been so while this one watched. */
-  #down_ms = new Map<NodeId, number>();
+  #downMs = new Map<NodeId, number>();
   #timer: Timer | null = null;
   #closed = false;
 
   constructor(options: HelloOptions) {
     this.#options = options;
-    this.#started_ms = options.clock.wall_ms();
-    this.#begun_ms = options.clock.monotonic_ms();
-    this.#watched_ms = this.#begun_ms;
+    this.#startedMs = options.clock.wallMs();
+    this.#begunMs = options.clock.monotonicMs();
+    this.#watchedMs = this.#begunMs;
     handleJson(
       options.rpc,
       Method.Hello,
@@ -130,47 +130,45 @@ export class HelloService {
   }
 
   #watch(): void {
-    const now_ms = this.#options.clock.monotonic_ms();
-    const passed_ms = Math.min(now_ms - this.#watched_ms, WATCHED_MAX_MS);
-    this.#watched_ms = now_ms;
+    const nowMs = this.#options.clock.monotonicMs();
+    const passedMs = Math.min(nowMs - this.#watchedMs, WATCHED_MAX_MS);
+    this.#watchedMs = nowMs;
     const down = this.#options.peers().filter((peer) => this.state(peer) === 'down');
-    const before = this.#down_ms;
-    this.#down_ms = new Map(down.map((peer) => [peer, before.has(peer) ? before.get(peer)! + passed_ms : 0]));
+    const before = this.#downMs;
+    this.#downMs = new Map(down.map((peer) => [peer, before.has(peer) ? before.get(peer)! + passedMs : 0]));
   }
 
   sayTo(peer: NodeId): void {
     const { clock, rpc, failed } = this.#options;
-    const asked_ms = clock.monotonic_ms();
+    const askedMs = clock.monotonicMs();
     this.#asked.set(peer, (this.#asked.get(peer) ?? 0) + 1);
     callJson(rpc, peer, Method.Hello, this.#own(), helloSchema, EVERY_MS).then((called) => {
       this.#asked.set(peer, this.#asked.get(peer)! - 1);
       if (called.kind !== 'answer') return;
-      this.#answered_ms.set(peer, clock.monotonic_ms());
-      this.#take(peer, called.value, clock.monotonic_ms() - asked_ms);
+      this.#answeredMs.set(peer, clock.monotonicMs());
+      this.#take(peer, called.value, clock.monotonicMs() - askedMs);
     }, failed);
   }
 
   #own(): Hello {
-    return { ...this.#options.own(), reaches: [...this.#answered_ms.keys()].filter((node) => this.#reaches(node)) };
+    return { ...this.#options.own(), reaches: [...this.#answeredMs.keys()].filter((node) => this.#reaches(node)) };
   }
 
   /** `roundTrip_ms` null: it was not asked for, so nothing tells how long it was under way. */
-  #take(from: NodeId, hello: Hello, roundTrip_ms: number | null): void {
+  #take(from: NodeId, hello: Hello, roundTripMs: number | null): void {
     if (this.#closed || hello.node.id !== from) return;
     // A stranger's clock and word count for nothing.
     if (!this.#options.peers().includes(from)) return this.#options.stranger(hello);
     const { clock, clusterClock, heard } = this.#options;
     const before = this.#heard.get(from);
     const was = this.state(from);
-    const heard_ms = clock.monotonic_ms();
-    const { healthySince_ms, healthyFrom_ms } =
-      before !== undefined && was === 'healthy'
-        ? before
-        : { healthySince_ms: clock.wall_ms(), healthyFrom_ms: heard_ms };
-    this.#heard.set(from, { hello, heard_ms, healthySince_ms, healthyFrom_ms });
+    const heardMs = clock.monotonicMs();
+    const { healthySinceMs, healthyFromMs } =
+      before !== undefined && was === 'healthy' ? before : { healthySinceMs: clock.wallMs(), healthyFromMs: heardMs };
+    this.#heard.set(from, { hello, heardMs, healthySinceMs, healthyFromMs });
     // Not left to the next round: this process may stand still before it, for so long that they seem down again.
-    for (const node of this.#down_ms.keys()) if (this.state(node) !== 'down') this.#down_ms.delete(node);
-    if (roundTrip_ms !== null) clusterClock.heard(from, hello.wall_ms, roundTrip_ms);
+    for (const node of this.#downMs.keys()) if (this.state(node) !== 'down') this.#downMs.delete(node);
+    if (roundTripMs !== null) clusterClock.heard(from, hello.wall_ms, roundTripMs);
     // It is back, or we are: its time is asked for at once, for a leader may wait for it. Not while a question is under way:
     // two nodes whose answers take too long to count would have each other ask for ever.
     else if (!clusterClock.knows(from) && (this.#asked.get(from) ?? 0) === 0) this.sayTo(from);
@@ -184,15 +182,15 @@ export class HelloService {
   state(node: NodeId): NodeState {
     const heard = this.#heard.get(node);
     // A node that has just started has heard nobody, and cannot call anybody down yet.
-    const age = this.#options.clock.monotonic_ms() - (heard?.heard_ms ?? this.#begun_ms);
+    const age = this.#options.clock.monotonicMs() - (heard?.heardMs ?? this.#begunMs);
     if (heard !== undefined && age < SUSPECT_AFTER_MS) return 'healthy';
     return age < DOWN_AFTER_MS || this.waysTo(node).length > 0 ? 'suspect' : 'down';
   }
 
   /** In both directions: a line may be broken in one. */
   #reaches(node: NodeId): boolean {
-    const answered_ms = this.#answered_ms.get(node) ?? Number.NEGATIVE_INFINITY;
-    return this.#options.clock.monotonic_ms() - answered_ms < SUSPECT_AFTER_MS;
+    const answeredMs = this.#answeredMs.get(node) ?? Number.NEGATIVE_INFINITY;
+    return this.#options.clock.monotonicMs() - answeredMs < SUSPECT_AFTER_MS;
   }
 
   /** Who reaches a node that this one does not. None: it does, or nobody does. */
@@ -205,8 +203,8 @@ export class HelloService {
    * How long the node has been down, as far as this one has watched it; null: it is not. Less than the time since it was last
    * heard: a process that slept for an hour has not seen anybody down for an hour.
    */
-  downFor_ms(node: NodeId): number | null {
-    return this.state(node) === 'down' ? (this.#down_ms.get(node) ?? 0) : null;
+  downForMs(node: NodeId): number | null {
+    return this.state(node) === 'down' ? (this.#downMs.get(node) ?? 0) : null;
   }
 
   /** Healthy, or out of reach for this node only. */
@@ -225,17 +223,17 @@ export class HelloService {
   }
 
   /** How long a node that is healthy has been so, as seen from here; of this node itself: how long it runs. A clock may be set meanwhile. */
-  healthyFor_ms(node: NodeId): number {
-    return this.#options.clock.monotonic_ms() - (this.#heard.get(node)?.healthyFrom_ms ?? this.#begun_ms);
+  healthyForMs(node: NodeId): number {
+    return this.#options.clock.monotonicMs() - (this.#heard.get(node)?.healthyFromMs ?? this.#begunMs);
   }
 
   /** Milliseconds since 1970: since when the node has been in its state, as seen from here. */
-  since_ms(node: NodeId): number {
+  sinceMs(node: NodeId): number {
     const heard = this.#heard.get(node);
-    if (heard === undefined) return this.#started_ms;
-    if (this.state(node) === 'healthy') return heard.healthySince_ms;
-    const age = this.#options.clock.monotonic_ms() - heard.heard_ms;
-    return this.#options.clock.wall_ms() - age;
+    if (heard === undefined) return this.#startedMs;
+    if (this.state(node) === 'healthy') return heard.healthySinceMs;
+    const age = this.#options.clock.monotonicMs() - heard.heardMs;
+    return this.#options.clock.wallMs() - age;
   }
 
   close(): void {

@@ -31,9 +31,9 @@ export async function callJson<T>(
   method: Method,
   request: unknown,
   answer: z.ZodType<T>,
-  timeout_ms: number,
+  timeoutMs: number,
 ): Promise<Called<T>> {
-  const result: CallResult = await rpc.ask(to, method, pack(request), timeout_ms);
+  const result: CallResult = await rpc.ask(to, method, pack(request), timeoutMs);
   if (result.kind !== 'reply') return result;
   const parsed = answer.safeParse(unpack(result.body));
   return parsed.success ? { kind: 'answer', value: parsed.data } : { kind: 'lost' };

@@ -18,7 +18,7 @@ const ASK_OTHERS_EVERY = 5;
 
 export interface LeaderSearchOptions {
   readonly self: NodeId;
-  readonly clock: Pick<Clock, 'monotonic_ms'>;
+  readonly clock: Pick<Clock, 'monotonicMs'>;
   readonly leaders: Leaders;
   readonly maps: Pick<MapKeeper, 'replicasOf'>;
 }
@@ -27,14 +27,14 @@ export interface LeaderSearchOptions {
 export type Named = 'nobody' | 'believed' | 'doubted';
 
 interface Search {
-  asked_ms: number;
+  askedMs: number;
   /** How many members have been asked in turn. Not each write's own turn: where many come, it is mostly the first try of one that asks. */
   turns: number;
   /** Whom to ask next. */
   named: NodeId | null;
   /** The latest write went to whom the one before was told of: two members may name each other for ever. */
   followed: boolean;
-  readonly denied_ms: Map<NodeId, number>;
+  readonly deniedMs: Map<NodeId, number>;
 }
 
 export class LeaderSearch {
@@ -101,11 +101,11 @@ export class LeaderSearch {
   #ask(shard: GroupId, members: readonly NodeId[]): NodeId | null {
     if (members.length === 0) return null;
     const search = this.#of(shard);
-    const now_ms = this.#options.clock.monotonic_ms();
+    const nowMs = this.#options.clock.monotonicMs();
     const { named } = search;
     const follows = named !== null && !search.followed;
-    if (!follows && now_ms - search.asked_ms < SEARCH_MS) return null;
-    search.asked_ms = now_ms;
+    if (!follows && nowMs - search.askedMs < SEARCH_MS) return null;
+    search.askedMs = nowMs;
     search.followed = follows;
     search.named = null;
     return named ?? members[search.turns++ % members.length]!;
@@ -113,14 +113,14 @@ export class LeaderSearch {
 
   /** `node` says that it does not lead the shard, or is not reached from here. */
   #denied(shard: GroupId, node: NodeId): void {
-    this.#of(shard).denied_ms.set(node, this.#options.clock.monotonic_ms());
+    this.#of(shard).deniedMs.set(node, this.#options.clock.monotonicMs());
   }
 
   /** Somebody else says that `node` leads the shard. False: it is to be asked first. */
   #believes(shard: GroupId, node: NodeId): boolean {
     const search = this.#of(shard);
-    const denied_ms = search.denied_ms.get(node) ?? Number.NEGATIVE_INFINITY;
-    if (this.#options.clock.monotonic_ms() - denied_ms >= DENIED_MS) return true;
+    const deniedMs = search.deniedMs.get(node) ?? Number.NEGATIVE_INFINITY;
+    if (this.#options.clock.monotonicMs() - deniedMs >= DENIED_MS) return true;
     search.named = node;
     return false;
   }
@@ -128,7 +128,7 @@ export class LeaderSearch {
   #of(shard: GroupId): Search {
     let search = this.#searches.get(shard);
     if (search === undefined) {
-      search = { asked_ms: Number.NEGATIVE_INFINITY, turns: 0, named: null, followed: false, denied_ms: new Map() };
+      search = { askedMs: Number.NEGATIVE_INFINITY, turns: 0, named: null, followed: false, deniedMs: new Map() };
       this.#searches.set(shard, search);
     }
     return search;

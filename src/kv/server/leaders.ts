@@ -20,7 +20,7 @@ export interface LeadersOptions {
 
 interface Word {
   readonly node: NodeId;
-  readonly at_ms: number;
+  readonly atMs: number;
 }
 
 export class Leaders {
@@ -34,7 +34,7 @@ export class Leaders {
   /** Somebody said so, or `node` has just answered as a leader does. */
   hint(group: GroupId, node: NodeId): void {
     // Else an old word would count again as soon as the replica here has lost its leader.
-    if (this.#heard(group) === null) this.#words.set(group, { node, at_ms: this.#options.clock.monotonic_ms() });
+    if (this.#heard(group) === null) this.#words.set(group, { node, atMs: this.#options.clock.monotonicMs() });
   }
 
   /** `node` turned out not to lead. */
@@ -51,7 +51,7 @@ export class Leaders {
     const { clock, silent } = this.#options;
     const word = this.#words.get(group);
     // A leader that has fallen silent has a successor, of which only those hear who are asked.
-    if (word === undefined || (silent(word.node) && clock.monotonic_ms() - word.at_ms >= WORD_MS)) return null;
+    if (word === undefined || (silent(word.node) && clock.monotonicMs() - word.atMs >= WORD_MS)) return null;
     return word.node;
   }
 
@@ -67,7 +67,7 @@ export class Leaders {
     if (replica === undefined) return null;
     if (replica.isLeader) return this.#options.self;
     // One that is no member any more is told of no other leader.
-    return replica.leaderAge_ms() <= STALE_MS ? replica.leaderNode : null;
+    return replica.leaderAgeMs() <= STALE_MS ? replica.leaderNode : null;
   }
 
   /**
@@ -76,7 +76,7 @@ export class Leaders {
    */
   mayConfirm(replica: Replica): boolean {
     const { leaderNode } = replica;
-    return leaderNode === null ? replica.leaderAge_ms() <= STALE_MS : !this.#options.cutOff(leaderNode);
+    return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.cutOff(leaderNode);
   }
 
   /** Those of whom something has been heard lately; all where that is nobody. What is sent to others may be lost without a word. */

@@ -91,7 +91,7 @@ const pageSchema: z.ZodType<ListPage | null> = z
 /** One try of every shard that is still missing. */
 interface Round {
   readonly attempt: number;
-  readonly patience_ms: number;
+  readonly patienceMs: number;
   readonly deadline: number;
 }
 
@@ -123,17 +123,17 @@ export class ListService {
 
   async #list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
     const { clock } = this.#options;
-    const deadline = clock.monotonic_ms() + context.timeout_ms;
+    const deadline = clock.monotonicMs() + context.timeoutMs;
     const coverage = new ListCoverage();
     let late = 0;
     for (let attempt = 1; ; attempt++) {
-      const asked_ms = clock.monotonic_ms();
+      const askedMs = clock.monotonicMs();
       // Twice as much after every two that took all their time: by then more than one replica has had its turn.
-      const patience_ms = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(late / 2));
-      const silent = await this.#ask(request, coverage, { attempt, patience_ms, deadline });
-      if (tookAll(clock.monotonic_ms() - asked_ms, patience_ms)) late++;
+      const patienceMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(late / 2));
+      const silent = await this.#ask(request, coverage, { attempt, patienceMs, deadline });
+      if (tookAll(clock.monotonicMs() - askedMs, patienceMs)) late++;
       if (coverage.complete) return this.#merged(coverage, request);
-      if (clock.monotonic_ms() + RETRY_MS >= deadline) {
+      if (clock.monotonicMs() + RETRY_MS >= deadline) {
         return { kind: 'failed', error: this.#error(coverage, silent, context) };
       }
       await delay(clock, RETRY_MS);
@@ -143,9 +143,9 @@ export class ListService {
   /** Asks every shard that owns slots which are still missing. Returns those that gave no page. */
   async #ask(request: ListRangeRequest, coverage: ListCoverage, round: Round): Promise<readonly GroupId[]> {
     const { map } = this.#options.maps;
-    if (map === null || round.deadline <= this.#options.clock.monotonic_ms()) return [];
+    if (map === null || round.deadline <= this.#options.clock.monotonicMs()) return [];
     const { start, end, limit, keysOnly, consistency } = request;
-    const maxStaleness_ms =
+    const maxStalenessMs =
       consistency === 'stale' ? Math.min(request.maxStaleness_ms ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
     const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / map.shards.length));
     const range: ListRequest = {
@@ -162,7 +162,7 @@ export class ListService {
     );
     await Promise.all(
       asked.map(async ({ id }) => {
-        const page = await this.#pageOf({ shard: id, request: range, maxStaleness_ms }, round);
+        const page = await this.#pageOf({ shard: id, request: range, maxStaleness_ms: maxStalenessMs }, round);
         if (page === null) silent.push(id);
         else coverage.add(page);
       }),
@@ -172,9 +172,9 @@ export class ListService {
 
   async #pageOf(asked: Omit<ShardList, 'timeout_ms'>, round: Round): Promise<ListPage | null> {
     const { clock, host, rpc, maps, leaders, self, failed } = this.#options;
-    const { attempt, patience_ms, deadline } = round;
+    const { attempt, patienceMs, deadline } = round;
     const list = (): ShardList => {
-      return { ...asked, timeout_ms: Math.max(1, Math.min(patience_ms, deadline - clock.monotonic_ms())) };
+      return { ...asked, timeout_ms: Math.max(1, Math.min(patienceMs, deadline - clock.monotonicMs())) };
     };
     const { shard } = asked;
     const replica = host.get(shard);
@@ -186,7 +186,7 @@ export class ListService {
         failed(error);
         return null;
       });
-      if (page !== null || clock.monotonic_ms() >= deadline) return page;
+      if (page !== null || clock.monotonicMs() >= deadline) return page;
     }
     const others = maps.replicasOf(shard).filter((node) => node !== self);
     const leader = leaders.known(shard);
@@ -202,17 +202,17 @@ export class ListService {
   async #listHere(list: ShardList): Promise<ListPage | null> {
     const replica = this.#options.host.get(list.shard);
     if (replica === undefined || replica.damage !== null) return null;
-    const stale_ms = list.maxStaleness_ms;
-    if (stale_ms === null || replica.staleness_ms() > stale_ms) {
+    const staleMs = list.maxStaleness_ms;
+    if (staleMs === null || replica.stalenessMs() > staleMs) {
       // A leader that no quorum has confirmed so lately asks it.
-      if (stale_ms !== null && !replica.isLeader) return null;
+      if (staleMs !== null && !replica.isLeader) return null;
       if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
     }
     return onState(this.#options.host, replica, async (machine: KvStateMachine) => {
       await replica.settled();
       // The other half of the time is for reading: who has had no turn by then had better ask elsewhere.
       return this.#reads.take(list.timeout_ms / 2, async (waited) => {
-        const tooOld = waited && stale_ms !== null && !replica.isLeader && replica.staleness_ms() > stale_ms;
+        const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
         return tooOld ? null : machine.listPage(list.request);
       });
     });
@@ -221,14 +221,14 @@ export class ListService {
   #merged(coverage: ListCoverage, { limit, consistency }: ListRangeRequest): ListOutcome {
     const { items, next } = coverage.merge(limit, PAGE_BYTES);
     const { clusterClock } = this.#options;
-    const now = clusterClock.now_ms();
+    const now = clusterClock.nowMs();
     // A shard that can commit nothing, for want of space, say, still has keys whose time is over.
     const isThere = consistency === 'stale' ? () => true : (item: ListItem) => !clusterClock.isOverdue(item.expires_ms);
     return {
       kind: 'page',
       items: items.filter(isThere).map((item) => ({
         ...item,
-        expiresIn_ms: item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - now)),
+        expiresInMs: item.expires_ms === 0 ? null : Math.max(1, Math.ceil(item.expires_ms - now)),
       })),
       next,
     };
@@ -244,7 +244,7 @@ export class ListService {
       const count = countSlots(coverage.missing);
       return {
         code: 'slot_moving',
-        detail: `${count} slots were on the move for all of ${context.timeout_ms} ms`,
+        detail: `${count} slots were on the move for all of ${context.timeoutMs} ms`,
         epoch,
       };
     }
@@ -255,6 +255,6 @@ export class ListService {
     const names = named.map(shardName).join(', ');
     return headless.length > 0
       ? { code: 'no_leader', detail: `no leader for ${names}`, shard, epoch }
-      : { code: 'unavailable', detail: `${names} did not answer within ${context.timeout_ms} ms`, shard, epoch };
+      : { code: 'unavailable', detail: `${names} did not answer within ${context.timeoutMs} ms`, shard, epoch };
   }
 }

@@ -62,9 +62,9 @@ export class LoadMeter implements RequestCounter {
   readonly #reads = new Float64Array(SLOT_COUNT);
   readonly #writes = new Float64Array(SLOT_COUNT);
   readonly #keys = new SpaceSaving(KEYS_COUNTED);
-  readonly #begun_ms: number;
+  readonly #begunMs: number;
   /** When a request counted for one. */
-  #landmark_ms: number;
+  #landmarkMs: number;
   #weight = 1;
   /** Requests until the next key is counted. */
   #left = 1;
@@ -73,8 +73,8 @@ export class LoadMeter implements RequestCounter {
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
     this.#random = random;
-    this.#begun_ms = clock.monotonic_ms();
-    this.#landmark_ms = this.#begun_ms;
+    this.#begunMs = clock.monotonicMs();
+    this.#landmarkMs = this.#begunMs;
     this.#timer = clock.after(BEAT_MS, () => this.#beat());
   }
 
@@ -107,7 +107,7 @@ export class LoadMeter implements RequestCounter {
   }
 
   #weightNow(): number {
-    return 2 ** ((this.#clock.monotonic_ms() - this.#landmark_ms) / 1_000 / HALF_LIFE_S);
+    return 2 ** ((this.#clock.monotonicMs() - this.#landmarkMs) / 1_000 / HALF_LIFE_S);
   }
 
   #rescale(): void {
@@ -117,7 +117,7 @@ export class LoadMeter implements RequestCounter {
       this.#writes[slot]! *= factor;
     }
     this.#keys.scale(factor);
-    this.#landmark_ms = this.#clock.monotonic_ms();
+    this.#landmarkMs = this.#clock.monotonicMs();
     this.#weight = 1;
   }
 
@@ -127,14 +127,14 @@ export class LoadMeter implements RequestCounter {
    * Seconds of a steady load that the counts are worth; of their squares with half the half-life. A meter that has just
    * begun is worth no more than it has seen, so that it does not show too little for minutes.
    */
-  #window_s(halfLife_s: number): number {
-    const age_s = Math.max(BEAT_MS, this.#clock.monotonic_ms() - this.#begun_ms) / 1_000;
-    return (halfLife_s / Math.LN2) * (1 - 2 ** (-age_s / halfLife_s));
+  #windowSeconds(halfLifeSeconds: number): number {
+    const ageSeconds = Math.max(BEAT_MS, this.#clock.monotonicMs() - this.#begunMs) / 1_000;
+    return (halfLifeSeconds / Math.LN2) * (1 - 2 ** (-ageSeconds / halfLifeSeconds));
   }
 
   /** What a count has to be multiplied with to be requests a second. */
   #scale(): number {
-    return 1 / this.#weightNow() / this.#window_s(HALF_LIFE_S);
+    return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
   }
 
   /** Slots that have any load, ascending. */
@@ -177,7 +177,7 @@ export class LoadMeter implements RequestCounter {
   }
 
   #deviation(rate: number): number {
-    return Math.sqrt((SAMPLE - 1) * rate * this.#window_s(HALF_LIFE_S / 2)) / this.#window_s(HALF_LIFE_S);
+    return Math.sqrt((SAMPLE - 1) * rate * this.#windowSeconds(HALF_LIFE_S / 2)) / this.#windowSeconds(HALF_LIFE_S);
   }
 
   close(): void {

@@ -77,19 +77,19 @@ export class LoadService implements LoadPort {
     });
   }
 
-  async measure(map: ShardMap, timeout_ms: number): Promise<Measured> {
-    const { reads, writes, bytes, silentShards } = await this.gather(map, { sizes: true }, timeout_ms);
+  async measure(map: ShardMap, timeoutMs: number): Promise<Measured> {
+    const { reads, writes, bytes, silentShards } = await this.gather(map, { sizes: true }, timeoutMs);
     return { load: reads.map((rate, slot) => rate + writes[slot]!), bytes, silent: silentShards };
   }
 
   /** Waits for nobody longer than `timeout_ms`. */
-  async gather(map: ShardMap, wanted: { readonly sizes: boolean }, timeout_ms: number): Promise<ClusterLoad> {
+  async gather(map: ShardMap, wanted: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
     const { self, rpc, down } = this.#options;
     const answers = new Map<NodeId, LoadAnswer>();
     const ask = async (node: NodeId): Promise<void> => {
       if (node === self) answers.set(node, this.#own(wanted.sizes));
       else if (!down(node)) {
-        const called = await callJson(rpc, node, Method.Load, { sizes: wanted.sizes }, loadAnswerSchema, timeout_ms);
+        const called = await callJson(rpc, node, Method.Load, { sizes: wanted.sizes }, loadAnswerSchema, timeoutMs);
         if (called.kind === 'answer') answers.set(node, called.value);
       }
     };

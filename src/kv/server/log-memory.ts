@@ -13,38 +13,38 @@ const LITTLE_BYTES = 8 * 1024 * 1024;
 
 export interface ProcessLimits {
   /** Where V8 ends the process. */
-  readonly heap_bytes: number;
+  readonly heapBytes: number;
   /** Where the kernel does. */
-  readonly memory_bytes: number;
+  readonly memoryBytes: number;
 }
 
 export class LogMemory {
-  readonly #wanted_bytes: number;
+  readonly #wantedBytes: number;
   readonly #limits: ProcessLimits;
   /** The runtime's `snapshotLogBytes`, at any time. */
-  group_bytes: number;
+  groupBytes: number;
 
-  constructor(wanted_bytes: number, limits: ProcessLimits) {
-    this.group_bytes = this.#wanted_bytes = wanted_bytes;
+  constructor(wantedBytes: number, limits: ProcessLimits) {
+    this.groupBytes = this.#wantedBytes = wantedBytes;
     this.#limits = limits;
   }
 
   /** The runtime's `catchUpLogBytes`. */
-  get catchUp_bytes(): number {
-    return Math.min(8 * this.#wanted_bytes, Math.floor(this.#limits.heap_bytes / 8));
+  get catchUpBytes(): number {
+    return Math.min(8 * this.#wantedBytes, Math.floor(this.#limits.heapBytes / 8));
   }
 
   /** Every now and then. `buffers_bytes`: what the process has outside of V8's heap, mostly the data of entries. */
-  look(host: Pick<ReplicaHost, 'groups' | 'get'>, buffers_bytes: number): void {
-    const { heap_bytes, memory_bytes } = this.#limits;
+  look(host: Pick<ReplicaHost, 'groups' | 'get'>, buffersBytes: number): void {
+    const { heapBytes, memoryBytes } = this.#limits;
     const groups = host.groups();
     let entries = 0;
     for (const group of groups) {
       const status = host.get(group)?.status();
       if (status !== undefined) entries += status.lastIndex - status.firstIndex + 1;
     }
-    const isMuch = 4 * entries * ENTRY_HEAP_BYTES > heap_bytes || 4 * buffers_bytes > memory_bytes;
-    const share_bytes = Math.min(LITTLE_BYTES, Math.floor(heap_bytes / 16 / Math.max(1, groups.length)));
-    this.group_bytes = isMuch ? Math.min(this.#wanted_bytes, share_bytes) : this.#wanted_bytes;
+    const isMuch = 4 * entries * ENTRY_HEAP_BYTES > heapBytes || 4 * buffersBytes > memoryBytes;
+    const shareBytes = Math.min(LITTLE_BYTES, Math.floor(heapBytes / 16 / Math.max(1, groups.length)));
+    this.groupBytes = isMuch ? Math.min(this.#wantedBytes, shareBytes) : this.#wantedBytes;
   }
 }

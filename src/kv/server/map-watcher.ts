@@ -30,7 +30,7 @@ export class MapWatcher {
   #taking = false;
   #heard = 0;
   #fetching = false;
-  #asked_ms = Number.NEGATIVE_INFINITY;
+  #askedMs = Number.NEGATIVE_INFINITY;
   #timer: Timer;
   #closed = false;
 
@@ -89,10 +89,10 @@ export class MapWatcher {
     try {
       for (let before = -1; before < maps.epoch; ) {
         before = maps.epoch;
-        const rest_ms = this.#asked_ms + REST_MS * (maps.map?.nodes.length ?? 0) - clock.monotonic_ms();
-        if (rest_ms > 0) await delay(clock, rest_ms);
+        const restMs = this.#askedMs + REST_MS * (maps.map?.nodes.length ?? 0) - clock.monotonicMs();
+        if (restMs > 0) await delay(clock, restMs);
         if (this.#closed) return;
-        this.#asked_ms = clock.monotonic_ms();
+        this.#askedMs = clock.monotonicMs();
         const answer = await controller.map(null, POLL_MS);
         if (answer === null || answer === 'missing' || this.#closed) return;
         maps.offer(answer.map, answer.retired);

@@ -68,11 +68,11 @@ export class MembersAdmin {
 
   // ------------------------------------------------------------------------------------------------------------- nodes
 
-  async addNode(peer: string, timeout_ms: number): Promise<Answer<NodeView>> {
+  async addNode(peer: string, timeoutMs: number): Promise<Answer<NodeView>> {
     const { clock, transport, maps, book, joiner } = this.#options;
-    const deadline = new Deadline(clock, timeout_ms);
+    const deadline = new Deadline(clock, timeoutMs);
     if (maps.map === null) return NO_MAP;
-    const found = await within(clock, transport.discover(peer), Math.max(1, deadline.left_ms), null);
+    const found = await within(clock, transport.discover(peer), Math.max(1, deadline.leftMs), null);
     if (found === null) {
       return fail('unavailable', `no node answers at ${peer}, or none that may join (with join and an empty data_dir)`);
     }
@@ -111,9 +111,9 @@ export class MembersAdmin {
     return node === undefined ? null : nodeView(node, maps.map!, hello, self);
   }
 
-  async removeNode(id: NodeId, timeout_ms: number): Promise<Answer<NodeView>> {
+  async removeNode(id: NodeId, timeoutMs: number): Promise<Answer<NodeView>> {
     const before = this.#nodeView(id);
-    const deadline = new Deadline(this.#options.clock, timeout_ms);
+    const deadline = new Deadline(this.#options.clock, timeoutMs);
     const answer = await this.#propose({ kind: 'drain_node', node: id }, deadline);
     if (!answer.ok) return answer;
     const view = this.#nodeView(id) ?? before ?? (await this.#newestView(id, deadline));
@@ -126,7 +126,7 @@ export class MembersAdmin {
   /** That it is not in the map here says nothing where this node has just started, or the other has just joined. */
   async #newestView(id: NodeId, deadline: Deadline): Promise<NodeView | 'unknown' | null> {
     const { controller, hello, self } = this.#options;
-    const newest = await controller.members(deadline.left_ms);
+    const newest = await controller.members(deadline.leftMs);
     if (newest === null) return 'unknown';
     const node = newest.map.nodes.find((entry) => entry.id === id);
     return node === undefined ? null : nodeView(node, newest.map, hello, self);
@@ -134,8 +134,8 @@ export class MembersAdmin {
 
   // ----------------------------------------------------------------------------------------------------------- members
 
-  async changeMembers(shard: string, request: MembersRequest, timeout_ms: number): Promise<Answer<MembersView>> {
-    const deadline = new Deadline(this.#options.clock, timeout_ms);
+  async changeMembers(shard: string, request: MembersRequest, timeoutMs: number): Promise<Answer<MembersView>> {
+    const deadline = new Deadline(this.#options.clock, timeoutMs);
     const found = await this.#shard(shard, deadline);
     if (!found.ok) return found;
     const { entry, map } = found.value;
@@ -181,8 +181,8 @@ export class MembersAdmin {
     return `${shardName(entry.id)} would be left with ${rest.join(', ')}, and ${away}: no majority`;
   }
 
-  members(shard: string, timeout_ms: number): Promise<Answer<MembersView>> {
-    return this.#view(shard, new Deadline(this.#options.clock, timeout_ms));
+  members(shard: string, timeoutMs: number): Promise<Answer<MembersView>> {
+    return this.#view(shard, new Deadline(this.#options.clock, timeoutMs));
   }
 
   async #view(shard: string, deadline: Deadline): Promise<Answer<MembersView>> {
@@ -212,8 +212,8 @@ export class MembersAdmin {
       : `${cause}: ${joining.map((member) => member.node).join(', ')} to catch up`;
   }
 
-  async transferLeader(shard: string, to: NodeId, timeout_ms: number): Promise<Answer<LeaderView>> {
-    const deadline = new Deadline(this.#options.clock, timeout_ms);
+  async transferLeader(shard: string, to: NodeId, timeoutMs: number): Promise<Answer<LeaderView>> {
+    const deadline = new Deadline(this.#options.clock, timeoutMs);
     const found = await this.#shard(shard, deadline);
     if (!found.ok) return found;
     const { entry, map } = found.value;
@@ -245,7 +245,7 @@ export class MembersAdmin {
       if (target.id === leader) return { ok: true, value: { id: shard, leader: to, term } };
       if (deadline.isOver(POLL_MS)) return fail('unavailable', detail);
       try {
-        const answer = await shards.memberStep(entry.id, confIndex, { kind: 'transfer', to }, leaderWait_ms(deadline));
+        const answer = await shards.memberStep(entry.id, confIndex, { kind: 'transfer', to }, leaderWaitMs(deadline));
         if (answer.kind === 'refused') detail = answer.detail;
       } catch (error) {
         if (!(error instanceof ShardUnavailable)) throw error;
@@ -258,7 +258,7 @@ export class MembersAdmin {
 
   /** By the newest map, with the change that is under way. */
   async #shard(name: string, deadline: Deadline): Promise<Answer<FoundShard>> {
-    const answer = await this.#options.controller.members(deadline.left_ms);
+    const answer = await this.#options.controller.members(deadline.leftMs);
     if (answer === null) return AWAY;
     const { map, changes } = answer;
     const id = parseShardName(name);
@@ -271,7 +271,7 @@ export class MembersAdmin {
   async #membership(entry: ShardEntry, deadline: Deadline): Promise<Answer<Membership>> {
     const { shards, hello } = this.#options;
     try {
-      return { ok: true, value: await shards.membership(entry.id, leaderWait_ms(deadline)) };
+      return { ok: true, value: await shards.membership(entry.id, leaderWaitMs(deadline)) };
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
       const away = hello.away(entry.members.map((member) => member.node));
@@ -286,7 +286,7 @@ export class MembersAdmin {
   async #propose(command: ControllerCommand, deadline: Deadline): Promise<Answer<ControllerResult>> {
     // Sent now it would be carried out, and nobody would be there to hear of it.
     if (deadline.isOver()) return TOO_LATE;
-    const answer = await this.#options.controller.propose(command, deadline.left_ms);
+    const answer = await this.#options.controller.propose(command, deadline.leftMs);
     if (answer.kind === 'unavailable') return AWAY;
     if (answer.kind === 'unknown') return IN_DOUBT;
     const { result } = answer;
@@ -314,7 +314,7 @@ export class MembersAdmin {
 }
 
 /** How long a shard's leader is waited for. */
-const leaderWait_ms = (deadline: Deadline): number => Math.max(1, Math.min(LEADER_MS, deadline.left_ms));
+const leaderWaitMs = (deadline: Deadline): number => Math.max(1, Math.min(LEADER_MS, deadline.leftMs));
 
 /** Null: the cluster has all of these. */
 function unknownNode(names: readonly NodeId[], { nodes }: ShardMap): Failure | null {

@@ -37,11 +37,11 @@ export function missingReplicas(
     plan: plan === null || isOver(plan) ? null : plan,
     settings: answer?.settings ?? SETTINGS_DEFAULT,
     healthy: (node) => node === self || hello.isThere(node),
-    downFor_ms: (node) => (node === self ? null : hello.downFor_ms(node)),
+    downForMs: (node) => (node === self ? null : hello.downForMs(node)),
   });
   const lost = lostReplicas(view);
   // Once for each node: what is computed twice may differ by a millisecond, and look like two events.
-  const times = new Map(lost.map(({ node }) => [node, new Date(hello.since_ms(node)).toISOString()]));
+  const times = new Map(lost.map(({ node }) => [node, new Date(hello.sinceMs(node)).toISOString()]));
   return lost.map(({ group, node, outlook }) => {
     const { state, reason } = answer === null && outlook.kind === 'not_allowed' ? UNKNOWN : inWords(outlook);
     const since = times.get(node)!;

@@ -31,7 +31,7 @@ const NO_PEERS: ReadonlyMap<NodeId, PeerAddress> = new Map();
 
 export class Neighbours {
   readonly #options: NeighboursOptions;
-  readonly #began_ms: number;
+  readonly #beganMs: number;
   #clusterId: string | null;
   /** Members of the controller as the configuration has them. */
   readonly founders: readonly { readonly id: number; readonly node: NodeId }[];
@@ -47,7 +47,7 @@ export class Neighbours {
     this.#options = options;
     const { clock, event, setup, maps, transport } = options;
     const founding = setup.bootstrap?.nodes ?? new Map<NodeId, string>();
-    this.#began_ms = clock.wall_ms();
+    this.#beganMs = clock.wallMs();
     this.#clusterId = setup.clusterId;
     this.founders = controllerMembers(founding.keys()).map(({ node, replica }) => ({ id: replica, node }));
     this.book = new PeerBook({
@@ -151,14 +151,14 @@ export class Neighbours {
     const { setup, clock, maps, leaders, room } = this.#options;
     return {
       node: setup.self,
-      wall_ms: clock.wall_ms(),
+      wall_ms: clock.wallMs(),
       clusterId: this.#clusterId,
       epoch: maps.epoch,
       controllerLeader: leaders.known(CONTROLLER),
       controllers: introduction(maps.map),
       joins: this.joiner.joins,
       founders: this.begunWith(),
-      began_ms: this.#began_ms,
+      began_ms: this.#beganMs,
       nearlyFull: room.isNearlyFull(setup.self.id),
     };
   }

@@ -29,7 +29,7 @@ export interface NodePorts {
   readonly transport: Transport;
   readonly engines: StateEngines;
   /** For how long this process's event loop has been at work, milliseconds. */
-  readonly busy_ms: () => number;
+  readonly busyMs: () => number;
   /** So little is free on the node's disk that it should take no more data. */
   readonly nearlyFull: () => boolean;
 }

@@ -2,7 +2,7 @@
  * One request on a key on its way: which attempts it made, what is still out, when it must be answered and what is said
  * then. Whether a write may have been applied is decided here and nowhere else.
  */
-import { type Clock, clocksApart_ms, type GroupId, type NodeId } from '../../raft/index.js';
+import { type Clock, clocksApartMs, type GroupId, type NodeId } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
 import type { ApiError, KvOutcome, KvRequest, RequestContext } from './api.js';
 
@@ -28,13 +28,13 @@ export class Operation {
   readonly request: KvRequest;
   readonly context: RequestContext;
   readonly slot: number;
-  readonly deadline_ms: number;
+  readonly deadlineMs: number;
   /** The write's command, encoded once; null for a read. */
   readonly command: Buffer | null;
   readonly #done: (outcome: KvOutcome) => void;
-  readonly #clock: Pick<Clock, 'monotonic_ms' | 'wall_ms'>;
+  readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   /** How far the two clocks were apart when it came. */
-  readonly #apart_ms: number;
+  readonly #apartMs: number;
   /** Number of the present attempt; answers that belong to an earlier one say nothing about what to do next. */
   attempt = 0;
   /** The present attempt has been sent and not answered. */
@@ -42,7 +42,7 @@ export class Operation {
   /** Whom the present attempt was sent to. */
   to: NodeId = '';
   /** When the present attempt, if it may be repeated, is repeated; or when a waiting operation tries again. */
-  next_ms = 0;
+  nextMs = 0;
   /** Attempts that may have been applied. */
   maybeApplied = 0;
   waiting: WaitReason = { kind: 'no_map' };
@@ -57,17 +57,17 @@ export class Operation {
     request: KvRequest,
     context: RequestContext,
     command: Buffer | null,
-    clock: Pick<Clock, 'monotonic_ms' | 'wall_ms'>,
+    clock: Pick<Clock, 'monotonicMs' | 'wallMs'>,
     done: (outcome: KvOutcome) => void,
   ) {
     this.request = request;
     this.context = context;
     this.command = command;
     this.slot = slotOfKey(request.key);
-    this.deadline_ms = clock.monotonic_ms() + context.timeout_ms;
+    this.deadlineMs = clock.monotonicMs() + context.timeoutMs;
     this.#done = done;
     this.#clock = clock;
-    this.#apart_ms = clocksApart_ms(clock);
+    this.#apartMs = clocksApartMs(clock);
   }
 
   get isWrite(): boolean {
@@ -86,7 +86,7 @@ export class Operation {
 
   /** Where the wall clock was set ahead instead, it looks the same. */
   get overslept(): boolean {
-    return clocksApart_ms(this.#clock) - this.#apart_ms > OVERSLEPT_MS;
+    return clocksApartMs(this.#clock) - this.#apartMs > OVERSLEPT_MS;
   }
 
   finish(outcome: KvOutcome): void {
@@ -101,10 +101,10 @@ export class Operation {
 
   /** A late answer may still come, and is still the truth; but by now the client is told what is known. `away`: whom the shard misses. */
   expire(epoch: number, away: string): void {
-    const { timeout_ms } = this.context;
-    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, `no answer came in ${timeout_ms} ms`);
+    const { timeoutMs } = this.context;
+    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, `no answer came in ${timeoutMs} ms`);
     const reason: WaitReason = this.out ? { kind: 'unreachable', shard: this.shard } : this.waiting;
-    this.fail({ slot: this.slot, epoch, ...explain(reason, this.slot, timeout_ms, away) });
+    this.fail({ slot: this.slot, epoch, ...explain(reason, this.slot, timeoutMs, away) });
   }
 
   /** Another node leads the shard, and the request is not to be passed on. `leader` null: nobody here knows who. */
@@ -138,9 +138,9 @@ export class Operation {
   }
 }
 
-function explain(reason: WaitReason, slot: number, timeout_ms: number, away: string): ApiError {
+function explain(reason: WaitReason, slot: number, timeoutMs: number, away: string): ApiError {
   if (reason.kind === 'no_map') {
-    const detail = `this node had no shard map within ${timeout_ms} ms: it does not hear from the controller`;
+    const detail = `this node had no shard map within ${timeoutMs} ms: it does not hear from the controller`;
     return { code: 'unavailable', detail };
   }
   const shard = shardName(reason.shard);
@@ -150,17 +150,17 @@ function explain(reason: WaitReason, slot: number, timeout_ms: number, away: str
       const why = away === '' ? 'an election has not ended' : 'a majority of its members may be away';
       return {
         code: 'no_leader',
-        detail: `shard ${shard} had no leader within ${timeout_ms} ms: ${why}${missing}`,
+        detail: `shard ${shard} had no leader within ${timeoutMs} ms: ${why}${missing}`,
         shard,
       };
     }
     case 'slot_moving': {
       const by = reason.move === 0 ? '' : `, by move ${reason.move},`;
-      const detail = `slot ${slot} is on its way${by} and was not served within ${timeout_ms} ms: ${shard} holds it as ${reason.phase}`;
+      const detail = `slot ${slot} is on its way${by} and was not served within ${timeoutMs} ms: ${shard} holds it as ${reason.phase}`;
       return { code: 'slot_moving', detail, shard, phase: reason.phase };
     }
     case 'unreachable':
-      return { code: 'unavailable', detail: `shard ${shard} did not answer within ${timeout_ms} ms${missing}`, shard };
+      return { code: 'unavailable', detail: `shard ${shard} did not answer within ${timeoutMs} ms${missing}`, shard };
     case 'too_old': {
       const detail = `no replica of shard ${shard} that could be reached has heard from its leader recently enough${missing}`;
       return { code: 'unavailable', detail, shard };

@@ -62,9 +62,9 @@ export class OrphanedMoves {
   }
 
   /** The driver is there, and has so long for the copy that it asks for. */
-  copyAsked({ from, to, move, slots, timeout_ms }: CopyRequest): void {
+  copyAsked({ from, to, move, slots, timeout_ms: timeoutMs }: CopyRequest): void {
     const isWatched = this.#missedFrom.has(move);
-    this.#expectDriver(move, timeout_ms);
+    this.#expectDriver(move, timeoutMs);
     if (!isWatched) this.#undoAlone({ from, move, slots }, to).catch(this.#options.failed);
   }
 
@@ -174,7 +174,7 @@ export class OrphanedMoves {
       if (machine?.moveOf(slot) !== move) break;
       const state = machine.stateOf(slot);
       if (state !== SlotState.Exporting && state !== SlotState.Frozen) break;
-      if (state === SlotState.Exporting && clock.monotonic_ms() >= this.#missedFrom.get(move)!) {
+      if (state === SlotState.Exporting && clock.monotonicMs() >= this.#missedFrom.get(move)!) {
         // What is exported is in no round that could be barred any more: this one is over, or 0.
         const found = to ?? (await this.#destinationOf({ from, move, round: machine.freezeRoundOf(slot), slots }));
         if (found === 'nobody') {
@@ -205,8 +205,8 @@ export class OrphanedMoves {
     await slotCommand(from, { kind: 'unfreeze', move, slots });
   }
 
-  #expectDriver(move: MoveId, within_ms: number): void {
-    this.#missedFrom.set(move, this.#options.clock.monotonic_ms() + within_ms + ABANDONED_AFTER_MS);
+  #expectDriver(move: MoveId, withinMs: number): void {
+    this.#missedFrom.set(move, this.#options.clock.monotonicMs() + withinMs + ABANDONED_AFTER_MS);
   }
 
   /** null: it does not answer. */

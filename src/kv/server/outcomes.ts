@@ -19,7 +19,7 @@ export function writeOutcome(result: Exclude<WriteResult, { kind: 'conflict' }>,
   }
 }
 
-export function foundOutcome(record: KvRecord, expiresIn_ms: number | null, shard: GroupId): KvOutcome {
+export function foundOutcome(record: KvRecord, expiresInMs: number | null, shard: GroupId): KvOutcome {
   const { value, contentType, revision, version } = record;
-  return { kind: 'found', value, contentType, revision, version, expiresIn_ms, shard: shardName(shard) };
+  return { kind: 'found', value, contentType, revision, version, expiresInMs, shard: shardName(shard) };
 }

@@ -38,7 +38,7 @@ export interface PlanDraftsOptions {
   readonly shards: Pick<ShardPort, 'slotStats'>;
   readonly controller: Pick<ControllerCaller, 'pace'>;
   /** As the controller has it now, with the ids of shards that are gone. */
-  readonly map: (timeout_ms: number) => Promise<Answer<MapAnswer>>;
+  readonly map: (timeoutMs: number) => Promise<Answer<MapAnswer>>;
   /** Nodes that are down, as this one sees it. */
   readonly down: () => readonly NodeId[];
 }
@@ -47,9 +47,12 @@ const ok = <T>(value: T): Answer<T> => ({ ok: true, value });
 const fail = (error: ApiError): { readonly ok: false; readonly error: ApiError } => ({ ok: false, error });
 
 /** What a plan is held to; what was left unsaid is what holds by default. */
-export const limitsOf = ({ max_pause_ms, max_rate_bytes }: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
-  max_pause_ms: max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
-  maxRate: max_rate_bytes ?? null,
+export const limitsOf = ({
+  max_pause_ms: maxPauseMs,
+  max_rate_bytes: maxRateBytes,
+}: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
+  max_pause_ms: maxPauseMs ?? MAX_PAUSE_DEFAULT_MS,
+  maxRate: maxRateBytes ?? null,
 });
 
 /** The names in a request, read. */
@@ -84,19 +87,19 @@ export class PlanDrafts {
     this.#options = options;
   }
 
-  async reshard(wish: ReshardWish, limits: PlanLimits, timeout_ms: number): Promise<Answer<PlanView>> {
-    const deadline_ms = this.#deadline_ms(timeout_ms);
-    const answer = await this.#options.map(timeout_ms);
+  async reshard(wish: ReshardWish, limits: PlanLimits, timeoutMs: number): Promise<Answer<PlanView>> {
+    const deadlineMs = this.#deadlineMs(timeoutMs);
+    const answer = await this.#options.map(timeoutMs);
     if (!answer.ok) return answer;
     const { map, retired } = answer.value;
     const nextShard = Math.max(0, ...retired, ...map.shards.map((shard) => shard.id)) + 1;
-    const figures = await this.#census(map, deadline_ms, wish.by ?? 'slots');
+    const figures = await this.#census(map, deadlineMs, wish.by ?? 'slots');
     const silent = whoIsSilent(map, wish, figures);
     if (silent !== null) return silent;
     return this.#view(
       draftReshard(map, nextShard, { ...wish, downNodes: this.#options.down(), figures }),
       { map, figures, limits },
-      deadline_ms,
+      deadlineMs,
     );
   }
 
@@ -105,16 +108,16 @@ export class PlanDrafts {
     slots: SlotRanges,
     to: number,
     limits: PlanLimits,
-    timeout_ms: number,
+    timeoutMs: number,
     unknown: (map: ShardMap) => ApiError,
   ): Promise<Answer<PlanView>> {
-    const deadline_ms = this.#deadline_ms(timeout_ms);
-    const answer = await this.#options.map(timeout_ms);
+    const deadlineMs = this.#deadlineMs(timeoutMs);
+    const answer = await this.#options.map(timeoutMs);
     if (!answer.ok) return answer;
     const { map } = answer.value;
     if (!map.shards.some((shard) => shard.id === to)) return fail(unknown(map));
-    const figures = await this.#census(map, deadline_ms, 'slots');
-    return this.#view(draftMove(map, slots, to, this.#options.down(), figures), { map, figures, limits }, deadline_ms);
+    const figures = await this.#census(map, deadlineMs, 'slots');
+    return this.#view(draftMove(map, slots, to, this.#options.down(), figures), { map, figures, limits }, deadlineMs);
   }
 
   /**
@@ -125,56 +128,56 @@ export class PlanDrafts {
     moves: readonly SlotMove[],
     warnings: readonly string[],
     limits: PlanLimits,
-    timeout_ms: number,
+    timeoutMs: number,
   ): Promise<Answer<PlanView>> {
-    const deadline_ms = this.#deadline_ms(timeout_ms);
-    const answer = await this.#options.map(timeout_ms);
+    const deadlineMs = this.#deadlineMs(timeoutMs);
+    const answer = await this.#options.map(timeoutMs);
     if (!answer.ok) return answer;
     const { map } = answer.value;
-    const figures = await this.#census(map, deadline_ms, 'slots');
+    const figures = await this.#census(map, deadlineMs, 'slots');
     const view = await this.#view(
       draftBalance(map, stillDue(map, moves), this.#options.down(), figures),
       { map, figures, limits },
-      deadline_ms,
+      deadlineMs,
     );
     return view.ok ? ok({ ...view.value, warnings: [...warnings, ...(view.value.warnings ?? [])] }) : view;
   }
 
   /** What goes with the command that starts the plan; null: it does not go by what slots hold. */
-  async figures(wish: ReshardWish, timeout_ms: number): Promise<Answer<SlotFigures | null>> {
+  async figures(wish: ReshardWish, timeoutMs: number): Promise<Answer<SlotFigures | null>> {
     const { by = 'slots' } = wish;
     if (by === 'slots') return ok(null);
-    const deadline_ms = this.#deadline_ms(timeout_ms);
-    const answer = await this.#options.map(timeout_ms);
+    const deadlineMs = this.#deadlineMs(timeoutMs);
+    const answer = await this.#options.map(timeoutMs);
     if (!answer.ok) return answer;
     const { map } = answer.value;
-    const figures = await this.#census(map, deadline_ms, by);
+    const figures = await this.#census(map, deadlineMs, by);
     return whoIsSilent(map, wish, figures) ?? ok(figures);
   }
 
-  #deadline_ms(timeout_ms: number): number {
-    return this.#options.clock.monotonic_ms() + timeout_ms;
+  #deadlineMs(timeoutMs: number): number {
+    return this.#options.clock.monotonicMs() + timeoutMs;
   }
 
-  #left_ms(deadline_ms: number): number {
-    return Math.max(1, deadline_ms - this.#options.clock.monotonic_ms());
+  #leftMs(deadlineMs: number): number {
+    return Math.max(1, deadlineMs - this.#options.clock.monotonicMs());
   }
 
   /** The rest of the time is for what comes after it. */
-  #census(map: ShardMap, deadline_ms: number, by: ShareBy): Promise<SlotFigures> {
+  #census(map: ShardMap, deadlineMs: number, by: ShareBy): Promise<SlotFigures> {
     const { clock, shards } = this.#options;
-    const half_ms = this.#left_ms(deadline_ms) / 2;
-    return takeCensus({ clock, shards }, map, by === 'slots' ? Math.min(half_ms, PATIENCE_MS) : half_ms);
+    const halfMs = this.#leftMs(deadlineMs) / 2;
+    return takeCensus({ clock, shards }, map, by === 'slots' ? Math.min(halfMs, PATIENCE_MS) : halfMs);
   }
 
-  async #view(drafted: Drafted, { map, figures, limits }: Basis, deadline_ms: number): Promise<Answer<PlanView>> {
+  async #view(drafted: Drafted, { map, figures, limits }: Basis, deadlineMs: number): Promise<Answer<PlanView>> {
     if (!drafted.ok) return fail({ code: 'plan_impossible', detail: drafted.missing });
     const { draft } = drafted;
     const { controller, clock } = this.#options;
     const sizes = new SlotSizes(figures);
-    const pace = (await controller.pace(Math.min(PATIENCE_MS, this.#left_ms(deadline_ms)))) ?? PACE_DEFAULT;
+    const pace = (await controller.pace(Math.min(PATIENCE_MS, this.#leftMs(deadlineMs)))) ?? PACE_DEFAULT;
     const forecast = forecastOf(draft.moves, sizes, pace, DRIVER_DEFAULTS, limits);
-    return ok(draftView(draft, { map, sizes, pace, limits, forecast, now_ms: clock.wall_ms() }));
+    return ok(draftView(draft, { map, sizes, pace, limits, forecast, nowMs: clock.wallMs() }));
   }
 }
 

@@ -56,10 +56,10 @@ export function predictedView(
     const from = `not known: some shards did not tell what their slots hold; ${source}`;
     return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
   }
-  const { time_ms, pause_ms, pause_ms_max, batches } = forecast;
+  const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches } = forecast;
   return {
-    time_ms,
-    pause_ms: Math.round(pause_ms),
+    time_ms: timeMs,
+    pause_ms: Math.round(pauseMs),
     pause_ms_max: Math.round(pause_ms_max),
     batches,
     basis,
@@ -67,12 +67,19 @@ export function predictedView(
   };
 }
 
-function sourceOf({ plan, batches, around_ms, batch_ms, keys_per_s, bytes_per_s }: PlanPace): string {
+function sourceOf({
+  plan,
+  batches,
+  around_ms: aroundMs,
+  batch_ms: batchMs,
+  keys_per_s: keysPerSecond,
+  bytes_per_s: bytesPerSecond,
+}: PlanPace): string {
   const rates = [
-    `${Math.round(batch_ms)} ms a batch`,
-    `${Math.round(keys_per_s)} keys/s`,
-    `${(bytes_per_s / MIB).toFixed(1)} MiB/s`,
-    `${(around_ms / 1_000).toFixed(1)} s before and after`,
+    `${Math.round(batchMs)} ms a batch`,
+    `${Math.round(keysPerSecond)} keys/s`,
+    `${(bytesPerSecond / MIB).toFixed(1)} MiB/s`,
+    `${(aroundMs / 1_000).toFixed(1)} s before and after`,
   ];
   const whose =
     plan === null

@@ -28,7 +28,7 @@ export interface PlanReport {
   readonly history: readonly PlanSummary[];
 }
 
-export function planView(report: PlanReport & { readonly plan: PlanState }, now_ms: number): PlanView {
+export function planView(report: PlanReport & { readonly plan: PlanState }, nowMs: number): PlanView {
   const { plan, batches } = report;
   // Also while it is being wound up.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
@@ -40,7 +40,7 @@ export function planView(report: PlanReport & { readonly plan: PlanState }, now_
     created: new Date(plan.created_ms).toISOString(),
     max_pause_ms: plan.max_pause_ms,
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
-    moves: plan.moves.map((move) => moveView(plan, move, batches, now_ms)),
+    moves: plan.moves.map((move) => moveView(plan, move, batches, nowMs)),
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
     retired_shards: plan.retiring.map(shardName),
@@ -57,15 +57,15 @@ export interface DraftContext {
   readonly limits: PlanLimits;
   /** null: it is not known what the slots hold. */
   readonly forecast: PlanForecast | null;
-  readonly now_ms: number;
+  readonly nowMs: number;
 }
 
 /** A dry run: what the plan would be if it were started now. */
-export function draftView(draft: PlanDraft, { map, sizes, pace, limits, forecast, now_ms }: DraftContext): PlanView {
+export function draftView(draft: PlanDraft, { map, sizes, pace, limits, forecast, nowMs }: DraftContext): PlanView {
   return {
     id: 'dry-run',
     state: 'planned',
-    created: new Date(now_ms).toISOString(),
+    created: new Date(nowMs).toISOString(),
     moves: draft.moves.map(({ from, to, slots }, i) => ({
       id: `m${i + 1}`,
       slots: formatSlots(slots),
@@ -100,15 +100,14 @@ const outlookOf = ({ by, excludedShards, excludedNodes, balance }: PlanState | P
 const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string, number> =>
   Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));
 
-function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], now_ms: number): PlanMoveView {
+function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], nowMs: number): PlanMoveView {
   const own = batches.filter((batch) => batch.plan === plan.id && batch.planMove === move.id);
   const phase = phaseOf(plan, move, own);
   const slotCount = countSlots(move.slots);
   const movedCount = countSlots(move.moved);
   const running = phase !== 'done' && move.started_ms !== null && plan.status === 'running';
-  const elapsed_ms =
-    move.started_ms === null ? 0 : (running ? now_ms : (move.published_ms ?? now_ms)) - move.started_ms;
-  const timed = running && elapsed_ms > 0 && movedCount > 0;
+  const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
+  const timed = running && elapsedMs > 0 && movedCount > 0;
   const ending = endingOf(plan, move, own);
   return {
     id: move.id,
@@ -119,9 +118,9 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     phase,
     keys: move.keys,
     bytes: move.bytes,
-    rate: timed ? Math.round((move.keys * 1000) / elapsed_ms) : null,
+    rate: timed ? Math.round((move.keys * 1000) / elapsedMs) : null,
     // What a plan that is being ended has not moved stays.
-    eta_ms: timed && plan.ending === null ? Math.round((elapsed_ms * (slotCount - movedCount)) / movedCount) : null,
+    eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (slotCount - movedCount)) / movedCount) : null,
     pause_ms: move.pause_ms === null ? null : Math.round(move.pause_ms),
     checksum: movedCount === 0 ? null : move.digest,
     ...(ending === null ? {} : { ending }),

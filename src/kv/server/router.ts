@@ -65,7 +65,7 @@ export interface RouterOptions {
   readonly load: RequestCounter;
   readonly stampOf: (shard: number) => StampClock;
   /** How long an attempt that may be repeated is waited for. */
-  readonly attempt_ms: number;
+  readonly attemptMs: number;
   /** Operations that may be under way at once; beyond it: `overloaded`. */
   readonly maxOperations: number;
   /** Of their values, likewise. */
@@ -93,7 +93,7 @@ export class Router implements AttemptOwner {
       { operations: options.maxOperations, bytes: options.inflightBytes },
       () => options.maps.map?.shards.length ?? 0,
     );
-    this.#answerTimes = new AnswerTimes(options.attempt_ms);
+    this.#answerTimes = new AnswerTimes(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());
     options.maps.onChange(() => this.wake());
   }
@@ -157,7 +157,7 @@ export class Router implements AttemptOwner {
    * gone since; or it waited here, and its deadline has not been looked at yet.
    */
   #isBygone(operation: Operation): boolean {
-    return operation.overslept || this.#options.host.unread_ms() > OVERSLEPT_MS;
+    return operation.overslept || this.#options.host.unreadMs() > OVERSLEPT_MS;
   }
 
   #attemptWrite(operation: Operation): void {
@@ -191,38 +191,38 @@ export class Router implements AttemptOwner {
   #attemptRead(operation: Operation, request: GetRequest): void {
     const { maps, self, leaders } = this.#options;
     const { shard, attempt } = operation;
-    const stale_ms =
+    const staleMs =
       request.consistency === 'stale' ? Math.min(request.maxStaleness_ms ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
-    if (operation.context.noForward) return this.#readHere(operation, stale_ms);
+    if (operation.context.noForward) return this.#readHere(operation, staleMs);
     const replica = this.#options.leaders.hosted(shard);
     if (replica !== undefined) {
       // Every other attempt goes elsewhere: this replica may be the one that is cut off, or behind.
       const turn = attempt % 2 === 1;
-      if (stale_ms !== null && turn && replica.staleness_ms() <= stale_ms) return this.#answerStale(operation, replica);
+      if (staleMs !== null && turn && replica.stalenessMs() <= staleMs) return this.#answerStale(operation, replica);
       // Also for a stale read: a leader that no quorum has confirmed lately enough asks it, and no answer is fresher.
       const here =
-        stale_ms === null
+        staleMs === null
           ? replica.isLeader || (turn && replica.leaderNode !== null && leaders.mayConfirm(replica))
           : turn && replica.isLeader;
       if (here) return replica.read(this.#sent(operation, self));
     }
-    const reason: WaitReason = stale_ms === null ? { kind: 'no_leader', shard } : { kind: 'too_old', shard };
+    const reason: WaitReason = staleMs === null ? { kind: 'no_leader', shard } : { kind: 'too_old', shard };
     const others = maps.replicasOf(shard).filter((node) => node !== self);
     const leader = leaders.known(shard);
     // Each in turn, also where every other attempt is made here.
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
     if (to === undefined) return this.#wait(operation, reason);
-    const body = encodeGetRequest({ shard, maxStaleness_ms: stale_ms, key: request.key });
+    const body = encodeGetRequest({ shard, maxStaleness_ms: staleMs, key: request.key });
     this.#forward(operation, to, Method.Get, body);
   }
 
   /** Not to be passed on: what is to be up to date the leader answers, as it does writes; what may be stale, any replica. */
-  #readHere(operation: Operation, stale_ms: number | null): void {
+  #readHere(operation: Operation, staleMs: number | null): void {
     const { shard } = operation;
     const replica = this.#options.leaders.hosted(shard);
-    if (replica === undefined || (stale_ms === null && !replica.isLeader)) return this.#notHere(operation);
-    if (stale_ms !== null && replica.staleness_ms() <= stale_ms) return this.#answerStale(operation, replica);
+    if (replica === undefined || (staleMs === null && !replica.isLeader)) return this.#notHere(operation);
+    if (staleMs !== null && replica.stalenessMs() <= staleMs) return this.#answerStale(operation, replica);
     if (replica.isLeader) return replica.read(this.#sent(operation, this.#options.self));
     this.#wait(operation, { kind: 'too_old', shard });
   }
@@ -245,18 +245,18 @@ export class Router implements AttemptOwner {
 
   #forward(operation: Operation, to: NodeId, method: Method, body: Buffer): void {
     const attempt = this.#sent(operation, to);
-    const left_ms = operation.deadline_ms - this.#options.clock.monotonic_ms();
-    this.#options.rpc.call(to, method, body, left_ms + 100, (result) => attempt.answered(result));
+    const leftMs = operation.deadlineMs - this.#options.clock.monotonicMs();
+    this.#options.rpc.call(to, method, body, leftMs + 100, (result) => attempt.answered(result));
   }
 
   #sent(operation: Operation, to: NodeId): Attempt {
     operation.out = true;
     operation.to = to;
-    const now = this.#options.clock.monotonic_ms();
-    const patience_ms = operation.isWrite
-      ? this.#options.attempt_ms
-      : this.#answerTimes.patience_ms(to, now, operation.deadline_ms);
-    operation.next_ms = now + patience_ms;
+    const now = this.#options.clock.monotonicMs();
+    const patienceMs = operation.isWrite
+      ? this.#options.attemptMs
+      : this.#answerTimes.patienceMs(to, now, operation.deadlineMs);
+    operation.nextMs = now + patienceMs;
     if (operation.isWrite) operation.maybeApplied++;
     return new Attempt(this, operation, to, now);
   }
@@ -268,8 +268,8 @@ export class Router implements AttemptOwner {
     if (operation.finished) return;
     const replica = this.#options.leaders.hosted(shard);
     if (replica === undefined) return this.refused(attempt, 'not_leader');
-    const { clock_ms } = replica.machine as KvStateMachine;
-    this.#lookedUp(operation, this.#lookUp(replica, operation), clock_ms, shard, attempt.current);
+    const { clock_ms: clockMs } = replica.machine as KvStateMachine;
+    this.#lookedUp(operation, this.#lookUp(replica, operation), clockMs, shard, attempt.current);
   }
 
   /** On this node's own replica. */
@@ -282,8 +282,8 @@ export class Router implements AttemptOwner {
 
   answered(attempt: Attempt, result: CallResult): void {
     if (result.kind === 'reply' && !attempt.operation.isWrite) {
-      const now = this.#options.clock.monotonic_ms();
-      this.#answerTimes.note(attempt.to, now - attempt.sent_ms, now);
+      const now = this.#options.clock.monotonicMs();
+      this.#answerTimes.note(attempt.to, now - attempt.sentMs, now);
     }
     // Also where the caller has been answered: the next one is not to wait for the same silence.
     if (result.kind !== 'reply') this.#search.silent(attempt.shard, attempt.to, result.kind === 'unsent');
@@ -346,14 +346,14 @@ export class Router implements AttemptOwner {
   }
 
   /** `clock_ms` 0: of this node's own replica, not asked for. */
-  #lookedUp(operation: Operation, result: LookupResult, clock_ms: number, shard: GroupId, current: boolean): void {
+  #lookedUp(operation: Operation, result: LookupResult, clockMs: number, shard: GroupId, current: boolean): void {
     if (operation.finished) return;
     switch (result.kind) {
       case 'found': {
-        const { expires_ms } = result.record;
-        if (this.#isOverdue(operation, expires_ms)) return this.#waitForExpiry(operation, shard, current);
-        const expiresIn_ms = expires_ms === 0 ? null : this.#expiresIn_ms(expires_ms, clock_ms);
-        return this.#finish(operation, foundOutcome(result.record, expiresIn_ms, shard));
+        const { expires_ms: expiresMs } = result.record;
+        if (this.#isOverdue(operation, expiresMs)) return this.#waitForExpiry(operation, shard, current);
+        const expiresInMs = expiresMs === 0 ? null : this.#expiresInMs(expiresMs, clockMs);
+        return this.#finish(operation, foundOutcome(result.record, expiresInMs, shard));
       }
       case 'missing':
         return this.#finish(operation, { kind: 'missing', shard: shardName(shard) });
@@ -364,10 +364,8 @@ export class Router implements AttemptOwner {
   }
 
   /** Who takes an older state takes what was there then. */
-  #isOverdue({ request }: Operation, expires_ms: number): boolean {
-    return (
-      request.kind === 'get' && request.consistency !== 'stale' && this.#options.clusterClock.isOverdue(expires_ms)
-    );
+  #isOverdue({ request }: Operation, expiresMs: number): boolean {
+    return request.kind === 'get' && request.consistency !== 'stale' && this.#options.clusterClock.isOverdue(expiresMs);
   }
 
   /** It is not told as if it were there; nor as gone, since by another node's clock it may still be there. */
@@ -377,8 +375,8 @@ export class Router implements AttemptOwner {
     this.#wait(operation, { kind: 'overdue', shard });
   }
 
-  #expiresIn_ms(expires_ms: number, clock_ms: number): number {
-    return Math.max(1, Math.ceil(expires_ms - Math.max(clock_ms, this.#options.clusterClock.now_ms())));
+  #expiresInMs(expiresMs: number, clockMs: number): number {
+    return Math.max(1, Math.ceil(expiresMs - Math.max(clockMs, this.#options.clusterClock.nowMs())));
   }
 
   #notServing(operation: Operation, refusal: NotServing): void {
@@ -433,8 +431,8 @@ export class Router implements AttemptOwner {
    */
   #wait(operation: Operation, reason: WaitReason): void {
     operation.waiting = reason;
-    const retry_ms = operation.attempt > PATIENT_AFTER ? PATIENT_RETRY_MS - SWEEP_MS : RETRY_MS;
-    operation.next_ms = this.#options.clock.monotonic_ms() + retry_ms;
+    const retryMs = operation.attempt > PATIENT_AFTER ? PATIENT_RETRY_MS - SWEEP_MS : RETRY_MS;
+    operation.nextMs = this.#options.clock.monotonicMs() + retryMs;
     this.#waiting.add(operation);
   }
 
@@ -474,28 +472,28 @@ export class Router implements AttemptOwner {
    * waiting, until the disk does nothing but write repetitions. In this node's own log it is certain to stand. Another node may have
    * let it fall, so it is asked again, but less and less often, as long as it is known to lead.
    */
-  #mayRepeat(operation: Operation, now_ms: number): boolean {
+  #mayRepeat(operation: Operation, nowMs: number): boolean {
     if (!operation.out) return true;
     if (!operation.repeatable) return false;
-    const { shard, to, maybeApplied, next_ms } = operation;
-    const { self, leaders, attempt_ms } = this.#options;
+    const { shard, to, maybeApplied, nextMs } = operation;
+    const { self, leaders, attemptMs } = this.#options;
     if (!operation.isWrite) return true;
     if (to === self) return leaders.hosted(shard)?.isLeader !== true;
-    return leaders.known(shard) !== to || now_ms >= next_ms + attempt_ms * (PATIENCE_GROWTH ** maybeApplied - 1);
+    return leaders.known(shard) !== to || nowMs >= nextMs + attemptMs * (PATIENCE_GROWTH ** maybeApplied - 1);
   }
 
   // ---------------------------------------------------------------------------------------------------------------- timer
 
   #sweep(): void {
     this.#sweeper = null;
-    const now = this.#options.clock.monotonic_ms();
+    const now = this.#options.clock.monotonicMs();
     for (const operation of this.#active.all()) {
       if (operation.finished) {
         this.#forget(operation);
-      } else if (operation.deadline_ms <= now) {
+      } else if (operation.deadlineMs <= now) {
         this.#forget(operation);
         operation.expire(this.#options.maps.epoch, this.#options.away(operation.shard));
-      } else if (operation.next_ms <= now && this.#mayRepeat(operation, now)) {
+      } else if (operation.nextMs <= now && this.#mayRepeat(operation, now)) {
         this.#attempt(operation);
       }
     }

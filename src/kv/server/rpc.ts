@@ -57,7 +57,7 @@ export type CallResult =
 const LOST: CallResult = { kind: 'lost' };
 
 /** The answer by another way than the line to the node; null: that line is as good as any. */
-export type Detour = (to: NodeId, method: Method, body: Uint8Array, timeout_ms: number) => Promise<CallResult> | null;
+export type Detour = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
 
 export type Reply = (body: Uint8Array) => void;
 export type Handler = (from: NodeId, body: Buffer, reply: Reply) => void;
@@ -77,7 +77,7 @@ interface Held {
 
 interface Call {
   readonly to: NodeId;
-  readonly deadline_ms: number;
+  readonly deadlineMs: number;
   done: (result: CallResult) => void;
 }
 
@@ -93,7 +93,7 @@ export class Rpc {
   readonly #connected = new Set<NodeId>();
   /** A starting node is connected to before it has read its disk: let fall, a write would be unknown at its deadline only. */
   #early: Early[] = [];
-  #early_bytes = 0;
+  #earlyBytes = 0;
   readonly #session: number;
   #nextId = 1;
   #sweeper: Timer | null = null;
@@ -130,7 +130,7 @@ export class Rpc {
     // Not now: what the handler needs may not stand yet.
     this.#clock.soon(() => {
       for (const { from, body, reply } of mine) {
-        this.#early_bytes -= body.length;
+        this.#earlyBytes -= body.length;
         if (!this.#closed) handler(from, body, reply);
       }
     });
@@ -141,13 +141,13 @@ export class Rpc {
   }
 
   /** Calls `done` exactly once, not before it returns. */
-  call(to: NodeId, method: Method, body: Uint8Array, timeout_ms: number, done: (result: CallResult) => void): void {
-    const around = this.#detour(to, method, body, timeout_ms);
-    if (around === null) this.#call(to, method, body, timeout_ms, done);
+  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
+    const around = this.#detour(to, method, body, timeoutMs);
+    if (around === null) this.#call(to, method, body, timeoutMs, done);
     else void around.then(done);
   }
 
-  #call(to: NodeId, method: Method, body: Uint8Array, timeout_ms: number, done: (result: CallResult) => void): void {
+  #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
     const id = this.#nextId;
     this.#nextId = (this.#nextId + 1) >>> 0;
     const taken = !this.#closed && this.#send(to, frameOf(REQUEST, method, this.#session, id, body));
@@ -155,17 +155,17 @@ export class Rpc {
       this.#clock.soon(() => done({ kind: 'unsent' }));
       return;
     }
-    this.#calls.set(id, { to, deadline_ms: this.#clock.monotonic_ms() + timeout_ms, done });
+    this.#calls.set(id, { to, deadlineMs: this.#clock.monotonicMs() + timeoutMs, done });
     this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  ask(to: NodeId, method: Method, body: Uint8Array, timeout_ms: number): Promise<CallResult> {
-    return new Promise((resolve) => this.call(to, method, body, timeout_ms, resolve));
+  ask(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
+    return new Promise((resolve) => this.call(to, method, body, timeoutMs, resolve));
   }
 
   /** Over the line to the node, or not at all. */
-  askDirectly(to: NodeId, method: Method, body: Uint8Array, timeout_ms: number): Promise<CallResult> {
-    return new Promise((resolve) => this.#call(to, method, body, timeout_ms, resolve));
+  askDirectly(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
+    return new Promise((resolve) => this.#call(to, method, body, timeoutMs, resolve));
   }
 
   /** Hellos go before all else: they tell the time, and by how late they are who is there. */
@@ -201,10 +201,10 @@ export class Rpc {
   /** Not hellos, which tell the time and are said again, nor what no version of this program answers. */
   #keepEarly(request: Early): void {
     const { method, body } = request;
-    if (method === Method.Hello || !METHODS.has(method) || this.#early_bytes + body.length > HELD_BYTES_MAX) return;
+    if (method === Method.Hello || !METHODS.has(method) || this.#earlyBytes + body.length > HELD_BYTES_MAX) return;
     // The frame's buffer is shared with other frames.
     this.#early.push({ ...request, body: Buffer.from(body) });
-    this.#early_bytes += body.length;
+    this.#earlyBytes += body.length;
   }
 
   #reply(to: NodeId, frame: Buffer): void {
@@ -231,9 +231,9 @@ export class Rpc {
   /** One timer for all calls: a deadline is kept to within a sweep. */
   #sweep(): void {
     this.#sweeper = null;
-    const now = this.#clock.monotonic_ms();
+    const now = this.#clock.monotonicMs();
     for (const [id, call] of this.#calls) {
-      if (call.deadline_ms > now) continue;
+      if (call.deadlineMs > now) continue;
       this.#calls.delete(id);
       call.done(LOST);
     }

@@ -15,13 +15,16 @@ export class SettingsAdmin {
     this.#controller = controller;
   }
 
-  async settings(timeout_ms: number): Promise<Answer<SettingsView>> {
-    const answer = await this.#controller.members(timeout_ms);
+  async settings(timeoutMs: number): Promise<Answer<SettingsView>> {
+    const answer = await this.#controller.members(timeoutMs);
     return answer === null ? fail('unavailable', AWAY) : { ok: true, value: viewOf(answer.settings.rebuildAfter_ms) };
   }
 
-  async change({ rebuildAfter_ms }: SettingsRequest, timeout_ms: number): Promise<Answer<SettingsView>> {
-    const answer = await this.#controller.propose({ kind: 'change_settings', rebuildAfter_ms }, timeout_ms);
+  async change({ rebuildAfter_ms: rebuildAfterMs }: SettingsRequest, timeoutMs: number): Promise<Answer<SettingsView>> {
+    const answer = await this.#controller.propose(
+      { kind: 'change_settings', rebuildAfter_ms: rebuildAfterMs },
+      timeoutMs,
+    );
     if (answer.kind === 'unavailable') return fail('no_leader', AWAY);
     if (answer.kind === 'unknown') {
       return fail('outcome_unknown', 'the controller did not confirm the settings: ask for them, or set them again');
@@ -29,7 +32,7 @@ export class SettingsAdmin {
     const { result } = answer;
     switch (result.kind) {
       case 'ok':
-        return { ok: true, value: viewOf(rebuildAfter_ms) };
+        return { ok: true, value: viewOf(rebuildAfterMs) };
       case 'malformed':
         return fail('invalid_argument', result.detail);
       case 'not_initialised':
@@ -40,6 +43,6 @@ export class SettingsAdmin {
   }
 }
 
-const viewOf = (rebuildAfter_ms: number | null): SettingsView => ({
-  rebuild_after: rebuildAfter_ms === null ? null : durationText(rebuildAfter_ms),
+const viewOf = (rebuildAfterMs: number | null): SettingsView => ({
+  rebuild_after: rebuildAfterMs === null ? null : durationText(rebuildAfterMs),
 });

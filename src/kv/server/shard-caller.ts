@@ -43,41 +43,41 @@ export class ShardCaller {
   }
 
   /**
-   * Rejects with `ShardUnavailable`. `attempt_ms` bounds the first try, `timeout_ms` all of them. After a try that nobody answered in its
+   * Rejects with `ShardUnavailable`. `attemptMs` bounds the first try, `timeout_ms` all of them. After a try that nobody answered in its
    * time the next has twice as much: where a commit takes longer than one try, no answer would ever be heard. `request` and `here` are
    * told how much time their try has.
    */
   async ask<T>(
     shard: GroupId,
     method: Method,
-    request: (left_ms: number) => unknown,
+    request: (leftMs: number) => unknown,
     answer: z.ZodType<LeaderAnswer<T>>,
-    here: (service: ShardService, left_ms: number) => Promise<LeaderAnswer<T>>,
-    timeout_ms: number,
-    attempt_ms = timeout_ms,
+    here: (service: ShardService, leftMs: number) => Promise<LeaderAnswer<T>>,
+    timeoutMs: number,
+    attemptMs = timeoutMs,
   ): Promise<T> {
     const { clock, leaders, maps, self, rpc } = this.#options;
-    const deadline = clock.monotonic_ms() + timeout_ms;
-    let patience_ms = attempt_ms;
+    const deadline = clock.monotonicMs() + timeoutMs;
+    let patienceMs = attemptMs;
     for (let attempt = 1; ; attempt++) {
-      const asked_ms = clock.monotonic_ms();
-      const left_ms = Math.max(1, Math.min(patience_ms, deadline - asked_ms));
+      const askedMs = clock.monotonicMs();
+      const leftMs = Math.max(1, Math.min(patienceMs, deadline - askedMs));
       const to = leaders.candidate(shard, maps.replicasOf(shard), attempt);
       let answered: LeaderAnswer<T> | null = null;
       if (to === self) {
-        answered = await within(clock, here(this.local, left_ms), left_ms, null);
+        answered = await within(clock, here(this.local, leftMs), leftMs, null);
       } else if (to !== null) {
-        const called = await callJson(rpc, to, method, request(left_ms), answer, left_ms);
+        const called = await callJson(rpc, to, method, request(leftMs), answer, leftMs);
         answered = called.kind === 'answer' ? called.value : null;
         if (answered === null || !answered.ok) leaders.wrong(shard, to);
       }
       if (answered?.ok === true) return answered.value;
-      if (tookAll(clock.monotonic_ms() - asked_ms, patience_ms)) patience_ms *= 2;
+      if (tookAll(clock.monotonicMs() - askedMs, patienceMs)) patienceMs *= 2;
       const hint = answered?.leader ?? null;
       const hinted = hint !== null && hint !== to;
       if (hinted) leaders.hint(shard, hint);
-      if (clock.monotonic_ms() + PAUSE_MS >= deadline) {
-        throw new ShardUnavailable(`shard s${shard} did not answer within ${timeout_ms} ms`);
+      if (clock.monotonicMs() + PAUSE_MS >= deadline) {
+        throw new ShardUnavailable(`shard s${shard} did not answer within ${timeoutMs} ms`);
       }
       // Once: two that name each other must not be asked without end. Slots may be frozen meanwhile.
       if (!hinted || attempt > 1) await delay(clock, PAUSE_MS);
@@ -85,7 +85,7 @@ export class ShardCaller {
   }
 
   /** Puts commands into the shard's log one behind the other: a page, Install, or both. */
-  page(shard: GroupId, commands: readonly Buffer[], timeout_ms: number): Promise<SlotAnswer> {
+  page(shard: GroupId, commands: readonly Buffer[], timeoutMs: number): Promise<SlotAnswer> {
     const request = { shard, commands: commands.map((command) => new Uint8Array(command)) };
     return this.ask(
       shard,
@@ -93,7 +93,7 @@ export class ShardCaller {
       () => request,
       leaderAnswers.slotCommand,
       (service) => service.page(request),
-      timeout_ms,
+      timeoutMs,
       1_000,
     );
   }

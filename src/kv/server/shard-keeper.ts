@@ -129,15 +129,15 @@ export class ShardKeeper {
     next: () => Promise<PurgeCommand | ForgetCommand | null>,
   ): Promise<void> {
     const { clock, undisturbed, work } = this.#options;
-    const pace = new CopyPace({ ...work, clock, maxRate: null, deadline_ms: Number.POSITIVE_INFINITY });
+    const pace = new CopyPace({ ...work, clock, maxRate: null, deadlineMs: Number.POSITIVE_INFINITY });
     for (;;) {
       await undisturbed();
       if (this.#closed || !replica.leads || machine !== replica.machine) return;
-      const began_ms = clock.monotonic_ms();
+      const beganMs = clock.monotonicMs();
       const piece = await next();
       if (piece === null || !(await this.#propose(group, replica, piece))) return;
-      const rest_ms = pace.rest_ms(0, began_ms, recordsOf(piece) / PURGE_RECORDS);
-      if (rest_ms > 0) await delay(clock, rest_ms);
+      const restMs = pace.restMs(0, beganMs, recordsOf(piece) / PURGE_RECORDS);
+      if (restMs > 0) await delay(clock, restMs);
     }
   }
 
@@ -147,13 +147,13 @@ export class ShardKeeper {
    */
   async #expire(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
     for (let before = replica.applied; ; ) {
-      const now_ms = this.#options.stampOf(group).next(machine.clock_ms);
-      if (this.#closed || !replica.leads || machine !== replica.machine || !machine.mayBeDue(now_ms)) return;
+      const nowMs = this.#options.stampOf(group).next(machine.clock_ms);
+      if (this.#closed || !replica.leads || machine !== replica.machine || !machine.mayBeDue(nowMs)) return;
       await replica.settled();
       const written = replica.applied - before;
       before = replica.applied;
       const limit = Math.min(EXPIRED_AT_ONCE_MAX, Math.max(EXPIRED_MAX, EXPIRED_PER_WRITE * written));
-      const due = await machine.dueKeys(now_ms, limit);
+      const due = await machine.dueKeys(nowMs, limit);
       if (due === null) return;
       const proposed = await Promise.all(inPieces(due).map((piece) => this.#propose(group, replica, piece)));
       if (proposed.includes(false) || due.keys.length + due.idempotency.length < limit) return;
@@ -162,8 +162,8 @@ export class ShardKeeper {
 
   async #propose(group: GroupId, replica: Replica, command: KvCommand): Promise<boolean> {
     const machine = replica.machine as KvStateMachine;
-    const stamp_ms = this.#options.stampOf(group).next(machine.clock_ms);
-    const proposed = await propose(replica, encodeCommand(command, stamp_ms));
+    const stampMs = this.#options.stampOf(group).next(machine.clock_ms);
+    const proposed = await propose(replica, encodeCommand(command, stampMs));
     return proposed.kind === 'applied';
   }
 

@@ -66,7 +66,7 @@ export class ShardPortAdapter implements ShardPort {
     );
   }
 
-  slotCommand(shard: GroupId, command: SlotCommand, timeout_ms: number): Promise<SlotAnswer> {
+  slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotAnswer> {
     const request = { shard, command };
     return this.#options.caller.ask(
       shard,
@@ -74,65 +74,65 @@ export class ShardPortAdapter implements ShardPort {
       () => request,
       leaderAnswers.slotCommand,
       (service) => service.slotCommand(request),
-      timeout_ms,
+      timeoutMs,
       ATTEMPT_MS,
     );
   }
 
-  copy(order: CopyOrder, timeout_ms: number): Promise<CopyAnswer> {
+  copy(order: CopyOrder, timeoutMs: number): Promise<CopyAnswer> {
     // A copy rests as long as its time allows: a leader that is found late has only what is left of it.
-    const request = (left_ms: number) => ({ ...order, timeout_ms: Math.round(left_ms) });
+    const request = (leftMs: number) => ({ ...order, timeout_ms: Math.round(leftMs) });
     return this.#options.caller.ask(
       order.from,
       Method.Copy,
       request,
       leaderAnswers.copy,
-      (service, left_ms) => service.copy(request(left_ms)),
-      timeout_ms,
+      (service, leftMs) => service.copy(request(leftMs)),
+      timeoutMs,
     );
   }
 
-  cutOver(order: CutOverOrder, timeout_ms: number): Promise<CutOverAnswer> {
+  cutOver(order: CutOverOrder, timeoutMs: number): Promise<CutOverAnswer> {
     return this.#options.caller.ask(
       order.from,
       Method.CutOver,
       () => order,
       leaderAnswers.cutOver,
       (service) => service.cutOver(order),
-      timeout_ms,
+      timeoutMs,
       // Slots may be frozen: another member may lead them meanwhile.
-      timeout_ms / 2,
+      timeoutMs / 2,
     );
   }
 
-  slotStats(shard: GroupId, slots: SlotRanges, timeout_ms: number): Promise<readonly SlotStats[]> {
-    return this.#query({ kind: 'stats', shard, slots }, leaderAnswers.stats, timeout_ms);
+  slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]> {
+    return this.#query({ kind: 'stats', shard, slots }, leaderAnswers.stats, timeoutMs);
   }
 
-  purged(shard: GroupId, slots: SlotRanges, timeout_ms: number): Promise<boolean> {
-    return this.#query({ kind: 'purged', shard, slots }, leaderAnswers.flag, timeout_ms);
+  purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean> {
+    return this.#query({ kind: 'purged', shard, slots }, leaderAnswers.flag, timeoutMs);
   }
 
-  async ready(shard: GroupId, timeout_ms: number): Promise<void> {
-    await this.#query({ kind: 'ready', shard }, leaderAnswers.done, timeout_ms);
+  async ready(shard: GroupId, timeoutMs: number): Promise<void> {
+    await this.#query({ kind: 'ready', shard }, leaderAnswers.done, timeoutMs);
   }
 
-  async commits(shard: GroupId, timeout_ms: number): Promise<void> {
-    await this.#query({ kind: 'mark', shard, token: NOBODYS_MARK }, leaderAnswers.index, timeout_ms);
+  async commits(shard: GroupId, timeoutMs: number): Promise<void> {
+    await this.#query({ kind: 'mark', shard, token: NOBODYS_MARK }, leaderAnswers.index, timeoutMs);
   }
 
-  async takesIn(shard: GroupId, timeout_ms: number): Promise<void> {
+  async takesIn(shard: GroupId, timeoutMs: number): Promise<void> {
     if (!this.#options.room.takesData(shard)) throw new ShardUnavailable(`the disks of s${shard} are nearly full`);
-    await this.commits(shard, timeout_ms);
+    await this.commits(shard, timeoutMs);
   }
 
   /**
    * One member after the other: it is work for disks that also serve. Members that are down, or cannot do it in time, are
    * passed over: they lose nothing by it, and give the space back after the next plan.
    */
-  async reclaim(shard: GroupId, run: string, timeout_ms: number): Promise<void> {
+  async reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void> {
     const { clock, maps, down } = this.#options;
-    const deadline = clock.monotonic_ms() + timeout_ms;
+    const deadline = clock.monotonicMs() + timeoutMs;
     const query: ShardQuery = { kind: 'reclaim', shard, run };
     const members = maps.membersOf(shard);
     const pending = new Set(members);
@@ -140,60 +140,60 @@ export class ShardPortAdapter implements ShardPort {
     for (;;) {
       for (const node of pending) {
         // So long the others wait for it; one that hangs must not hold them up for ever.
-        const until_ms = Math.min(deadline, clock.monotonic_ms() + timeout_ms / members.length);
+        const untilMs = Math.min(deadline, clock.monotonicMs() + timeoutMs / members.length);
         let reclaimed = false;
-        while (!reclaimed && !down(node) && clock.monotonic_ms() < until_ms) {
-          const left_ms = until_ms - clock.monotonic_ms();
-          reclaimed = await this.#reclaimAt(node, query, Math.min(left_ms, ATTEMPT_MS));
+        while (!reclaimed && !down(node) && clock.monotonicMs() < untilMs) {
+          const leftMs = untilMs - clock.monotonicMs();
+          reclaimed = await this.#reclaimAt(node, query, Math.min(leftMs, ATTEMPT_MS));
           if (!reclaimed) await delay(clock, RECLAIM_PAUSE_MS);
         }
         done ||= reclaimed;
         if (reclaimed || down(node)) pending.delete(node);
       }
-      if (pending.size === 0 || clock.monotonic_ms() + RECLAIM_PAUSE_MS >= deadline) break;
+      if (pending.size === 0 || clock.monotonicMs() + RECLAIM_PAUSE_MS >= deadline) break;
       await delay(clock, RECLAIM_PAUSE_MS);
     }
-    if (!done) throw new ShardUnavailable(`no member of s${shard} has given its space back within ${timeout_ms} ms`);
+    if (!done) throw new ShardUnavailable(`no member of s${shard} has given its space back within ${timeoutMs} ms`);
   }
 
   /** Long work, asked for again and again: a node that has just started may have let the question fall. */
-  async #reclaimAt(node: NodeId, query: ShardQuery, timeout_ms: number): Promise<boolean> {
+  async #reclaimAt(node: NodeId, query: ShardQuery, timeoutMs: number): Promise<boolean> {
     const { caller, clock, rpc, self } = this.#options;
     if (node === self) {
-      const answer = await within(clock, caller.local.query(query), timeout_ms, null);
+      const answer = await within(clock, caller.local.query(query), timeoutMs, null);
       return answer?.ok === true;
     }
-    const called = await callJson(rpc, node, Method.ShardQuery, query, leaderAnswers.done, timeout_ms);
+    const called = await callJson(rpc, node, Method.ShardQuery, query, leaderAnswers.done, timeoutMs);
     return called.kind === 'answer' && called.value.ok;
   }
 
-  #query<T>(query: ShardQuery, answer: z.ZodType<LeaderAnswer<T>>, timeout_ms: number): Promise<T> {
+  #query<T>(query: ShardQuery, answer: z.ZodType<LeaderAnswer<T>>, timeoutMs: number): Promise<T> {
     return this.#options.caller.ask(
       query.shard,
       Method.ShardQuery,
       () => query,
       answer,
       async (service) => (await service.query(query)) as LeaderAnswer<T>,
-      timeout_ms,
+      timeoutMs,
     );
   }
 
-  membership(group: GroupId, timeout_ms: number): Promise<Membership> {
+  membership(group: GroupId, timeoutMs: number): Promise<Membership> {
     const { caller, members } = this.#options;
     const here = (): Promise<LeaderAnswer<Membership>> => members.membership(group);
     const request = () => ({ kind: 'membership', group });
-    return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeout_ms, ATTEMPT_MS);
+    return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeoutMs, ATTEMPT_MS);
   }
 
-  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeout_ms: number): Promise<StepAnswer> {
+  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<StepAnswer> {
     const { caller, members } = this.#options;
     const here = async (): Promise<LeaderAnswer<StepAnswer>> => members.step(group, seenAt, step);
     const request = () => ({ kind: 'step', group, seenAt, step });
-    return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeout_ms, ATTEMPT_MS);
+    return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeoutMs, ATTEMPT_MS);
   }
 
-  async sound(group: GroupId, { node, replica }: ShardMember, timeout_ms: number): Promise<boolean | null> {
-    const status = await this.#status(node, group, timeout_ms);
+  async sound(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
+    const status = await this.#status(node, group, timeoutMs);
     return status === null ? null : status.sound === replica;
   }
 
@@ -203,11 +203,11 @@ export class ShardPortAdapter implements ShardPort {
     return { hosted: host.knows(group), sound: replica?.damage === null ? replica.id : null };
   }
 
-  async remains(shard: GroupId, members: readonly ShardMember[], timeout_ms: number): Promise<Remains> {
+  async remains(shard: GroupId, members: readonly ShardMember[], timeoutMs: number): Promise<Remains> {
     const hosting: NodeId[] = [];
     const silent: NodeId[] = [];
     const ask = async ({ node }: ShardMember): Promise<void> => {
-      const status = await this.#status(node, shard, timeout_ms);
+      const status = await this.#status(node, shard, timeoutMs);
       if (status?.hosted !== false) (status === null ? silent : hosting).push(node);
     };
     await Promise.all(members.map(ask));
@@ -215,11 +215,11 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   /** null: no answer. */
-  async #status(node: NodeId, group: GroupId, timeout_ms: number): Promise<Status | null> {
+  async #status(node: NodeId, group: GroupId, timeoutMs: number): Promise<Status | null> {
     const { rpc, self, down } = this.#options;
     if (node === self) return this.#own(group);
     if (down(node)) return null;
-    const called = await callJson(rpc, node, Method.NodeStatus, { group }, statusAnswerSchema, timeout_ms);
+    const called = await callJson(rpc, node, Method.NodeStatus, { group }, statusAnswerSchema, timeoutMs);
     return called.kind === 'answer' ? called.value : null;
   }
 }

@@ -76,10 +76,10 @@ export interface ShardServiceOptions {
 type SlotRequest = z.infer<typeof slotRequestSchema>;
 type PageRequest = z.infer<typeof pageRequestSchema>;
 
-/** Not sent after `end_ms` (monotonic). */
+/** Not sent after `endMs` (monotonic). */
 interface InstallOrder {
   readonly command: SlotCommand;
-  readonly end_ms: number;
+  readonly endMs: number;
 }
 type Answered = Extract<Copied, { kind: 'answered' }>;
 
@@ -152,14 +152,14 @@ export class ShardService {
     const replica = this.#leading(request.from);
     if (replica === null) return this.#elsewhere(request.from);
     const { clock, host, rpc } = this.#options;
-    const deadline = clock.monotonic_ms() + request.timeout_ms;
+    const deadline = clock.monotonicMs() + request.timeout_ms;
     // Notes are numbered by whoever leads: a mark of another leader, or of an earlier term, tells nothing here.
     const by = `${rpc.self}/${replica.term}`;
     const since = request.since === null || request.since.by === by ? (request.since?.note ?? null) : 0;
     // A leader that has been deposed and does not know it would copy what was true once.
     if (request.since?.by !== by && !(await readBarrier(replica, clock, BARRIER_MS)))
       return this.#elsewhere(request.from);
-    const pace = new CopyPace({ ...this.#options.work, clock, maxRate: request.maxRate, deadline_ms: deadline });
+    const pace = new CopyPace({ ...this.#options.work, clock, maxRate: request.maxRate, deadlineMs: deadline });
     try {
       const copied = await onState(host, replica, (machine: KvStateMachine) =>
         copySlots({
@@ -200,25 +200,25 @@ export class ShardService {
   ): Promise<SlotAnswer> {
     const { clock } = this.#options;
     if (request.since === null) await this.nothingFrozen();
-    const began_ms = clock.monotonic_ms();
+    const beganMs = clock.monotonicMs();
     const answer = await this.#deliver(request, replica, [page], deadline);
     if (request.since === null)
-      await this.#rest(request, replica, pace.rest_ms(page.length, began_ms, page.length / COPY_PAGE_BYTES));
+      await this.#rest(request, replica, pace.restMs(page.length, beganMs, page.length / COPY_PAGE_BYTES));
     return answer;
   }
 
   async #lull(request: CopyRequest, replica: Replica, pace: CopyPace, deadline: number): Promise<void> {
     for (;;) {
-      const wait_ms = this.#lulls.wait_ms(pace.load(), deadline);
-      if (wait_ms === 0) return;
-      await this.#rest(request, replica, wait_ms);
+      const waitMs = this.#lulls.waitMs(pace.load(), deadline);
+      if (waitMs === 0) return;
+      await this.#rest(request, replica, waitMs);
     }
   }
 
-  #installer({ command, end_ms }: InstallOrder, request: CopyRequest, replica: Replica, deadline: number): Installer {
+  #installer({ command, endMs }: InstallOrder, request: CopyRequest, replica: Replica, deadline: number): Installer {
     const install = encodeCommand(command, 0);
     return {
-      late: () => this.#options.clock.monotonic_ms() > end_ms,
+      late: () => this.#options.clock.monotonicMs() > endMs,
       send: (page) => this.#deliver(request, replica, page === null ? [install] : [page, install], deadline),
     };
   }
@@ -230,26 +230,26 @@ export class ShardService {
   }
 
   async #cutOver(order: CutOverOrder): Promise<LeaderAnswer<CutOverAnswer>> {
-    const { from, to, move, round, slots, since, max_pause_ms } = order;
+    const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
     const machine = this.#leading(from)?.machine as KvStateMachine | undefined;
     const begins = machine?.stateOf(slots[0]![0]) === SlotState.Exporting;
     // No map of this epoch knows of what is done here; later ones may.
     const epoch = this.#options.epoch();
-    const began_ms = this.#options.clock.monotonic_ms();
-    const passed_ms = (): number => this.#options.clock.monotonic_ms() - began_ms;
+    const beganMs = this.#options.clock.monotonicMs();
+    const passedMs = (): number => this.#options.clock.monotonicMs() - beganMs;
     const answer = await this.slotCommand({ shard: from, command: { kind: 'freeze', move, round, slots } });
     if (!answer.ok) return answer;
     if (answer.value.kind !== 'frozen')
       return { ok: true, value: { kind: 'refused', shard: from, answer: answer.value } };
     const frozen = answer.value.receipt;
     // What an outage added to Freeze tells nothing of the next step.
-    const step_ms = Math.min(passed_ms(), max_pause_ms, STEP_MS_MAX);
-    const left_ms = Math.max(max_pause_ms - passed_ms(), step_ms);
-    const { digest, revision, clock_ms } = frozen;
-    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms };
+    const stepMs = Math.min(passedMs(), maxPauseMs, STEP_MS_MAX);
+    const leftMs = Math.max(maxPauseMs - passedMs(), stepMs);
+    const { digest, revision, clock_ms: clockMs } = frozen;
+    const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs };
     // To thaw takes two more steps: so long it is better to wait for this one.
-    const copy = { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: left_ms + 2 * step_ms };
-    const copied = await this.#copy(copy, { command, end_ms: began_ms + passed_ms() + left_ms });
+    const copy = { from, to, move, slots, since, maxRate: null, notesMax: null, timeout_ms: leftMs + 2 * stepMs };
+    const copied = await this.#copy(copy, { command, endMs: beganMs + passedMs() + leftMs });
     // It may be installed yet: the destination's word decides then.
     const late = { ok: true, value: { kind: 'late', frozen, mark: since } } as const;
     if (!copied.ok) return this.#leading(from) === null ? copied : late;
@@ -258,7 +258,7 @@ export class ShardService {
     if (word.kind === 'mismatch') return { ok: true, value: { kind: 'mismatch', frozen, sums: word.sums } };
     if (word.kind !== 'installed') return { ok: true, value: { kind: 'refused', shard: to, answer: word } };
     this.#options.arrived({ slots, shard: to, epoch });
-    return { ok: true, value: { kind: 'installed', frozen, installed: word, pause_ms: begins ? passed_ms() : null } };
+    return { ok: true, value: { kind: 'installed', frozen, installed: word, pause_ms: begins ? passedMs() : null } };
   }
 
   async #deliver(
@@ -268,13 +268,13 @@ export class ShardService {
     deadline: number,
   ): Promise<SlotAnswer> {
     const { caller, clock } = this.#options;
-    for (let wait_ms = PAGE_MS; ; wait_ms *= 2) {
+    for (let waitMs = PAGE_MS; ; waitMs *= 2) {
       mustLead(replica, from);
-      const left_ms = Math.max(1, deadline - clock.monotonic_ms());
+      const leftMs = Math.max(1, deadline - clock.monotonicMs());
       try {
-        return await this.#whileLeading(replica, from, caller.page(to, commands, Math.min(left_ms, wait_ms)));
+        return await this.#whileLeading(replica, from, caller.page(to, commands, Math.min(leftMs, waitMs)));
       } catch (error) {
-        if (!(error instanceof ShardUnavailable) || left_ms <= wait_ms) throw error;
+        if (!(error instanceof ShardUnavailable) || leftMs <= waitMs) throw error;
       }
     }
   }
@@ -288,13 +288,13 @@ export class ShardService {
   }
 
   /** Where the rate is low, minutes; a change of leadership ends it. */
-  async #rest({ from }: CopyRequest, replica: Replica, rest_ms: number): Promise<void> {
-    let left_ms = rest_ms;
+  async #rest({ from }: CopyRequest, replica: Replica, restMs: number): Promise<void> {
+    let leftMs = restMs;
     do {
-      await delay(this.#options.clock, Math.min(left_ms, LEADS_POLL_MS));
+      await delay(this.#options.clock, Math.min(leftMs, LEADS_POLL_MS));
       mustLead(replica, from);
-      left_ms -= LEADS_POLL_MS;
-    } while (left_ms > 0);
+      leftMs -= LEADS_POLL_MS;
+    } while (leftMs > 0);
   }
 
   /** Sees to it that somebody drives on what leaves this shard. */
@@ -305,13 +305,13 @@ export class ShardService {
   /** Resolves when no slot of this node's replicas is frozen; at the latest after a while: a freeze may have lost its driver. */
   async nothingFrozen(): Promise<void> {
     const { clock, host } = this.#options;
-    const end_ms = clock.monotonic_ms() + FROZEN_MS_MAX;
+    const endMs = clock.monotonicMs() + FROZEN_MS_MAX;
     const isFrozen = (group: GroupId): boolean => {
       const replica = host.get(group);
       if (group === CONTROLLER_GROUP || replica === undefined || replica.damage !== null) return false;
       return (replica.machine as KvStateMachine).countIn(SlotState.Frozen) > 0;
     };
-    while (host.groups().some(isFrozen) && clock.monotonic_ms() < end_ms) await delay(clock, FROZEN_POLL_MS);
+    while (host.groups().some(isFrozen) && clock.monotonicMs() < endMs) await delay(clock, FROZEN_POLL_MS);
   }
 
   async query(query: ShardQuery): Promise<LeaderAnswer<unknown>> {

@@ -29,9 +29,9 @@ export interface CensusOptions {
 export async function takeCensus(
   { clock, shards }: CensusOptions,
   map: ShardMap,
-  timeout_ms: number,
+  timeoutMs: number,
 ): Promise<SlotFigures> {
-  const deadline_ms = clock.monotonic_ms() + timeout_ms;
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
   const told: SlotStats[] = [];
   let unknown = NO_SLOTS;
   const ask = async ({ id, slots }: ShardEntry): Promise<void> => {
@@ -39,7 +39,7 @@ export async function takeCensus(
     try {
       for (let left = slots; countSlots(left) > 0; ) {
         const piece = firstSlots(left, PIECE_SLOTS);
-        stats.push(...(await shards.slotStats(id, piece, Math.max(1, deadline_ms - clock.monotonic_ms()))));
+        stats.push(...(await shards.slotStats(id, piece, Math.max(1, deadlineMs - clock.monotonicMs()))));
         left = subtractSlots(left, piece);
       }
       told.push(...stats);

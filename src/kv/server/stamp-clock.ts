@@ -18,11 +18,11 @@ const JUMP_MAX_MS = 60_000;
 export class StampClock {
   readonly #cluster: ClusterClock;
   readonly #members: () => readonly NodeId[];
-  #last_ms = 0;
+  #lastMs = 0;
   /** The last stamp with its fraction of a millisecond, or small steps at half the pace would come to nothing. */
-  #exact_ms = 0;
+  #exactMs = 0;
   /** When the last stamp was given, on the monotonic clock. */
-  #given_ms = 0;
+  #givenMs = 0;
 
   /** `members`: the nodes of the group; none where they are not known yet. */
   constructor(cluster: ClusterClock, members: () => readonly NodeId[]) {
@@ -45,30 +45,30 @@ export class StampClock {
    * So it waits where a long jump is to be expected, and only there, or each new leader would make all clients wait. This node's
    * own wall clock tells: to wait by, a guess is good enough.
    */
-  holds(write: Buffer, applied_ms: number): boolean {
+  holds(write: Buffer, appliedMs: number): boolean {
     const brief = needsTime(write);
     if ((!brief && !hasToken(write)) || this.agreed) return false;
-    return brief || this.#jump_ms(applied_ms) > JUMP_MAX_MS;
+    return brief || this.#jumpMs(appliedMs) > JUMP_MAX_MS;
   }
 
   /** How far stamps would jump if this node's wall clock were right. */
-  #jump_ms(applied_ms: number): number {
-    if (this.#last_ms === 0 && applied_ms === 0) return 0;
-    return this.#cluster.own_ms() - this.#onwards_ms(applied_ms, 1);
+  #jumpMs(appliedMs: number): number {
+    if (this.#lastMs === 0 && appliedMs === 0) return 0;
+    return this.#cluster.ownMs() - this.#onwardsMs(appliedMs, 1);
   }
 
-  #onwards_ms(applied_ms: number, pace: number): number {
-    const elapsed_ms = this.#last_ms === 0 ? 0 : this.#cluster.monotonic_ms() - this.#given_ms;
-    return Math.max(applied_ms, this.#exact_ms + elapsed_ms * pace);
+  #onwardsMs(appliedMs: number, pace: number): number {
+    const elapsedMs = this.#lastMs === 0 ? 0 : this.#cluster.monotonicMs() - this.#givenMs;
+    return Math.max(appliedMs, this.#exactMs + elapsedMs * pace);
   }
 
   /** Whole milliseconds since 1970. `applied_ms`: the replicated clock of the shard as applied here, 0 if it has none. */
-  next(applied_ms: number): number {
-    const agreed = (this.#last_ms === 0 && applied_ms === 0) || this.agreed;
-    const onwards_ms = this.#onwards_ms(applied_ms, agreed ? SLEW : 1);
-    this.#exact_ms = agreed ? Math.max(onwards_ms, this.#cluster.now_ms()) : onwards_ms;
-    this.#given_ms = this.#cluster.monotonic_ms();
-    this.#last_ms = Math.floor(this.#exact_ms);
-    return this.#last_ms;
+  next(appliedMs: number): number {
+    const agreed = (this.#lastMs === 0 && appliedMs === 0) || this.agreed;
+    const onwardsMs = this.#onwardsMs(appliedMs, agreed ? SLEW : 1);
+    this.#exactMs = agreed ? Math.max(onwardsMs, this.#cluster.nowMs()) : onwardsMs;
+    this.#givenMs = this.#cluster.monotonicMs();
+    this.#lastMs = Math.floor(this.#exactMs);
+    return this.#lastMs;
   }
 }

@@ -20,7 +20,7 @@ import { holdsLog, type Identity, openIdentity, rememberIfRoom, saveIdentity } f
 import { LogMemory } from './log-memory.js';
 import { QuietEvents } from './quiet-events.js';
 import { ReadinessWatch } from './readiness-watch.js';
-import { systemBusy_ms, systemClock, systemRandom } from './system-ports.js';
+import { systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 import { startTelemetry } from './telemetry.js';
 
 const MIB = 1024 * 1024;
@@ -75,8 +75,8 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     });
     closers.push(() => transport.close());
     const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
-      heap_bytes: getHeapStatistics().heap_size_limit,
-      memory_bytes: memoryBytes(),
+      heapBytes: getHeapStatistics().heap_size_limit,
+      memoryBytes: memoryBytes(),
     });
     const node = await ClusterNode.start(
       setupOf(config, identity, logMemory),
@@ -86,7 +86,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
         log: wal,
         transport,
         engines,
-        busy_ms: systemBusy_ms,
+        busyMs: systemBusyMs,
         nearlyFull: () => isNearlyFull(logDirectory),
       },
       {
@@ -170,7 +170,7 @@ function openTransport(
   log: Logger,
   who: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
 ): ReturnType<typeof openTcpTransport> {
-  const quiet = new QuietEvents(() => systemClock.monotonic_ms());
+  const quiet = new QuietEvents(() => systemClock.monotonicMs());
   return openTcpTransport({
     ...who,
     self: config.id,
@@ -233,12 +233,12 @@ function connectionsMax(): number {
 
 function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory) {
   const raft: RaftSettings = {
-    heartbeat_ms: config.raft.heartbeat_ms,
-    election_timeout_ms: config.raft.electionTimeout_ms,
+    heartbeatMs: config.raft.heartbeatMs,
+    electionTimeoutMs: config.raft.electionTimeoutMs,
     get snapshotLogBytes() {
-      return logMemory.group_bytes;
+      return logMemory.groupBytes;
     },
-    catchUpLogBytes: logMemory.catchUp_bytes,
+    catchUpLogBytes: logMemory.catchUpBytes,
     maxInflightMessages: 256,
     maxInflightBytes: 16 * MIB,
     maxMessageBytes: 1 * MIB,

@@ -5,20 +5,20 @@ import type { Clock, Random, Timer } from '../../raft/index.js';
 /** `setTimeout` takes more for 1 ms. The time that a copy is given doubles with each failure, and gets there. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-function after(delay_ms: number, run: () => void): Timer {
-  if (delay_ms > TIMEOUT_MS_MAX) {
+function after(delayMs: number, run: () => void): Timer {
+  if (delayMs > TIMEOUT_MS_MAX) {
     let leg = after(TIMEOUT_MS_MAX, () => {
-      leg = after(delay_ms - TIMEOUT_MS_MAX, run);
+      leg = after(delayMs - TIMEOUT_MS_MAX, run);
     });
     return { cancel: () => leg.cancel() };
   }
-  const timer = setTimeout(run, delay_ms);
+  const timer = setTimeout(run, delayMs);
   return { cancel: () => clearTimeout(timer) };
 }
 
 export const systemClock: Clock = {
-  monotonic_ms: () => performance.now(),
-  wall_ms: () => Date.now(),
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
   after,
   soon: (run) => {
     setImmediate(run);
@@ -26,6 +26,6 @@ export const systemClock: Clock = {
 };
 
 /** Since the process began to wait for events. */
-export const systemBusy_ms = (): number => performance.eventLoopUtilization().active;
+export const systemBusyMs = (): number => performance.eventLoopUtilization().active;
 
 export const systemRandom: Random = { next: () => Math.random() };

@@ -5,30 +5,30 @@
 import type { Clock } from '../../raft/index.js';
 
 interface Waiting {
-  readonly until_ms: number;
+  readonly untilMs: number;
   readonly begin: (inTime: boolean) => void;
 }
 
 export class Turns {
-  readonly #clock: Pick<Clock, 'monotonic_ms'>;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #max: number;
   readonly #waiting: Waiting[] = [];
   #taken = 0;
 
-  constructor(clock: Pick<Clock, 'monotonic_ms'>, max: number) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>, max: number) {
     this.#clock = clock;
     this.#max = max;
   }
 
-  /** What the work comes to. null: it was not begun, for its turn came later than `patience_ms` from now. `waited`: it did not begin at once. */
-  take<T>(patience_ms: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
+  /** What the work comes to. null: it was not begun, for its turn came later than `patienceMs` from now. `waited`: it did not begin at once. */
+  take<T>(patienceMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
     if (this.#taken < this.#max) {
       this.#taken++;
       return this.#run(work(false));
     }
-    const until_ms = this.#clock.monotonic_ms() + patience_ms;
+    const untilMs = this.#clock.monotonicMs() + patienceMs;
     return new Promise((resolve) => {
-      this.#waiting.push({ until_ms, begin: (inTime) => resolve(inTime ? this.#run(work(true)) : null) });
+      this.#waiting.push({ untilMs, begin: (inTime) => resolve(inTime ? this.#run(work(true)) : null) });
     });
   }
 
@@ -39,9 +39,9 @@ export class Turns {
   }
 
   #next(): void {
-    const now_ms = this.#clock.monotonic_ms();
+    const nowMs = this.#clock.monotonicMs();
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
-      const inTime = next.until_ms >= now_ms;
+      const inTime = next.untilMs >= nowMs;
       next.begin(inTime);
       if (inTime) return;
     }

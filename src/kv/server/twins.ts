@@ -19,7 +19,7 @@ interface Lives {
   readonly first: number | null;
   /** How often one came back after the other. */
   readonly returns: number;
-  readonly changed_ms: number;
+  readonly changedMs: number;
 }
 
 export class Twins {
@@ -33,18 +33,18 @@ export class Twins {
   }
 
   /** `began_ms`: when the process that speaks did, by its own clock. False: it is the one that came later, and is not to be followed. */
-  heard(node: NodeId, began_ms: number): boolean {
-    if (this.#lives.get(node)?.now !== began_ms) this.#changed(node, began_ms);
-    return !this.includes(node) || this.#lives.get(node)?.first === began_ms;
+  heard(node: NodeId, beganMs: number): boolean {
+    if (this.#lives.get(node)?.now !== beganMs) this.#changed(node, beganMs);
+    return !this.includes(node) || this.#lives.get(node)?.first === beganMs;
   }
 
-  #changed(node: NodeId, began_ms: number): void {
+  #changed(node: NodeId, beganMs: number): void {
     const known = this.#lives.get(node);
-    const isBack = known?.before === began_ms && !this.#isOver(known);
+    const isBack = known?.before === beganMs && !this.#isOver(known);
     const returns = isBack ? known.returns + 1 : 0;
-    const first = isBack ? (known.first ?? began_ms) : null;
+    const first = isBack ? (known.first ?? beganMs) : null;
     const before = known?.now ?? null;
-    this.#lives.set(node, { now: began_ms, before, first, returns, changed_ms: this.#clock.monotonic_ms() });
+    this.#lives.set(node, { now: beganMs, before, first, returns, changedMs: this.#clock.monotonicMs() });
     if (returns !== RETURNS) return;
     const text = `two processes run as ${node}, one of them on a copy of its data_dir. End that one and remove the copy: it can vote and confirm writes in the name of ${node}`;
     this.#event('error', text, { peer: node });
@@ -56,7 +56,7 @@ export class Twins {
     return lives !== undefined && lives.returns >= RETURNS && !this.#isOver(lives);
   }
 
-  #isOver({ changed_ms }: Lives): boolean {
-    return this.#clock.monotonic_ms() - changed_ms >= FORGET_MS;
+  #isOver({ changedMs }: Lives): boolean {
+    return this.#clock.monotonicMs() - changedMs >= FORGET_MS;
   }
 }

@@ -17,9 +17,9 @@ export function propose(replica: Replica, data: Uint8Array): Promise<Proposed> {
 }
 
 /** Resolves to true once the applied state is linearizable for a read that begins now; false if that cannot be had here. */
-export function readBarrier(replica: Replica, clock: Clock, timeout_ms: number): Promise<boolean> {
+export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
-    const timer = clock.after(timeout_ms, () => resolve(false));
+    const timer = clock.after(timeoutMs, () => resolve(false));
     const settle = (ok: boolean) => {
       timer.cancel();
       resolve(ok);
@@ -32,12 +32,12 @@ export function readBarrier(replica: Replica, clock: Clock, timeout_ms: number):
  * Whether something that came to nothing had all its time: timers count from when the present turn of the event loop began, and may end
  * that much too early.
  */
-export const tookAll = (took_ms: number, limit_ms: number): boolean => took_ms >= 0.9 * limit_ms;
+export const tookAll = (tookMs: number, limitMs: number): boolean => tookMs >= 0.9 * limitMs;
 
 /** What the promise says, or `late` once the time is over; a rejection passes. Leaves no timer behind. */
-export function within<T, L>(clock: Clock, promise: Promise<T>, timeout_ms: number, late: L): Promise<T | L> {
+export function within<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, late: L): Promise<T | L> {
   return new Promise((resolve, reject) => {
-    const timer = clock.after(timeout_ms, () => resolve(late));
+    const timer = clock.after(timeoutMs, () => resolve(late));
     promise.then(
       (value) => {
         timer.cancel();
@@ -51,7 +51,7 @@ export function within<T, L>(clock: Clock, promise: Promise<T>, timeout_ms: numb
   });
 }
 
-export const delay = (clock: Clock, delay_ms: number): Promise<void> =>
+export const delay = (clock: Clock, delayMs: number): Promise<void> =>
   new Promise((resolve) => {
-    clock.after(delay_ms, resolve);
+    clock.after(delayMs, resolve);
   });

@@ -125,7 +125,7 @@ function encodePurge(writer: ByteWriter, { move, parts }: PurgeCommand): void {
     encodeDigest(writer.u16(slot), digest);
     encodeDigest(writer.f64(left.keys).f64(left.bytes).f64(left.idempotency), left.digest);
     writer.u32(keys.length);
-    for (const { key, expires_ms } of keys) writer.bytes16(key).f64(expires_ms);
+    for (const { key, expires_ms: expiresMs } of keys) writer.bytes16(key).f64(expiresMs);
     writer.u32(idempotency.length);
     for (const record of idempotency) encodeToken(writer, record).f64(record.expires_ms);
   }

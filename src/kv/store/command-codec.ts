@@ -42,16 +42,16 @@ const NO_VALUE = Buffer.alloc(0);
 export const isWrite = (command: KvCommand): command is WriteCommand => 'key' in command;
 
 /** Throws only on a caller's mistake: a key, content type or idempotency key that the API must have refused. */
-export function encodeCommand(command: KvCommand, stamp_ms: number): Buffer {
-  if (isWrite(command)) return encodeWrite(command, stamp_ms);
-  const writer = new ByteWriter().u8(VERSION).u8(kindOf(command)).f64(stamp_ms);
+export function encodeCommand(command: KvCommand, stampMs: number): Buffer {
+  if (isWrite(command)) return encodeWrite(command, stampMs);
+  const writer = new ByteWriter().u8(VERSION).u8(kindOf(command)).f64(stampMs);
   encodeBody(writer, command);
   return writer.done();
 }
 
 /** Replaces the stamp of an encoded command, in place. */
-export function stampCommand(command: Buffer, stamp_ms: number): void {
-  command.writeDoubleLE(stamp_ms, STAMP_AT);
+export function stampCommand(command: Buffer, stampMs: number): void {
+  command.writeDoubleLE(stampMs, STAMP_AT);
 }
 
 /** All others take next to no room, or give some back. */
@@ -69,7 +69,7 @@ export function hasToken(command: Buffer): boolean {
   return isWrite && command.length >= KEY_AT && (command[BODY_AT]! & HAS_TOKEN) !== 0;
 }
 
-function encodeWrite(command: WriteCommand, stamp_ms: number): Buffer {
+function encodeWrite(command: WriteCommand, stampMs: number): Buffer {
   const { key, condition, idempotency } = command;
   const put = command.kind === 'put';
   const type = put ? contentTypeCode(command.contentType) : 0;
@@ -81,11 +81,11 @@ function encodeWrite(command: WriteCommand, stamp_ms: number): Buffer {
   const bytes = Buffer.allocUnsafe(KEY_AT + key.length + textLength + tokenLength + value.length);
   bytes[0] = VERSION;
   bytes[1] = put ? CommandKind.Put : CommandKind.Delete;
-  bytes.writeDoubleLE(stamp_ms, STAMP_AT);
+  bytes.writeDoubleLE(stampMs, STAMP_AT);
   bytes[BODY_AT] = CONDITIONS.indexOf(condition.kind) | (idempotency === null ? 0 : HAS_TOKEN);
   bytes[TYPE_AT] = type;
   bytes.writeUInt16LE(key.length, KEY_LENGTH_AT);
-  bytes.writeDoubleLE(put ? command.ttl_ms : 0, TTL_AT);
+  bytes.writeDoubleLE(put ? command.ttlMs : 0, TTL_AT);
   bytes.writeDoubleLE(condition.kind === 'revision' ? condition.revision : 0, REVISION_AT);
   bytes.set(key, KEY_AT);
   let at = KEY_AT + key.length;
@@ -126,13 +126,13 @@ export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
 function decode(bytes: Buffer): StampedCommand {
   if (bytes.length < BODY_AT) throw new BadBytes('ends inside its head');
   if (bytes[0] !== VERSION) throw new BadBytes(`has format ${bytes[0]}, this build knows ${VERSION}`);
-  const stamp_ms = wholeNumber(bytes.readDoubleLE(STAMP_AT), 'stamp');
+  const stampMs = wholeNumber(bytes.readDoubleLE(STAMP_AT), 'stamp');
   const kind = bytes[1]!;
   const command =
     kind === CommandKind.Put || kind === CommandKind.Delete
       ? decodeWrite(bytes, kind)
       : decodeBody(kind, bytes, BODY_AT);
-  return { stamp_ms, command };
+  return { stamp_ms: stampMs, command };
 }
 
 /** The key that a put or delete is about, and the key of its idempotency record; null for other commands and for bad bytes. */
@@ -163,8 +163,8 @@ function decodeWrite(bytes: Buffer, kind: number): WriteCommand {
     return { kind: 'delete', key, condition, idempotency };
   }
   const contentType = decodeType(bytes, keyEnd, typeEnd);
-  const ttl_ms = wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl');
-  return { kind: 'put', key, value: bytes.subarray(end), contentType, ttl_ms, condition, idempotency };
+  const ttlMs = wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl');
+  return { kind: 'put', key, value: bytes.subarray(end), contentType, ttlMs, condition, idempotency };
 }
 
 function decodeCondition(code: number, bytes: Buffer): Condition {

@@ -24,7 +24,7 @@ export interface PutCommand {
   readonly value: Uint8Array;
   readonly contentType: string;
   /** 0: never expires. */
-  readonly ttl_ms: number;
+  readonly ttlMs: number;
   readonly condition: Condition;
   readonly idempotency: Idempotency | null;
 }

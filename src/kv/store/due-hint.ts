@@ -9,51 +9,51 @@
  * previous scan counts for the next one as well.
  */
 export class DueHint {
-  #from_ms = 0;
+  #fromMs = 0;
   /** The earliest among the rows that came since the latest scan began. */
-  #recent_ms = Number.POSITIVE_INFINITY;
+  #recentMs = Number.POSITIVE_INFINITY;
   /** The earliest row that was passed over. */
-  #passed_ms = Number.POSITIVE_INFINITY;
+  #passedMs = Number.POSITIVE_INFINITY;
   #scanning = false;
 
   /** A row that expires at `time_ms` was written. */
-  lower(time_ms: number): void {
-    if (time_ms < this.#recent_ms) this.#recent_ms = time_ms;
+  lower(timeMs: number): void {
+    if (timeMs < this.#recentMs) this.#recentMs = timeMs;
   }
 
   /** A row of this time is due, and nothing is to be done about it: its slot is not served. */
-  pass(time_ms: number): void {
-    if (time_ms < this.#passed_ms) this.#passed_ms = time_ms;
+  pass(timeMs: number): void {
+    if (timeMs < this.#passedMs) this.#passedMs = timeMs;
   }
 
   /** A slot is served from now on. */
   served(): void {
-    this.lower(this.#passed_ms);
-    this.#passed_ms = Number.POSITIVE_INFINITY;
+    this.lower(this.#passedMs);
+    this.#passedMs = Number.POSITIVE_INFINITY;
   }
 
-  mayBeDue(now_ms: number): boolean {
-    return !this.#scanning && Math.min(this.#from_ms, this.#recent_ms) <= now_ms;
+  mayBeDue(nowMs: number): boolean {
+    return !this.#scanning && Math.min(this.#fromMs, this.#recentMs) <= nowMs;
   }
 
-  /** Where to begin; null: nothing can be due at `now_ms`, or a scan is under way. */
-  begin(now_ms: number): number | null {
-    if (!this.mayBeDue(now_ms)) return null;
+  /** Where to begin; null: nothing can be due at `nowMs`, or a scan is under way. */
+  begin(nowMs: number): number | null {
+    if (!this.mayBeDue(nowMs)) return null;
     this.#scanning = true;
-    this.#from_ms = Math.min(this.#from_ms, this.#recent_ms);
-    return this.#from_ms;
+    this.#fromMs = Math.min(this.#fromMs, this.#recentMs);
+    return this.#fromMs;
   }
 
   /** The rows that had come before the scan; call when it begins. */
   takeRecent(): number {
-    const recent_ms = this.#recent_ms;
-    this.#recent_ms = Number.POSITIVE_INFINITY;
-    return recent_ms;
+    const recentMs = this.#recentMs;
+    this.#recentMs = Number.POSITIVE_INFINITY;
+    return recentMs;
   }
 
-  /** `from_ms`: nothing below it is left of slots that are served; Infinity: nothing at all. */
-  end(from_ms: number): void {
+  /** `fromMs`: nothing below it is left of slots that are served; Infinity: nothing at all. */
+  end(fromMs: number): void {
     this.#scanning = false;
-    this.#from_ms = from_ms;
+    this.#fromMs = fromMs;
   }
 }

@@ -45,19 +45,19 @@ export function applyExpire(state: StoreState, command: ExpireCommand): number {
 }
 
 /** False: `dueKeys` would find nothing. */
-export const mayBeDue = ({ due }: StoreState, now_ms: number): boolean =>
-  due.keys.mayBeDue(now_ms) || due.idempotency.mayBeDue(now_ms);
+export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
+  due.keys.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
 
 /**
- * What is due at `now_ms` in slots that are served, at most `limit` keys and records together; null if there is nothing,
+ * What is due at `nowMs` in slots that are served, at most `limit` keys and records together; null if there is nothing,
  * or while an earlier call is still at work on it. Reads nothing while nothing can be due. The rows of all applied entries
  * should be in the engine; what is not there yet is found by the next call.
  */
-export async function dueKeys(state: StoreState, now_ms: number, limit: number): Promise<ExpireCommand | null> {
+export async function dueKeys(state: StoreState, nowMs: number, limit: number): Promise<ExpireCommand | null> {
   const keys: { key: Buffer; revision: number }[] = [];
   const idempotency: { key: Buffer; idempotencyKey: string }[] = [];
   const room = (): boolean => keys.length + idempotency.length < limit;
-  await takeDue(state, state.due.keys, keyExpiryKey, now_ms, (row, value) => {
+  await takeDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new DamagedState('an expiry row is not what was written');
     if (!state.slots.control.serves(entry.slot)) return 'passed';
@@ -65,7 +65,7 @@ export async function dueKeys(state: StoreState, now_ms: number, limit: number):
     return room() ? 'taken' : 'last';
   });
   if (room()) {
-    await takeDue(state, state.due.idempotency, idempotencyExpiryKey, now_ms, (row) => {
+    await takeDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
       const { slot, key, token } = parsePlace(subjectOfExpiry(row));
       if (!state.slots.control.serves(slot)) return 'passed';
       idempotency.push({ key, idempotencyKey: token });
@@ -82,27 +82,27 @@ type Taking = 'taken' | 'passed' | 'last';
 async function takeDue(
   state: StoreState,
   hint: DueHint,
-  startOf: (time_ms: number) => Buffer,
-  now_ms: number,
+  startOf: (timeMs: number) => Buffer,
+  nowMs: number,
   take: (row: Buffer, value: Buffer) => Taking,
 ): Promise<void> {
-  const from_ms = hint.begin(now_ms);
-  if (from_ms === null) return;
-  const recent_ms = hint.takeRecent();
-  let next_ms = from_ms;
+  const fromMs = hint.begin(nowMs);
+  if (fromMs === null) return;
+  const recentMs = hint.takeRecent();
+  let nextMs = fromMs;
   try {
-    let taken_ms = Number.POSITIVE_INFINITY;
-    await scan(state, startOf(from_ms), startOf(now_ms + 1), (row, value) => {
+    let takenMs = Number.POSITIVE_INFINITY;
+    await scan(state, startOf(fromMs), startOf(nowMs + 1), (row, value) => {
       const taking = take(row, value);
       if (taking === 'passed') hint.pass(timeOfExpiry(row));
-      else taken_ms = Math.min(taken_ms, timeOfExpiry(row));
+      else takenMs = Math.min(takenMs, timeOfExpiry(row));
       return taking !== 'last';
     });
     // What was taken is there until it is removed, which may come to nothing.
-    const left_ms = taken_ms <= now_ms ? taken_ms : await firstFrom(state, startOf(now_ms + 1));
-    next_ms = Math.min(recent_ms, left_ms);
+    const leftMs = takenMs <= nowMs ? takenMs : await firstFrom(state, startOf(nowMs + 1));
+    nextMs = Math.min(recentMs, leftMs);
   } finally {
-    hint.end(next_ms);
+    hint.end(nextMs);
   }
 }
 

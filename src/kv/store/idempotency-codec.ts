@@ -53,7 +53,7 @@ export function encodeIdempotency(
   place: Uint8Array,
   slot: number,
   fingerprint: Uint8Array,
-  expires_ms: number,
+  expiresMs: number,
   result: RecordedResult,
 ): Buffer {
   const row = Buffer.allocUnsafe(IDEMPOTENCY_ROW_BYTES);
@@ -61,7 +61,7 @@ export function encodeIdempotency(
   row[1] = outcomeOf(result);
   row.writeUInt16LE(slot, 2);
   row.set(fingerprint, FINGERPRINT_AT);
-  row.writeDoubleLE(expires_ms, EXPIRES_AT);
+  row.writeDoubleLE(expiresMs, EXPIRES_AT);
   row.writeDoubleLE('revision' in result ? (result.revision ?? 0) : 0, REVISION_AT);
   row.writeDoubleLE(result.kind === 'stored' ? result.version : 0, VERSION_AT);
   row.writeUInt32LE(checksum(place, row), CRC_AT);

@@ -42,10 +42,10 @@ export function remember(
   memory: Memory,
   result: RecordedResult,
 ): void {
-  const expires_ms = Math.min(state.clock_ms + IDEMPOTENCY_LIFE_MS, Number.MAX_SAFE_INTEGER);
-  const row = encodeIdempotency(memory.place, slot, request.fingerprint, expires_ms, result);
+  const expiresMs = Math.min(state.clock_ms + IDEMPOTENCY_LIFE_MS, Number.MAX_SAFE_INTEGER);
+  const row = encodeIdempotency(memory.place, slot, request.fingerprint, expiresMs, result);
   putIdempotency(state, slot, memory.place, memory.old, row);
-  note(state, slot, key, request.key, expires_ms);
+  note(state, slot, key, request.key, expiresMs);
 }
 
 /** Removes a record whose time has come; true if it did. The slot is served. */
@@ -58,7 +58,7 @@ export function expireIdempotency(state: StoreState, slot: number, key: Uint8Arr
   return true;
 }
 
-function note(state: StoreState, slot: number, key: Uint8Array, token: string, expires_ms: number): void {
+function note(state: StoreState, slot: number, key: Uint8Array, token: string, expiresMs: number): void {
   if (!state.exporting(slot)) return;
-  state.noted.raise(state.rows, slot, { kind: SubjectKind.Idempotency, key, token }, expires_ms);
+  state.noted.raise(state.rows, slot, { kind: SubjectKind.Idempotency, key, token }, expiresMs);
 }

@@ -130,18 +130,17 @@ export const idempotencyStart = (slot: number): Buffer => Buffer.from([Table.Ide
 /** A view of an idempotency row's place. */
 export const placeOfIdempotency = (row: Buffer): Buffer => row.subarray(1);
 
-function timeKey(table: number, time_ms: number, rest: Uint8Array): Buffer {
+function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
   const row = Buffer.allocUnsafe(9 + rest.length);
   row[0] = table;
-  writeCount(row, 1, time_ms);
+  writeCount(row, 1, timeMs);
   row.set(rest, 9);
   return row;
 }
 
-export const keyExpiryKey = (time_ms: number, key: Uint8Array = NO_KEY): Buffer =>
-  timeKey(Table.KeyExpiry, time_ms, key);
-export const idempotencyExpiryKey = (time_ms: number, place: Uint8Array = NO_KEY): Buffer =>
-  timeKey(Table.IdempotencyExpiry, time_ms, place);
+export const keyExpiryKey = (timeMs: number, key: Uint8Array = NO_KEY): Buffer => timeKey(Table.KeyExpiry, timeMs, key);
+export const idempotencyExpiryKey = (timeMs: number, place: Uint8Array = NO_KEY): Buffer =>
+  timeKey(Table.IdempotencyExpiry, timeMs, place);
 
 /** The time of an expiry row. */
 export const timeOfExpiry = (row: Buffer): number => readCount(row, 1);

@@ -135,8 +135,8 @@ export class KvStateMachine implements StateMachine {
     if (row === undefined) return MISSING;
     const fault = recordFault(key, row);
     if (fault !== null) throw new DamagedState(fault);
-    const expires_ms = expiresOf(row);
-    if (expires_ms !== 0 && expires_ms <= state.clock_ms) return MISSING;
+    const expiresMs = expiresOf(row);
+    if (expiresMs !== 0 && expiresMs <= state.clock_ms) return MISSING;
     return { kind: 'found', record: decodeRecord(row) };
   }
 
@@ -279,13 +279,13 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Without a look at the engine: false where `dueKeys` would find nothing. */
-  mayBeDue(now_ms: number): boolean {
-    return mayBeDue(this.#opened, now_ms);
+  mayBeDue(nowMs: number): boolean {
+    return mayBeDue(this.#opened, nowMs);
   }
 
   /** See expiry.ts. */
-  dueKeys(now_ms: number, limit: number): Promise<ExpireCommand | null> {
-    return dueKeys(this.#opened, now_ms, limit);
+  dueKeys(nowMs: number, limit: number): Promise<ExpireCommand | null> {
+    return dueKeys(this.#opened, nowMs, limit);
   }
 }
 

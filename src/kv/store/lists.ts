@@ -99,8 +99,8 @@ async function collect(
 function shows(view: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
   if (fault !== null) throw new DamagedState(fault);
-  const expires_ms = expiresOf(row);
-  return view.serves[slotOf(row)] === 1 && (expires_ms === 0 || expires_ms > view.clock_ms);
+  const expiresMs = expiresOf(row);
+  return view.serves[slotOf(row)] === 1 && (expiresMs === 0 || expiresMs > view.clock_ms);
 }
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {

@@ -123,9 +123,9 @@ export function answerOf(
   return verdict === 'frozen' ? frozen(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
 }
 
-const frozen = ({ sums, revision, clock_ms, index }: Receipt): SlotAnswer => ({
+const frozen = ({ sums, revision, clock_ms: clockMs, index }: Receipt): SlotAnswer => ({
   kind: 'frozen',
-  receipt: { ...sums, revision, clock_ms, index },
+  receipt: { ...sums, revision, clock_ms: clockMs, index },
 });
 
 type Cleanup = (state: StoreState, slots: SlotRanges) => void;
@@ -167,8 +167,8 @@ export function stepSlot(state: StoreState, slot: number, step: SlotStep): void 
 function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze' }>, index: number): SlotAnswer {
   const { move, round, slots } = command;
   take(state, command, nothing, { state: SlotState.Frozen, freezeRound: round });
-  const { revision, clock_ms } = state;
-  const receipt: Receipt = { kind: 'freeze', round, index, revision, clock_ms, sums: state.slots.sums(slots) };
+  const { revision, clock_ms: clockMs } = state;
+  const receipt: Receipt = { kind: 'freeze', round, index, revision, clock_ms: clockMs, sums: state.slots.sums(slots) };
   state.receipts.put(state.rows, move, receipt);
   return frozen(receipt);
 }
@@ -180,8 +180,8 @@ function install(state: StoreState, command: Extract<SlotCommand, { kind: 'insta
   take(state, command, endImport, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
   state.revision = Math.max(state.revision, command.revision);
   state.clock_ms = Math.max(state.clock_ms, command.clock_ms);
-  const { revision, clock_ms } = state;
-  state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clock_ms, sums });
+  const { revision, clock_ms: clockMs } = state;
+  state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clock_ms: clockMs, sums });
   return { kind: 'installed', index, sums };
 }
 

@@ -95,9 +95,9 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
   const { slot, key, token, place, row } = item;
   const old = readIdempotency(state, place);
-  const expires_ms = idempotencyExpires(row);
-  if (old !== undefined && idempotencyExpires(old) >= expires_ms) return;
-  if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expires_ms) return;
+  const expiresMs = idempotencyExpires(row);
+  if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
+  if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;
   putIdempotency(state, slot, place, old, Buffer.from(row));
 }
 

@@ -27,15 +27,15 @@ export function applyPurge(state: StoreState, { move, parts }: PurgeCommand): nu
 }
 
 function purgeSlot({ rows, slots }: StoreState, { slot, left, keys, idempotency }: SlotPurge): void {
-  for (const { key, expires_ms } of keys) {
+  for (const { key, expires_ms: expiresMs } of keys) {
     rows.delete(recordKey(key));
     rows.delete(slotIndexKey(slot, key));
-    if (expires_ms !== 0) rows.delete(keyExpiryKey(expires_ms, key));
+    if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
   }
-  for (const { key, idempotencyKey: token, expires_ms } of idempotency) {
+  for (const { key, idempotencyKey: token, expires_ms: expiresMs } of idempotency) {
     const place = placeOf(slot, key, token);
     rows.delete(idempotencyKey(place));
-    rows.delete(idempotencyExpiryKey(expires_ms, place));
+    rows.delete(idempotencyExpiryKey(expiresMs, place));
   }
   slots.setSums(slot, left);
 }

@@ -78,7 +78,7 @@ export class Receipts {
   }
 }
 
-function encode(key: Buffer, { kind, round, index, revision, clock_ms, sums }: Receipt): Buffer {
+function encode(key: Buffer, { kind, round, index, revision, clock_ms: clockMs, sums }: Receipt): Buffer {
   const row = new ByteWriter()
     .u8(FORMAT)
     .u32(0)
@@ -86,7 +86,7 @@ function encode(key: Buffer, { kind, round, index, revision, clock_ms, sums }: R
     .f64(round)
     .f64(index)
     .f64(revision)
-    .f64(clock_ms)
+    .f64(clockMs)
     .f64(sums.keys)
     .f64(sums.bytes)
     .f64(sums.idempotencyRecords)
@@ -110,13 +110,13 @@ export function decodeReceipt(key: Buffer, row: Buffer): Receipt {
     const round = reader.count('round');
     const index = reader.count('index');
     const revision = reader.count('revision');
-    const clock_ms = reader.count('clock');
+    const clockMs = reader.count('clock');
     const keys = reader.count('keys');
     const bytes = reader.count('bytes');
     const idempotencyRecords = reader.count('idempotency records');
     const digest = reader.raw(16, 'digest').toString('hex');
     reader.end();
-    return { kind, round, index, revision, clock_ms, sums: { keys, bytes, digest, idempotencyRecords } };
+    return { kind, round, index, revision, clock_ms: clockMs, sums: { keys, bytes, digest, idempotencyRecords } };
   } catch (error) {
     if (error instanceof BadBytes) throw new DamagedState(`a receipt ${error.message}`);
     throw error;

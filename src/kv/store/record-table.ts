@@ -39,8 +39,8 @@ function sound(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
 
 /** True if the record's time has come by the replicated clock. */
 export function isDue(state: StoreState, row: Buffer): boolean {
-  const expires_ms = expiresOf(row);
-  return expires_ms !== 0 && expires_ms <= state.clock_ms;
+  const expiresMs = expiresOf(row);
+  return expiresMs !== 0 && expiresMs <= state.clock_ms;
 }
 
 /** `old` is what `readRecord` gave for the key. */
@@ -53,19 +53,19 @@ export function putRecord(
   row: Buffer,
 ): void {
   const { rows, slots } = state;
-  const expires_ms = expiresOf(row);
+  const expiresMs = expiresOf(row);
   if (old === undefined) {
     rows.put(slotIndexKey(slot, key), NOTHING);
   } else {
-    const before_ms = expiresOf(old);
-    if (before_ms !== 0 && before_ms !== expires_ms) rows.delete(keyExpiryKey(before_ms, key));
+    const beforeMs = expiresOf(old);
+    if (beforeMs !== 0 && beforeMs !== expiresMs) rows.delete(keyExpiryKey(beforeMs, key));
     hashRecord(key, old);
     slots.subtract(slot, key.length + old.length, true);
   }
   rows.put(rowKey, row);
-  if (expires_ms !== 0) {
-    rows.put(keyExpiryKey(expires_ms, key), encodeKeyExpiry(slot, revisionOf(row)));
-    state.due.keys.lower(expires_ms);
+  if (expiresMs !== 0) {
+    rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
+    state.due.keys.lower(expiresMs);
   }
   hashRecord(key, row);
   slots.add(slot, key.length + row.length, true);
@@ -76,8 +76,8 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
   const { rows, slots } = state;
   rows.delete(rowKey);
   rows.delete(slotIndexKey(slot, key));
-  const expires_ms = expiresOf(old);
-  if (expires_ms !== 0) rows.delete(keyExpiryKey(expires_ms, key));
+  const expiresMs = expiresOf(old);
+  if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
   hashRecord(key, old);
   slots.subtract(slot, key.length + old.length, true);
 }
@@ -100,10 +100,10 @@ export function putIdempotency(
   row: Buffer,
 ): void {
   if (old !== undefined) removeIdempotency(state, slot, place, old);
-  const expires_ms = idempotencyExpires(row);
+  const expiresMs = idempotencyExpires(row);
   state.rows.put(idempotencyKey(place), row);
-  state.rows.put(idempotencyExpiryKey(expires_ms, place), NOTHING);
-  state.due.idempotency.lower(expires_ms);
+  state.rows.put(idempotencyExpiryKey(expiresMs, place), NOTHING);
+  state.due.idempotency.lower(expiresMs);
   hashIdempotency(place, row);
   state.slots.add(slot, place.length + row.length, false);
 }

@@ -109,14 +109,14 @@ export function encodeLookup(result: LookupResult): Buffer {
     case 'not_serving':
       return encodeNotServing(result);
     case 'found': {
-      const { contentType, revision, version, expires_ms, value } = result.record;
+      const { contentType, revision, version, expires_ms: expiresMs, value } = result.record;
       const type = contentTypeCode(contentType);
       const text = type === EXPLICIT_TYPE ? Buffer.from(contentType) : null;
       const bytes = head(25 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
       bytes[2] = type;
       bytes.writeDoubleLE(revision, 3);
       bytes.writeDoubleLE(version, 11);
-      bytes.writeDoubleLE(expires_ms, 19);
+      bytes.writeDoubleLE(expiresMs, 19);
       if (text !== null) {
         bytes.writeUInt16LE(text.length, 27);
         bytes.set(text, 29);
@@ -201,12 +201,12 @@ function readFound(reader: ByteReader): LookupResult {
   const type = reader.u8('content type');
   const revision = reader.count('revision');
   const version = reader.count('version');
-  const expires_ms = reader.count('expiry');
+  const expiresMs = reader.count('expiry');
   const contentType =
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
   if (contentType === undefined) throw new BadBytes(`has the unknown content type ${type}`);
   const value = reader.raw(reader.left, 'value');
-  return { kind: 'found', record: { value, contentType, revision, version, expires_ms } };
+  return { kind: 'found', record: { value, contentType, revision, version, expires_ms: expiresMs } };
 }
 
 const readText = (reader: ByteReader): string => reader.raw(reader.left, 'text').toString('utf8');

@@ -111,8 +111,8 @@ export class StoreState {
 }
 
 /** Of the hashes of its parts, wherever they come from. */
-export const stateHashOf = (slots: string, side: string, { revision, clock_ms }: Meta): string =>
-  `${slots}-${side}-${revision}-${clock_ms}`;
+export const stateHashOf = (slots: string, side: string, { revision, clock_ms: clockMs }: Meta): string =>
+  `${slots}-${side}-${revision}-${clockMs}`;
 
 export interface Meta {
   readonly revision: number;

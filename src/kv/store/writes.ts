@@ -36,8 +36,8 @@ function write(state: StoreState, slot: number, command: WriteCommand): Recorded
   if (failed === null && command.kind === 'put') {
     const revision = state.nextRevision();
     const version = live === undefined ? 1 : versionOf(live) + 1;
-    const expires_ms = command.ttl_ms === 0 ? 0 : Math.min(state.clock_ms + command.ttl_ms, Number.MAX_SAFE_INTEGER);
-    const fields = { slot, contentType: command.contentType, revision, version, expires_ms };
+    const expiresMs = command.ttlMs === 0 ? 0 : Math.min(state.clock_ms + command.ttlMs, Number.MAX_SAFE_INTEGER);
+    const fields = { slot, contentType: command.contentType, revision, version, expires_ms: expiresMs };
     putRecord(state, slot, key, rowKey, found, encodeRecord(key, fields, command.value));
     noteKey(state, slot, key, revision);
     return { kind: 'stored', created: live === undefined, revision, version };

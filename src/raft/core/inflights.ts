@@ -33,10 +33,10 @@ export class Inflights {
     return this.#maxBytes - this.#bytes;
   }
 
-  add(end: number, size_bytes: number): void {
+  add(end: number, sizeBytes: number): void {
     this.#ends.push(end);
-    this.#sizes.push(size_bytes);
-    this.#bytes += size_bytes;
+    this.#sizes.push(sizeBytes);
+    this.#bytes += sizeBytes;
   }
 
   /** The follower has everything up to `index`. */

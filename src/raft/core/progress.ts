@@ -106,10 +106,10 @@ export class MemberProgress {
     return this.match < lastIndex && (!this.paused || this.canSendEntries(lastIndex));
   }
 
-  sent(entries: number, size_bytes: number, commit: number): void {
+  sent(entries: number, sizeBytes: number, commit: number): void {
     if (this.state === 'replicate' && entries > 0) {
       this.next += entries;
-      this.inflights.add(this.next - 1, size_bytes);
+      this.inflights.add(this.next - 1, sizeBytes);
     } else if (entries > 0) {
       this.sentTo = this.next - 1 + entries;
     }

@@ -75,13 +75,13 @@ export class SharedControl {
   }
 
   /** Sleeps; true as soon as `stop` was called. */
-  stoppedWithin(timeout_ms: number): boolean {
-    return Atomics.wait(this.#words, Word.Stop, 0, timeout_ms) !== 'timed-out';
+  stoppedWithin(timeoutMs: number): boolean {
+    return Atomics.wait(this.#words, Word.Stop, 0, timeoutMs) !== 'timed-out';
   }
 
   /** Sleeps until something was written beyond `seen`; false if nothing was in time. */
-  writtenWithin(seen: number, timeout_ms: number): boolean {
-    return Atomics.wait(this.#words, Word.Written, seen, timeout_ms) !== 'timed-out';
+  writtenWithin(seen: number, timeoutMs: number): boolean {
+    return Atomics.wait(this.#words, Word.Written, seen, timeoutMs) !== 'timed-out';
   }
 
   get ringNumber(): number {

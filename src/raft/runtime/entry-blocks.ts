@@ -9,16 +9,16 @@ const BLOCK_BYTES = 64 * 1024;
 
 export class EntryBlocks {
   #block = Buffer.alloc(0);
-  #next_bytes = FIRST_BYTES;
+  #nextBytes = FIRST_BYTES;
   #used = 0;
 
   /** The same bytes, beside those of entries that leave the log when this one does. */
   keep(data: Uint8Array): Uint8Array {
     if (data.length === 0 || data.buffer.byteLength === data.length) return data;
     if (this.#used + data.length > this.#block.length) {
-      const bytes = this.#next_bytes;
+      const bytes = this.#nextBytes;
       // Also where this one is too large for it: else a group whose entries are all alike would never have a block.
-      this.#next_bytes = Math.min(BLOCK_BYTES, 2 * bytes);
+      this.#nextBytes = Math.min(BLOCK_BYTES, 2 * bytes);
       // What is large has a block of its own, and what is small goes on where it was.
       if (4 * data.length > bytes) return copied(data, Buffer.allocUnsafeSlow(data.length), 0);
       this.#block = Buffer.allocUnsafeSlow(bytes);

@@ -8,8 +8,8 @@ import type { Replica } from './replica.js';
 import type { RowCache } from './row-cache.js';
 
 export interface RaftSettings {
-  readonly heartbeat_ms: number;
-  readonly election_timeout_ms: number;
+  readonly heartbeatMs: number;
+  readonly electionTimeoutMs: number;
   /** A group's log is compacted when its entries in memory exceed this. */
   readonly snapshotLogBytes: number;
   /** What leaders of the node, together, keep beyond twice that for followers that are being sent a snapshot. */

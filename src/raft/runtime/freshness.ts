@@ -8,34 +8,34 @@ const WAITING_MAX = 1024;
 
 interface Word {
   readonly index: number;
-  readonly at_ms: number;
+  readonly atMs: number;
 }
 
 export class Freshness {
-  /** Not applied yet; both `index` and `at_ms` ascend. */
+  /** Not applied yet; both `index` and `atMs` ascend. */
   readonly #waiting: Word[] = [];
-  #asOf_ms = Number.NEGATIVE_INFINITY;
+  #asOfMs = Number.NEGATIVE_INFINITY;
 
   /**
-   * Nothing that was committed at `at_ms` lies beyond `index`; the state has everything up to `applied`. Words that this
+   * Nothing that was committed at `atMs` lies beyond `index`; the state has everything up to `applied`. Words that this
    * satisfies make room here, for there may be nobody who asks how old the state is.
    */
-  note(index: number, at_ms: number, applied: number): void {
-    this.asOf_ms(applied);
+  note(index: number, atMs: number, applied: number): void {
+    this.asOfMs(applied);
     const waiting = this.#waiting;
-    if (at_ms <= (waiting.at(-1)?.at_ms ?? this.#asOf_ms)) return;
+    if (atMs <= (waiting.at(-1)?.atMs ?? this.#asOfMs)) return;
     // A newer word that asks for no more, perhaps of another leader, is worth more.
     while (waiting.length > 0 && waiting.at(-1)!.index >= index) waiting.pop();
-    if (index <= applied) this.#asOf_ms = at_ms;
-    else if (waiting.length < WAITING_MAX) waiting.push({ index, at_ms });
+    if (index <= applied) this.#asOfMs = atMs;
+    else if (waiting.length < WAITING_MAX) waiting.push({ index, atMs });
   }
 
   /** For a state that has everything up to `applied`; -Infinity: not known. */
-  asOf_ms(applied: number): number {
+  asOfMs(applied: number): number {
     const waiting = this.#waiting;
     let done = 0;
-    while (done < waiting.length && waiting[done]!.index <= applied) this.#asOf_ms = waiting[done++]!.at_ms;
+    while (done < waiting.length && waiting[done]!.index <= applied) this.#asOfMs = waiting[done++]!.atMs;
     if (done > 0) waiting.splice(0, done);
-    return this.#asOf_ms;
+    return this.#asOfMs;
   }
 }

@@ -1,4 +1,4 @@
-export { ClockParting, clocksApart_ms } from './clock-parting.js';
+export { ClockParting, clocksApartMs } from './clock-parting.js';
 export { isDamage, isUnreadable, ReplicaDamaged } from './damage.js';
 export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT } from './environment.js';
 export type { ProposalRefusal, ProposalWaiter } from './pending-proposals.js';

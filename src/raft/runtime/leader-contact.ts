@@ -11,7 +11,7 @@ export class LeaderContact {
   readonly #pulse: Pulse;
   readonly #freshness = new Freshness();
   /** On a leader: when a quorum confirmed it. */
-  #seen_ms = Number.NEGATIVE_INFINITY;
+  #seenMs = Number.NEGATIVE_INFINITY;
 
   constructor(core: RaftCore, pulse: Pulse) {
     this.#core = core;
@@ -20,14 +20,14 @@ export class LeaderContact {
 
   /** Something came from it. */
   seen(): void {
-    this.#seen_ms = this.#pulse.asOf_ms();
+    this.#seenMs = this.#pulse.asOfMs();
   }
 
-  /** A heartbeat of the present term, sent after `asOf_ms`: beyond `bound` its leader had committed nothing then. */
-  heartbeat(bound: Index, asOf_ms: number): void {
+  /** A heartbeat of the present term, sent after `asOfMs`: beyond `bound` its leader had committed nothing then. */
+  heartbeat(bound: Index, asOfMs: number): void {
     // From a leader of a version that does not tell: what we know to be committed.
     const { commit, appliedIndex } = this.#core;
-    this.#freshness.note(bound > 0 ? bound : commit, asOf_ms, appliedIndex);
+    this.#freshness.note(bound > 0 ? bound : commit, asOfMs, appliedIndex);
   }
 
   /**
@@ -35,18 +35,18 @@ export class LeaderContact {
    * have been under way since its candidacy began.
    */
   noteConfirmed(): void {
-    const at_ms = this.#pulse.asOf_ms(this.#core.ticksSinceConfirmed());
-    this.#seen_ms = Math.max(this.#seen_ms, at_ms);
-    this.#freshness.note(this.#core.commitBound, at_ms, this.#core.appliedIndex);
+    const atMs = this.#pulse.asOfMs(this.#core.ticksSinceConfirmed());
+    this.#seenMs = Math.max(this.#seenMs, atMs);
+    this.#freshness.note(this.#core.commitBound, atMs, this.#core.appliedIndex);
   }
 
   /** Milliseconds since then; Infinity if never. */
-  age_ms(): number {
-    return this.#pulse.now_ms() - this.#seen_ms;
+  ageMs(): number {
+    return this.#pulse.nowMs() - this.#seenMs;
   }
 
   /** How old the applied state may be; Infinity where nothing is known. */
-  staleness_ms(): number {
-    return this.#pulse.now_ms() - this.#freshness.asOf_ms(this.#core.appliedIndex);
+  stalenessMs(): number {
+    return this.#pulse.nowMs() - this.#freshness.asOfMs(this.#core.appliedIndex);
   }
 }

@@ -3,19 +3,19 @@
  * bound for all groups of the node together, since after a failure many of them stream at once.
  */
 export class LogReserve {
-  readonly #limit_bytes: number;
+  readonly #limitBytes: number;
   readonly #taken = new Map<object, number>();
-  #sum_bytes = 0;
+  #sumBytes = 0;
 
-  constructor(limit_bytes: number) {
-    this.#limit_bytes = limit_bytes;
+  constructor(limitBytes: number) {
+    this.#limitBytes = limitBytes;
   }
 
   /** `bytes` is all that the holder has then. False: there is not so much left, and it has what it had. */
   take(holder: object, bytes: number): boolean {
-    const sum = this.#sum_bytes - (this.#taken.get(holder) ?? 0) + bytes;
-    if (sum > this.#limit_bytes) return false;
-    this.#sum_bytes = sum;
+    const sum = this.#sumBytes - (this.#taken.get(holder) ?? 0) + bytes;
+    if (sum > this.#limitBytes) return false;
+    this.#sumBytes = sum;
     this.#taken.set(holder, bytes);
     return true;
   }
@@ -23,7 +23,7 @@ export class LogReserve {
   release(holder: object): void {
     const bytes = this.#taken.get(holder);
     if (bytes === undefined) return;
-    this.#sum_bytes -= bytes;
+    this.#sumBytes -= bytes;
     this.#taken.delete(holder);
   }
 }

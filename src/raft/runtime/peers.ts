@@ -74,8 +74,8 @@ export class Peers {
   }
 
   /** When this replica sent the answer that this heartbeat came after, on the node's pulse; null: not known. */
-  answeredBefore_ms({ hint }: Message): number | null {
-    return this.#stamps.sentAt_ms(hint);
+  answeredBeforeMs({ hint }: Message): number | null {
+    return this.#stamps.sentAtMs(hint);
   }
 
   sendAll(messages: readonly Message[]): void {
@@ -89,9 +89,9 @@ export class Peers {
   #stamped(message: Message): Message {
     const { pulse, settings } = this.#context.environment;
     if (message.type === MessageType.HeartbeatResponse)
-      return { ...message, hint: index(this.#stamps.take(pulse.now_ms())) };
+      return { ...message, hint: index(this.#stamps.take(pulse.nowMs())) };
     if (message.type !== MessageType.Heartbeat) return message;
-    const vouches = this.#leaderContact.age_ms() <= settings.election_timeout_ms;
+    const vouches = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
     const hint = this.#stampOf.get(message.to) ?? index(0);
     return { ...message, hint, index: vouches ? message.index : UNKNOWN_BOUND };
   }

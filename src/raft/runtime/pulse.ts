@@ -17,7 +17,7 @@ const HISTORY = 256;
 
 export class Pulse {
   readonly #clock: Clock;
-  readonly #late_ms: number;
+  readonly #lateMs: number;
   /** When the last ticks were, one more than a heartbeat has. */
   readonly #ticks: number[];
   /** As of when what came after a tick counts; by the number of the tick. */
@@ -25,32 +25,32 @@ export class Pulse {
   #count = 0;
   readonly #parting: ClockParting;
   /** By how much wall and monotonic clock have parted, in either direction, all in all. */
-  #slept_ms = 0;
+  #sleptMs = 0;
 
-  constructor(clock: Clock, heartbeat_ms: number) {
+  constructor(clock: Clock, heartbeatMs: number) {
     this.#clock = clock;
-    this.#late_ms = heartbeat_ms;
+    this.#lateMs = heartbeatMs;
     this.#parting = new ClockParting(clock);
-    this.#ticks = [clock.monotonic_ms()];
+    this.#ticks = [clock.monotonicMs()];
     this.#asOf[0] = this.#ticks[0]!;
   }
 
-  /** Never goes back. Only to be compared with what `asOf_ms` says. */
-  now_ms(): number {
-    const monotonic_ms = this.#clock.monotonic_ms();
-    this.#slept_ms += this.#parting.look(monotonic_ms);
-    return monotonic_ms + this.#slept_ms;
+  /** Never goes back. Only to be compared with what `asOfMs` says. */
+  nowMs(): number {
+    const monotonicMs = this.#clock.monotonicMs();
+    this.#sleptMs += this.#parting.look(monotonicMs);
+    return monotonicMs + this.#sleptMs;
   }
 
   tick(): void {
     const ticks = this.#ticks;
-    ticks.push(this.now_ms());
+    ticks.push(this.nowMs());
     if (ticks.length > TICKS_PER_HEARTBEAT + 1) ticks.shift();
-    let asOf_ms = ticks.at(-1)!;
+    let asOfMs = ticks.at(-1)!;
     // From the last gap to the first: what came before the first late one was read before it.
-    for (let i = ticks.length - 1; i > 0; i--) if (ticks[i]! - ticks[i - 1]! > this.#late_ms) asOf_ms = ticks[i - 1]!;
+    for (let i = ticks.length - 1; i > 0; i--) if (ticks[i]! - ticks[i - 1]! > this.#lateMs) asOfMs = ticks[i - 1]!;
     this.#count++;
-    this.#asOf[this.#count % HISTORY] = asOf_ms;
+    this.#asOf[this.#count % HISTORY] = asOfMs;
   }
 
   /** The last tick is one of those at which all leaders of the node send their heartbeats: together they are one frame for each peer. */
@@ -59,7 +59,7 @@ export class Pulse {
   }
 
   /** What has arrived after the last tick but `ticksAgo` was sent after this moment, or shortly before. */
-  asOf_ms(ticksAgo = 0): number {
+  asOfMs(ticksAgo = 0): number {
     if (ticksAgo >= HISTORY || ticksAgo > this.#count) return Number.NEGATIVE_INFINITY;
     return this.#asOf[(this.#count - ticksAgo) % HISTORY]!;
   }

@@ -8,31 +8,31 @@ import type { Clock } from '../ports.js';
 const TURN_MS = 20;
 
 export class ReadTime {
-  readonly #clock: Pick<Clock, 'monotonic_ms'>;
-  #spent_ms = 0;
-  #since_ms = 0;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  #spentMs = 0;
+  #sinceMs = 0;
 
-  constructor(clock: Pick<Clock, 'monotonic_ms'>) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>) {
     this.#clock = clock;
   }
 
   newTurn(): void {
-    this.#spent_ms = 0;
+    this.#spentMs = 0;
   }
 
   get isOver(): boolean {
-    return this.#spent_ms >= TURN_MS;
+    return this.#spentMs >= TURN_MS;
   }
 
   /** Answers are given from now on. */
   begin(): void {
-    this.#since_ms = this.#clock.monotonic_ms();
+    this.#sinceMs = this.#clock.monotonicMs();
   }
 
   /** One has been given. */
   answered(): void {
-    const now_ms = this.#clock.monotonic_ms();
-    this.#spent_ms += now_ms - this.#since_ms;
-    this.#since_ms = now_ms;
+    const nowMs = this.#clock.monotonicMs();
+    this.#spentMs += nowMs - this.#sinceMs;
+    this.#sinceMs = nowMs;
   }
 }

@@ -96,7 +96,7 @@ export class ReplicaHost {
   private constructor(options: ReplicaHostOptions, engineSerial: number) {
     this.#options = options;
     this.#engineSerial = engineSerial;
-    this.#pulse = new Pulse(options.clock, options.settings.heartbeat_ms);
+    this.#pulse = new Pulse(options.clock, options.settings.heartbeatMs);
     this.#readTime = new ReadTime(options.clock);
     this.#environment = {
       clock: options.clock,
@@ -200,8 +200,8 @@ export class ReplicaHost {
    * What arrives now, from whomever, may have been sent so long ago: a process that has stood still (SIGSTOP, a container that was paused) or
    * slept with its machine finds it all in its sockets. A few ticks where all is well.
    */
-  unread_ms(): number {
-    return this.#pulse.now_ms() - this.#pulse.asOf_ms();
+  unreadMs(): number {
+    return this.#pulse.nowMs() - this.#pulse.asOfMs();
   }
 
   /** Hosted, damaged or about to be either. */
@@ -398,7 +398,7 @@ export class ReplicaHost {
 
   #armTick(): void {
     const { clock, settings } = this.#options;
-    this.#tick = clock.after(settings.heartbeat_ms / TICKS_PER_HEARTBEAT, () => {
+    this.#tick = clock.after(settings.heartbeatMs / TICKS_PER_HEARTBEAT, () => {
       if (this.#closed) return;
       this.#pulse.tick();
       for (const replica of this.#replicas.values()) replica.tick(this.#pulse.beats);

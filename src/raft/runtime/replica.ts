@@ -240,18 +240,18 @@ export class Replica {
   }
 
   /** Milliseconds since this replica last knew that its leader leads, be it itself; Infinity if never. */
-  leaderAge_ms(): number {
-    return this.#leaderContact.age_ms();
+  leaderAgeMs(): number {
+    return this.#leaderContact.ageMs();
   }
 
   /**
    * How old the applied state may be: everything that was committed so long ago is in it. Up to two heartbeats and a way
    * there and back where all is well; Infinity where nothing is known or the state can't be trusted.
    */
-  staleness_ms(): number {
+  stalenessMs(): number {
     // A newcomer does not know yet what there is to be applied.
     if (!this.#life.active || this.#core.conf.voters.length === 0) return Number.POSITIVE_INFINITY;
-    return this.#leaderContact.staleness_ms();
+    return this.#leaderContact.stalenessMs();
   }
 
   status(): CoreStatus {
@@ -326,8 +326,8 @@ export class Replica {
   }
 
   #noteHeartbeat(message: Message): void {
-    const asOf_ms = this.#peers.answeredBefore_ms(message);
-    if (asOf_ms !== null) this.#leaderContact.heartbeat(message.index, asOf_ms);
+    const asOfMs = this.#peers.answeredBeforeMs(message);
+    if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
   }
 
   /** An invariant that fails ends this replica, not its neighbours on the node. */

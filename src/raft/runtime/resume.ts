@@ -28,7 +28,7 @@ export function resumedCore(
 ): RaftCore {
   return new RaftCore({
     id,
-    electionTicks: Math.round((settings.election_timeout_ms / settings.heartbeat_ms) * TICKS_PER_HEARTBEAT),
+    electionTicks: Math.round((settings.electionTimeoutMs / settings.heartbeatMs) * TICKS_PER_HEARTBEAT),
     heartbeatTicks: TICKS_PER_HEARTBEAT,
     random: () => random.next(),
     maxInflightMessages: settings.maxInflightMessages,

@@ -51,7 +51,7 @@ interface Stream {
   rowCount: number;
   crc: number;
   /** When its sender was last heard. */
-  heard_ms: number;
+  heardMs: number;
   /** All of it is here, and the engine has another owner. */
   handedOver: boolean;
 }
@@ -82,7 +82,7 @@ export class SnapshotReceiver {
       this.#refuse(fromNode, frame, 'no such stream here');
       return;
     }
-    stream.heard_ms = this.#options.clock.monotonic_ms();
+    stream.heardMs = this.#options.clock.monotonicMs();
     if (frame.seq < stream.next) {
       // Also while it is being written: the sender hears that somebody is at work.
       this.#ack(stream, frame);
@@ -112,7 +112,7 @@ export class SnapshotReceiver {
       early: new Map(),
       rowCount: 0,
       crc: 0,
-      heard_ms: this.#options.clock.monotonic_ms(),
+      heardMs: this.#options.clock.monotonicMs(),
       handedOver: false,
     };
     this.#watchSilence();
@@ -120,14 +120,14 @@ export class SnapshotReceiver {
   }
 
   /** Its sender may have died, or lead no more: what it has left half done takes as much room as the state itself. */
-  #watchSilence(wait_ms: number = SILENCE_MS): void {
+  #watchSilence(waitMs: number = SILENCE_MS): void {
     this.#silence?.cancel();
-    this.#silence = this.#options.clock.after(wait_ms, () => {
+    this.#silence = this.#options.clock.after(waitMs, () => {
       this.#silence = null;
       const stream = this.#stream;
       if (this.#closed || stream === null || stream.handedOver) return;
-      const left_ms = stream.heard_ms + SILENCE_MS - this.#options.clock.monotonic_ms();
-      if (left_ms > 0) return this.#watchSilence(left_ms);
+      const leftMs = stream.heardMs + SILENCE_MS - this.#options.clock.monotonicMs();
+      if (leftMs > 0) return this.#watchSilence(leftMs);
       this.#abandon(stream, 'has fallen silent');
     });
   }

@@ -59,17 +59,17 @@ export class SnapshotSender {
   #reading = false;
   #finished = false;
   #timer: Timer;
-  #progressAt_ms: number;
-  #heardAt_ms: number;
-  #repeatedAt_ms = Number.NEGATIVE_INFINITY;
+  #progressAtMs: number;
+  #heardAtMs: number;
+  #repeatedAtMs = Number.NEGATIVE_INFINITY;
   /** Frames before this one have been sent again because they were missing. */
   #missingTo = 0;
   /** Without progress for so long, frames are sent again. */
-  #patience_ms = RESEND_MS;
+  #patienceMs = RESEND_MS;
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
-    this.#progressAt_ms = this.#heardAt_ms = options.clock.monotonic_ms();
+    this.#progressAtMs = this.#heardAtMs = options.clock.monotonicMs();
     this.#timer = options.clock.after(RESEND_MS, () => this.#tick());
     const { index, term, conf } = options.meta;
     this.#push({ kind: 'begin', index, term, conf, leaderTerm: options.leaderTerm });
@@ -141,8 +141,8 @@ export class SnapshotSender {
       return;
     }
     if (frame.kind !== 'ack') return;
-    const now_ms = this.#options.clock.monotonic_ms();
-    this.#heardAt_ms = now_ms;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#heardAtMs = nowMs;
     let moved = false;
     while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
       this.#unacked.shift();
@@ -150,8 +150,8 @@ export class SnapshotSender {
     }
     if (frame.early !== undefined) this.#sendMissing(frame.early);
     if (!moved) return;
-    this.#patience_ms = Math.min(RESEND_MS_MAX, Math.max(RESEND_MS, 2 * (now_ms - this.#progressAt_ms)));
-    this.#progressAt_ms = now_ms;
+    this.#patienceMs = Math.min(RESEND_MS_MAX, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
+    this.#progressAtMs = nowMs;
     if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'received whole');
     else this.#fill();
   }
@@ -168,23 +168,23 @@ export class SnapshotSender {
 
   #tick(): void {
     if (this.#finished) return;
-    const now_ms = this.#options.clock.monotonic_ms();
-    if (now_ms - this.#heardAt_ms >= GIVE_UP_MS) {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#heardAtMs >= GIVE_UP_MS) {
       this.#finish(false, `no acknowledgement for ${GIVE_UP_MS} ms`);
       return;
     }
-    if (now_ms - Math.max(this.#progressAt_ms, this.#repeatedAt_ms) >= this.#patience_ms) this.#repeat(now_ms);
+    if (nowMs - Math.max(this.#progressAtMs, this.#repeatedAtMs) >= this.#patienceMs) this.#repeat(nowMs);
     this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
   }
 
-  #repeat(now_ms: number): void {
-    const all = this.#patience_ms === RESEND_MS;
+  #repeat(nowMs: number): void {
+    const all = this.#patienceMs === RESEND_MS;
     const last = this.#readAll ? this.#unacked.length - 1 : 0;
     for (const [i, { frame }] of this.#unacked.entries()) if (all || i === 0 || i === last) this.#send(frame);
     // What was sent again before may have been lost again.
     this.#missingTo = 0;
-    this.#repeatedAt_ms = now_ms;
-    this.#patience_ms = Math.min(RESEND_MS_MAX, 2 * this.#patience_ms);
+    this.#repeatedAtMs = nowMs;
+    this.#patienceMs = Math.min(RESEND_MS_MAX, 2 * this.#patienceMs);
   }
 
   #fail(why: string, error: Error): void {

@@ -31,7 +31,7 @@ interface Streamed {
 /** What a follower was sent lately. */
 interface Lately {
   readonly streams: number;
-  readonly last_ms: number;
+  readonly lastMs: number;
 }
 
 /** One that needs a state again and again cannot use it, or has no room for it. The first ones go at once. */
@@ -83,12 +83,12 @@ export class SnapshotSenders {
   }
 
   #mayStart(to: ReplicaId): boolean {
-    const now_ms = this.#options.clock.monotonic_ms();
-    const { streams, last_ms } = this.#lately.get(to) ?? { streams: 0, last_ms: 0 };
-    const passed_ms = now_ms - last_ms;
-    const pause_ms = streams < AT_ONCE ? 0 : Math.min(PAUSE_MS.most, PAUSE_MS.first * 2 ** (streams - AT_ONCE));
-    if (passed_ms < pause_ms) return false;
-    this.#lately.set(to, { streams: passed_ms > FORGOTTEN_MS ? 1 : streams + 1, last_ms: now_ms });
+    const nowMs = this.#options.clock.monotonicMs();
+    const { streams, lastMs } = this.#lately.get(to) ?? { streams: 0, lastMs: 0 };
+    const passedMs = nowMs - lastMs;
+    const pauseMs = streams < AT_ONCE ? 0 : Math.min(PAUSE_MS.most, PAUSE_MS.first * 2 ** (streams - AT_ONCE));
+    if (passedMs < pauseMs) return false;
+    this.#lately.set(to, { streams: passedMs > FORGOTTEN_MS ? 1 : streams + 1, lastMs: nowMs });
     return true;
   }
 

@@ -10,7 +10,7 @@ const KEPT = 1024;
 const FIRST_MAX = 2 ** 48;
 
 export class Stamps {
-  readonly #sent_ms = new Float64Array(KEPT);
+  readonly #sentMs = new Float64Array(KEPT);
   readonly #first: number;
   #next: number;
 
@@ -21,14 +21,14 @@ export class Stamps {
   }
 
   /** For an answer that goes now. */
-  take(now_ms: number): number {
-    this.#sent_ms[this.#next % KEPT] = now_ms;
+  take(nowMs: number): number {
+    this.#sentMs[this.#next % KEPT] = nowMs;
     return this.#next++;
   }
 
   /** null: not of this process, or too long ago. */
-  sentAt_ms(stamp: number): number | null {
+  sentAtMs(stamp: number): number | null {
     const known = stamp >= Math.max(this.#first, this.#next - KEPT) && stamp < this.#next;
-    return known ? this.#sent_ms[stamp % KEPT]! : null;
+    return known ? this.#sentMs[stamp % KEPT]! : null;
   }
 }

@@ -59,7 +59,7 @@ export class Discovery {
     const { socket, ready } = dial(to, tls, this.#asked);
     const reader = new GreetingReader();
     this.#socket = socket;
-    this.#deadline ??= clock.after(limits.handshake_ms, () => this.#end(null));
+    this.#deadline ??= clock.after(limits.handshakeMs, () => this.#end(null));
     socket.on('error', () => {
       // 'close' follows and says all that matters.
     });

@@ -56,7 +56,7 @@ export interface Refusal {
 export interface Answer extends Identity {
   readonly refusal: Refusal | null;
   /** The biggest frame the acceptor takes. */
-  readonly maxFrame_bytes: number;
+  readonly maxFrameBytes: number;
 }
 
 export function refusalText(refusal: Refusal): string {
@@ -116,7 +116,7 @@ export function encodeHello(hello: Hello): Buffer {
 export function encodeAnswer(answer: Answer): Buffer {
   const code = answer.refusal === null ? 0 : 1 + REFUSALS.indexOf(answer.refusal.name);
   const limit = Buffer.alloc(4);
-  limit.writeUInt32LE(answer.maxFrame_bytes);
+  limit.writeUInt32LE(answer.maxFrameBytes);
   return encodeGreeting([
     Buffer.from([code]),
     text(answer.refusal?.detail ?? ''),
@@ -197,7 +197,7 @@ export function decodeAnswer(body: Buffer): Answer {
     clusterId: r.textOrNull(),
     node: r.text(),
     incarnation: r.text(),
-    maxFrame_bytes: r.u32(),
+    maxFrameBytes: r.u32(),
   };
   r.end();
   if (answer.node === '') throw new MalformedFrame('an answer without a node id');

@@ -53,8 +53,8 @@ export class InboundConnection {
   /** `answered`: the last word has been said (a refusal, or who is here), and the connection ends. */
   #phase: 'greeting' | 'open' | 'answered' | 'closed' = 'greeting';
   #deadline: Timer;
-  #taken_bytes = 0;
-  #acked_bytes = 0;
+  #takenBytes = 0;
+  #ackedBytes = 0;
 
   constructor(context: LinkContext, owner: InboundOwner, socket: Socket) {
     this.#context = context;
@@ -62,11 +62,11 @@ export class InboundConnection {
     this.#socket = socket;
     this.#remote = remoteName(socket);
     this.#own = context.identity();
-    this.#parser = new FrameParser(context.limits.frame_bytes, (channel, frame) => {
+    this.#parser = new FrameParser(context.limits.frameBytes, (channel, frame) => {
       context.counters.framesReceived++;
       owner.deliver(this.#peer!.node, channel, frame);
     });
-    this.#deadline = context.clock.after(context.limits.handshake_ms, () => this.close('no handshake in time'));
+    this.#deadline = context.clock.after(context.limits.handshakeMs, () => this.close('no handshake in time'));
     socket.setKeepAlive(true, KEEP_ALIVE_ms);
     socket.on('error', () => {
       // 'close' follows and says all that matters.
@@ -167,23 +167,23 @@ export class InboundConnection {
   }
 
   #answer(refusal: Refusal | null): Buffer {
-    return encodeAnswer({ ...this.#own, refusal, maxFrame_bytes: this.#context.limits.frame_bytes });
+    return encodeAnswer({ ...this.#own, refusal, maxFrameBytes: this.#context.limits.frameBytes });
   }
 
   #onFrames(chunk: Buffer): void {
     if (this.#phase !== 'open' || !this.#checkCluster()) return;
-    this.#context.counters.received_bytes += chunk.length;
+    this.#context.counters.receivedBytes += chunk.length;
     this.#parser.push(chunk);
-    this.#taken_bytes += chunk.length;
-    if (this.#taken_bytes - this.#acked_bytes >= ACK_EVERY_BYTES) this.#acknowledge();
+    this.#takenBytes += chunk.length;
+    if (this.#takenBytes - this.#ackedBytes >= ACK_EVERY_BYTES) this.#acknowledge();
   }
 
   #acknowledge(): void {
     // Counts are cumulative: while one has not left, the next can wait.
-    if (this.#phase !== 'open' || this.#taken_bytes === this.#acked_bytes || this.#socket.writableLength > 0) return;
-    this.#acked_bytes = this.#taken_bytes;
+    if (this.#phase !== 'open' || this.#takenBytes === this.#ackedBytes || this.#socket.writableLength > 0) return;
+    this.#ackedBytes = this.#takenBytes;
     const count = Buffer.allocUnsafe(8);
-    count.writeBigUInt64LE(BigInt(this.#taken_bytes));
+    count.writeBigUInt64LE(BigInt(this.#takenBytes));
     this.#socket.write(count);
   }
 

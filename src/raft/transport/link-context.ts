@@ -9,32 +9,32 @@ import { FRAGMENT_BYTES } from './wire-frame.js';
 
 export interface TransportLimits {
   /** Bigger frames are neither sent nor accepted. */
-  readonly frame_bytes: number;
+  readonly frameBytes: number;
   /** Per peer and channel. */
   readonly queue: QueueLimits;
   /** What may wait in the socket's own buffer: beyond that, frames wait where priorities still count. */
-  readonly socket_bytes: number;
+  readonly socketBytes: number;
   /** How far Snapshot may run ahead of what the peer has confirmed. At least 256 KiB, since peers confirm in steps of 128 KiB. */
-  readonly snapshotWindow_bytes: number;
+  readonly snapshotWindowBytes: number;
   /** From the start of a dial, or from an accepted socket, to the end of the handshake. */
-  readonly handshake_ms: number;
+  readonly handshakeMs: number;
   /** A connection on which the peer confirms nothing for so long, though something was sent, is dead. Whole seconds. */
-  readonly stall_ms: number;
-  readonly backoffMin_ms: number;
-  readonly backoffMax_ms: number;
+  readonly stallMs: number;
+  readonly backoffMinMs: number;
+  readonly backoffMaxMs: number;
 }
 
 const MIB = 1024 * 1024;
 
 export const DEFAULT_LIMITS: TransportLimits = {
-  frame_bytes: 64 * MIB,
-  queue: { raft_bytes: 64 * MIB, rpc_bytes: 64 * MIB, snapshot_bytes: 16 * MIB },
-  socket_bytes: 256 * 1024,
-  snapshotWindow_bytes: 512 * 1024,
-  handshake_ms: 3000,
-  stall_ms: 10_000,
-  backoffMin_ms: 50,
-  backoffMax_ms: 1000,
+  frameBytes: 64 * MIB,
+  queue: { raftBytes: 64 * MIB, rpcBytes: 64 * MIB, snapshotBytes: 16 * MIB },
+  socketBytes: 256 * 1024,
+  snapshotWindowBytes: 512 * 1024,
+  handshakeMs: 3000,
+  stallMs: 10_000,
+  backoffMinMs: 50,
+  backoffMaxMs: 1000,
 };
 
 /** Something an operator may want to read. Nothing has to be done about it. */
@@ -59,13 +59,13 @@ export interface TransportStats {
   /** Now: peers that can send to us. */
   readonly inbound: number;
   /** Now: bytes in all send queues, with some overhead per frame. */
-  readonly queued_bytes: number;
+  readonly queuedBytes: number;
   readonly framesSent: number;
   readonly framesReceived: number;
   /** Frames that `send` did not take because a queue was full. */
   readonly framesRejected: number;
-  readonly sent_bytes: number;
-  readonly received_bytes: number;
+  readonly sentBytes: number;
+  readonly receivedBytes: number;
   readonly writes: number;
   readonly dials: number;
   /** Handshakes that ended with a refusal, by either side. */
@@ -75,7 +75,7 @@ export interface TransportStats {
 }
 
 export type Counters = {
-  -readonly [K in Exclude<keyof TransportStats, 'connected' | 'inbound' | 'queued_bytes'>]: number;
+  -readonly [K in Exclude<keyof TransportStats, 'connected' | 'inbound' | 'queuedBytes'>]: number;
 };
 
 export function newCounters(): Counters {
@@ -83,8 +83,8 @@ export function newCounters(): Counters {
     framesSent: 0,
     framesReceived: 0,
     framesRejected: 0,
-    sent_bytes: 0,
-    received_bytes: 0,
+    sentBytes: 0,
+    receivedBytes: 0,
     writes: 0,
     dials: 0,
     refusals: 0,
@@ -115,8 +115,8 @@ export interface LinkContext {
 export class SocketWriter {
   buffer: Buffer;
 
-  constructor(size_bytes: number) {
-    this.buffer = Buffer.allocUnsafeSlow(Math.max(size_bytes, 2 * FRAGMENT_BYTES));
+  constructor(sizeBytes: number) {
+    this.buffer = Buffer.allocUnsafeSlow(Math.max(sizeBytes, 2 * FRAGMENT_BYTES));
   }
 
   /** Writes the first `bytes` bytes of `buffer`. */

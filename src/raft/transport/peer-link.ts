@@ -57,15 +57,15 @@ export class PeerLink {
   #socket: Socket | null = null;
   /** Back-off while waiting, end of patience while dialling. */
   #timer: Timer | null = null;
-  #since_ms = 0;
-  #backoff_ms: number;
+  #sinceMs = 0;
+  #backoffMs: number;
   #own: Identity;
   #shown: Identity | null = null;
-  #maxFrame_bytes = 0;
-  #sent_bytes = 0;
-  #acked_bytes = 0;
+  #maxFrameBytes = 0;
+  #sentBytes = 0;
+  #ackedBytes = 0;
   #ackTail: Buffer = Buffer.alloc(0);
-  #ackedAtTick_bytes = 0;
+  #ackedAtTickBytes = 0;
   #stalledTicks = 0;
   /** A flush is due at the end of the current callback, or of the current turn. */
   #dueNow = false;
@@ -80,7 +80,7 @@ export class PeerLink {
     this.#peer = peer;
     this.#address = address;
     this.#queue = new SendQueue(context.limits.queue);
-    this.#backoff_ms = context.limits.backoffMin_ms;
+    this.#backoffMs = context.limits.backoffMinMs;
     this.#own = context.identity();
   }
 
@@ -88,7 +88,7 @@ export class PeerLink {
     return this.#phase === 'up';
   }
 
-  get queued_bytes(): number {
+  get queuedBytes(): number {
     return this.#queue.bytes;
   }
 
@@ -108,8 +108,8 @@ export class PeerLink {
 
   /** The peer has just dialled us, so it is there: no more waiting. */
   peerDialled(): void {
-    this.#backoff_ms = this.#context.limits.backoffMin_ms;
-    const stale = this.#phase === 'dialling' && this.#context.clock.monotonic_ms() - this.#since_ms > STALE_DIAL_ms;
+    this.#backoffMs = this.#context.limits.backoffMinMs;
+    const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_ms;
     if (stale) this.#abandon();
     if (this.#phase === 'waiting') this.dial();
   }
@@ -135,10 +135,10 @@ export class PeerLink {
     }
     counters.dials++;
     this.#phase = 'dialling';
-    this.#since_ms = clock.monotonic_ms();
+    this.#sinceMs = clock.monotonicMs();
     const { socket, ready } = dial(to, tls, this.#others);
     this.#socket = socket;
-    this.#timer = clock.after(limits.handshake_ms, () => this.#end(socket, { reason: 'no answer in time' }));
+    this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'no answer in time' }));
     let failure: NodeJS.ErrnoException | null = null;
     const reader = new GreetingReader();
     socket.on('error', (error) => {
@@ -192,7 +192,7 @@ export class PeerLink {
       return;
     }
     this.#shown = { clusterId: answer.clusterId, node: answer.node, incarnation: answer.incarnation };
-    this.#maxFrame_bytes = Math.min(answer.maxFrame_bytes, this.#context.limits.frame_bytes);
+    this.#maxFrameBytes = Math.min(answer.maxFrameBytes, this.#context.limits.frameBytes);
     this.#open(greeting.rest);
   }
 
@@ -201,11 +201,11 @@ export class PeerLink {
     this.#timer?.cancel();
     this.#timer = null;
     this.#phase = 'up';
-    this.#since_ms = this.#context.clock.monotonic_ms();
-    this.#backoff_ms = this.#context.limits.backoffMin_ms;
-    this.#sent_bytes = 0;
-    this.#acked_bytes = 0;
-    this.#ackedAtTick_bytes = 0;
+    this.#sinceMs = this.#context.clock.monotonicMs();
+    this.#backoffMs = this.#context.limits.backoffMinMs;
+    this.#sentBytes = 0;
+    this.#ackedBytes = 0;
+    this.#ackedAtTickBytes = 0;
     this.#stalledTicks = 0;
     this.#ackTail = Buffer.alloc(0);
     this.#told = null;
@@ -227,7 +227,7 @@ export class PeerLink {
   #end(socket: Socket | null, ending: Ending): void {
     if (socket === null || socket !== this.#socket) return;
     const wasUp = this.#phase === 'up';
-    const stable = wasUp && this.#context.clock.monotonic_ms() - this.#since_ms >= STABLE_AFTER_ms;
+    const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_ms;
     this.#abandon();
     // Once all of them have been tried, too: the name may stand for other addresses by now.
     if (ending.refusal === undefined) this.#others.clear();
@@ -258,9 +258,9 @@ export class PeerLink {
 
   #wait(): void {
     const { clock, random, limits } = this.#context;
-    const delay_ms = this.#backoff_ms * (0.5 + random.next() / 2);
-    this.#backoff_ms = Math.min(this.#backoff_ms * 2, limits.backoffMax_ms);
-    this.#timer = clock.after(delay_ms, () => {
+    const delayMs = this.#backoffMs * (0.5 + random.next() / 2);
+    this.#backoffMs = Math.min(this.#backoffMs * 2, limits.backoffMaxMs);
+    this.#timer = clock.after(delayMs, () => {
       this.#timer = null;
       if (this.#phase === 'waiting') this.dial();
     });
@@ -281,8 +281,8 @@ export class PeerLink {
 
   send(channel: Channel, frame: Uint8Array, lane?: number): boolean {
     if (this.#phase !== 'up') return false;
-    if (frame.length > this.#maxFrame_bytes) {
-      this.#report('frame_too_large', `a frame of ${frame.length} bytes, the peer takes ${this.#maxFrame_bytes}`);
+    if (frame.length > this.#maxFrameBytes) {
+      this.#report('frame_too_large', `a frame of ${frame.length} bytes, the peer takes ${this.#maxFrameBytes}`);
       return false;
     }
     if (!this.#queue.push(channel, frame, lane)) {
@@ -314,13 +314,13 @@ export class PeerLink {
     const { limits, writer, counters } = this.#context;
     const socket = this.#socket!;
     for (;;) {
-      const room = limits.socket_bytes - socket.writableLength;
+      const room = limits.socketBytes - socket.writableLength;
       if (room <= 0) return;
-      const credit = limits.snapshotWindow_bytes - (this.#sent_bytes - this.#acked_bytes);
+      const credit = limits.snapshotWindowBytes - (this.#sentBytes - this.#ackedBytes);
       const bytes = this.#queue.fill(writer.buffer, room, credit);
       if (bytes === 0) return;
-      this.#sent_bytes += bytes;
-      counters.sent_bytes += bytes;
+      this.#sentBytes += bytes;
+      counters.sentBytes += bytes;
       counters.writes++;
       writer.write(socket, bytes);
     }
@@ -340,20 +340,20 @@ export class PeerLink {
     if (whole === 0) return;
     // The counts only grow, so the last one says it all.
     const acked = Number(bytes.readBigUInt64LE(whole - ACK_BYTES));
-    if (acked < this.#acked_bytes || acked > this.#sent_bytes) {
-      throw new MalformedFrame(`${acked} bytes acknowledged of ${this.#sent_bytes}`);
+    if (acked < this.#ackedBytes || acked > this.#sentBytes) {
+      throw new MalformedFrame(`${acked} bytes acknowledged of ${this.#sentBytes}`);
     }
-    this.#acked_bytes = acked;
+    this.#ackedBytes = acked;
     this.#flush();
   }
 
   /** Once per `TICK_ms`. Counts ticks, not time, so that a pause of this very process does not count against the peer. */
   tick(): void {
     if (this.#phase !== 'up' || !this.#checkCluster()) return;
-    const waiting = this.#sent_bytes > this.#acked_bytes && this.#acked_bytes === this.#ackedAtTick_bytes;
+    const waiting = this.#sentBytes > this.#ackedBytes && this.#ackedBytes === this.#ackedAtTickBytes;
     this.#stalledTicks = waiting ? this.#stalledTicks + 1 : 0;
-    this.#ackedAtTick_bytes = this.#acked_bytes;
-    if (this.#stalledTicks * TICK_ms < this.#context.limits.stall_ms) return;
-    this.#end(this.#socket, { reason: `nothing acknowledged for ${this.#context.limits.stall_ms} ms` });
+    this.#ackedAtTickBytes = this.#ackedBytes;
+    if (this.#stalledTicks * TICK_ms < this.#context.limits.stallMs) return;
+    this.#end(this.#socket, { reason: `nothing acknowledged for ${this.#context.limits.stallMs} ms` });
   }
 }

@@ -16,9 +16,9 @@ const TURN_BYTES = FRAGMENT_BYTES;
 const FRAME_OVERHEAD_BYTES = 64;
 
 export interface QueueLimits {
-  readonly raft_bytes: number;
-  readonly rpc_bytes: number;
-  readonly snapshot_bytes: number;
+  readonly raftBytes: number;
+  readonly rpcBytes: number;
+  readonly snapshotBytes: number;
 }
 
 export class SendQueue {
@@ -27,13 +27,13 @@ export class SendQueue {
   readonly #snapshot: ChannelQueue;
   #rpcTurn = false;
   /** What has gone in the present turn. */
-  #turn_bytes = 0;
-  #sinceSnapshot_bytes = 0;
+  #turnBytes = 0;
+  #sinceSnapshotBytes = 0;
 
   constructor(limits: QueueLimits) {
-    this.#raft = new ChannelQueue(Channel.Raft, limits.raft_bytes);
-    this.#rpc = new ChannelQueue(Channel.Rpc, limits.rpc_bytes);
-    this.#snapshot = new ChannelQueue(Channel.Snapshot, limits.snapshot_bytes);
+    this.#raft = new ChannelQueue(Channel.Raft, limits.raftBytes);
+    this.#rpc = new ChannelQueue(Channel.Rpc, limits.rpcBytes);
+    this.#snapshot = new ChannelQueue(Channel.Snapshot, limits.snapshotBytes);
   }
 
   /** False: the channel's queue is full. An empty lane takes any frame. `lane`: see `Transport.send`. */
@@ -50,7 +50,7 @@ export class SendQueue {
     this.#raft.clear();
     this.#rpc.clear();
     this.#snapshot.clear();
-    this.#sinceSnapshot_bytes = 0;
+    this.#sinceSnapshotBytes = 0;
   }
 
   /**
@@ -66,9 +66,9 @@ export class SendQueue {
       if (queue === null) break;
       const end = queue.writeFragment(target, at);
       if (queue === this.#snapshot) {
-        this.#sinceSnapshot_bytes = 0;
+        this.#sinceSnapshotBytes = 0;
       } else {
-        if (!this.#snapshot.empty) this.#sinceSnapshot_bytes += end - at;
+        if (!this.#snapshot.empty) this.#sinceSnapshotBytes += end - at;
         this.#countTurn(queue === this.#rpc, end - at);
       }
       at = end;
@@ -78,15 +78,15 @@ export class SendQueue {
 
   /** By bytes, not by frames: else each of a hundred acknowledgements would wait for 64 KiB of requests. */
   #countTurn(rpc: boolean, bytes: number): void {
-    if (rpc !== this.#rpcTurn) this.#turn_bytes = 0;
-    this.#turn_bytes += bytes;
-    const over = this.#turn_bytes >= FRAGMENT_BYTES;
+    if (rpc !== this.#rpcTurn) this.#turnBytes = 0;
+    this.#turnBytes += bytes;
+    const over = this.#turnBytes >= FRAGMENT_BYTES;
     this.#rpcTurn = over ? !rpc : rpc;
-    if (over) this.#turn_bytes = 0;
+    if (over) this.#turnBytes = 0;
   }
 
   #next(credit: number): ChannelQueue | null {
-    if (!this.#snapshot.empty && this.#sinceSnapshot_bytes >= SNAPSHOT_SHARE_BYTES) return this.#snapshot;
+    if (!this.#snapshot.empty && this.#sinceSnapshotBytes >= SNAPSHOT_SHARE_BYTES) return this.#snapshot;
     const first = this.#rpcTurn ? this.#rpc : this.#raft;
     const second = this.#rpcTurn ? this.#raft : this.#rpc;
     if (!first.empty) return first;
@@ -101,18 +101,18 @@ export class SendQueue {
  */
 class ChannelQueue {
   readonly #channel: Channel;
-  readonly #limit_bytes: number;
+  readonly #limitBytes: number;
   /** What has no lane: it waits for nothing but the rest of the frame that is under way. */
   readonly #first = new Lane();
   /** Those in which something waits; the one whose turn it is comes first. */
   #lanes = new Map<number, Lane>();
-  #lanes_bytes = 0;
+  #lanesBytes = 0;
   /** What the lane whose turn it is has sent in it. */
-  #turn_bytes = 0;
+  #turnBytes = 0;
 
-  constructor(channel: Channel, limit_bytes: number) {
+  constructor(channel: Channel, limitBytes: number) {
     this.#channel = channel;
-    this.#limit_bytes = limit_bytes;
+    this.#limitBytes = limitBytes;
   }
 
   get empty(): boolean {
@@ -120,18 +120,18 @@ class ChannelQueue {
   }
 
   get bytes(): number {
-    return this.#first.bytes + this.#lanes_bytes;
+    return this.#first.bytes + this.#lanesBytes;
   }
 
   push(frame: Uint8Array, number: number | null): boolean {
     const bytes = frame.length + FRAME_OVERHEAD_BYTES;
     const lane = number === null ? this.#first : (this.#lanes.get(number) ?? new Lane());
-    const waiting_bytes = number === null ? lane.bytes : this.#lanes_bytes;
-    if (!lane.empty && waiting_bytes + bytes > this.#limit_bytes) return false;
+    const waitingBytes = number === null ? lane.bytes : this.#lanesBytes;
+    if (!lane.empty && waitingBytes + bytes > this.#limitBytes) return false;
     lane.push(frame);
     if (number === null) return true;
     this.#lanes.set(number, lane);
-    this.#lanes_bytes += bytes;
+    this.#lanesBytes += bytes;
     return true;
   }
 
@@ -142,16 +142,16 @@ class ChannelQueue {
       return this.#first.writeFragment(target, at, this.#channel);
     }
     const [number, lane] = turn;
-    const before_bytes = lane.bytes;
+    const beforeBytes = lane.bytes;
     const end = lane.writeFragment(target, at, this.#channel);
-    this.#lanes_bytes -= before_bytes - lane.bytes;
-    this.#turn_bytes += end - at;
-    if (lane.empty || (this.#turn_bytes >= TURN_BYTES && !lane.begun)) this.#endTurn(number, lane);
+    this.#lanesBytes -= beforeBytes - lane.bytes;
+    this.#turnBytes += end - at;
+    if (lane.empty || (this.#turnBytes >= TURN_BYTES && !lane.begun)) this.#endTurn(number, lane);
     return end;
   }
 
   #endTurn(number: number, lane: Lane): void {
-    this.#turn_bytes = 0;
+    this.#turnBytes = 0;
     // An old map that is emptied gets a new table in the old generation, here one a frame (../runtime/README.md, "Garbage").
     if (this.#lanes.size === 1) this.#lanes = new Map();
     else this.#lanes.delete(number);
@@ -161,8 +161,8 @@ class ChannelQueue {
   clear(): void {
     this.#first.clear();
     this.#lanes.clear();
-    this.#lanes_bytes = 0;
-    this.#turn_bytes = 0;
+    this.#lanesBytes = 0;
+    this.#turnBytes = 0;
   }
 }
 

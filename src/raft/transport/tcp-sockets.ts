@@ -92,12 +92,12 @@ export interface Listener {
 export function listen(
   at: HostPort,
   tls: TransportTls | undefined,
-  handshake_ms: number,
+  handshakeMs: number,
   accepted: (socket: Socket) => void,
   failed: (remote: string, error: Error) => void,
 ): Promise<Listener> {
   const server =
-    tls === undefined ? createServer({ noDelay: true }, accepted) : tlsServer(tls, handshake_ms, accepted, failed);
+    tls === undefined ? createServer({ noDelay: true }, accepted) : tlsServer(tls, handshakeMs, accepted, failed);
   const sockets = new Set<Socket>();
   server.on('connection', (socket: Socket) => {
     sockets.add(socket);
@@ -116,12 +116,12 @@ export function listen(
 
 function tlsServer(
   { key, cert, ca }: TransportTls,
-  handshake_ms: number,
+  handshakeMs: number,
   accepted: (socket: Socket) => void,
   failed: (remote: string, error: Error) => void,
 ): Server {
   const options = { key, cert, ca, requestCert: true, rejectUnauthorized: true } as const;
-  const server = createTlsServer({ ...options, minVersion: 'TLSv1.3', handshakeTimeout: handshake_ms });
+  const server = createTlsServer({ ...options, minVersion: 'TLSv1.3', handshakeTimeout: handshakeMs });
   server.on('secureConnection', (socket) => {
     socket.setNoDelay(true);
     accepted(socket);

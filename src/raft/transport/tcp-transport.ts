@@ -48,7 +48,7 @@ export interface TcpTransport extends Transport {
 /** Resolves when the port is open; rejects with the system's error (`EADDRINUSE`, …) when it cannot be. */
 export async function openTcpTransport(options: TcpTransportOptions): Promise<TcpTransport> {
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
-  if (limits.snapshotWindow_bytes < 256 * 1024) throw new Error('invariant: a snapshot window of at least 256 KiB');
+  if (limits.snapshotWindowBytes < 256 * 1024) throw new Error('invariant: a snapshot window of at least 256 KiB');
   const hub = new Hub(options, limits);
   await hub.open();
   return hub;
@@ -83,7 +83,7 @@ class Hub implements TcpTransport, InboundOwner {
       limits,
       tls: options.tls,
       counters: newCounters(),
-      writer: new SocketWriter(limits.socket_bytes),
+      writer: new SocketWriter(limits.socketBytes),
       identity: () => ({ clusterId: clusterId(), node: self, incarnation }),
       learnClusterId: (id, from) => options.onClusterId?.(id, from),
       emit: (peer, event) => {
@@ -98,7 +98,7 @@ class Hub implements TcpTransport, InboundOwner {
     this.#listener = await listen(
       this.#options.listen,
       tls,
-      limits.handshake_ms,
+      limits.handshakeMs,
       (socket) => {
         this.#accepted.add(new InboundConnection(this.#context, this, socket));
       },
@@ -113,12 +113,12 @@ class Hub implements TcpTransport, InboundOwner {
 
   stats(): TransportStats {
     let connected = 0;
-    let queued_bytes = 0;
+    let queuedBytes = 0;
     for (const link of this.#links.values()) {
       if (link.isUp) connected++;
-      queued_bytes += link.queued_bytes;
+      queuedBytes += link.queuedBytes;
     }
-    return { ...this.#context.counters, connected, queued_bytes, inbound: this.#inbound.size };
+    return { ...this.#context.counters, connected, queuedBytes, inbound: this.#inbound.size };
   }
 
   // ------------------------------------------------------------------------------------------------------------ Transport

@@ -41,7 +41,7 @@ export async function ask<T>(endpoint: string, call: AdminCall): Promise<Outcome
   const content = body === undefined ? {} : { body: JSON.stringify(body) };
   try {
     const target = `${path}?timeout=${SERVER_TIMEOUT_MS}ms`;
-    return outcomeOf<T>(call, await plain(endpoint, target, { method, headers, ...content, timeout_ms: SILENCE_MS }));
+    return outcomeOf<T>(call, await plain(endpoint, target, { method, headers, ...content, timeoutMs: SILENCE_MS }));
   } catch (error) {
     if (!(error instanceof NoAnswer)) throw error;
     return error.sent

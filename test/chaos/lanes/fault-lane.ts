@@ -21,7 +21,7 @@ export interface FaultLaneOptions {
   readonly probe: ServiceProbe;
   readonly random: SimRandom;
   /** From heal until every shard serves. */
-  readonly limit_ms: number;
+  readonly limitMs: number;
   /** The time is up, or somebody wants the run to end. */
   readonly signal: AbortSignal;
 }
@@ -41,7 +41,7 @@ export async function runFaults(options: FaultLaneOptions): Promise<void> {
 }
 
 async function strike(nemesis: Nemesis, random: SimRandom, options: FaultLaneOptions): Promise<void> {
-  const { site, journal, probe, limit_ms, signal } = options;
+  const { site, journal, probe, limitMs, signal } = options;
   const fault = await site.alone(() => nemesis.inject(site, random));
   if (fault === null) {
     await pause(NO_VICTIM_MS, signal);
@@ -51,11 +51,11 @@ async function strike(nemesis: Nemesis, random: SimRandom, options: FaultLaneOpt
   try {
     await pause(random.between(HOLD_MS.least, HOLD_MS.most), signal);
   } finally {
-    span.healed_ms = journal.now();
+    span.healedMs = journal.now();
     await site.alone(() => fault.heal());
   }
-  span.recovered_ms = await probe.whenServed(span.healed_ms, limit_ms);
-  if (span.recovered_ms !== null) return;
-  const unserved = probe.unservedSince(span.healed_ms).join(', ');
-  journal.stall(`${unserved} not served within ${limit_ms / 1000} s after ${fault.what} was healed`);
+  span.recoveredMs = await probe.whenServed(span.healedMs, limitMs);
+  if (span.recoveredMs !== null) return;
+  const unserved = probe.unservedSince(span.healedMs).join(', ');
+  journal.stall(`${unserved} not served within ${limitMs / 1000} s after ${fault.what} was healed`);
 }

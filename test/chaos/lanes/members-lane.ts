@@ -62,7 +62,7 @@ export class MembersLane {
   readonly #gone = new Set<string>();
   #arrival: Arrival | null = null;
   #departure: Departure | null = null;
-  #nextDeed_ms: number;
+  #nextDeedMs: number;
   #rounds = 0;
 
   constructor(options: MembersLaneOptions) {
@@ -78,7 +78,7 @@ export class MembersLane {
       strange: (message) => this.findings.push({ workload: 'members', message }),
     };
     this.#changes = new HandChanges(this.#ports);
-    this.#nextDeed_ms = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
+    this.#nextDeedMs = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
   }
 
   /** Until the signal says so; a node may be about to join or to leave then. */
@@ -86,21 +86,21 @@ export class MembersLane {
     const { journal, signal } = this.#options;
     while (!signal.aborted) {
       const random = this.#nextRandom();
-      const wait_ms = await this.#advance(random, true);
-      if (!signal.aborted && journal.now() >= this.#nextDeed_ms) await this.#deed(random);
-      await pause(wait_ms, signal);
+      const waitMs = await this.#advance(random, true);
+      if (!signal.aborted && journal.now() >= this.#nextDeedMs) await this.#deed(random);
+      await pause(waitMs, signal);
     }
   }
 
   /** In the calm: what has begun ends within the limit. */
-  async finish(limit_ms: number): Promise<void> {
+  async finish(limitMs: number): Promise<void> {
     const { journal } = this.#options;
-    const end_ms = journal.now() + limit_ms;
-    while (journal.now() < end_ms && this.#unfinished().length > 0) {
+    const endMs = journal.now() + limitMs;
+    while (journal.now() < endMs && this.#unfinished().length > 0) {
       await this.#advance(this.#nextRandom(), false);
       await pause(POLL_MS);
     }
-    for (const what of this.#unfinished()) journal.stall(`${what} within ${limit_ms / 1000} s of calm`);
+    for (const what of this.#unfinished()) journal.stall(`${what} within ${limitMs / 1000} s of calm`);
   }
 
   #unfinished(): string[] {
@@ -227,22 +227,22 @@ export class MembersLane {
       const bounds = { able, replicas, first: this.#arrival?.id ?? null };
       await this.#changes.begin(random.fork('change'), bounds);
     }
-    this.#nextDeed_ms = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
+    this.#nextDeedMs = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
   }
 
   // --------------------------------------------------------------------------------------------------------- in the end
 
   /** What is said by all that are there and are not lost; waits for it to be as it should. */
-  async check(limit_ms: number): Promise<void> {
+  async check(limitMs: number): Promise<void> {
     const { journal } = this.#options;
-    const end_ms = journal.now() + limit_ms;
+    const endMs = journal.now() + limitMs;
     let flaws = await this.#flaws();
-    while (flaws.lacks.length + flaws.ghosts.length > 0 && journal.now() < end_ms) {
+    while (flaws.lacks.length + flaws.ghosts.length > 0 && journal.now() < endMs) {
       await pause(POLL_MS);
       flaws = await this.#flaws();
     }
     for (const ghost of flaws.ghosts) this.#ports.strange(ghost);
-    for (const lack of flaws.lacks) journal.stall(`${lack}, ${limit_ms / 1000} s after all had ended`);
+    for (const lack of flaws.lacks) journal.stall(`${lack}, ${limitMs / 1000} s after all had ended`);
     for (const excuse of flaws.excused) journal.note(excuse);
   }
 

@@ -42,7 +42,7 @@ export class ReshardLane {
 
   constructor(options: ReshardLaneOptions) {
     this.#options = options;
-    this.#client = new QuorateClient({ endpoints: options.endpoints, timeout_ms: CALL_MS });
+    this.#client = new QuorateClient({ endpoints: options.endpoints, timeoutMs: CALL_MS });
     this.#began = options.watch.shards.length;
   }
 
@@ -58,19 +58,19 @@ export class ReshardLane {
   }
 
   /** In the calm: the plan under way ends within the limit, and a cluster of others gets its number of shards back. */
-  async finish(limit_ms: number): Promise<void> {
+  async finish(limitMs: number): Promise<void> {
     const { watch, restore } = this.#options;
     await this.#adopt();
-    await this.#follow(new AbortController().signal, limit_ms);
+    await this.#follow(new AbortController().signal, limitMs);
     if (this.#open === null && restore && watch.shards.length !== this.#began) {
       await this.#start(`back to ${this.#began} shards`, () => this.#client.reshard({ shards: this.#began }));
-      await this.#follow(new AbortController().signal, limit_ms);
+      await this.#follow(new AbortController().signal, limitMs);
     }
-    await this.#judgeOpen(limit_ms);
+    await this.#judgeOpen(limitMs);
     this.#client.close();
   }
 
-  async #judgeOpen(limit_ms: number): Promise<void> {
+  async #judgeOpen(limitMs: number): Promise<void> {
     if (this.#open === null) return;
     const { journal, nodeLost } = this.#options;
     const { id } = this.#open;
@@ -80,7 +80,7 @@ export class ReshardLane {
       return;
     }
     const phases = plan?.moves.map(({ from, to, phase }) => `${from}→${to} ${phase}`).join(', ') ?? 'nobody knows it';
-    journal.stall(`plan ${id} did not end within ${limit_ms / 1000} s of calm (${phases})`);
+    journal.stall(`plan ${id} did not end within ${limitMs / 1000} s of calm (${phases})`);
   }
 
   #begin(random: SimRandom): Promise<void> {
@@ -120,12 +120,12 @@ export class ReshardLane {
     this.#open = { id: latest.id, span: this.#options.journal.begin('reshard', `plan ${latest.id}`, 'reshards') };
   }
 
-  async #follow(signal: AbortSignal, limit_ms: number): Promise<void> {
-    const end_ms = this.#options.journal.now() + limit_ms;
-    while (this.#open !== null && !signal.aborted && this.#options.journal.now() < end_ms) {
+  async #follow(signal: AbortSignal, limitMs: number): Promise<void> {
+    const endMs = this.#options.journal.now() + limitMs;
+    while (this.#open !== null && !signal.aborted && this.#options.journal.now() < endMs) {
       const { id, span } = this.#open;
       const plan = await this.#client.planStatus(id).catch(() => null);
-      if (limit_ms !== Number.POSITIVE_INFINITY && plan !== null && this.#options.nodeLost() && hasMoved(plan)) return;
+      if (limitMs !== Number.POSITIVE_INFINITY && plan !== null && this.#options.nodeLost() && hasMoved(plan)) return;
       if (plan !== null && isOver(plan)) {
         this.#end(span, plan);
         this.#open = null;

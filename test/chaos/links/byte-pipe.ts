@@ -13,7 +13,7 @@ const RETRANSMIT_MS = { least: 200, most: 600 } as const;
 
 interface Held {
   readonly bytes: Buffer;
-  readonly due_ms: number;
+  readonly dueMs: number;
 }
 
 export interface PipePorts {
@@ -29,7 +29,7 @@ export class BytePipe {
   readonly #ports: PipePorts;
   readonly #held: Held[] = [];
   #heldBytes = 0;
-  #last_ms = 0;
+  #lastMs = 0;
   #timer: NodeJS.Timeout | null = null;
   #full = false;
 
@@ -44,18 +44,18 @@ export class BytePipe {
   }
 
   take(bytes: Buffer): void {
-    const { delay_ms, jitter_ms, loss, reset } = this.#ports.weather();
+    const { delayMs, jitterMs, loss, reset } = this.#ports.weather();
     const { chance } = this.#ports;
     if (reset > 0 && chance() < reset) {
       this.#ports.reset();
       return;
     }
-    const late_ms =
+    const lateMs =
       loss > 0 && chance() < loss ? RETRANSMIT_MS.least + chance() * (RETRANSMIT_MS.most - RETRANSMIT_MS.least) : 0;
-    const due_ms = performance.now() + delay_ms + chance() * jitter_ms + late_ms;
+    const dueMs = performance.now() + delayMs + chance() * jitterMs + lateMs;
     // Bytes of a stream do not overtake each other.
-    this.#last_ms = Math.max(this.#last_ms, due_ms);
-    this.#held.push({ bytes, due_ms: this.#last_ms });
+    this.#lastMs = Math.max(this.#lastMs, dueMs);
+    this.#held.push({ bytes, dueMs: this.#lastMs });
     this.#heldBytes += bytes.length;
     if (this.#heldBytes > HELD_BYTES_MAX) this.#from.pause();
     this.flush();
@@ -69,9 +69,9 @@ export class BytePipe {
     while (!this.#ports.weather().cut && !this.#full) {
       const next = this.#held[0];
       if (next === undefined) break;
-      const wait_ms = next.due_ms - performance.now();
-      if (wait_ms > 0.5) {
-        this.#timer = setTimeout(() => this.flush(), wait_ms);
+      const waitMs = next.dueMs - performance.now();
+      if (waitMs > 0.5) {
+        this.#timer = setTimeout(() => this.flush(), waitMs);
         break;
       }
       this.#held.shift();

@@ -12,16 +12,16 @@ export interface Direction {
 export interface Weather {
   /** Nothing arrives, and nobody is told. */
   readonly cut: boolean;
-  readonly delay_ms: number;
+  readonly delayMs: number;
   /** Added to the delay, up to this much; the order of bytes is kept. */
-  readonly jitter_ms: number;
+  readonly jitterMs: number;
   /** Chance that a piece is lost; TCP sends it again, so it and all after it come late. */
   readonly loss: number;
   /** Chance that a piece breaks its connection. */
   readonly reset: number;
 }
 
-export const FAIR: Weather = { cut: false, delay_ms: 0, jitter_ms: 0, loss: 0, reset: 0 };
+export const FAIR: Weather = { cut: false, delayMs: 0, jitterMs: 0, loss: 0, reset: 0 };
 
 export interface Links {
   readonly kind: 'proxy' | 'namespaces';

@@ -114,8 +114,8 @@ export class NamespaceLinks implements Links {
   #shape(id: string): void {
     const all = [...this.#weather].filter(([name]) => name.startsWith(`${id}→`)).map(([, weather]) => weather);
     const most = (of: (weather: Weather) => number): number => Math.max(0, ...all.map(of));
-    const [delay_ms, jitter_ms, loss] = [most((w) => w.delay_ms), most((w) => w.jitter_ms), most((w) => w.loss)];
-    const netem = ['netem', 'delay', `${delay_ms}ms`, `${jitter_ms}ms`, 'loss', `${loss * 100}%`];
+    const [delayMs, jitterMs, loss] = [most((w) => w.delayMs), most((w) => w.jitterMs), most((w) => w.loss)];
+    const netem = ['netem', 'delay', `${delayMs}ms`, `${jitterMs}ms`, 'loss', `${loss * 100}%`];
     const namespace = namespaceOf(this.#number(id));
     command('ip', 'netns', 'exec', namespace, 'tc', 'qdisc', 'replace', 'dev', 'eth0', 'root', ...netem);
   }

@@ -135,11 +135,11 @@ describe('links through proxies', () => {
 
   it('are slow when they are to be', async () => {
     const n1 = await dialled('n1');
-    await links.set([{ from: 'n1', to: 'n2' }], { delay_ms: 200 });
-    const sent_ms = performance.now();
+    await links.set([{ from: 'n1', to: 'n2' }], { delayMs: 200 });
+    const sentMs = performance.now();
     n1.socket.write('late');
     await seen(() => echo.received, 'late');
-    expect(performance.now() - sent_ms).toBeGreaterThanOrEqual(195);
+    expect(performance.now() - sentMs).toBeGreaterThanOrEqual(195);
   });
 
   it('break connections and make pieces late when they are lossy, but never lose or mix bytes of one that goes on', async () => {

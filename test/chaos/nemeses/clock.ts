@@ -11,10 +11,10 @@ export const CLOCK: Nemesis = {
     const { clocks } = site;
     if (clocks === null || site.targets.length === 0) return null;
     const victim = random.pick(site.targets);
-    const offset_s = random.pick(OFFSETS_S);
-    clocks.set(victim, offset_s);
+    const offsetSeconds = random.pick(OFFSETS_S);
+    clocks.set(victim, offsetSeconds);
     return {
-      what: `clock of ${victim} ${offset_s < 0 ? 'back' : 'ahead'} by ${Math.abs(offset_s)} s`,
+      what: `clock of ${victim} ${offsetSeconds < 0 ? 'back' : 'ahead'} by ${Math.abs(offsetSeconds)} s`,
       heal: async () => clocks.set(victim, 0),
     };
   },

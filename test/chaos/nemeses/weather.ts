@@ -6,8 +6,8 @@ import type { Nemesis } from './nemesis.js';
 type Draw = (random: SimRandom) => { readonly weather: Partial<Weather>; readonly what: string };
 
 const slow: Draw = (random) => {
-  const [delay_ms, jitter_ms] = [random.int(20, 300), random.int(0, 300)];
-  return { weather: { delay_ms, jitter_ms }, what: `${delay_ms} ms and up to ${jitter_ms} ms more` };
+  const [delayMs, jitterMs] = [random.int(20, 300), random.int(0, 300)];
+  return { weather: { delayMs, jitterMs }, what: `${delayMs} ms and up to ${jitterMs} ms more` };
 };
 
 const lossy: Draw = (random) => {

@@ -40,18 +40,18 @@ export function renderHtml(record: RunRecord): string {
 <title>Chaos: ${escaped(verdict)}</title>
 <style>${STYLE}</style>
 <h1 class="${verdict}">${escaped(VERDICT_WORDS[verdict])}</h1>
-<p>${escaped(record.cluster)}; ${escaped(record.machine)}; ${seconds(record.run_ms)}<br>again: <code>${escaped(record.command)}</code></p>
+<p>${escaped(record.cluster)}; ${escaped(record.machine)}; ${seconds(record.runMs)}<br>again: <code>${escaped(record.command)}</code></p>
 ${renderTimeline(record, summary)}
 ${texts('What is wrong', [
   ...record.findings.map(({ workload, message }) => `${workload}: ${message}`),
-  ...record.journal.crashes.map(({ at_ms, text }) => `${seconds(at_ms)}: ${text}`),
-  ...record.journal.stalls.map(({ at_ms, text }) => `${seconds(at_ms)}: ${text}`),
+  ...record.journal.crashes.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
+  ...record.journal.stalls.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
 ])}
 ${texts('Not done here', record.skipped)}
 ${faultTable(summary.faults)}
 ${texts(
   'Notes',
-  record.journal.notes.map(({ at_ms, text }) => `${seconds(at_ms)}: ${text}`),
+  record.journal.notes.map(({ atMs, text }) => `${seconds(atMs)}: ${text}`),
 )}
 </html>
 `;
@@ -68,15 +68,15 @@ function faultTable(faults: readonly FaultFigures[]): string {
     const recovered =
       fault.lane !== 'faults'
         ? fault.ended || 'not over'
-        : fault.recovered_ms === null
+        : fault.recoveredMs === null
           ? 'not in time'
-          : seconds(fault.recovered_ms);
+          : seconds(fault.recoveredMs);
     const cells = [
       seconds(fault.began_ms),
-      fault.healed_ms === null ? '' : seconds(fault.healed_ms),
+      fault.healedMs === null ? '' : seconds(fault.healedMs),
       fault.nemesis,
       fault.what,
-      gap === null ? '' : `${seconds(gap.to_ms - gap.from_ms)} (${gap.shard})`,
+      gap === null ? '' : `${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`,
       recovered,
     ];
     return `<tr>${cells.map((cell) => `<td>${escaped(cell)}</td>`).join('')}</tr>`;

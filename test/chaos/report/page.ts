@@ -16,7 +16,7 @@ export function renderPage(record: RunRecord, files: readonly string[]): string 
   return [
     '',
     VERDICT_WORDS[verdictOf(record)],
-    `${record.cluster}; ${record.machine}; ${seconds(record.run_ms)}`,
+    `${record.cluster}; ${record.machine}; ${seconds(record.runMs)}`,
     `again: ${record.command}`,
     ...section('what is wrong', [
       ...record.findings.map(({ workload, message }) => `${workload}: ${message}`),
@@ -33,24 +33,24 @@ export function renderPage(record: RunRecord, files: readonly string[]): string 
         String(each.answered),
         String(each.failed),
         String(each.unknown),
-        seconds(each.slowest_ms),
+        seconds(each.slowestMs),
       ]),
     ),
     '',
     'service by shard (█ served all along, ▄ in part, _ not at all, · no such shard)',
     ...table(
-      ['shard', 'of the time', 'longest gap', `${seconds(record.run_ms)} from left to right`],
-      shards.map((each) => [each.shard, percent(each.share), seconds(each.longestGap_ms), stripOf(each)]),
+      ['shard', 'of the time', 'longest gap', `${seconds(record.runMs)} from left to right`],
+      shards.map((each) => [each.shard, percent(each.share), seconds(each.longestGapMs), stripOf(each)]),
     ),
     '',
-    `faults (all shards must be served within ${seconds(record.limit_ms)} of the heal)`,
+    `faults (all shards must be served within ${seconds(record.limitMs)} of the heal)`,
     ...table(
       ['nemesis', 'times', 'longest without service', 'from heal to service'],
       nemeses.map((each) => [
         each.nemesis,
         String(each.times),
-        each.longestGapShard === '' ? '-' : `${seconds(each.longestGap_ms)} (${each.longestGapShard})`,
-        recovery(each.slowestRecovery_ms),
+        each.longestGapShard === '' ? '-' : `${seconds(each.longestGapMs)} (${each.longestGapShard})`,
+        recovery(each.slowestRecoveryMs),
       ]),
     ),
     '',
@@ -59,9 +59,9 @@ export function renderPage(record: RunRecord, files: readonly string[]): string 
   ].join('\n');
 }
 
-function recovery(slowest_ms: number | null | undefined): string {
-  if (slowest_ms === undefined) return 'ends by itself';
-  return slowest_ms === null ? 'NOT IN TIME' : seconds(slowest_ms);
+function recovery(slowestMs: number | null | undefined): string {
+  if (slowestMs === undefined) return 'ends by itself';
+  return slowestMs === null ? 'NOT IN TIME' : seconds(slowestMs);
 }
 
 function section(title: string, lines: readonly string[]): string[] {

@@ -11,10 +11,10 @@ import type { RunRecord } from './run-record.js';
 import { countBySecond, runsOf } from './timeline.js';
 import { verdictOf } from './verdict.js';
 
-const sample = (shard: string, sent_ms: number, ok: boolean, took_ms = 10): Sample => ({
+const sample = (shard: string, sentMs: number, ok: boolean, tookMs = 10): Sample => ({
   shard,
-  sent_ms,
-  done_ms: sent_ms + took_ms,
+  sentMs,
+  doneMs: sentMs + tookMs,
   ok,
 });
 /** s1 is served all along, s2 not from 2 s to 5 s. */
@@ -27,8 +27,8 @@ const KILL: FaultSpan = {
   what: 'kill -9 n1 <&>',
   lane: 'faults',
   began_ms: 1_900,
-  healed_ms: 4_000,
-  recovered_ms: 1_010,
+  healedMs: 4_000,
+  recoveredMs: 1_010,
   ended: '',
 };
 const GROW: FaultSpan = {
@@ -36,8 +36,8 @@ const GROW: FaultSpan = {
   what: 'grow from 2 to 3 shards',
   lane: 'reshards',
   began_ms: 500,
-  healed_ms: 1_500,
-  recovered_ms: null,
+  healedMs: 1_500,
+  recoveredMs: null,
   ended: 'done',
 };
 const DRAIN: FaultSpan = {
@@ -45,8 +45,8 @@ const DRAIN: FaultSpan = {
   what: 'n1 drained',
   lane: 'members',
   began_ms: 6_000,
-  healed_ms: 8_000,
-  recovered_ms: null,
+  healedMs: 8_000,
+  recoveredMs: null,
   ended: 'has left',
 };
 
@@ -54,16 +54,16 @@ const RECORD: RunRecord = {
   command: 'npm run chaos -- --time 10s --nemesis kill --seed 7',
   cluster: '3 nodes, 2 shards at first',
   machine: '2 cores, load 1.0 at the end',
-  run_ms: 10_000,
-  limit_ms: 10_000,
+  runMs: 10_000,
+  limitMs: 10_000,
   journal: {
     faults: [KILL, GROW, DRAIN],
     leaders: [
-      { at_ms: 0, group: 's1', leader: 'n1', term: 1 },
-      { at_ms: 3_000, group: 's1', leader: 'n2', term: 2 },
+      { atMs: 0, group: 's1', leader: 'n1', term: 1 },
+      { atMs: 3_000, group: 's1', leader: 'n2', term: 2 },
     ],
-    epochs: [{ at_ms: 700, epoch: 4, shards: ['s1', 's2'] }],
-    notes: [{ at_ms: 100, text: 'something worth a note' }],
+    epochs: [{ atMs: 700, epoch: 4, shards: ['s1', 's2'] }],
+    notes: [{ atMs: 100, text: 'something worth a note' }],
     crashes: [],
     stalls: [],
   },
@@ -74,29 +74,29 @@ const RECORD: RunRecord = {
   interrupted: false,
 };
 const FINDING = { workload: 'register', message: 'key k is not linearizable' };
-const CRASH = { at_ms: 1, text: 'n2 ended (exit code 1)' };
-const STALL = { at_ms: 2, text: 's2 not served within 10 s' };
+const CRASH = { atMs: 1, text: 'n2 ended (exit code 1)' };
+const STALL = { atMs: 2, text: 's2 not served within 10 s' };
 
 describe('availability', () => {
   it('counts seconds in which a shard was served, and the longest time between two answers', () => {
     const [s1, s2] = availabilityOf(SAMPLES, 10_000);
-    expect(s1).toMatchObject({ shard: 's1', share: 1, longestGap_ms: 250 });
-    expect(s2).toMatchObject({ shard: 's2', share: 0.7, longestGap_ms: 3_250 });
+    expect(s1).toMatchObject({ shard: 's1', share: 1, longestGapMs: 250 });
+    expect(s2).toMatchObject({ shard: 's2', share: 0.7, longestGapMs: 3_250 });
     expect(s2!.seconds).toEqual([true, true, false, false, false, true, true, true, true, true]);
   });
 
   it('knows no gap before a shard exists or after it is gone, but one that never ends', () => {
     const late = [sample('s3', 5_000, true), sample('s3', 5_200, true)];
-    expect(availabilityOf(late, 10_000)[0]).toMatchObject({ share: 1, longestGap_ms: 200 });
+    expect(availabilityOf(late, 10_000)[0]).toMatchObject({ share: 1, longestGapMs: 200 });
     expect(availabilityOf(late, 10_000)[0]!.seconds.slice(0, 6)).toEqual([null, null, null, null, null, true]);
     const dead = [sample('s3', 1_000, true), sample('s3', 1_200, false), sample('s3', 9_000, false, 900)];
-    expect(gapsOf(dead).at(-1)).toEqual({ shard: 's3', from_ms: 1_010, to_ms: 9_900 });
+    expect(gapsOf(dead).at(-1)).toEqual({ shard: 's3', fromMs: 1_010, toMs: 9_900 });
   });
 
   it('gives a fault the longest gap that touches it', () => {
     const gaps = gapsOf(SAMPLES);
-    expect(longestGapOf(KILL, gaps, 10_000)).toEqual({ shard: 's2', from_ms: 1_760, to_ms: 5_010 });
-    expect(longestGapOf(GROW, gaps, 10_000)?.to_ms).toBeLessThan(2_000);
+    expect(longestGapOf(KILL, gaps, 10_000)).toEqual({ shard: 's2', fromMs: 1_760, toMs: 5_010 });
+    expect(longestGapOf(GROW, gaps, 10_000)?.toMs).toBeLessThan(2_000);
   });
 });
 
@@ -133,7 +133,7 @@ describe('the page', () => {
     expect(page).toContain('VIOLATION: the store broke a promise');
     expect(page).toContain('register: key k is not linearizable');
     expect(page).toContain('… 12 more in the timeline');
-    const late = { ...KILL, recovered_ms: null };
+    const late = { ...KILL, recoveredMs: null };
     expect(renderPage({ ...RECORD, journal: { ...RECORD.journal, faults: [late] } }, [])).toContain('NOT IN TIME');
   });
 
@@ -185,21 +185,21 @@ describe('the timeline', () => {
       [2, 3, 2],
     ]);
     expect(countBySecond(told('a: [get k → missing]'), 1_000)).toEqual([
-      { answered: 1, failed: 0, unknown: 0, slowest_ms: 17 },
+      { answered: 1, failed: 0, unknown: 0, slowestMs: 17 },
     ]);
   });
 });
 
 describe('a run of a whole day', () => {
   it('is reported like any other', () => {
-    const run_ms = 24 * 3_600_000;
-    const samples = Array.from({ length: run_ms / 200 }, (_, i) => sample('s1', i * 200, true));
+    const runMs = 24 * 3_600_000;
+    const samples = Array.from({ length: runMs / 200 }, (_, i) => sample('s1', i * 200, true));
     const [get] = told('a: [get k → 1]');
-    const operations = Array.from({ length: run_ms / 1_000 }, (_, i) => [
+    const operations = Array.from({ length: runMs / 1_000 }, (_, i) => [
       { ...get!, id: 2 * i, call: i * 1_000, return: i * 1_000 + 5 },
       { ...get!, id: 2 * i + 1, call: i * 1_000, return: null, outcome: { kind: 'unknown', reason: '' } as const },
     ]).flat();
-    const record = { ...RECORD, run_ms, samples, workloads: [{ name: 'register', operations, extra: 0 }] };
+    const record = { ...RECORD, runMs, samples, workloads: [{ name: 'register', operations, extra: 0 }] };
     expect(renderPage(record, [])).toContain('operations: 172800');
     expect(renderHtml(record)).toContain('</html>');
   });

@@ -18,8 +18,8 @@ export interface RunRecord {
   readonly cluster: string;
   /** How busy it was: on a busy one, times say little about the store. */
   readonly machine: string;
-  readonly run_ms: number;
-  readonly limit_ms: number;
+  readonly runMs: number;
+  readonly limitMs: number;
   readonly journal: Pick<Journal, 'faults' | 'leaders' | 'epochs' | 'notes' | 'crashes' | 'stalls'>;
   readonly samples: readonly Sample[];
   readonly workloads: readonly WorkloadRecord[];

@@ -10,7 +10,7 @@ export interface OperationCounts {
   /** Certainly without effect. */
   readonly failed: number;
   readonly unknown: number;
-  readonly slowest_ms: number;
+  readonly slowestMs: number;
 }
 
 export interface FaultFigures {
@@ -21,10 +21,10 @@ export interface FaultFigures {
 export interface NemesisFigures {
   readonly nemesis: string;
   readonly times: number;
-  readonly longestGap_ms: number;
+  readonly longestGapMs: number;
   readonly longestGapShard: string;
   /** From heal until every shard served, at worst; null: not within the limit. Undefined: it heals by itself. */
-  readonly slowestRecovery_ms: number | null | undefined;
+  readonly slowestRecoveryMs: number | null | undefined;
 }
 
 export interface Summary {
@@ -36,24 +36,24 @@ export interface Summary {
 
 export function summarize(record: RunRecord): Summary {
   const gaps = gapsOf(record.samples);
-  const faults = record.journal.faults.map((fault) => ({ fault, gap: longestGapOf(fault, gaps, record.run_ms) }));
+  const faults = record.journal.faults.map((fault) => ({ fault, gap: longestGapOf(fault, gaps, record.runMs) }));
   return {
     operations: record.workloads.map(({ name, operations, extra }) => countsOf(name, operations, extra)),
-    shards: availabilityOf(record.samples, record.run_ms),
+    shards: availabilityOf(record.samples, record.runMs),
     faults,
     nemeses: nemesesOf(faults),
   };
 }
 
 function countsOf(name: string, operations: readonly Operation[], extra: number): OperationCounts {
-  let [answered, failed, unknown, slowest_ms] = [extra, 0, 0, 0];
+  let [answered, failed, unknown, slowestMs] = [extra, 0, 0, 0];
   for (const { outcome, call, return: end } of operations) {
     if (outcome.kind === 'failed') failed++;
     else if (outcome.kind === 'unknown') unknown++;
     else answered++;
-    if (end !== null) slowest_ms = Math.max(slowest_ms, end - call);
+    if (end !== null) slowestMs = Math.max(slowestMs, end - call);
   }
-  return { name, answered, failed, unknown, slowest_ms };
+  return { name, answered, failed, unknown, slowestMs };
 }
 
 function nemesesOf(faults: readonly FaultFigures[]): NemesisFigures[] {
@@ -62,17 +62,17 @@ function nemesesOf(faults: readonly FaultFigures[]): NemesisFigures[] {
     const own = faults.filter(({ fault }) => fault.nemesis === nemesis);
     const worst = own.reduce<Gap | null>((most, { gap }) => (length(gap) > length(most) ? gap : most), null);
     const healed = own.filter(({ fault }) => fault.lane === 'faults');
-    const recoveries = healed.map(({ fault }) => fault.recovered_ms);
+    const recoveries = healed.map(({ fault }) => fault.recoveredMs);
     const known = recoveries.filter((each) => each !== null);
     const slowest = known.length < recoveries.length ? null : Math.max(0, ...known);
     return {
       nemesis,
       times: own.length,
-      longestGap_ms: length(worst),
+      longestGapMs: length(worst),
       longestGapShard: worst?.shard ?? '',
-      slowestRecovery_ms: healed.length === 0 ? undefined : slowest,
+      slowestRecoveryMs: healed.length === 0 ? undefined : slowest,
     };
   });
 }
 
-const length = (gap: Gap | null): number => (gap === null ? 0 : gap.to_ms - gap.from_ms);
+const length = (gap: Gap | null): number => (gap === null ? 0 : gap.toMs - gap.fromMs);

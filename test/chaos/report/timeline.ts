@@ -15,7 +15,7 @@ const ROW = 18;
 const GAP = 26;
 const OPERATIONS_HEIGHT = 80;
 
-type X = (at_ms: number) => number;
+type X = (atMs: number) => number;
 interface Band {
   readonly svg: readonly string[];
   readonly height: number;
@@ -23,7 +23,7 @@ interface Band {
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
 
 export function renderTimeline(record: RunRecord, summary: Summary): string {
-  const x: X = (at_ms) => LEFT + (Math.min(at_ms, record.run_ms) / record.run_ms) * WIDTH;
+  const x: X = (atMs) => LEFT + (Math.min(atMs, record.runMs) / record.runMs) * WIDTH;
   const bands = [faultBand, serviceBand, leaderBand, epochBand, operationBand];
   let y = 30;
   const svg: string[] = [];
@@ -32,50 +32,50 @@ export function renderTimeline(record: RunRecord, summary: Summary): string {
     svg.push(drawn.svg.join('\n'));
     y += drawn.height + GAP;
   }
-  const grid = axis(record.run_ms, x, y);
+  const grid = axis(record.runMs, x, y);
   return `<svg viewBox="0 0 ${LEFT + WIDTH + 20} ${y}" role="img" aria-label="timeline">${[...grid, ...svg].join('\n')}</svg>`;
 }
 
-function axis(run_ms: number, x: X, bottom: number): string[] {
-  const steps_s = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600];
-  const step_s = steps_s.find((step) => run_ms / 1000 / step <= 16) ?? 7_200;
+function axis(runMs: number, x: X, bottom: number): string[] {
+  const stepsSeconds = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600];
+  const stepSeconds = stepsSeconds.find((step) => runMs / 1000 / step <= 16) ?? 7_200;
   const marks: string[] = [];
-  for (let at_s = 0; at_s * 1000 <= run_ms; at_s += step_s) {
+  for (let atSeconds = 0; atSeconds * 1000 <= runMs; atSeconds += stepSeconds) {
     marks.push(
-      line(x(at_s * 1000), 16, x(at_s * 1000), bottom, 'grid'),
-      label(x(at_s * 1000) + 2, 12, `${at_s} s`, 'tick'),
+      line(x(atSeconds * 1000), 16, x(atSeconds * 1000), bottom, 'grid'),
+      label(x(atSeconds * 1000) + 2, 12, `${atSeconds} s`, 'tick'),
     );
   }
   return marks;
 }
 
 /** One row for each family of nemeses: harm, then what it took until all shards served again. */
-function faultBand({ journal, run_ms }: RunRecord, summary: Summary, x: X, top: number): Band {
+function faultBand({ journal, runMs }: RunRecord, summary: Summary, x: X, top: number): Band {
   const rows = [...new Set(journal.faults.map(({ nemesis }) => nemesis))].sort();
   const gaps = new Map(summary.faults.map(({ fault, gap }) => [fault, gap]));
   const svg = [label(0, top + 10, 'faults', 'head')];
   svg.push(...rows.map((row, i) => label(0, top + (i + 1) * ROW + 12, row)));
   for (const fault of journal.faults) {
     const y = top + (rows.indexOf(fault.nemesis) + 1) * ROW;
-    const healed_ms = fault.healed_ms ?? run_ms;
+    const healedMs = fault.healedMs ?? runMs;
     const gap = gaps.get(fault) ?? null;
-    const without = gap === null ? '' : `; longest without service ${seconds(gap.to_ms - gap.from_ms)} (${gap.shard})`;
-    const title = `${fault.what}: ${seconds(fault.began_ms)} to ${seconds(healed_ms)}${ending(fault)}${without}`;
+    const without = gap === null ? '' : `; longest without service ${seconds(gap.toMs - gap.fromMs)} (${gap.shard})`;
+    const title = `${fault.what}: ${seconds(fault.began_ms)} to ${seconds(healedMs)}${ending(fault)}${without}`;
     svg.push(
-      rect({ x: x(fault.began_ms), y, width: x(healed_ms) - x(fault.began_ms), height: ROW - 4 }, fault.lane, title),
+      rect({ x: x(fault.began_ms), y, width: x(healedMs) - x(fault.began_ms), height: ROW - 4 }, fault.lane, title),
     );
-    const recovered_ms = healed_ms + (fault.recovered_ms ?? 0);
-    if (recovered_ms > healed_ms)
+    const recoveredMs = healedMs + (fault.recoveredMs ?? 0);
+    if (recoveredMs > healedMs)
       svg.push(
-        rect({ x: x(healed_ms), y: y + 4, width: x(recovered_ms) - x(healed_ms), height: ROW - 12 }, 'recovery', title),
+        rect({ x: x(healedMs), y: y + 4, width: x(recoveredMs) - x(healedMs), height: ROW - 12 }, 'recovery', title),
       );
   }
   return { svg, height: (rows.length + 1) * ROW };
 }
 
-function ending({ lane, ended, recovered_ms }: FaultSpan): string {
+function ending({ lane, ended, recoveredMs }: FaultSpan): string {
   if (lane !== 'faults') return ended === '' ? '; not over' : `; ${ended}`;
-  return recovered_ms === null ? '; not served again in time' : `; all served ${seconds(recovered_ms)} after the heal`;
+  return recoveredMs === null ? '; not served again in time' : `; all served ${seconds(recoveredMs)} after the heal`;
 }
 
 function serviceBand(_record: RunRecord, { shards }: Summary, x: X, top: number): Band {
@@ -105,7 +105,7 @@ export function runsOf<T>(cells: readonly T[]): [number, number, T][] {
   return runs;
 }
 
-function leaderBand({ journal, run_ms }: RunRecord, _summary: Summary, x: X, top: number): Band {
+function leaderBand({ journal, runMs }: RunRecord, _summary: Summary, x: X, top: number): Band {
   const groups = [...new Set(journal.leaders.map(({ group }) => group))].sort();
   const nodes = [...new Set(journal.leaders.flatMap(({ leader }) => (leader === null ? [] : [leader])))].sort();
   const svg = [label(0, top + 10, 'leaders', 'head')];
@@ -119,12 +119,12 @@ function leaderBand({ journal, run_ms }: RunRecord, _summary: Summary, x: X, top
     const y = top + (i + 1) * ROW;
     const own = journal.leaders.filter((each) => each.group === group);
     svg.push(label(0, y + 12, group));
-    own.forEach(({ at_ms, leader, term }, n) => {
+    own.forEach(({ atMs, leader, term }, n) => {
       if (leader === null) return;
-      const end_ms = own[n + 1]?.at_ms ?? run_ms;
-      const box = { x: x(at_ms), y, width: x(end_ms) - x(at_ms), height: ROW - 4 };
+      const endMs = own[n + 1]?.atMs ?? runMs;
+      const box = { x: x(atMs), y, width: x(endMs) - x(atMs), height: ROW - 4 };
       svg.push(
-        rect(box, `node${nodes.indexOf(leader) % 9}`, `${group}: ${leader} in term ${term} from ${seconds(at_ms)}`),
+        rect(box, `node${nodes.indexOf(leader) % 9}`, `${group}: ${leader} in term ${term} from ${seconds(atMs)}`),
       );
     });
   });
@@ -134,42 +134,35 @@ function leaderBand({ journal, run_ms }: RunRecord, _summary: Summary, x: X, top
 function epochBand({ journal }: RunRecord, _summary: Summary, x: X, top: number): Band {
   const svg = [label(0, top + 12, 'epochs', 'head')];
   let free = 0;
-  for (const { at_ms, epoch, shards } of journal.epochs) {
+  for (const { atMs, epoch, shards } of journal.epochs) {
     svg.push(
-      line(
-        x(at_ms),
-        top,
-        x(at_ms),
-        top + ROW - 2,
-        'epoch',
-        `epoch ${epoch} at ${seconds(at_ms)}: ${shards.join(', ')}`,
-      ),
+      line(x(atMs), top, x(atMs), top + ROW - 2, 'epoch', `epoch ${epoch} at ${seconds(atMs)}: ${shards.join(', ')}`),
     );
-    if (x(at_ms) < free) continue;
-    svg.push(label(x(at_ms) + 3, top + 12, String(epoch)));
-    free = x(at_ms) + 34;
+    if (x(atMs) < free) continue;
+    svg.push(label(x(atMs) + 3, top + 12, String(epoch)));
+    free = x(atMs) + 34;
   }
   return { svg, height: ROW };
 }
 
 /** By second: answered, failed, unknown, one upon the other; below, the slowest answer of each second. */
-function operationBand({ workloads, run_ms }: RunRecord, _summary: Summary, x: X, top: number): Band {
+function operationBand({ workloads, runMs }: RunRecord, _summary: Summary, x: X, top: number): Band {
   const counts = countBySecond(
     workloads.flatMap(({ operations }) => operations),
-    run_ms,
+    runMs,
   );
   const totals = counts.map(({ answered, failed, unknown }) => answered + failed + unknown);
   const most = largest(totals, 1);
-  const slowest_ms = largest(
-    counts.map((each) => each.slowest_ms),
+  const slowestMs = largest(
+    counts.map((each) => each.slowestMs),
     1,
   );
   const svg = [label(0, top + 10, 'operations', 'head'), label(0, top + 26, `up to ${most} in a second`)];
   const bottom = top + OPERATIONS_HEIGHT;
-  svg.push(label(0, bottom + 24, 'slowest answer'), label(0, bottom + 38, `up to ${seconds(slowest_ms)}`));
+  svg.push(label(0, bottom + 24, 'slowest answer'), label(0, bottom + 38, `up to ${seconds(slowestMs)}`));
   counts.forEach((each, second) => {
     const [left, width] = [x(second * 1000), x((second + 1) * 1000) - x(second * 1000) - 0.3];
-    const title = `second ${second}: ${each.answered} answered, ${each.failed} failed, ${each.unknown} unknown; slowest ${seconds(each.slowest_ms)}`;
+    const title = `second ${second}: ${each.answered} answered, ${each.failed} failed, ${each.unknown} unknown; slowest ${seconds(each.slowestMs)}`;
     let y = bottom;
     for (const kind of ['answered', 'failed', 'unknown'] as const) {
       const height = (each[kind] / most) * OPERATIONS_HEIGHT;
@@ -177,7 +170,7 @@ function operationBand({ workloads, run_ms }: RunRecord, _summary: Summary, x: X
       y -= height;
       svg.push(rect({ x: left, y, width, height }, kind, title));
     }
-    const height = (each.slowest_ms / slowest_ms) * 34;
+    const height = (each.slowestMs / slowestMs) * 34;
     if (height > 0) svg.push(rect({ x: left, y: bottom + 44 - height, width, height }, 'slowest', title));
   });
   return { svg, height: OPERATIONS_HEIGHT + 44 };
@@ -187,16 +180,16 @@ interface SecondCounts {
   answered: number;
   failed: number;
   unknown: number;
-  slowest_ms: number;
+  slowestMs: number;
 }
 
 /** Answered ones in the second of their answer, others in that of their call. */
-export function countBySecond(operations: readonly Operation[], run_ms: number): SecondCounts[] {
-  const counts = Array.from({ length: Math.ceil(run_ms / 1000) }, () => ({
+export function countBySecond(operations: readonly Operation[], runMs: number): SecondCounts[] {
+  const counts = Array.from({ length: Math.ceil(runMs / 1000) }, () => ({
     answered: 0,
     failed: 0,
     unknown: 0,
-    slowest_ms: 0,
+    slowestMs: 0,
   }));
   for (const { outcome, call, return: end } of operations) {
     const second = counts[Math.floor((end ?? call) / 1000)];
@@ -204,7 +197,7 @@ export function countBySecond(operations: readonly Operation[], run_ms: number):
     if (outcome.kind === 'failed') second.failed++;
     else if (outcome.kind === 'unknown') second.unknown++;
     else second.answered++;
-    if (end !== null) second.slowest_ms = Math.max(second.slowest_ms, end - call);
+    if (end !== null) second.slowestMs = Math.max(second.slowestMs, end - call);
   }
   return counts;
 }

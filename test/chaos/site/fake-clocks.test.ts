@@ -15,7 +15,7 @@ const WAITER = `
   const before = process.cpuUsage();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${WAIT_MS});
   const { user, system } = process.cpuUsage(before);
-  console.log(JSON.stringify({ cpu_ms: (user + system) / 1000, wall_ms: Date.now() }));
+  console.log(JSON.stringify({ cpuMs: (user + system) / 1000, wallMs: Date.now() }));
 `;
 
 it.skipIf(LIBRARY === null).each([-1, 1])('with libfaketime, %i hour off: a thread that waits sleeps', (hours) => {
@@ -25,7 +25,7 @@ it.skipIf(LIBRARY === null).each([-1, 1])('with libfaketime, %i hour off: a thre
   clocks.set('n1', hours * HOUR_S);
   const env = { ...process.env, ...clocks.launch('n1').environment };
   const said = execFileSync(process.execPath, ['-e', WAITER], { env, encoding: 'utf8', timeout: 30 * WAIT_MS });
-  const { cpu_ms, wall_ms } = JSON.parse(said) as { cpu_ms: number; wall_ms: number };
-  expect(Math.round((wall_ms - Date.now()) / 1000 / HOUR_S)).toBe(hours);
-  expect(cpu_ms).toBeLessThan(WAIT_MS / 10);
+  const { cpuMs, wallMs } = JSON.parse(said) as { cpuMs: number; wallMs: number };
+  expect(Math.round((wallMs - Date.now()) / 1000 / HOUR_S)).toBe(hours);
+  expect(cpuMs).toBeLessThan(WAIT_MS / 10);
 });

@@ -32,8 +32,8 @@ export class FakeClocks {
     this.#directory = directory;
   }
 
-  set(id: string, offset_s: number): void {
-    writeFileSync(this.#fileOf(id), `${offset_s < 0 ? '' : '+'}${offset_s}\n`);
+  set(id: string, offsetSeconds: number): void {
+    writeFileSync(this.#fileOf(id), `${offsetSeconds < 0 ? '' : '+'}${offsetSeconds}\n`);
   }
 
   launch(id: string): NodeLaunch {

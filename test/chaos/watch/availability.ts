@@ -5,15 +5,15 @@ import type { Sample } from './service-probe.js';
 export interface Gap {
   readonly shard: string;
   /** From one served probe to the next that was served. */
-  readonly from_ms: number;
-  readonly to_ms: number;
+  readonly fromMs: number;
+  readonly toMs: number;
 }
 
 export interface ShardAvailability {
   readonly shard: string;
   /** Of the seconds in which it was probed, the share in which at least one probe was served. */
   readonly share: number;
-  readonly longestGap_ms: number;
+  readonly longestGapMs: number;
   /** By second of the run: served, not served, or null where it was not probed (it did not exist). */
   readonly seconds: readonly (boolean | null)[];
 }
@@ -38,25 +38,25 @@ export function gapsOf(samples: readonly Sample[]): Gap[] {
   for (const [shard, all] of byShard(samples)) {
     const served = all
       .filter(({ ok }) => ok)
-      .map(({ done_ms }) => done_ms)
+      .map(({ doneMs }) => doneMs)
       .sort((a, b) => a - b);
-    let before = all.reduce((first, { sent_ms }) => Math.min(first, sent_ms), Number.POSITIVE_INFINITY);
+    let before = all.reduce((first, { sentMs }) => Math.min(first, sentMs), Number.POSITIVE_INFINITY);
     for (const at of served) {
-      gaps.push({ shard, from_ms: before, to_ms: at });
+      gaps.push({ shard, fromMs: before, toMs: at });
       before = at;
     }
-    const failed = largest(all.map(({ ok, done_ms }) => (ok ? 0 : done_ms)));
-    if (failed > before) gaps.push({ shard, from_ms: before, to_ms: failed });
+    const failed = largest(all.map(({ ok, doneMs }) => (ok ? 0 : doneMs)));
+    if (failed > before) gaps.push({ shard, fromMs: before, toMs: failed });
   }
   return gaps;
 }
 
-export function availabilityOf(samples: readonly Sample[], run_ms: number): ShardAvailability[] {
+export function availabilityOf(samples: readonly Sample[], runMs: number): ShardAvailability[] {
   const gaps = gapsOf(samples);
   return [...byShard(samples)].map(([shard, all]) => {
-    const seconds: (boolean | null)[] = new Array(Math.ceil(run_ms / 1000)).fill(null);
-    for (const { sent_ms, ok } of all) {
-      const second = Math.floor(sent_ms / 1000);
+    const seconds: (boolean | null)[] = new Array(Math.ceil(runMs / 1000)).fill(null);
+    for (const { sentMs, ok } of all) {
+      const second = Math.floor(sentMs / 1000);
       if (second < seconds.length) seconds[second] = ok || seconds[second] === true;
     }
     const probed = seconds.filter((each) => each !== null);
@@ -64,20 +64,20 @@ export function availabilityOf(samples: readonly Sample[], run_ms: number): Shar
     return {
       shard,
       share: probed.length === 0 ? 1 : probed.filter((each) => each === true).length / probed.length,
-      longestGap_ms: largest(own.map(({ from_ms, to_ms }) => to_ms - from_ms)),
+      longestGapMs: largest(own.map(({ fromMs, toMs }) => toMs - fromMs)),
       seconds,
     };
   });
 }
 
 /** The longest gap of any shard that touches the fault: from its beginning until all shards were served again. */
-export function longestGapOf(fault: FaultSpan, gaps: readonly Gap[], end_ms: number): Gap | null {
-  const healed_ms = fault.healed_ms ?? end_ms;
-  const until_ms = healed_ms + (fault.recovered_ms ?? (fault.lane === 'faults' ? end_ms - healed_ms : 0));
+export function longestGapOf(fault: FaultSpan, gaps: readonly Gap[], endMs: number): Gap | null {
+  const healedMs = fault.healedMs ?? endMs;
+  const untilMs = healedMs + (fault.recoveredMs ?? (fault.lane === 'faults' ? endMs - healedMs : 0));
   let longest: Gap | null = null;
   for (const gap of gaps) {
-    if (gap.to_ms < fault.began_ms || gap.from_ms > until_ms) continue;
-    if (longest === null || gap.to_ms - gap.from_ms > longest.to_ms - longest.from_ms) longest = gap;
+    if (gap.toMs < fault.began_ms || gap.fromMs > untilMs) continue;
+    if (longest === null || gap.toMs - gap.fromMs > longest.toMs - longest.fromMs) longest = gap;
   }
   return longest;
 }

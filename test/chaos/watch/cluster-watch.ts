@@ -94,11 +94,11 @@ export class ClusterWatch {
   #take(view: ClusterView): void {
     if (view.epoch < this.#epoch) return;
     this.#view = view;
-    const at_ms = this.#journal.now();
+    const atMs = this.#journal.now();
     if (view.epoch > this.#epoch) {
       this.#epoch = view.epoch;
       this.#shards = view.shards.filter((shard) => shard.slot_count > 0).map(({ id, slots }) => ({ id, slots }));
-      this.#journal.epochs.push({ at_ms, epoch: view.epoch, shards: this.#shards.map(({ id }) => id) });
+      this.#journal.epochs.push({ atMs, epoch: view.epoch, shards: this.#shards.map(({ id }) => id) });
     }
     this.#led('controller', view.controller.leader, view.controller.term);
     for (const { id, leader, term } of view.shards) this.#led(id, leader, term);
@@ -110,6 +110,6 @@ export class ClusterWatch {
     if (term === null || term < known.term || (term === known.term && leader === null)) return;
     if (term === known.term && leader === known.leader) return;
     this.#terms.set(group, { leader, term });
-    this.#journal.leaders.push({ at_ms: this.#journal.now(), group, leader, term });
+    this.#journal.leaders.push({ atMs: this.#journal.now(), group, leader, term });
   }
 }

@@ -17,8 +17,8 @@ const OPEN_PER_SHARD_MAX = 4;
 
 export interface Sample {
   readonly shard: string;
-  readonly sent_ms: number;
-  readonly done_ms: number;
+  readonly sentMs: number;
+  readonly doneMs: number;
   readonly ok: boolean;
 }
 
@@ -55,15 +55,15 @@ export class ServiceProbe {
   }
 
   /** Shards of the map that have not served a probe sent at or after that time. */
-  unservedSince(since_ms: number): string[] {
-    return this.#ports.watch.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < since_ms);
+  unservedSince(sinceMs: number): string[] {
+    return this.#ports.watch.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < sinceMs);
   }
 
-  /** How long after `since_ms` every shard had been served; null: not within the limit, or told to stop. */
-  async whenServed(since_ms: number, limit_ms: number, signal?: AbortSignal): Promise<number | null> {
+  /** How long after `sinceMs` every shard had been served; null: not within the limit, or told to stop. */
+  async whenServed(sinceMs: number, limitMs: number, signal?: AbortSignal): Promise<number | null> {
     const { now } = this.#ports;
-    while (now() < since_ms + limit_ms) {
-      if (this.unservedSince(since_ms).length === 0) return now() - since_ms;
+    while (now() < sinceMs + limitMs) {
+      if (this.unservedSince(sinceMs).length === 0) return now() - sinceMs;
       if (signal?.aborted === true) return null;
       await pause(50, signal);
     }
@@ -87,15 +87,15 @@ export class ServiceProbe {
   async #probe(shard: WatchedShard): Promise<void> {
     const { endpoints, now } = this.#ports;
     const key = this.#keyIn(shard);
-    const sent_ms = now();
+    const sentMs = now();
     this.#open.set(shard.id, (this.#open.get(shard.id) ?? 0) + 1);
     const served = await Promise.any(endpoints.map((endpoint) => ask(endpoint, key))).catch(() => null);
     this.#open.set(shard.id, (this.#open.get(shard.id) ?? 1) - 1);
     const { id } = shard;
     const ok = served !== null;
     // The slot may have moved meanwhile: what counts is that what this shard had was served, by whomever.
-    if (ok) this.#lastServed.set(id, Math.max(sent_ms, this.#lastServed.get(id) ?? 0));
-    this.samples.push({ shard: id, sent_ms, done_ms: now(), ok });
+    if (ok) this.#lastServed.set(id, Math.max(sentMs, this.#lastServed.get(id) ?? 0));
+    this.samples.push({ shard: id, sentMs, doneMs: now(), ok });
   }
 
   #keyIn(shard: WatchedShard): string {
@@ -110,7 +110,7 @@ export class ServiceProbe {
 /** Rejects unless it was served. */
 async function ask(endpoint: string, key: string): Promise<true> {
   const path = `${keyPath(key)}&timeout=${SERVER_TIMEOUT_MS}ms`;
-  const answer = await plain(endpoint, path, { method: 'PUT', body: 'probe', timeout_ms: SILENCE_MS });
+  const answer = await plain(endpoint, path, { method: 'PUT', body: 'probe', timeoutMs: SILENCE_MS });
   if (answer.status >= 300) throw new Error(codeOf(answer) ?? `status ${answer.status}`);
   return true;
 }

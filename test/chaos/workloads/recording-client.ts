@@ -37,8 +37,8 @@ export class RecordingClient {
     this.name = name;
     this.#history = history;
     this.#client = loyal
-      ? new QuorateClient({ endpoints: endpoints.slice(0, 1), direct: false, timeout_ms: LOYAL_TIMEOUT_MS })
-      : new QuorateClient({ endpoints, timeout_ms: TIMEOUT_MS });
+      ? new QuorateClient({ endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: LOYAL_TIMEOUT_MS })
+      : new QuorateClient({ endpoints, timeoutMs: TIMEOUT_MS });
   }
 
   get plain(): QuorateClient {

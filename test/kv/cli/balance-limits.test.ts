@@ -16,20 +16,20 @@ const move = {
   pause_ms: null,
   checksum: null,
 };
-const predicted = (time_ms: number, from: string) => ({
-  time_ms,
+const predicted = (timeMs: number, from: string) => ({
+  time_ms: timeMs,
   pause_ms: 20,
   pause_ms_max: 40,
   batches: 1,
   basis: 'defaults',
   from,
 });
-const plan = (time_ms: number, from: string) => ({
+const plan = (timeMs: number, from: string) => ({
   id: 'dry-run',
   state: 'planned',
   created: '2026-11-20T10:00:00Z',
   moves: [move],
-  predicted: predicted(time_ms, from),
+  predicted: predicted(timeMs, from),
 });
 const VIEW = {
   auto: false,

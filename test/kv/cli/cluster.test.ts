@@ -141,7 +141,7 @@ describe('reshard', () => {
   });
 
   test('receipts show what each batch has proved, and how long the pauses were', async () => {
-    const receipt = (number: number, pause_ms: number, destination_checksum = 'ab') => ({
+    const receipt = (number: number, pauseMs: number, destination_checksum = 'ab') => ({
       number,
       move: 'm1',
       from: 's1',
@@ -157,7 +157,7 @@ describe('reshard', () => {
       install_index: 2,
       revision: '3',
       epoch: 4,
-      pause_ms,
+      pause_ms: pauseMs,
     });
     const receipts = [receipt(1, 10), receipt(2, 30), receipt(3, 20, 'cd')];
     const answer = (one: Seen) =>

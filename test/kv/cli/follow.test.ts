@@ -41,7 +41,7 @@ test('is called stuck once for each place where nothing changes for long', async
     stuck: (now) => {
       told.push(now);
     },
-    patience_ms: 600,
+    patienceMs: 600,
   });
   expect(told).toEqual(['s1', 's2']);
 });
@@ -50,7 +50,7 @@ test('stuck may end the waiting', async () => {
   const stuck = (): void => {
     throw new Error('given up');
   };
-  await expect(follow({ ask: course(), over: () => false, show: () => {}, stuck, patience_ms: 1 })).rejects.toThrow(
+  await expect(follow({ ask: course(), over: () => false, show: () => {}, stuck, patienceMs: 1 })).rejects.toThrow(
     'given up',
   );
 });

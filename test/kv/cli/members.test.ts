@@ -217,12 +217,12 @@ describe('shards members', () => {
 
   test('says what it waits for, and why the change was given up', async () => {
     const waiting = members(['n1', 'n2'], ['n3'], [], 'asked for: n3 is down');
-    let began_ms = 0;
+    let beganMs = 0;
     const { exit, err } = await against((one) => {
       if (one.method === 'GET') {
-        return json(200, performance.now() - began_ms < 13_000 ? waiting : members(['n1', 'n2']));
+        return json(200, performance.now() - beganMs < 13_000 ? waiting : members(['n1', 'n2']));
       }
-      began_ms = performance.now();
+      beganMs = performance.now();
       return json(202, waiting);
     }, change);
     expect([exit, err.split('\n')]).toEqual([

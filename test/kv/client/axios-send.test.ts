@@ -34,7 +34,7 @@ test('path, headers and body arrive as given; status, headers and body come back
   });
   const body = Buffer.from([0, 1, 0xfe]);
   const url = `${base}/v1/kv/a%20%FF+b?enc=b64url`;
-  const answer = await send({ method: 'PUT', url, headers: { 'Content-Type': 'x/y' }, body, timeout_ms: 5_000 });
+  const answer = await send({ method: 'PUT', url, headers: { 'Content-Type': 'x/y' }, body, timeoutMs: 5_000 });
   expect(answer.status).toBe(418);
   expect(answer.headers['x-seen']).toBe('PUT /v1/kv/a%20%FF+b?enc=b64url x/y');
   expect(answer.body).toEqual(Buffer.from([0xff, 0, 0, 1, 0xfe]));
@@ -44,7 +44,7 @@ test('compressed and redirecting answers are left as they are', async () => {
   const base = await serve((_, response) => {
     response.writeHead(302, { Location: '/elsewhere', 'Content-Encoding': 'gzip' }).end('not gzip');
   });
-  const answer = await send({ method: 'GET', url: base, headers: {}, timeout_ms: 5_000 });
+  const answer = await send({ method: 'GET', url: base, headers: {}, timeoutMs: 5_000 });
   expect([answer.status, answer.body.toString()]).toEqual([302, 'not gzip']);
 });
 
@@ -52,7 +52,7 @@ test('an empty value is an empty body with its length', async () => {
   const base = await serve((request, response) => {
     response.end(String(request.headers['content-length']));
   });
-  const request = { method: 'PUT', url: base, headers: {}, body: new Uint8Array(0), timeout_ms: 5_000 } as const;
+  const request = { method: 'PUT', url: base, headers: {}, body: new Uint8Array(0), timeoutMs: 5_000 } as const;
   expect((await send(request)).body.toString()).toBe('0');
 });
 
@@ -62,7 +62,7 @@ test('connections are reused', async () => {
     ports.add(request.socket.remotePort);
     response.end('x');
   });
-  for (let i = 0; i < 5; i++) await send({ method: 'GET', url: base, headers: {}, timeout_ms: 5_000 });
+  for (let i = 0; i < 5; i++) await send({ method: 'GET', url: base, headers: {}, timeoutMs: 5_000 });
   expect(ports.size).toBe(1);
 });
 
@@ -70,8 +70,8 @@ test('a refused connection was certainly not sent; a broken one and silence may 
   const base = await serve((request, response) => {
     if (request.url === '/break') response.socket?.destroy();
   });
-  const failure = (url: string, timeout_ms: number) =>
-    send({ method: 'GET', url, headers: {}, timeout_ms }).catch((error: unknown) => error);
+  const failure = (url: string, timeoutMs: number) =>
+    send({ method: 'GET', url, headers: {}, timeoutMs }).catch((error: unknown) => error);
   expect(await failure(`${base}/break`, 5_000)).toSatisfy(
     (error) => error instanceof Error && !(error instanceof NotSent),
   );
@@ -97,7 +97,7 @@ test.each(['EHOSTUNREACH', 'ENETUNREACH', 'ECONNREFUSED'])(
       arrived++;
       sockets.at(-1)?.destroy(Object.assign(new Error(`read ${code}`), { code, syscall: 'read' }));
     });
-    const request = { method: 'PUT', url: base, headers: {}, body: Buffer.from('v'), timeout_ms: 5_000 } as const;
+    const request = { method: 'PUT', url: base, headers: {}, body: Buffer.from('v'), timeoutMs: 5_000 } as const;
     const error = await send(request).catch((failure: unknown) => failure);
     unsubscribe('net.client.socket', opened);
     expect(arrived).toBe(1);
@@ -109,7 +109,7 @@ test.each(['EHOSTUNREACH', 'ENETUNREACH', 'ECONNREFUSED'])(
 // No TCP goes to this address: the system refuses to connect at once, as it does where a machine has no network or no way to a node.
 test.each(['http', 'https'])('what no way leads to was certainly not sent: %s', async (scheme) => {
   const url = `${scheme}://255.255.255.255:7001/v1/kv/a`;
-  const request = { method: 'PUT', url, headers: {}, body: Buffer.from('v'), timeout_ms: 5_000 } as const;
+  const request = { method: 'PUT', url, headers: {}, body: Buffer.from('v'), timeoutMs: 5_000 } as const;
   const error = await send(request).catch((failure: unknown) => failure);
   expect(String(error)).toContain('ENETUNREACH');
   expect(error).toBeInstanceOf(NotSent);
@@ -117,7 +117,7 @@ test.each(['http', 'https'])('what no way leads to was certainly not sent: %s', 
 
 test('what was meant for TLS was certainly not sent to a port that speaks none', async () => {
   const base = (await serve((_, response) => void response.end())).replace('http:', 'https:');
-  const request = { method: 'PUT', url: base, headers: {}, body: Buffer.from('v'), timeout_ms: 5_000 } as const;
+  const request = { method: 'PUT', url: base, headers: {}, body: Buffer.from('v'), timeoutMs: 5_000 } as const;
   expect(await send(request).catch((error: unknown) => error)).toBeInstanceOf(NotSent);
 });
 
@@ -130,7 +130,7 @@ test.each(['TLSv1.2', 'TLSv1.3'] as const)(
     );
     await new Promise<void>((resolve) => stranger.listen(0, '127.0.0.1', resolve));
     const url = `https://127.0.0.1:${(stranger.address() as AddressInfo).port}/v1/kv/a`;
-    const request = { method: 'PUT', url, headers: {}, body: Buffer.alloc(100_000), timeout_ms: 5_000 } as const;
+    const request = { method: 'PUT', url, headers: {}, body: Buffer.alloc(100_000), timeoutMs: 5_000 } as const;
     const error = await send(request).catch((failure: unknown) => failure);
     await new Promise((resolve) => stranger.close(resolve));
     expect(String(error)).toContain('self-signed certificate');
@@ -150,13 +150,13 @@ test('what waits for one of 256 connections when its time is up was certainly no
     urls.add(request.url);
     if (open.push(response) === 256) full();
   });
-  const put = (path: string, times: { readonly timeout_ms: number; readonly connect_ms?: number }) =>
+  const put = (path: string, times: { readonly timeoutMs: number; readonly connectMs?: number }) =>
     send({ method: 'PUT', url: base + path, headers: {}, body: Buffer.from('v'), ...times });
-  const busy = Array.from({ length: 256 }, () => put('/busy', { timeout_ms: 60_000 }));
+  const busy = Array.from({ length: 256 }, () => put('/busy', { timeoutMs: 60_000 }));
   await taken;
   const queued = await Promise.all(
     // What is sent only once is to find another node in time.
-    [{ timeout_ms: 100 }, { timeout_ms: 60_000, connect_ms: 100 }].map((times) =>
+    [{ timeoutMs: 100 }, { timeoutMs: 60_000, connectMs: 100 }].map((times) =>
       put('/queued', times).catch((error: unknown) => error),
     ),
   );
@@ -181,11 +181,11 @@ test('what was given up before there was a connection was certainly not sent', a
   const fillers = Array.from({ length: 8 }, () => connect(port, '127.0.0.1').on('error', () => undefined));
   await new Promise((resolve) => setTimeout(resolve, 200));
   const request = { method: 'PUT', url: `http://127.0.0.1:${port}/`, headers: {}, body: Buffer.from('v') } as const;
-  const failure = (times: { readonly timeout_ms: number; readonly connect_ms?: number }) =>
+  const failure = (times: { readonly timeoutMs: number; readonly connectMs?: number }) =>
     send({ ...request, ...times }).catch((error: unknown) => error);
   const [late, early] = await Promise.all([
-    failure({ timeout_ms: 300 }),
-    failure({ timeout_ms: 60_000, connect_ms: 200 }),
+    failure({ timeoutMs: 300 }),
+    failure({ timeoutMs: 60_000, connectMs: 200 }),
   ]);
   for (const filler of fillers) filler.destroy();
   deaf.kill('SIGKILL');

@@ -13,7 +13,7 @@ test('get tells value, type, revision, version, shard and expiry; null for no ke
     revision: '7',
     version: 1,
     shard: 's1',
-    expiresIn_ms: 1500,
+    expiresInMs: 1500,
   });
   expect(await fixture(() => problem(404, 'key_not_found')).client.get('k')).toBeNull();
 });
@@ -27,7 +27,7 @@ test('conditions, time to live, type and consistency go where the contract wants
   await client.put('k', 'v', { ttl: 1500, contentType: 'text/plain', ifMatch: '12' });
   await client.put('k', 'v', { ttl: '5m', ifNoneMatch: '*' });
   await client.put('k', 'v', { ifMatch: '*' });
-  await client.get('k', { consistency: 'stale', maxStaleness_ms: 500 });
+  await client.get('k', { consistency: 'stale', maxStalenessMs: 500 });
   expect(sent.map(({ url, headers }) => ({ query: new URL(url).search, headers }))).toMatchObject([
     { query: expect.stringContaining('ttl=1500ms'), headers: { 'Content-Type': 'text/plain', 'If-Match': '"12"' } },
     { query: expect.stringContaining('ttl=5m'), headers: { 'If-None-Match': '*' } },
@@ -92,9 +92,9 @@ test('list goes on until no cursor comes, through empty pages too, and reads bot
       revision: '9007199254740993',
       version: 2,
       contentType: 'text/plain',
-      expiresIn_ms: null,
+      expiresInMs: null,
     },
-    expect.objectContaining({ key: Buffer.from([0xff]), value: Buffer.alloc(0), expiresIn_ms: 5 }),
+    expect.objectContaining({ key: Buffer.from([0xff]), value: Buffer.alloc(0), expiresInMs: 5 }),
   ]);
   expect(sent.map(({ url }) => new URL(url).search.replace(/&?timeout=\d+ms/, ''))).toEqual([
     '?prefix=%FF%20&limit=1',
@@ -106,9 +106,9 @@ test('list goes on until no cursor comes, through empty pages too, and reads bot
 test('reshard, move and their status', async () => {
   const plan = { id: '5', state: 'running', created: 'now', moves: [] };
   const { client, sent } = fixture(() => json(202, plan));
-  expect(await client.reshard({ shards: 3, replicas: 2, dryRun: true, maxPause_ms: 50 })).toEqual(plan);
+  expect(await client.reshard({ shards: 3, replicas: 2, dryRun: true, maxPauseMs: 50 })).toEqual(plan);
   await client.reshard({ shards: 3, by: 'keys', weights: { s1: 2 }, excludeShards: ['s3'], excludeNodes: ['n2'] });
-  await client.move({ slots: '0-99', to: 's2', maxRate_bytes: 2_048 });
+  await client.move({ slots: '0-99', to: 's2', maxRateBytes: 2_048 });
   await client.planAction('5', 'pause');
   await client.planStatus('5');
   await client.planStatus();
@@ -150,11 +150,11 @@ test('load and balance', async () => {
     return method === 'GET' ? json(200, { ...settings, plan }) : json(202, plan);
   });
   expect(await client.hot()).toEqual(hot);
-  await client.hot({ limit: 20, timeout_ms: 1_000 });
+  await client.hot({ limit: 20, timeoutMs: 1_000 });
   expect(await client.balanceStatus()).toEqual({ ...settings, plan });
-  expect(await client.balance({ dryRun: true, maxPause_ms: 50, maxRate_bytes: 4_096 })).toEqual(plan);
+  expect(await client.balance({ dryRun: true, maxPauseMs: 50, maxRateBytes: 4_096 })).toEqual(plan);
   await client.balance();
-  expect(await client.setBalance({ auto: true, limitPercent: 30, hold_s: 60 })).toEqual(settings);
+  expect(await client.setBalance({ auto: true, limitPercent: 30, holdSeconds: 60 })).toEqual(settings);
   await client.setBalance({ auto: false });
   expect(
     sent.map(({ method, url, body }) => [
@@ -184,7 +184,7 @@ test('nodes come and go, members change, leadership moves', async () => {
   expect(await client.addNode('10.0.0.4:7101')).toEqual(node);
   expect(await client.removeNode('n4')).toEqual(node);
   expect(await client.members('s1')).toEqual(members);
-  expect(await client.changeMembers('s1', { add: ['n4'], timeout_ms: 1_000 })).toEqual(members);
+  expect(await client.changeMembers('s1', { add: ['n4'], timeoutMs: 1_000 })).toEqual(members);
   expect(await client.changeMembers('s1', { add: ['n4', 'n5'], remove: ['n1'] })).toEqual(members);
   expect(await client.transferLeader('s1', 'n2')).toEqual(leader);
   expect(
@@ -204,7 +204,7 @@ test('settings are shown and set', async () => {
   const { client, sent } = fixture(({ method }) => json(200, { rebuild_after: method === 'PUT' ? null : '10m' }));
   expect(await client.settings()).toEqual({ rebuild_after: '10m' });
   expect(await client.changeSettings({ rebuildAfter: null })).toEqual({ rebuild_after: null });
-  await client.changeSettings({ rebuildAfter: '1h', timeout_ms: 1_000 });
+  await client.changeSettings({ rebuildAfter: '1h', timeoutMs: 1_000 });
   expect(
     sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
   ).toEqual([
@@ -223,7 +223,7 @@ test.each([
 });
 
 test('a timeout beyond the life of idempotency records is refused', async () => {
-  await expect(fixture(() => stored()).client.put('k', 'v', { timeout_ms: 400_000 })).rejects.toThrow(RangeError);
+  await expect(fixture(() => stored()).client.put('k', 'v', { timeoutMs: 400_000 })).rejects.toThrow(RangeError);
 });
 
 test('locate asks for the key, any bytes, and nothing else', async () => {

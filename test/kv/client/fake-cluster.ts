@@ -7,25 +7,25 @@ import type { QuorateClientOptions } from '../../../src/kv/client/index.js';
 import { type HttpRequest, type HttpResponse, type HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
 
 export class JumpingClock {
-  now_ms = 0;
+  nowMs = 0;
   /** The machine slept for so long, all in all. */
-  slept_ms = 0;
+  sleptMs = 0;
   /** So long the process will stand still, the machine awake, while it waits for the next timer. */
-  standstill_ms = 0;
+  standstillMs = 0;
 
-  monotonic_ms(): number {
-    return this.now_ms;
+  monotonicMs(): number {
+    return this.nowMs;
   }
 
-  wall_ms(): number {
-    return this.now_ms + this.slept_ms;
+  wallMs(): number {
+    return this.nowMs + this.sleptMs;
   }
 
-  after(delay_ms: number, run: () => void) {
-    const due_ms = this.now_ms + delay_ms;
+  after(delayMs: number, run: () => void) {
+    const dueMs = this.nowMs + delayMs;
     const handle = setImmediate(() => {
-      this.now_ms = Math.max(this.now_ms, due_ms) + this.standstill_ms;
-      this.standstill_ms = 0;
+      this.nowMs = Math.max(this.nowMs, dueMs) + this.standstillMs;
+      this.standstillMs = 0;
       run();
     });
     return { cancel: () => clearImmediate(handle) };
@@ -87,8 +87,8 @@ export function fixture(
     const answer = respond(request, sent.length - 1);
     if (answer instanceof Error) throw answer;
     if ('hang' in answer) {
-      clock.now_ms += request.timeout_ms;
-      throw new Error(`no answer within ${request.timeout_ms} ms`);
+      clock.nowMs += request.timeoutMs;
+      throw new Error(`no answer within ${request.timeoutMs} ms`);
     }
     return answer;
   };

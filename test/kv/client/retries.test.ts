@@ -144,10 +144,10 @@ describe('after one failed attempt', () => {
 });
 
 test('a reshard finds another node where the first one is switched off, and is given what time is left', async () => {
-  const { client, sent, clock } = fixture(({ timeout_ms, connect_ms = timeout_ms }, index) => {
+  const { client, sent, clock } = fixture(({ timeoutMs, connectMs = timeoutMs }, index) => {
     if (index > 0) return json(202, { id: 'p1', state: 'running', moves: [] });
-    clock.now_ms += connect_ms;
-    return new NotSent(`no connection within ${connect_ms} ms`);
+    clock.nowMs += connectMs;
+    return new NotSent(`no connection within ${connectMs} ms`);
   });
   await expect(client.reshard({ shards: 3 })).resolves.toMatchObject({ id: 'p1' });
   expect(sent).toHaveLength(2);
@@ -158,8 +158,8 @@ test('a reshard finds another node where the first one is switched off, and is g
 
 describe('retries', () => {
   test('F50 repeat the request exactly: same idempotency key, same query, same body', async () => {
-    const { client, calls } = fixture((_, index) => (index < 6 ? { hang: true } : stored()), { timeout_ms: 60_000 });
-    await expect(client.put('a/b', 'value', { ttl: '5m', timeout_ms: 300_000 })).resolves.toMatchObject({
+    const { client, calls } = fixture((_, index) => (index < 6 ? { hang: true } : stored()), { timeoutMs: 60_000 });
+    await expect(client.put('a/b', 'value', { ttl: '5m', timeoutMs: 300_000 })).resolves.toMatchObject({
       revision: '7',
     });
     const key = calls()[0]?.headers['Idempotency-Key'];
@@ -203,15 +203,15 @@ describe('retries', () => {
   });
 
   test('end before a write is sent that would be cut off: a certain no does not become a perhaps', async () => {
-    const { client, clock } = fixture(({ timeout_ms }) => {
+    const { client, clock } = fixture(({ timeoutMs }) => {
       // The server takes 300 ms to say no; who has less time for it is cut off.
-      if (timeout_ms < 300) return { hang: true };
-      clock.now_ms += 300;
+      if (timeoutMs < 300) return { hang: true };
+      clock.nowMs += 300;
       return problem(503, 'no_leader');
     });
     const ends: unknown[] = [];
-    for (let timeout_ms = 1_000; timeout_ms < 4_000; timeout_ms += 50) {
-      ends.push(await client.put('k', 'v', { timeout_ms }).catch((error: unknown) => error));
+    for (let timeoutMs = 1_000; timeoutMs < 4_000; timeoutMs += 50) {
+      ends.push(await client.put('k', 'v', { timeoutMs }).catch((error: unknown) => error));
     }
     for (const end of ends) {
       expect(end).not.toBeInstanceOf(OutcomeUnknown);
@@ -222,15 +222,15 @@ describe('retries', () => {
   test('wait longer each time, with jitter, and end at the deadline', async () => {
     const times: number[] = [];
     const { client, clock } = fixture(() => {
-      times.push(clock.now_ms);
+      times.push(clock.nowMs);
       return problem(503, 'no_leader', { shard: 's1' });
     });
-    const error = await client.put('k', 'v', { timeout_ms: 5_000 }).catch((thrown: unknown) => thrown);
+    const error = await client.put('k', 'v', { timeoutMs: 5_000 }).catch((thrown: unknown) => thrown);
     // Certainly not applied: this is no unknown outcome.
     expect(error).toBeInstanceOf(QuorateError);
     expect(error).not.toBeInstanceOf(OutcomeUnknown);
     expect(error).toMatchObject({ code: 'no_leader', status: 503, problem: { shard: 's1' } });
-    expect(clock.now_ms).toBeLessThanOrEqual(5_000);
+    expect(clock.nowMs).toBeLessThanOrEqual(5_000);
     const gaps = times.slice(1).map((time, i) => time - (times[i] ?? 0));
     expect(gaps[0]).toBeLessThanOrEqual(40);
     for (const gap of gaps) expect(gap).toBeLessThanOrEqual(1_000);
@@ -242,7 +242,7 @@ describe('retries', () => {
       index === 0 ? problem(429, 'overloaded', {}, { 'retry-after': '2' }) : stored(),
     );
     await wait.client.put('k', 'v');
-    expect(wait.clock.now_ms).toBeGreaterThanOrEqual(2_000);
+    expect(wait.clock.nowMs).toBeGreaterThanOrEqual(2_000);
 
     const stop = fixture(() => problem(429, 'overloaded', {}, { 'retry-after': '20' }));
     await expect(stop.client.put('k', 'v')).rejects.toMatchObject({ code: 'overloaded' });
@@ -253,16 +253,16 @@ describe('retries', () => {
     const { client, calls, clock } = fixture((_, index) => (index === 0 ? { hang: true } : raw('v')));
     await client.get('k');
     expect(calls()).toHaveLength(2);
-    expect(clock.now_ms).toBeLessThan(5_000);
+    expect(clock.nowMs).toBeLessThan(5_000);
   });
 
   test('the server gives up before the client does', async () => {
     const { client, calls } = fixture(() => raw('v'));
     await client.get('k');
     const request = calls()[0];
-    const server_ms = Number(/timeout=(\d+)ms/.exec(request?.url ?? '')?.[1]);
-    expect(server_ms).toBeGreaterThan(0);
-    expect(server_ms).toBeLessThan(request?.timeout_ms ?? 0);
+    const serverMs = Number(/timeout=(\d+)ms/.exec(request?.url ?? '')?.[1]);
+    expect(serverMs).toBeGreaterThan(0);
+    expect(serverMs).toBeLessThan(request?.timeoutMs ?? 0);
   });
 
   test('failFast ends it when every node has refused the connection twice; a node that answers keeps it going', async () => {
@@ -273,7 +273,7 @@ describe('retries', () => {
       (_, index) => (index > 20 ? stored() : index % 5 === 4 ? problem(503, 'no_leader') : new NotSent('')),
       {
         failFast: true,
-        timeout_ms: 60_000,
+        timeoutMs: 60_000,
       },
     );
     await expect(lead.client.put('k', 'v')).resolves.toMatchObject({ revision: '7' });
@@ -351,20 +351,20 @@ test('an answer of something that is no node is named', async () => {
 });
 
 test('what takes longer than one attempt may last arrives, where the caller gives it the time', async () => {
-  const slow = (took_ms: number, answer: ReturnType<typeof raw>) =>
-    fixture(({ timeout_ms }) => (timeout_ms < took_ms ? { hang: true } : answer), { direct: false });
+  const slow = (tookMs: number, answer: ReturnType<typeof raw>) =>
+    fixture(({ timeoutMs }) => (timeoutMs < tookMs ? { hang: true } : answer), { direct: false });
   // 4 MiB, the size of a page, at 2 Mbit/s.
   const page = slow(17_000, json(200, { items: [] }) as never);
-  expect(await page.client.listPage({ timeout_ms: 120_000 })).toEqual({ items: [], cursor: null });
+  expect(await page.client.listPage({ timeoutMs: 120_000 })).toEqual({ items: [], cursor: null });
   const value = slow(17_000, raw('v'));
-  expect((await value.client.get('k', { timeout_ms: 120_000 }))?.value.toString()).toBe('v');
+  expect((await value.client.get('k', { timeoutMs: 120_000 }))?.value.toString()).toBe('v');
 });
 
 describe('where the machine of the client sleeps for an hour during a call', () => {
   const slept = (failure: () => Answer) => {
     const world = fixture((_request, index) => {
       if (index > 0) return stored();
-      world.clock.slept_ms = 3_600_000;
+      world.clock.sleptMs = 3_600_000;
       return failure();
     });
     return world;
@@ -386,10 +386,10 @@ describe('where the machine of the client sleeps for an hour during a call', () 
 });
 
 describe('where the process of the client stands still between two attempts, while the machine is awake', () => {
-  const stopped = (standstill_ms: number, failure: () => Answer) => {
+  const stopped = (standstillMs: number, failure: () => Answer) => {
     const world = fixture((_request, index) => {
       if (index > 0) return stored();
-      world.clock.standstill_ms = standstill_ms;
+      world.clock.standstillMs = standstillMs;
       return failure();
     });
     return world;

@@ -73,7 +73,7 @@ test('a newer epoch in an answer makes it fetch the map anew, in the background'
   expect(lookUps()).toHaveLength(1);
   epoch = 2;
   leaders = { s1: 'n4', s2: 'n4' };
-  clock.now_ms += 1_000;
+  clock.nowMs += 1_000;
   await client.put(LOW, '1');
   expect(lookUps()).toHaveLength(2);
   await client.put(LOW, '1');
@@ -88,11 +88,11 @@ test('a cluster that has taken the place of another one has epochs of its own', 
   );
   await client.put(LOW, '1');
   answer = view(1, { s1: 'n4', s2: 'n4' }, 'd');
-  clock.now_ms += 60_000;
+  clock.nowMs += 60_000;
   await client.put(LOW, '1');
   const fetched = lookUps().length;
   for (let i = 0; i < 4; i++) {
-    clock.now_ms += 1_000;
+    clock.nowMs += 1_000;
     await client.put(LOW, '1');
     expect(host(calls().at(-1)?.url)).toBe('http://d:4');
   }
@@ -110,7 +110,7 @@ test('a leader that is gone costs one attempt: then any node, then the new leade
   await client.put(LOW, '1');
   dead = leaderOf(LOW);
   leaders = { s1: 'n4', s2: 'n4' };
-  clock.now_ms += 1_000;
+  clock.nowMs += 1_000;
   const before = calls().length;
   await client.put(LOW, '1');
   expect(calls().length).toBe(before + 2);

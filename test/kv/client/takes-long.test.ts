@@ -17,5 +17,5 @@ test.each([0, 0.3, 0.6, 0.9])('a plan is shown although one node is gone and ano
     },
   );
   expect(await client.reshard({ shards: 3, dryRun: true })).toEqual(plan);
-  expect(clock.now_ms).toBeLessThan(10_000);
+  expect(clock.nowMs).toBeLessThan(10_000);
 });

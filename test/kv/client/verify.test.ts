@@ -9,7 +9,7 @@ test('a verification is begun, looked at, found among others and ended', async (
     json(200, method === 'GET' && new URL(url).pathname.endsWith('verify') ? runs : VIEW),
   );
   expect(await client.verify()).toEqual(VIEW);
-  await client.verify({ shards: ['s1'], plan: 'p5', mibPerS: 64, giveUp_ms: 60_000, timeout_ms: 1_000 });
+  await client.verify({ shards: ['s1'], plan: 'p5', mibPerS: 64, giveUpMs: 60_000, timeoutMs: 1_000 });
   expect(await client.verification(VIEW.id)).toEqual(VIEW);
   expect(await client.verifications()).toEqual(runs);
   expect(await client.cancelVerification(VIEW.id)).toEqual(VIEW);
@@ -32,7 +32,7 @@ test('one that nobody knows is null; what else is wrong is an error', async () =
 test('is never begun twice, but ended again', async () => {
   const lost = new Error('connection lost');
   const begun = fixture(() => lost);
-  await expect(begun.client.verify({ timeout_ms: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
+  await expect(begun.client.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
   expect(begun.sent).toHaveLength(1);
   const ended = fixture((_, index) => (index === 0 ? lost : json(200, VIEW)));
   expect(await ended.client.cancelVerification('n1-x')).toEqual(VIEW);

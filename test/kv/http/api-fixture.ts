@@ -27,7 +27,7 @@ export class ApiFixture {
   readonly kv = new FakeKv();
   readonly admin = new FakeAdmin();
   readonly logged: LogLine[] = [];
-  readonly answered: { operation: string; status: number; duration_ms: number }[] = [];
+  readonly answered: { operation: string; status: number; durationMs: number }[] = [];
   /** The server's side of them, in the order they came. */
   readonly connections: Socket[] = [];
   readonly api: HttpApi;
@@ -47,7 +47,7 @@ export class ApiFixture {
       config: { valueBytes: VALUE_BYTES, inflightBytes: 64 * VALUE_BYTES, cors: null, ...config },
       log: { isLevelEnabled: () => this.debug, debug: line('debug'), info: line('info'), error: line('error') },
       metrics: {
-        answered: (operation, status, duration_ms) => this.answered.push({ operation, status, duration_ms }),
+        answered: (operation, status, durationMs) => this.answered.push({ operation, status, durationMs }),
       },
       ...(prometheus === undefined ? {} : { prometheus }),
     });

@@ -494,7 +494,7 @@ describe('large answers that nobody takes', () => {
     // Five of them are more than a node keeps.
     const value = Buffer.alloc(64 * 1_048_576, 'v');
     const found = { kind: 'found', value, contentType: 'text/plain', revision: 1, version: 1 } as const;
-    api.kv.scripted = { ...found, expiresIn_ms: null, shard: 's1' };
+    api.kv.scripted = { ...found, expiresInMs: null, shard: 's1' };
     const clients = [];
     for (let i = 0; i < 4; i++) {
       const client = await api.socket();
@@ -545,11 +545,11 @@ describe('close', () => {
     await start();
     const unused = await api.socket();
     await eventually(() => api.connections.length === 1);
-    const began_ms = performance.now();
+    const beganMs = performance.now();
     const closed = api.api.close(60_000);
     expect(await unused.untilClosed()).toBe('');
     await closed;
-    expect(performance.now() - began_ms).toBeLessThan(30_000);
+    expect(performance.now() - beganMs).toBeLessThan(30_000);
   });
 
   it('answers a request that was on its way while its connection looked idle, and says that it was the last', async () => {

@@ -74,8 +74,8 @@ describe('log', () => {
     const pause = () => new Promise((resolve) => setTimeout(resolve, 20));
     while (api.kv.held.length === 0) await pause();
     // Only from here on: the request may have come late.
-    const held_ms = performance.now();
-    while (performance.now() - held_ms <= 1_000) await pause();
+    const heldMs = performance.now();
+    while (performance.now() - heldMs <= 1_000) await pause();
     for (const release of api.kv.held.splice(0)) release();
     await reply;
     expect(api.logged).toMatchObject([{ level: 'info', fields: { request_id: 'slow-1', status: 404 } }]);

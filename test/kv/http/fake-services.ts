@@ -40,7 +40,7 @@ interface Stored {
   contentType: string;
   revision: number;
   version: number;
-  ttl_ms: number;
+  ttlMs: number;
 }
 
 export class FakeKv implements KvService {
@@ -79,8 +79,8 @@ export class FakeKv implements KvService {
     const old = this.records.get(name);
     if (request.kind === 'get') {
       if (old === undefined) return { kind: 'missing', shard: 's1' };
-      const expiresIn_ms = old.ttl_ms === 0 ? null : old.ttl_ms;
-      return { kind: 'found', ...old, expiresIn_ms, shard: 's1' };
+      const expiresInMs = old.ttlMs === 0 ? null : old.ttlMs;
+      return { kind: 'found', ...old, expiresInMs, shard: 's1' };
     }
     if (!holds(request.condition, old))
       return { kind: 'precondition_failed', revision: old?.revision ?? null, shard: 's1' };
@@ -95,7 +95,7 @@ export class FakeKv implements KvService {
       contentType: request.contentType,
       revision: ++this.#revision,
       version: (old?.version ?? 0) + 1,
-      ttl_ms: request.ttl_ms,
+      ttlMs: request.ttlMs,
     };
     this.records.set(name, record);
     return {
@@ -118,7 +118,7 @@ export class FakeKv implements KvService {
       ...record,
       value: request.keysOnly ? Buffer.alloc(0) : record.value,
       expires_ms: 0,
-      expiresIn_ms: record.ttl_ms === 0 ? null : record.ttl_ms,
+      expiresInMs: record.ttlMs === 0 ? null : record.ttlMs,
     }));
     return { kind: 'page', items, next: inside[request.limit]?.key ?? null };
   }
@@ -238,7 +238,7 @@ export class FakeAdmin implements AdminService {
     return this.failure ?? { ok: true, value };
   }
 
-  async cluster(timeout_ms: number) {
+  async cluster(timeoutMs: number) {
     const controller = { leader: 'n1', term: 3, members: ['n1'] };
     const value = {
       cluster_id: 'c1',
@@ -249,11 +249,11 @@ export class FakeAdmin implements AdminService {
       controller,
       balance: null,
     };
-    return this.#answer(['cluster', timeout_ms], { ...value, missing_replicas: [] });
+    return this.#answer(['cluster', timeoutMs], { ...value, missing_replicas: [] });
   }
 
-  async map(epoch: number | null, waitEpoch: number | null, timeout_ms: number) {
-    return this.#answer(['map', epoch, waitEpoch, timeout_ms], MAP);
+  async map(epoch: number | null, waitEpoch: number | null, timeoutMs: number) {
+    return this.#answer(['map', epoch, waitEpoch, timeoutMs], MAP);
   }
 
   locate(key: Buffer): Answer<LocateView> {
@@ -261,85 +261,85 @@ export class FakeAdmin implements AdminService {
     return this.#answer(['locate', key.toString('hex')], value);
   }
 
-  async reshard(request: ReshardRequest, timeout_ms: number) {
-    return this.#answer(['reshard', request, timeout_ms], PLAN);
+  async reshard(request: ReshardRequest, timeoutMs: number) {
+    return this.#answer(['reshard', request, timeoutMs], PLAN);
   }
 
-  async move(request: MoveRequest, timeout_ms: number) {
-    return this.#answer(['move', request, timeout_ms], PLAN);
+  async move(request: MoveRequest, timeoutMs: number) {
+    return this.#answer(['move', request, timeoutMs], PLAN);
   }
 
-  async steerPlan(id: string, action: PlanAction, timeout_ms: number) {
-    return this.#answer(['steerPlan', id, action, timeout_ms], this.shownPlan);
+  async steerPlan(id: string, action: PlanAction, timeoutMs: number) {
+    return this.#answer(['steerPlan', id, action, timeoutMs], this.shownPlan);
   }
 
-  async receipts(id: string, after: number, limit: number, timeout_ms: number) {
-    return this.#answer(['receipts', id, after, limit, timeout_ms], RECEIPTS);
+  async receipts(id: string, after: number, limit: number, timeoutMs: number) {
+    return this.#answer(['receipts', id, after, limit, timeoutMs], RECEIPTS);
   }
 
-  async plan(id: string | null, timeout_ms: number) {
-    return this.#answer(['plan', id, timeout_ms], this.shownPlan);
+  async plan(id: string | null, timeoutMs: number) {
+    return this.#answer(['plan', id, timeoutMs], this.shownPlan);
   }
 
-  async hot(limit: number, timeout_ms: number) {
-    return this.#answer(['hot', limit, timeout_ms], HOT);
+  async hot(limit: number, timeoutMs: number) {
+    return this.#answer(['hot', limit, timeoutMs], HOT);
   }
 
-  async balance(timeout_ms: number) {
-    return this.#answer(['balance', timeout_ms], BALANCE);
+  async balance(timeoutMs: number) {
+    return this.#answer(['balance', timeoutMs], BALANCE);
   }
 
-  async startBalance(request: PlanRequest, timeout_ms: number) {
-    return this.#answer(['startBalance', request, timeout_ms], { ...PLAN, state: this.balanced });
+  async startBalance(request: PlanRequest, timeoutMs: number) {
+    return this.#answer(['startBalance', request, timeoutMs], { ...PLAN, state: this.balanced });
   }
 
-  async setBalance(request: BalanceSettingsRequest, timeout_ms: number) {
-    return this.#answer(['setBalance', request, timeout_ms], { auto: true, limit_percent: 30, hold_s: 120 });
+  async setBalance(request: BalanceSettingsRequest, timeoutMs: number) {
+    return this.#answer(['setBalance', request, timeoutMs], { auto: true, limit_percent: 30, hold_s: 120 });
   }
 
-  async addNode(request: AddNodeRequest, timeout_ms: number) {
-    return this.#answer(['addNode', request, timeout_ms], NODE);
+  async addNode(request: AddNodeRequest, timeoutMs: number) {
+    return this.#answer(['addNode', request, timeoutMs], NODE);
   }
 
-  async removeNode(id: string, timeout_ms: number) {
-    return this.#answer(['removeNode', id, timeout_ms], { ...NODE, id, state: 'draining' });
+  async removeNode(id: string, timeoutMs: number) {
+    return this.#answer(['removeNode', id, timeoutMs], { ...NODE, id, state: 'draining' });
   }
 
-  async changeMembers(shard: string, request: MembersRequest, timeout_ms: number) {
-    return this.#answer(['changeMembers', shard, request, timeout_ms], MEMBERS);
+  async changeMembers(shard: string, request: MembersRequest, timeoutMs: number) {
+    return this.#answer(['changeMembers', shard, request, timeoutMs], MEMBERS);
   }
 
-  async members(shard: string, timeout_ms: number) {
-    return this.#answer(['members', shard, timeout_ms], MEMBERS);
+  async members(shard: string, timeoutMs: number) {
+    return this.#answer(['members', shard, timeoutMs], MEMBERS);
   }
 
-  async transferLeader(shard: string, to: string, timeout_ms: number) {
-    return this.#answer(['transferLeader', shard, to, timeout_ms], { id: shard, leader: to, term: 4 });
+  async transferLeader(shard: string, to: string, timeoutMs: number) {
+    return this.#answer(['transferLeader', shard, to, timeoutMs], { id: shard, leader: to, term: 4 });
   }
 
-  async settings(timeout_ms: number) {
-    return this.#answer(['settings', timeout_ms], { rebuild_after: '10m' });
+  async settings(timeoutMs: number) {
+    return this.#answer(['settings', timeoutMs], { rebuild_after: '10m' });
   }
 
-  async changeSettings(request: SettingsRequest, timeout_ms: number) {
-    return this.#answer(['changeSettings', request, timeout_ms], { rebuild_after: '1h' });
+  async changeSettings(request: SettingsRequest, timeoutMs: number) {
+    return this.#answer(['changeSettings', request, timeoutMs], { rebuild_after: '1h' });
   }
 
-  async verify(request: VerifyRequest, timeout_ms: number) {
-    return this.#answer(['verify', request, timeout_ms], VERIFICATION);
+  async verify(request: VerifyRequest, timeoutMs: number) {
+    return this.#answer(['verify', request, timeoutMs], VERIFICATION);
   }
 
-  async verification(id: string, timeout_ms: number) {
-    return this.#answer(['verification', id, timeout_ms], { ...VERIFICATION, id });
+  async verification(id: string, timeoutMs: number) {
+    return this.#answer(['verification', id, timeoutMs], { ...VERIFICATION, id });
   }
 
-  async verifications(timeout_ms: number) {
+  async verifications(timeoutMs: number) {
     const { id, state, result, started } = VERIFICATION;
-    return this.#answer(['verifications', timeout_ms], { runs: [{ id, state, result, started }], silent: ['n3'] });
+    return this.#answer(['verifications', timeoutMs], { runs: [{ id, state, result, started }], silent: ['n3'] });
   }
 
-  async cancelVerification(id: string, timeout_ms: number) {
-    return this.#answer(['cancelVerification', id, timeout_ms], { ...VERIFICATION, id, state: 'cancelled' as const });
+  async cancelVerification(id: string, timeoutMs: number) {
+    return this.#answer(['cancelVerification', id, timeoutMs], { ...VERIFICATION, id, state: 'cancelled' as const });
   }
 
   readiness(): ReadinessView {

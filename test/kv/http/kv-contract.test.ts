@@ -61,9 +61,9 @@ describe('PUT', () => {
     ['2m', 120_000],
     ['3h', 10_800_000],
     ['36500d', 3_153_600_000_000],
-  ])('takes ttl=%s', async (ttl, ttl_ms) => {
+  ])('takes ttl=%s', async (ttl, ttlMs) => {
     expect((await api.call('PUT', `/v1/kv/a?ttl=${ttl}`, { body: 'x' })).status).toBe(201);
-    expect(lastRequest()).toMatchObject({ kind: 'put', ttl_ms });
+    expect(lastRequest()).toMatchObject({ kind: 'put', ttlMs });
   });
 
   it.each(['', '0s', '5', 's', '-1s', '1.5s', '05s', '5S', '5 s', '36501d', '99999999999999999999d', '%zz'])(
@@ -194,7 +194,7 @@ describe('GET and HEAD', () => {
     expect(lastRequest()).toMatchObject({ consistency: 'linearizable', maxStaleness_ms: null });
     await api.call('GET', '/v1/kv/a?consistency=stale&max_staleness=500ms&timeout=2s');
     expect(lastRequest()).toMatchObject({ consistency: 'stale', maxStaleness_ms: 500 });
-    expect(api.kv.requests.at(-1)!.context.timeout_ms).toBe(2_000);
+    expect(api.kv.requests.at(-1)!.context.timeoutMs).toBe(2_000);
   });
 
   it.each([
@@ -370,7 +370,7 @@ describe('request context', () => {
     const reply = await api.call('GET', '/v1/kv/a', {
       headers: { 'X-Quorate-No-Forward': '1', 'X-Request-Id': 'abc-1' },
     });
-    expect(api.kv.requests[0]!.context).toEqual({ timeout_ms: 8_000, noForward: true, requestId: 'abc-1' });
+    expect(api.kv.requests[0]!.context).toEqual({ timeoutMs: 8_000, noForward: true, requestId: 'abc-1' });
     expect(reply.headers['x-request-id']).toBe('abc-1');
   });
 

@@ -165,12 +165,12 @@ describe('parameters', () => {
     await call(kv, '');
     expect(kv.lists[0]).toMatchObject({
       request: { kind: 'list', limit: 100, keysOnly: false, consistency: 'linearizable', maxStaleness_ms: null },
-      context: { timeout_ms: 8_000, noForward: false },
+      context: { timeoutMs: 8_000, noForward: false },
     });
     await call(kv, 'consistency=stale&max_staleness=2s&timeout=1s&limit=1000');
     expect(kv.lists[1]).toMatchObject({
       request: { limit: 1_000, consistency: 'stale', maxStaleness_ms: 2_000 },
-      context: { timeout_ms: 1_000 },
+      context: { timeoutMs: 1_000 },
     });
   });
 
@@ -212,7 +212,7 @@ describe('parameters', () => {
       revision: 1,
       version: 1,
       expires_ms: 0,
-      expiresIn_ms: null,
+      expiresInMs: null,
     };
     kv.list = async () => ({ kind: 'page', items: [item], next: Buffer.from('a\0') });
     const { body } = await call(kv, '');

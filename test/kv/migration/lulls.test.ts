@@ -7,82 +7,82 @@ class Node {
   readonly #scheduler = new SimScheduler();
   readonly #clock = new SimClock(this.#scheduler);
   readonly #lulls = new Lulls(this.#clock);
-  #busy_ms = 0;
+  #busyMs = 0;
   #asked = 0;
 
-  async idle(span_ms: number): Promise<void> {
-    await this.#scheduler.runFor(span_ms);
+  async idle(spanMs: number): Promise<void> {
+    await this.#scheduler.runFor(spanMs);
   }
 
   /** How long a copy of one page waits before its freeze. `utilization`: by the time since the copy began. */
-  async waited_ms(
-    utilization: (at_ms: number) => number,
-    requests = (_at_ms: number) => 1,
-    time_ms = 10_000,
+  async waitedMs(
+    utilization: (atMs: number) => number,
+    requests = (_atMs: number) => 1,
+    timeMs = 10_000,
   ): Promise<number> {
     const clock = this.#clock;
-    const began_ms = clock.monotonic_ms();
-    const deadline_ms = began_ms + time_ms;
-    const work = { requests: () => this.#asked, busy_ms: () => this.#busy_ms };
-    const pace = new CopyPace({ ...work, clock, maxRate: null, deadline_ms });
-    const pass = (span_ms: number) => {
-      this.#busy_ms += span_ms * utilization(clock.monotonic_ms() - began_ms);
-      this.#asked += requests(clock.monotonic_ms() - began_ms);
-      return this.#scheduler.runFor(span_ms);
+    const beganMs = clock.monotonicMs();
+    const deadlineMs = beganMs + timeMs;
+    const work = { requests: () => this.#asked, busyMs: () => this.#busyMs };
+    const pace = new CopyPace({ ...work, clock, maxRate: null, deadlineMs });
+    const pass = (spanMs: number) => {
+      this.#busyMs += spanMs * utilization(clock.monotonicMs() - beganMs);
+      this.#asked += requests(clock.monotonicMs() - beganMs);
+      return this.#scheduler.runFor(spanMs);
     };
     await pass(100);
-    pace.rest_ms(1_000, began_ms, 1);
-    for (let waited_ms = 0; ; ) {
-      const wait_ms = this.#lulls.wait_ms(pace.load(), deadline_ms);
-      if (wait_ms === 0) return waited_ms;
-      waited_ms += wait_ms;
-      await pass(wait_ms);
+    pace.restMs(1_000, beganMs, 1);
+    for (let waitedMs = 0; ; ) {
+      const waitMs = this.#lulls.waitMs(pace.load(), deadlineMs);
+      if (waitMs === 0) return waitedMs;
+      waitedMs += waitMs;
+      await pass(waitMs);
     }
   }
 }
 
-const crowdedFor = (span_ms: number) => (at_ms: number) => (at_ms < span_ms ? 1 : 0.6);
+const crowdedFor = (spanMs: number) => (atMs: number) => (atMs < spanMs ? 1 : 0.6);
 
 describe('a freeze after a copy', () => {
   it('waits until the node is crowded no more, and not at all where it is merely busy', async () => {
-    expect(await new Node().waited_ms(crowdedFor(2_000))).toBe(2_000);
-    expect(await new Node().waited_ms(() => 0.8)).toBe(0);
+    expect(await new Node().waitedMs(crowdedFor(2_000))).toBe(2_000);
+    expect(await new Node().waitedMs(() => 0.8)).toBe(0);
   });
 
   it('does not wait where no client would notice the pause', async () => {
     expect(
-      await new Node().waited_ms(
+      await new Node().waitedMs(
         () => 1,
         () => 0,
       ),
     ).toBe(0);
-    const leaving = (at_ms: number) => (at_ms < 300 ? 1 : 0);
-    expect(await new Node().waited_ms(() => 1, leaving)).toBe(300);
+    const leaving = (atMs: number) => (atMs < 300 ? 1 : 0);
+    expect(await new Node().waitedMs(() => 1, leaving)).toBe(300);
   });
 
   it('waits only once for a crowd that stays, and again after a lull', async () => {
     const node = new Node();
-    expect(await node.waited_ms(() => 1)).toBe(4_000);
-    expect(await node.waited_ms(() => 1)).toBe(0);
-    expect(await node.waited_ms(() => 0.5)).toBe(0);
-    expect(await node.waited_ms(crowdedFor(1_000))).toBe(1_000);
+    expect(await node.waitedMs(() => 1)).toBe(4_000);
+    expect(await node.waitedMs(() => 1)).toBe(0);
+    expect(await node.waitedMs(() => 0.5)).toBe(0);
+    expect(await node.waitedMs(crowdedFor(1_000))).toBe(1_000);
   });
 
   it('takes a crowd of the next plan for another one, and a copy without clients for no lull', async () => {
     const node = new Node();
-    await node.waited_ms(() => 1);
-    await node.waited_ms(
+    await node.waitedMs(() => 1);
+    await node.waitedMs(
       () => 1,
       () => 0,
     );
-    expect(await node.waited_ms(() => 1)).toBe(0);
+    expect(await node.waitedMs(() => 1)).toBe(0);
     await node.idle(60_000);
-    expect(await node.waited_ms(crowdedFor(1_000))).toBe(1_000);
+    expect(await node.waitedMs(crowdedFor(1_000))).toBe(1_000);
   });
 
   it('leaves the copy time for its answer', async () => {
     expect(
-      await new Node().waited_ms(
+      await new Node().waitedMs(
         () => 1,
         () => 1,
         3_000,

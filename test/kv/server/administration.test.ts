@@ -141,9 +141,9 @@ describe('without a majority of the controller', () => {
     for (const id of ['n1', 'n4']) {
       const { admin } = cluster.node(id);
       const within = async <T>(call: Promise<T>): Promise<T> => {
-        const from_ms = cluster.scheduler.now_ms;
+        const fromMs = cluster.scheduler.nowMs;
         const answer = await cluster.settle(call);
-        expect(cluster.scheduler.now_ms - from_ms).toBeLessThanOrEqual(1_100);
+        expect(cluster.scheduler.nowMs - fromMs).toBeLessThanOrEqual(1_100);
         return answer;
       };
       expect(errorOf(await within(admin.reshard({ shards: 3, dry_run: false }, 1_000))).code).toMatch(
@@ -165,7 +165,7 @@ describe('without a majority of the controller', () => {
             consistency: 'linearizable',
             maxStaleness_ms: null,
           },
-          { timeout_ms: 1_000, noForward: false, requestId: 'test' },
+          { timeoutMs: 1_000, noForward: false, requestId: 'test' },
         ),
       );
       expect(await list).toMatchObject({

@@ -27,7 +27,7 @@ it('nothing is balanced by itself into a shard whose disks are full', async () =
   const filled = full.members.map(({ node }) => cluster.machine(node));
   for (const { disk } of filled) disk.limitTo(disk.usedBytes());
   while (!filled.every(({ log }) => log!.full)) {
-    void cluster.send(at, put(keys[full.id - 1]![0]!, 'x'.repeat(10_000)), { timeout_ms: 100 });
+    void cluster.send(at, put(keys[full.id - 1]![0]!, 'x'.repeat(10_000)), { timeoutMs: 100 });
     await cluster.scheduler.runFor(1);
   }
   const others = keys.filter((_, i) => shards[i] !== full).flat();

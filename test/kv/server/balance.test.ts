@@ -148,12 +148,12 @@ describe('the balance of shards', () => {
     await cluster.scheduler.runFor(5_000);
     for (const id of ['n1', 'n4']) {
       const { admin } = cluster.node(id);
-      const from_ms = cluster.scheduler.now_ms;
+      const fromMs = cluster.scheduler.nowMs;
       expect(errorOf(await cluster.settle(admin.balance(1_000))).code).toBe('unavailable');
       expect(errorOf(await cluster.settle(admin.startBalance({ dry_run: false }, 1_000))).code).toBe('unavailable');
       const set = await cluster.settle(admin.setBalance({ auto: true }, 1_000));
       expect(errorOf(set).code).toMatch(/^(no_leader|outcome_unknown)$/);
-      expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(3_500);
+      expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(3_500);
       expect((await hot(cluster, id)).silent_nodes).toEqual(['n2', 'n3']);
     }
   });

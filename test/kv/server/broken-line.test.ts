@@ -73,13 +73,13 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
   it('reads and lists at once', async () => {
     const { cluster, leader, asked, key } = await broken(1);
     await cluster.put(leader, key, 'v');
-    const from_ms = cluster.scheduler.now_ms;
+    const fromMs = cluster.scheduler.nowMs;
     expect(await cluster.value(asked, key)).toBe('v');
     const range = { start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, maxStaleness_ms: null };
-    const context = { timeout_ms: 8_000, noForward: false, requestId: 'test' };
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const listing = cluster.node(asked).kv.list({ ...range, kind: 'list', consistency: 'linearizable' }, context);
     expect(await cluster.settle(listing)).toMatchObject({ kind: 'page', items: [{ key: Buffer.from(key) }] });
-    expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(200);
+    expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(200);
   }, 60_000);
 
   it('says that all is served', async () => {

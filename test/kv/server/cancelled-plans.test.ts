@@ -44,7 +44,7 @@ async function moving(): Promise<World> {
   ] as const) {
     granted(await cluster.settle(cluster.node('n1').admin.transferLeader(shard, node, 5_000)));
   }
-  cluster.network.setFaults({ delayMin_ms: 20, delayMax_ms: 25 });
+  cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
   // Steps take far more than 50 ms on such lines.
   const request = { slots: formatSlots(SLOTS), to: 's2', dry_run: false, max_pause_ms: 5_000 };
   const at = cluster.leaderOf(0)!;
@@ -75,7 +75,7 @@ const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView
 /** How it ended: as it is told at another node, and as it is. */
 async function ended({ cluster, id }: World) {
   await cluster.planOver();
-  cluster.network.setFaults({ delayMin_ms: 0.1, delayMax_ms: 1 });
+  cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   await cluster.scheduler.runFor(1_000);
   const view = granted(await cluster.settle(cluster.node('n4').admin.plan(id, 5_000)));
   const ending = view.moves[0]!.ending!;

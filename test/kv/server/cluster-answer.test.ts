@@ -49,7 +49,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     ...common,
     controller: caller,
     host: { groups: () => [], unopened: () => [] },
-    hello: { state: () => 'healthy', since_ms: () => 0, waysTo: () => [] },
+    hello: { state: () => 'healthy', sinceMs: () => 0, waysTo: () => [] },
     room: { isNearlyFull: () => false },
     controllerNodes: () => ['n1'],
   } as unknown as ClusterReporterOptions);

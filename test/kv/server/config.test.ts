@@ -62,7 +62,7 @@ describe('a configuration that holds', () => {
           replicas: 3,
         },
         join: [],
-        raft: { heartbeat_ms: 100, electionTimeout_ms: 1000, snapshotLogBytes: 67_108_864 },
+        raft: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 67_108_864 },
         limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864 },
         cors: { origins: [] },
         log: { level: 'info' },

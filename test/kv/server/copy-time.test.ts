@@ -7,11 +7,11 @@ import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
 it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  const elected_ms = clock.monotonic_ms() + 3_000;
-  const given_ms: number[] = [];
-  const copy = async ({ timeout_ms }: CopyRequest) => {
-    if (clock.monotonic_ms() < elected_ms) return { ok: false, leader: null };
-    given_ms.push(timeout_ms);
+  const electedMs = clock.monotonicMs() + 3_000;
+  const givenMs: number[] = [];
+  const copy = async ({ timeoutMs }: CopyRequest) => {
+    if (clock.monotonicMs() < electedMs) return { ok: false, leader: null };
+    givenMs.push(timeoutMs);
     return { ok: true, value: { kind: 'copied' } };
   };
   const caller = new ShardCaller({
@@ -28,5 +28,5 @@ it('a source that has a leader only after a while is told what is left of the ti
   );
   await scheduler.runFor(4_000);
   await copied;
-  expect(given_ms).toEqual([7_000]);
+  expect(givenMs).toEqual([7_000]);
 });

@@ -31,7 +31,7 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
   const stale = { ...get('key-1'), consistency: 'stale' } as const;
   for (const request of [get('key-1'), stale]) expect(errorOf(await cluster.execute(id, request))).toEqual(refused);
   expect(errorOf(await cluster.put(id, 'key-1', 'v'))).toEqual(refused);
-  const from_ms = cluster.scheduler.now_ms;
+  const fromMs = cluster.scheduler.nowMs;
   const list = {
     kind: 'list',
     start: Buffer.alloc(0),
@@ -41,7 +41,7 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
     consistency: 'stale',
     maxStaleness_ms: null,
   } as const;
-  expect(await cluster.settle(kv.list(list, { timeout_ms: 1_000, noForward: false, requestId: 'test' }))).toEqual({
+  expect(await cluster.settle(kv.list(list, { timeoutMs: 1_000, noForward: false, requestId: 'test' }))).toEqual({
     kind: 'failed',
     error: refused,
   });
@@ -58,7 +58,7 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
   for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(refused);
   expect(errorOf(admin.locate(Buffer.from('key-1')))).toEqual(refused);
   // At once: nobody is asked, and nothing waited for.
-  expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(100);
+  expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(100);
 }
 
 describe('F24: a node that was away when it was drained and removed', () => {
@@ -149,10 +149,10 @@ describe('a node that was there when it was drained', () => {
     let over = false;
     const client = (writes: boolean, key: string): void => {
       if (over) return;
-      const from_ms = cluster.scheduler.now_ms;
+      const fromMs = cluster.scheduler.nowMs;
       void cluster.send('n4', writes ? put(key, 'v') : get(key)).then((outcome) => {
         const end = outcome.kind === 'failed' ? outcome.error.code : 'answered';
-        ends.add(cluster.scheduler.now_ms - from_ms > 3_000 ? `${end}, late` : end);
+        ends.add(cluster.scheduler.nowMs - fromMs > 3_000 ? `${end}, late` : end);
         cluster.scheduler.after(outcome.kind === 'failed' ? 500 : 20, () => client(writes, key));
       });
     };

@@ -112,7 +112,9 @@ describe('a dry run', () => {
     const next = await dryRun(cluster, { shards: 2 });
     expect(next.predicted).toMatchObject({ basis: 'measured' });
     expect(next.predicted!.from).toContain(`as plan ${done.id} went`);
-    expect(next.predicted!.pause_ms_max).toBe(Math.round(Math.max(...done.moves.map(({ pause_ms }) => pause_ms!))));
+    expect(next.predicted!.pause_ms_max).toBe(
+      Math.round(Math.max(...done.moves.map(({ pause_ms: pauseMs }) => pauseMs!))),
+    );
   });
 
   it('says where each new shard is placed, and who leads it', async () => {

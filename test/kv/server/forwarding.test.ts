@@ -24,10 +24,10 @@ const bytes = fc.uint8Array({ minLength: 1, maxLength: 64 }).map((array) => Buff
 describe('forwarded requests and answers', () => {
   it('come out as they went in', () => {
     fc.assert(
-      fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, age_ms, key) => {
+      fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, ageMs, key) => {
         const command = Buffer.concat([Buffer.alloc(10), key]);
         expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({ shard, slot, command });
-        const asked = { shard, maxStaleness_ms: age_ms, key };
+        const asked = { shard, maxStaleness_ms: ageMs, key };
         expect(decodeGetRequest(encodeGetRequest(asked))).toEqual(asked);
         expect(decodeForwardReply(encodeResultReply(slot, key))).toEqual({ kind: 'result', clock_ms: slot, body: key });
       }),
@@ -63,14 +63,14 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
     isLeader: true,
     leads: true,
     leaderNode: 'n1',
-    staleness_ms: () => 0,
+    stalenessMs: () => 0,
     machine: { clock_ms: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
     propose: (data: Buffer, waiter: ProposalWaiter) => proposed.push({ data, waiter }),
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
   };
   new ForwardService({
-    host: { get: (group: number) => (group === 1 ? fake : undefined), unread_ms: () => 0 } as unknown as ReplicaHost,
+    host: { get: (group: number) => (group === 1 ? fake : undefined), unreadMs: () => 0 } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
     stampOf: () => ({ next: () => 123, holds }) as unknown as StampClock,
     load,
@@ -124,7 +124,7 @@ describe('the other end of forwarding', () => {
 
   it('takes no write with a ttl while the members have not said what time it is: it would end early (F13)', () => {
     const { ask, proposed } = world({}, false);
-    const brief = encodeCommand(put('k', 'v', { ttl_ms: 500 }) as never, 0);
+    const brief = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
     const [answer] = ask(Method.Write, encodeWriteRequest(1, 5, brief));
     expect(decodeForwardReply(answer!)).toEqual({ kind: 'refused', reason: 'clock_unsure', leader: null });
     ask(Method.Write, encodeWriteRequest(1, 5, command()));
@@ -154,12 +154,12 @@ describe('the other end of forwarding', () => {
     reads[0]!.ready();
     const reply = decodeForwardReply(answers[0]!);
     expect(reply.kind === 'result' && decodeLookup(reply.body)).toEqual({ kind: 'missing' });
-    const old = world({ isLeader: false, staleness_ms: () => 600 });
+    const old = world({ isLeader: false, stalenessMs: () => 600 });
     const refused = old.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 500 }));
     expect(decodeForwardReply(refused[0]!)).toMatchObject({ kind: 'refused', reason: 'too_old' });
     expect(old.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 700 }))).toHaveLength(1);
     // A leader can always be asked: then a quorum has to confirm it.
-    const leader = world({ staleness_ms: () => 600 });
+    const leader = world({ stalenessMs: () => 600 });
     const answered = leader.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 500 }));
     expect([answered.length, leader.reads.length]).toEqual([0, 1]);
     leader.reads[0]!.ready();
@@ -176,7 +176,7 @@ describe('the other end of forwarding', () => {
     ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: null, key: Buffer.from('k') }));
     reads[0]!.ready();
     expect(counted).toEqual([`wrote ${slot} k`, `read ${slot} k`]);
-    const elsewhere = world({ isLeader: false, staleness_ms: () => 600 });
+    const elsewhere = world({ isLeader: false, stalenessMs: () => 600 });
     elsewhere.ask(Method.Write, encodeWriteRequest(1, slot, command()));
     elsewhere.ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: 500, key: Buffer.from('k') }));
     const none = { clock_ms: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };

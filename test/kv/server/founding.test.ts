@@ -21,8 +21,8 @@ it.each([
   expect(cluster.errors).toEqual([`${leader}: no cluster can be made as bootstrap says ${JSON.stringify(refusal)}`]);
 
   const { lastIndex } = cluster.replica(leader, CONTROLLER);
-  const from_ms = cluster.scheduler.now_ms;
-  await cluster.until(() => cluster.scheduler.now_ms >= from_ms + 5_000, 'five seconds');
+  const fromMs = cluster.scheduler.nowMs;
+  await cluster.until(() => cluster.scheduler.nowMs >= fromMs + 5_000, 'five seconds');
   expect(cluster.errors).toHaveLength(1);
   const replica = cluster.replica(leader, CONTROLLER);
   expect(replica.lastIndex).toBe(lastIndex);

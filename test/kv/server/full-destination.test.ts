@@ -55,7 +55,7 @@ class World {
     const filled = machines.filter(({ id }) => whose === 'all' || id !== leader);
     for (const { disk } of filled) disk.limitTo(disk.usedBytes());
     while (!filled.every(({ log }) => log!.full)) {
-      void cluster.send(leader, put(keyIn(slots[0]![0]), 'x'.repeat(10_000)), { timeout_ms: 100 });
+      void cluster.send(leader, put(keyIn(slots[0]![0]), 'x'.repeat(10_000)), { timeoutMs: 100 });
       await cluster.scheduler.runFor(1);
     }
   }
@@ -63,12 +63,12 @@ class World {
   /** The slot is on its way, and lines are slow: so the disks are full before the next step. */
   async fillAmidCopy(whose: 'all' | 'followers'): Promise<void> {
     const { cluster, to, slot } = this;
-    cluster.network.setFaults({ delayMin_ms: 20, delayMax_ms: 25 });
+    cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
     await this.move();
     await cluster.until(() => cluster.shard(to).stateOf(slot) === SlotState.Importing, 'the first page');
     await this.fill(whose);
     expect(this.state()).toBe(SlotState.Exporting);
-    cluster.network.setFaults({ delayMin_ms: 0.1, delayMax_ms: 1 });
+    cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   }
 
   async empty(): Promise<void> {

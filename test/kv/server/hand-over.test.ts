@@ -33,10 +33,10 @@ it.each([
   [15, 1, 5],
 ])(
   'leaves no write in doubt that others pass on either, where a sync takes %i ms and a message up to %i (seed %i)',
-  async (sync_ms, message_ms, seed) => {
+  async (syncMs, messageMs, seed) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });
-    cluster.network.setFaults({ delayMin_ms: message_ms / 4, delayMax_ms: message_ms });
-    for (const { log } of cluster.machines.values()) log!.setSyncLatency(sync_ms * 0.7, sync_ms * 1.3);
+    cluster.network.setFaults({ delayMinMs: messageMs / 4, delayMaxMs: messageMs });
+    for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs * 0.7, syncMs * 1.3);
     await cluster.scheduler.runFor(3_000);
     const stopped = cluster.leaderOf(1)!;
     const client = ['n1', 'n2', 'n3'].find((id) => id !== stopped)!;

@@ -9,7 +9,7 @@ import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
 const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 
 /** Slot 1 is frozen by move 7 for s2, slot 2 by move 8 for s3, whose commits take so long. */
-function world(s2: SlotAnswer | null, commit_ms = 0) {
+function world(s2: SlotAnswer | null, commitMs = 0) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const states = new Map([1, 2].map((slot) => [slot, SlotState.Frozen as SlotState]));
@@ -23,8 +23,8 @@ function world(s2: SlotAnswer | null, commit_ms = 0) {
   };
   const caller = {
     othersThan: () => [2, 3],
-    page: async (shard: number, [data]: readonly Buffer[], timeout_ms: number): Promise<SlotAnswer> => {
-      if (timeout_ms < commit_ms) throw new ShardUnavailable('not in time');
+    page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotAnswer> => {
+      if (timeoutMs < commitMs) throw new ShardUnavailable('not in time');
       if (commandOf(data!).move !== shard + 5) return { kind: 'stale' };
       if (shard === 3) return { kind: 'ok' };
       if (s2 === null) throw new ShardUnavailable('s2 is away');

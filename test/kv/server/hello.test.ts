@@ -5,8 +5,8 @@ import { pack } from '../../../src/kv/server/json-rpc.js';
 import type { CallResult, Handler, Rpc } from '../../../src/kv/server/rpc.js';
 import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
 
-/** Two nodes, so far apart that a message takes `delay_ms`. */
-function pair(delay_ms: number) {
+/** Two nodes, so far apart that a message takes `delayMs`. */
+function pair(delayMs: number) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<string, Handler>();
@@ -17,12 +17,12 @@ function pair(delay_ms: number) {
       ask: (to: string, _method: number, body: Buffer): Promise<CallResult> => {
         stats.asked++;
         return new Promise((resolve) => {
-          scheduler.after(delay_ms, () => {
+          scheduler.after(delayMs, () => {
             const handler = handlers.get(to);
             if (handler === undefined) resolve({ kind: 'lost' });
             else
               handler(self, body, (reply) =>
-                scheduler.after(delay_ms, () => resolve({ kind: 'reply', body: Buffer.from(reply) })),
+                scheduler.after(delayMs, () => resolve({ kind: 'reply', body: Buffer.from(reply) })),
               );
           });
         });
@@ -36,7 +36,7 @@ function pair(delay_ms: number) {
       rpc,
       own: () => ({
         node,
-        wall_ms: clock.wall_ms(),
+        wall_ms: clock.wallMs(),
         clusterId: null,
         epoch: 0,
         controllerLeader: null,
@@ -71,7 +71,7 @@ function lonely() {
   } as unknown as Rpc;
   const word = (id: string): Hello => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
-    wall_ms: clock.wall_ms(),
+    wall_ms: clock.wallMs(),
     clusterId: null,
     epoch: 0,
     controllerLeader: null,
@@ -103,17 +103,17 @@ describe('how long a node has been down', () => {
     await scheduler.runFor(500);
     hear();
     await scheduler.runFor(9_000);
-    expect([hello.state('n2'), hello.downFor_ms('n2')]).toEqual(['suspect', null]);
+    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['suspect', null]);
     await scheduler.runFor(2_000);
-    expect(hello.downFor_ms('n2')).toBeLessThanOrEqual(1_000);
+    expect(hello.downForMs('n2')).toBeLessThanOrEqual(1_000);
     await scheduler.runFor(60_000);
-    expect(hello.downFor_ms('n2')).toBeGreaterThan(58_000);
-    expect(hello.downFor_ms('n2')).toBeLessThanOrEqual(61_000);
+    expect(hello.downForMs('n2')).toBeGreaterThan(58_000);
+    expect(hello.downForMs('n2')).toBeLessThanOrEqual(61_000);
     hear();
     await scheduler.runFor(100);
-    expect([hello.state('n2'), hello.downFor_ms('n2')]).toEqual(['healthy', null]);
+    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['healthy', null]);
     await scheduler.runFor(11_500);
-    expect(hello.downFor_ms('n2')).toBeLessThan(2_000);
+    expect(hello.downForMs('n2')).toBeLessThan(2_000);
   });
 
   it.each([1_000, 15_000])('does not count while the one that watches has slept (heard %i ms before)', async (ms) => {
@@ -126,19 +126,19 @@ describe('how long a node has been down', () => {
     clock.resume();
     await scheduler.runFor(5_000);
     expect(hello.state('n2')).toBe('down');
-    expect(hello.downFor_ms('n2')).toBeLessThan(13_000);
+    expect(hello.downForMs('n2')).toBeLessThan(13_000);
   });
 
   it('does not go on with an absence that has ended just before the one that watches stood still (seed 18067)', async () => {
     const { scheduler, clock, hello, hear } = lonely();
     await scheduler.runFor(60_500);
-    expect(hello.downFor_ms('n2')).toBeGreaterThan(45_000);
+    expect(hello.downForMs('n2')).toBeGreaterThan(45_000);
     hear();
     clock.pause();
     await scheduler.runFor(14_000);
     clock.resume();
     await scheduler.runFor(100);
-    expect([hello.state('n2'), hello.downFor_ms('n2')]).toEqual(['down', 0]);
+    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['down', 0]);
   });
 });
 

@@ -18,8 +18,8 @@ const request = (more: Partial<ListRangeRequest> = {}): ListRangeRequest => ({
   ...more,
 });
 
-function list(cluster: SimCluster, id: string, asked: ListRangeRequest, timeout_ms = 8_000): Promise<ListOutcome> {
-  return cluster.settle(cluster.node(id).kv.list(asked, { timeout_ms, noForward: false, requestId: 'test' }));
+function list(cluster: SimCluster, id: string, asked: ListRangeRequest, timeoutMs = 8_000): Promise<ListOutcome> {
+  return cluster.settle(cluster.node(id).kv.list(asked, { timeoutMs, noForward: false, requestId: 'test' }));
 }
 
 async function page(cluster: SimCluster, id: string, asked: ListRangeRequest) {
@@ -83,14 +83,14 @@ describe('a list', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
     const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
     for (const key of keys) await cluster.put('n1', key, 'v');
-    cluster.network.setFaults({ delayMin_ms: 5, delayMax_ms: 6 });
+    cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
     granted(
       await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
     );
     const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
     await cluster.until(installed, 'the first batch to be installed');
     cluster.network.filterRaft((frame) => without(frame, 0, () => true));
-    cluster.network.setFaults({ delayMin_ms: 0.1, delayMax_ms: 1 });
+    cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
     await cluster.scheduler.runFor(5_000);
     expect(cluster.nodes.map(({ maps }) => maps.shard(3)!.slots)).toEqual([[], [], [], []]);
     for (const id of ['n1', 'n4']) expect((await page(cluster, id, request())).items).toHaveLength(keys.length);
@@ -106,7 +106,7 @@ describe('a list', () => {
 
   it('takes no more than so many at a time', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const context = { timeout_ms: 8_000, noForward: false, requestId: 'test' };
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const all = Array.from({ length: 300 }, () => cluster.node('n1').kv.list(request(), context));
     const outcomes = await cluster.settle(Promise.all(all));
     const failed = outcomes.filter((outcome) => outcome.kind === 'failed');

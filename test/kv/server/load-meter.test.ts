@@ -64,9 +64,9 @@ describe('requests a second of a slot', () => {
   });
 
   it('are the same whenever what is older is scaled', async () => {
-    const rates = async (pause_s: number) => {
+    const rates = async (pauseSeconds: number) => {
       const world = new World();
-      await world.scheduler.runFor(pause_s * 1_000);
+      await world.scheduler.runFor(pauseSeconds * 1_000);
       await world.ask(4, 5, 300);
       return world.of(4).reads;
     };

@@ -6,10 +6,10 @@ const MIB = 1024 * 1024;
 const GROUPS = Array.from({ length: 12 }, (_, i) => i + 1);
 
 it('the logs of many groups together leave most of the heap to others, however small their entries', async () => {
-  const heap_bytes = 4 * MIB;
-  const memory = new LogMemory(64 * MIB, { heap_bytes, memory_bytes: 1024 * MIB });
+  const heapBytes = 4 * MIB;
+  const memory = new LogMemory(64 * MIB, { heapBytes, memoryBytes: 1024 * MIB });
   const world = new World('log memory', {}, 1);
-  Object.defineProperty(world.settings, 'snapshotLogBytes', { get: () => memory.group_bytes });
+  Object.defineProperty(world.settings, 'snapshotLogBytes', { get: () => memory.groupBytes });
   const node = world.nodes[0]!;
   await world.run(node.start());
   for (const group of GROUPS) await world.run(node.host.create(group, 1, [{ id: 1, node: node.id }], true));
@@ -27,24 +27,24 @@ it('the logs of many groups together leave most of the heap to others, however s
       for (let i = 0; i < 100; i++)
         replica.propose(Buffer.from(`${i}`), { applied: answered, refused: answered, unknown: answered });
     }
-    const now_ms = world.scheduler.now_ms;
-    await world.until(() => world.scheduler.now_ms >= now_ms + 1_000);
+    const nowMs = world.scheduler.nowMs;
+    await world.until(() => world.scheduler.nowMs >= nowMs + 1_000);
     memory.look(node.host, 0);
     most = Math.max(most, entries());
   }
 
   expect(replicas.every((replica) => replica.applied > 4_000)).toBe(true);
   // An entry takes 160 bytes of the heap, or a little less, beside its data.
-  expect(most * 160).toBeLessThan(heap_bytes / 2);
+  expect(most * 160).toBeLessThan(heapBytes / 2);
   await world.end();
 });
 
 it('nor do they take all memory of the container where entries are large', () => {
-  const memory = new LogMemory(64 * MIB, { heap_bytes: 4_144 * MIB, memory_bytes: 2_048 * MIB });
+  const memory = new LogMemory(64 * MIB, { heapBytes: 4_144 * MIB, memoryBytes: 2_048 * MIB });
   const host = { groups: () => GROUPS, get: () => undefined };
-  expect(memory).toMatchObject({ group_bytes: 64 * MIB, catchUp_bytes: 512 * MIB });
+  expect(memory).toMatchObject({ groupBytes: 64 * MIB, catchUpBytes: 512 * MIB });
   memory.look(host, 600 * MIB);
-  expect(memory.group_bytes).toBe(8 * MIB);
+  expect(memory.groupBytes).toBe(8 * MIB);
   memory.look(host, 100 * MIB);
-  expect(memory.group_bytes).toBe(64 * MIB);
+  expect(memory.groupBytes).toBe(64 * MIB);
 });

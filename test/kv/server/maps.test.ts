@@ -12,8 +12,8 @@ describe('shard maps on a node without a replica of the controller', () => {
     const started = cluster.settle(leader.admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000));
     granted(await started);
     await cluster.until(() => leader.maps.epoch > before, 'the next epoch at the leader');
-    const late_ms = await cluster.until(() => cluster.node('n4').maps.epoch >= leader.maps.epoch, 'the map on n4');
-    expect(late_ms).toBeLessThan(50);
+    const lateMs = await cluster.until(() => cluster.node('n4').maps.epoch >= leader.maps.epoch, 'the map on n4');
+    expect(lateMs).toBeLessThan(50);
     expect(cluster.errors).toEqual([]);
   });
 

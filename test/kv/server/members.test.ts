@@ -164,9 +164,9 @@ describe('LateJoiner: a node that joins a running cluster', () => {
 
 describe('a node with a label that the cluster cannot keep', () => {
   const labels = { zone: 'z'.repeat(256) };
-  const writtenIn = async (cluster: SimCluster, time_ms: number): Promise<number> => {
+  const writtenIn = async (cluster: SimCluster, timeMs: number): Promise<number> => {
     const { applied } = cluster.replica(cluster.leaderOf(0)!, 0);
-    await cluster.scheduler.runFor(time_ms);
+    await cluster.scheduler.runFor(timeMs);
     return cluster.replica(cluster.leaderOf(0)!, 0).applied - applied;
   };
 
@@ -319,7 +319,7 @@ const writeOf = (i: number) => ({
   key: Buffer.from(`while-${i % 50}`),
   value: Buffer.from(String(i)),
   contentType: 'text/plain',
-  ttl_ms: 0,
+  ttlMs: 0,
   condition: { kind: 'none' as const },
   idempotency: null,
 });

@@ -54,31 +54,31 @@ describe('while slots move', () => {
     await cluster.scheduler.runFor(2_000);
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
-    const held: { readonly slot: number; arrived_ms: number; answered_ms: number; inMap: boolean }[] = [];
+    const held: { readonly slot: number; arrivedMs: number; answeredMs: number; inMap: boolean }[] = [];
     const ids = [...cluster.machines.keys()];
     const inMap = (slot: number): boolean => cluster.nodes.some(({ maps }) => containsSlot(maps.shard(2)!.slots, slot));
     for (let i = 0; cluster.controller().runningPlan() !== null; i++) {
       for (const write of held) {
-        const arrived = write.arrived_ms < 0 && cluster.shard(2).stateOf(write.slot) === SlotState.Own;
-        if (arrived) write.arrived_ms = cluster.scheduler.now_ms;
+        const arrived = write.arrivedMs < 0 && cluster.shard(2).stateOf(write.slot) === SlotState.Own;
+        if (arrived) write.arrivedMs = cluster.scheduler.nowMs;
       }
       for (const key of KEYS) {
         const slot = slotOfKey(Buffer.from(key));
         if (cluster.shard(1).stateOf(slot) !== SlotState.Frozen || cluster.shard(2).stateOf(slot) === SlotState.Own)
           continue;
-        const write = { slot, arrived_ms: -1, answered_ms: -1, inMap: false };
+        const write = { slot, arrivedMs: -1, answeredMs: -1, inMap: false };
         held.push(write);
         void cluster.send(ids[i % 4]!, put(key, 'w')).then(() => {
-          write.answered_ms = cluster.scheduler.now_ms;
+          write.answeredMs = cluster.scheduler.nowMs;
           write.inMap = inMap(slot);
         });
       }
       await cluster.scheduler.runFor(0.5);
     }
-    await cluster.until(() => held.every(({ answered_ms }) => answered_ms >= 0), 'all held writes');
+    await cluster.until(() => held.every(({ answeredMs }) => answeredMs >= 0), 'all held writes');
     expect(held.length).toBeGreaterThan(10);
     // Three hops over the network of up to 1.5 ms, a commit, and what the node itself adds.
-    const late = held.map(({ arrived_ms, answered_ms }) => answered_ms - arrived_ms);
+    const late = held.map(({ arrivedMs, answeredMs }) => answeredMs - arrivedMs);
     expect(Math.max(...late)).toBeLessThan(12);
     expect(held.some((write) => !write.inMap)).toBe(true);
   });
@@ -101,13 +101,13 @@ describe('while slots move', () => {
 
   it('a key expires at the same instant, whoever owns its slot by then (F64)', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 65 });
-    for (const key of KEYS) await cluster.put('n1', key, 'v', { ttl_ms: 20_000 });
-    const set_ms = cluster.scheduler.now_ms;
+    for (const key of KEYS) await cluster.put('n1', key, 'v', { ttlMs: 20_000 });
+    const setMs = cluster.scheduler.nowMs;
     await moveAll(cluster);
     await cluster.planOver();
-    await cluster.scheduler.runUntil(set_ms + 19_000);
+    await cluster.scheduler.runUntil(setMs + 19_000);
     for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, 'v']);
-    await cluster.scheduler.runUntil(set_ms + 21_500);
+    await cluster.scheduler.runUntil(setMs + 21_500);
     for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, null]);
   });
 
@@ -131,7 +131,7 @@ describe('while slots move', () => {
               consistency: 'linearizable',
               maxStaleness_ms: null,
             },
-            { timeout_ms: 8_000, noForward: false, requestId: 'test' },
+            { timeoutMs: 8_000, noForward: false, requestId: 'test' },
           ),
         );
         if (page.kind === 'failed') throw new Error(JSON.stringify(page.error));

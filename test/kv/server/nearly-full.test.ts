@@ -23,7 +23,7 @@ it('F36: where most disks are nearly full a shard takes no data, but deletions, 
   for (const id of ['n1', 'n2', 'n3']) {
     const detail = expect.stringContaining('nearly');
     const error = { code: 'unavailable', shard: 's1', detail };
-    expect(await cluster.execute(id, put('c', 'v'), { timeout_ms: 500 })).toMatchObject({ kind: 'failed', error });
+    expect(await cluster.execute(id, put('c', 'v'), { timeoutMs: 500 })).toMatchObject({ kind: 'failed', error });
   }
   const { health } = granted(await cluster.settle(cluster.node('n3').admin.cluster(1_000)));
   expect(health).toBe('n1 is short of disk space; n2 is short of disk space');

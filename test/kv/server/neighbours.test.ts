@@ -16,16 +16,16 @@ function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
 
 /** Of writes and reads one after the other, in ms. Each must be answered. */
 async function slowestOf(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {
-  let slowest_ms = 0;
+  let slowestMs = 0;
   for (const key of keys) {
     for (const request of [put(key, 'v'), get(key)]) {
-      const from_ms = cluster.scheduler.now_ms;
+      const fromMs = cluster.scheduler.nowMs;
       const outcome = await cluster.execute(id, request);
       expect(outcome.kind).toBe(request.kind === 'put' ? 'stored' : 'found');
-      slowest_ms = Math.max(slowest_ms, cluster.scheduler.now_ms - from_ms);
+      slowestMs = Math.max(slowestMs, cluster.scheduler.nowMs - fromMs);
     }
   }
-  return slowest_ms;
+  return slowestMs;
 }
 
 /** As many requests for keys of a shard as a node of these tests takes at all. */
@@ -36,14 +36,14 @@ describe('F44: a shard in trouble', () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 44 });
     const [dead] = keysOf(cluster, 2, 1);
     const keys = keysOf(cluster, 1, 40);
-    const quiet_ms = await slowestOf(cluster, 'n1', keys);
+    const quietMs = await slowestOf(cluster, 'n1', keys);
     for (const { node } of cluster.node('n1').maps.map!.shards[1]!.members) cluster.kill(node);
     await cluster.until(() => cluster.leaderOf(0) !== null && cluster.leaderOf(1) !== null, 'leaders of the others');
     const refused: KvOutcome[] = [];
     for (let i = 0; i < FLOOD; i++) {
       void cluster.send('n1', get(dead!)).then((outcome) => refused.push(outcome));
     }
-    expect(await slowestOf(cluster, 'n1', keys)).toBeLessThan(quiet_ms + 5);
+    expect(await slowestOf(cluster, 'n1', keys)).toBeLessThan(quietMs + 5);
     await cluster.until(() => refused.length === FLOOD, 'an answer to everybody');
     const codes = new Set(refused.map((outcome) => (outcome.kind === 'failed' ? outcome.error.code : outcome.kind)));
     expect([...codes].sort()).toEqual(['no_leader', 'overloaded']);
@@ -53,14 +53,14 @@ describe('F44: a shard in trouble', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 45, raft: { maxUncommittedBytes: 20_000 } });
     const [hot] = keysOf(cluster, 1, 1);
     const keys = keysOf(cluster, 2, 40);
-    const quiet_ms = await slowestOf(cluster, 'n2', keys);
+    const quietMs = await slowestOf(cluster, 'n2', keys);
     const kinds = new Map<string, number>();
     let asked = 0;
     let flooding = true;
     const flood = (): void => {
       for (let i = 0; i < 5; i++) {
         asked++;
-        void cluster.send('n2', put(hot!, 'x'.repeat(2_000)), { timeout_ms: 500 }).then((outcome) => {
+        void cluster.send('n2', put(hot!, 'x'.repeat(2_000)), { timeoutMs: 500 }).then((outcome) => {
           const kind = outcome.kind === 'failed' ? outcome.error.code : outcome.kind;
           kinds.set(kind, (kinds.get(kind) ?? 0) + 1);
         });
@@ -69,10 +69,10 @@ describe('F44: a shard in trouble', () => {
     };
     flood();
     await cluster.until(() => (kinds.get('overloaded') ?? 0) > 100, 'the hot shard to be overloaded');
-    expect(await slowestOf(cluster, 'n2', keys)).toBeLessThan(quiet_ms + 5);
+    expect(await slowestOf(cluster, 'n2', keys)).toBeLessThan(quietMs + 5);
     flooding = false;
     await cluster.until(() => [...kinds.values()].reduce((sum, n) => sum + n, 0) === asked, 'an answer to everybody');
-    expect(await slowestOf(cluster, 'n2', [hot!])).toBeLessThan(quiet_ms + 5);
+    expect(await slowestOf(cluster, 'n2', [hot!])).toBeLessThan(quietMs + 5);
   });
 
   it('names those of its nodes that are down, and not the one that says so', async () => {
@@ -91,16 +91,16 @@ describe('F37: a node whose disk has become slow', () => {
   it('loses its leaderships to nodes with better disks, and writes are as fast as before', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 37 });
     const keys = keysOf(cluster, 1, 20);
-    const quiet_ms = await slowestOf(cluster, 'n1', keys);
+    const quietMs = await slowestOf(cluster, 'n1', keys);
     const slow = cluster.leaderOf(1)!;
     const fast = ['n1', 'n2', 'n3'].find((id) => id !== slow)!;
     cluster.machine(slow).log!.setSyncLatency(20_000, 20_000);
-    const waiting = cluster.send(fast, put(keys[0]!, 'w', { token: 'once' }), { timeout_ms: 30_000 });
-    const took_ms = await cluster.until(() => ![null, slow].includes(cluster.leaderOf(1)), 'another leader of s1');
+    const waiting = cluster.send(fast, put(keys[0]!, 'w', { token: 'once' }), { timeoutMs: 30_000 });
+    const tookMs = await cluster.until(() => ![null, slow].includes(cluster.leaderOf(1)), 'another leader of s1');
     // An election timeout until it is noticed, and a transfer: nobody has to wait for an election to begin by itself.
-    expect(took_ms).toBeLessThan(1.5 * cluster.raft.election_timeout_ms);
+    expect(tookMs).toBeLessThan(1.5 * cluster.raft.electionTimeoutMs);
     expect((await cluster.settle(waiting, 5_000)).kind).toBe('stored');
-    expect(await slowestOf(cluster, fast, keys)).toBeLessThan(quiet_ms + 5);
+    expect(await slowestOf(cluster, fast, keys)).toBeLessThan(quietMs + 5);
   });
 });
 
@@ -118,11 +118,11 @@ describe('F36: full disks', () => {
     const leader = cluster.leaderOf(1)!;
     // What finds the disk full is in the log already: nobody can know yet what becomes of it.
     while (!cluster.machine(leader).log!.full) {
-      void cluster.send(leader, put(keys[0]!, 'x'.repeat(10_000)), { timeout_ms: 100 });
+      void cluster.send(leader, put(keys[0]!, 'x'.repeat(10_000)), { timeoutMs: 100 });
       await cluster.scheduler.runFor(50);
     }
     for (const id of ['n1', 'n2', 'n3']) {
-      const refused = await cluster.execute(id, put(keys[1]!, 'w'), { timeout_ms: 500 });
+      const refused = await cluster.execute(id, put(keys[1]!, 'w'), { timeoutMs: 500 });
       const detail = expect.stringContaining('the disk of the node that leads shard s1 is full');
       expect(refused).toMatchObject({ kind: 'failed', error: { code: 'unavailable', shard: 's1', detail } });
       for (const key of keys.slice(1)) expect(await cluster.value(id, key)).toBe('v');
@@ -138,7 +138,7 @@ describe('F36: full disks', () => {
   it('of one node, which led: the others take over, and writes go on', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 361 });
     const keys = keysOf(cluster, 1, 20);
-    const quiet_ms = await slowestOf(cluster, 'n1', keys);
+    const quietMs = await slowestOf(cluster, 'n1', keys);
     const leader = cluster.leaderOf(1)!;
     fill(cluster, leader);
     while (!cluster.machine(leader).log!.full) {
@@ -148,6 +148,6 @@ describe('F36: full disks', () => {
     const other = ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
     expect((await cluster.put(other, keys[1]!, 'w')).kind).toBe('stored');
     expect(cluster.leaderOf(1)).not.toBe(leader);
-    expect(await slowestOf(cluster, other, keys)).toBeLessThan(quiet_ms + 5);
+    expect(await slowestOf(cluster, other, keys)).toBeLessThan(quietMs + 5);
   });
 });

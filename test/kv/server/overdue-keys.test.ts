@@ -4,12 +4,12 @@ import { get, put, SimCluster } from './sim-cluster.js';
 
 it('F36: while the disks of all nodes are full, a key whose time is over is neither read nor listed', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 36 });
-  expect((await cluster.put('n1', 'session', 'secret', { ttl_ms: 5_000 })).kind).toBe('stored');
+  expect((await cluster.put('n1', 'session', 'secret', { ttlMs: 5_000 })).kind).toBe('stored');
   expect((await cluster.put('n1', 'other', 'v')).kind).toBe('stored');
   for (const { disk } of cluster.machines.values()) disk.limitTo(disk.usedBytes());
   const leader = cluster.leaderOf(1)!;
   while (!cluster.machine(leader).log!.full) {
-    void cluster.send(leader, put('other', 'x'.repeat(10_000)), { timeout_ms: 100 });
+    void cluster.send(leader, put('other', 'x'.repeat(10_000)), { timeoutMs: 100 });
     await cluster.scheduler.runFor(50);
   }
   await cluster.scheduler.runFor(60_000);
@@ -18,7 +18,7 @@ it('F36: while the disks of all nodes are full, a key whose time is over is neit
     expect(await cluster.execute(id, get('session'))).toMatchObject({ kind: 'failed', error });
     expect(await cluster.execute(id, get('other'))).toMatchObject({ kind: 'found' });
     const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;
-    const context = { timeout_ms: 5_000, noForward: false, requestId: 'test' };
+    const context = { timeoutMs: 5_000, noForward: false, requestId: 'test' };
     const list = await cluster.settle(
       cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStaleness_ms: null }, context),
     );

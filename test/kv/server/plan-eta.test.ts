@@ -28,7 +28,7 @@ const etaAt = async (cluster: SimCluster, node: string, id: string): Promise<num
 
 it('is told alike by a node whose wall clock is three hours ahead', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
-  cluster.machine('n3').wallOffset_ms = 3 * 3_600_000;
+  cluster.machine('n3').wallOffsetMs = 3 * 3_600_000;
   const id = await underWay(cluster);
   for (const node of ['n1', 'n3']) expect(await etaAt(cluster, node, id)).toBeLessThan(60_000);
 });
@@ -49,25 +49,25 @@ it('does not count how long the plan was paused', async () => {
 it('tells pauses in whole milliseconds, as the API describes them', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   const id = await underWay(cluster);
-  const { pause_ms } = granted(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
-  expect(pause_ms).toBeGreaterThan(0);
-  expect(pause_ms).toBe(Math.round(pause_ms!));
+  const { pause_ms: pauseMs } = granted(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
+  expect(pauseMs).toBeGreaterThan(0);
+  expect(pauseMs).toBe(Math.round(pauseMs!));
 });
 
 it('is told of no slots that a cancelled plan will not move', async () => {
   const controller = await MemoryController.cluster(3, 2);
   controller.apply({ kind: 'move', slots: [[0, 99]], to: 2 }, 10_000);
-  for (const [slots, at_ms] of [
+  for (const [slots, atMs] of [
     [[[0, 9]], 10_000],
     [[[10, 19]], 12_000],
   ] as const) {
-    const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots }, at_ms);
+    const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots }, atMs);
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
-    if (at_ms === 10_000) controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
+    if (atMs === 10_000) controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
   }
-  const eta_ms = () =>
+  const etaMs = () =>
     planView({ plan: controller.latest, batches: controller.machine.batches(), history: [] }, 12_000).moves[0]!.eta_ms;
-  expect(eta_ms()).toBe(18_000);
+  expect(etaMs()).toBe(18_000);
   controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, 12_000);
-  expect(eta_ms()).toBeNull();
+  expect(etaMs()).toBeNull();
 });

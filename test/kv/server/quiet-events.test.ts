@@ -12,15 +12,15 @@ const event = (over: Partial<TransportEvent> = {}): TransportEvent => ({
 
 describe('events of the transport', () => {
   it('pass once a minute each, whatever port they come from', () => {
-    let now_ms = 0;
-    const quiet = new QuietEvents(() => now_ms);
+    let nowMs = 0;
+    const quiet = new QuietEvents(() => nowMs);
     expect(quiet.passes(event())).toBe(true);
-    now_ms = 59_999;
+    nowMs = 59_999;
     expect(quiet.passes(event({ remote: '127.0.0.1:4001' }))).toBe(false);
     expect(quiet.passes(event({ node: 'n2' }))).toBe(true);
     expect(quiet.passes(event({ reason: 'wrong_cluster' }))).toBe(true);
     expect(quiet.passes(event({ name: 'outbound_refused' }))).toBe(true);
-    now_ms = 60_000;
+    nowMs = 60_000;
     expect(quiet.passes(event())).toBe(true);
     expect(quiet.passes(event())).toBe(false);
   });

@@ -8,9 +8,11 @@ const MINUTE_MS = 60_000;
 /** Silence for 10 s makes a node down. */
 const DOWN_MS = 12_000;
 
-const allow = async (cluster: SimCluster, by: string, rebuildAfter_ms: number | null): Promise<void> => {
-  const view = granted(await cluster.settle(cluster.node(by).admin.changeSettings({ rebuildAfter_ms }, 8_000)));
-  expect(view.rebuild_after === null).toBe(rebuildAfter_ms === null);
+const allow = async (cluster: SimCluster, by: string, rebuildAfterMs: number | null): Promise<void> => {
+  const view = granted(
+    await cluster.settle(cluster.node(by).admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, 8_000)),
+  );
+  expect(view.rebuild_after === null).toBe(rebuildAfterMs === null);
 };
 
 const missing = async (cluster: SimCluster, by: string): Promise<readonly MissingReplicaView[]> =>
@@ -239,11 +241,11 @@ describe('settings of the cluster', () => {
     cluster.kill('n2');
     cluster.kill('n3');
     await cluster.scheduler.runFor(5_000);
-    const from_ms = cluster.scheduler.now_ms;
+    const fromMs = cluster.scheduler.nowMs;
     expect(errorOf(await cluster.settle(admin.settings(1_000))).code).toBe('unavailable');
     expect(errorOf(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: null }, 1_000))).code).toMatch(
       /^(no_leader|outcome_unknown)$/,
     );
-    expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(2_300);
+    expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(2_300);
   });
 });

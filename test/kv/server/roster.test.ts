@@ -6,9 +6,9 @@ import { Roster } from '../../../src/kv/server/roster.js';
 const operation = (): Operation =>
   new Operation(
     { kind: 'get', key: Buffer.from('k'), consistency: 'linearizable', maxStaleness_ms: null },
-    { timeout_ms: 1_000, noForward: false, requestId: 'r' },
+    { timeoutMs: 1_000, noForward: false, requestId: 'r' },
     null,
-    { monotonic_ms: () => 0, wall_ms: () => 0 },
+    { monotonicMs: () => 0, wallMs: () => 0 },
     () => undefined,
   );
 

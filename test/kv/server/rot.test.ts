@@ -44,7 +44,7 @@ describe('a row that rots under a leader (F38)', () => {
   it('is not shown by a list, which another replica answers; the rotten one has stopped', async () => {
     const { cluster, leader } = await rottenLeader(39);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: false };
-    const context = { timeout_ms: 8_000, noForward: false, requestId: 'test' };
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const list = { ...request, consistency: 'linearizable', maxStaleness_ms: null } as const;
     const outcome = await cluster.settle(cluster.node(leader).kv.list(list, context));
     if (outcome.kind !== 'page') throw new Error(JSON.stringify(outcome));
@@ -85,7 +85,7 @@ describe('a block of rows that cannot be read any more (F34)', () => {
     const { cluster, keys, node, reason } = await unreadableAt(34, leaderOf);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: true };
     const list = { ...request, consistency: 'linearizable', maxStaleness_ms: null } as const;
-    const context = { timeout_ms: 8_000, noForward: false, requestId: 'test' };
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const outcome = await cluster.settle(cluster.node(node).kv.list(list, context));
     if (outcome.kind !== 'page') throw new Error(JSON.stringify(outcome));
     expect(outcome.items.map(({ key }) => String(key))).toEqual([...keys].sort());

@@ -31,9 +31,9 @@ class FakeReplica {
   leads = false;
   leaderNode: string | null = null;
   damage: string | null = null;
-  stale_ms = 0;
+  staleMs = 0;
   /** Since its leader was heard of. */
-  leader_ms = 0;
+  leaderMs = 0;
   found: LookupResult = { kind: 'missing' };
   refusal: NotServing | null = null;
   readonly proposed: { readonly data: Buffer; readonly waiter: ProposalWaiter; readonly bytes: Buffer }[] = [];
@@ -46,12 +46,12 @@ class FakeReplica {
     moveOf: () => this.refusal!.move,
   };
 
-  staleness_ms(): number {
-    return this.stale_ms;
+  stalenessMs(): number {
+    return this.staleMs;
   }
 
-  leaderAge_ms(): number {
-    return this.leader_ms;
+  leaderAgeMs(): number {
+    return this.leaderMs;
   }
 
   propose(data: Buffer, waiter: ProposalWaiter): void {
@@ -104,17 +104,17 @@ class World {
   voters: readonly string[] = [];
   hosted = true;
   /** So old may be what arrives. */
-  unread_ms = 0;
+  unreadMs = 0;
   readonly silent = new Set<string>();
   away = '';
 
   constructor(options: { readonly maxOperations?: number; readonly map?: ShardMap | null } = {}) {
     const host = {
       get: (group: number) => (this.hosted && group === SHARD ? this.replica : undefined),
-      unread_ms: () => this.unread_ms,
+      unreadMs: () => this.unreadMs,
     } as unknown as ReplicaHost;
     const rpc = {
-      call: (to: string, method: Method, _body: Uint8Array, _timeout_ms: number, done: Call['done']) => {
+      call: (to: string, method: Method, _body: Uint8Array, _timeoutMs: number, done: Call['done']) => {
         this.calls.push({ to, method, done });
       },
     } as unknown as Rpc;
@@ -136,7 +136,7 @@ class World {
       clusterClock: this.clusterClock,
       load: this.load,
       stampOf: () => stamps,
-      attempt_ms: 1_000,
+      attemptMs: 1_000,
       maxOperations: options.maxOperations ?? 100,
       inflightBytes: 1_000,
       away: () => this.away,
@@ -148,13 +148,13 @@ class World {
   /** All outcomes that the request gets: one, in the end. */
   execute(request: KvRequest, context: Partial<RequestContext> = {}): KvOutcome[] {
     const outcomes: KvOutcome[] = [];
-    const full = { timeout_ms: 8_000, noForward: false, requestId: 'test', ...context };
+    const full = { timeoutMs: 8_000, noForward: false, requestId: 'test', ...context };
     this.router.execute(request, full, (outcome) => outcomes.push(outcome));
     return outcomes;
   }
 
-  run(duration_ms: number): Promise<void> {
-    return this.scheduler.runFor(duration_ms);
+  run(durationMs: number): Promise<void> {
+    return this.scheduler.runFor(durationMs);
   }
 
   reply(call: Call, result: KvResult): void {
@@ -261,7 +261,7 @@ describe('a write at its leader', () => {
     world.hosted = false;
     world.leaders.hint(SHARD, 'n2');
     world.execute(idempotent);
-    world.execute(plain, { timeout_ms: 1_110 });
+    world.execute(plain, { timeoutMs: 1_110 });
     await world.run(1_100);
     world.refuse(world.calls[1]!, 'overloaded', 'n2');
     await world.run(20);
@@ -324,7 +324,7 @@ describe('what a request is told at its deadline', () => {
   it('a write that was sent: perhaps applied', async () => {
     const world = new World();
     world.replica.lead();
-    const outcomes = world.execute(plain, { timeout_ms: 500 });
+    const outcomes = world.execute(plain, { timeoutMs: 500 });
     await world.run(530);
     expect(errorOf(outcomes[0]!)).toMatchObject({ code: 'outcome_unknown', shard: 's1', slot: SLOT, epoch: 3 });
     world.replica.proposed[0]!.waiter.applied(STORED, 1 as never);
@@ -334,7 +334,7 @@ describe('what a request is told at its deadline', () => {
   it('a write that was refused each time: not applied, there is no leader, and who is missing', async () => {
     const world = new World();
     world.away = 'n2 is down, n3 is suspect';
-    const outcomes = world.execute(plain, { timeout_ms: 500 });
+    const outcomes = world.execute(plain, { timeoutMs: 500 });
     for (let i = 0; i < 60; i++) {
       for (const call of world.calls.splice(0)) world.refuse(call, 'not_leader');
       await world.run(10);
@@ -347,7 +347,7 @@ describe('what a request is told at its deadline', () => {
   it('a write of which one attempt was refused and one was not: perhaps applied', async () => {
     const world = new World();
     world.replica.lead();
-    const outcomes = world.execute(idempotent, { timeout_ms: 2_500 });
+    const outcomes = world.execute(idempotent, { timeoutMs: 2_500 });
     world.replica.proposed[0]!.waiter.unknown();
     await world.run(50);
     world.replica.proposed[1]!.waiter.refused('not_leader');
@@ -360,7 +360,7 @@ describe('what a request is told at its deadline', () => {
   it('a read that was sent: 503, never 504', async () => {
     const world = new World();
     world.replica.lead();
-    const outcomes = world.execute(get('k'), { timeout_ms: 500 });
+    const outcomes = world.execute(get('k'), { timeoutMs: 500 });
     await world.run(530);
     expect(errorOf(outcomes[0]!)).toMatchObject({ code: 'unavailable', shard: 's1' });
   });
@@ -369,7 +369,7 @@ describe('what a request is told at its deadline', () => {
     const world = new World();
     world.replica.lead();
     world.replica.refusal = FROZEN;
-    const outcomes = world.execute(plain, { timeout_ms: 500 });
+    const outcomes = world.execute(plain, { timeoutMs: 500 });
     await world.run(530);
     const error = errorOf(outcomes[0]!);
     expect(error).toMatchObject({ code: 'slot_moving', phase: 'frozen', shard: 's1', slot: SLOT });
@@ -378,7 +378,7 @@ describe('what a request is told at its deadline', () => {
 
   it('without a map: that this node has none', async () => {
     const world = new World({ map: null });
-    const outcomes = world.execute(get('k'), { timeout_ms: 500 });
+    const outcomes = world.execute(get('k'), { timeoutMs: 500 });
     await world.run(530);
     expect(errorOf(outcomes[0]!)).toMatchObject({
       code: 'unavailable',
@@ -389,7 +389,7 @@ describe('what a request is told at its deadline', () => {
   it('a shard with too much uncommitted: overloaded', async () => {
     const world = new World();
     world.replica.lead();
-    const outcomes = world.execute(plain, { timeout_ms: 100 });
+    const outcomes = world.execute(plain, { timeoutMs: 100 });
     for (let i = 0; i < 10; i++) {
       for (const { waiter } of world.replica.proposed.splice(0)) waiter.refused('overloaded');
       await world.run(15);
@@ -401,8 +401,8 @@ describe('what a request is told at its deadline', () => {
     const world = new World();
     world.voters = ['n1', 'n2', 'n3'];
     world.replica.lead();
-    const brief = put('k', 'v', { ttl_ms: 500 });
-    const [late, outcomes] = [world.execute(brief, { timeout_ms: 100 }), world.execute(brief)];
+    const brief = put('k', 'v', { ttlMs: 500 });
+    const [late, outcomes] = [world.execute(brief, { timeoutMs: 100 }), world.execute(brief)];
     await world.run(200);
     expect(errorOf(late[0]!)).toMatchObject({
       code: 'unavailable',
@@ -411,7 +411,7 @@ describe('what a request is told at its deadline', () => {
     expect(world.replica.proposed).toEqual([]);
     world.execute(plain);
     expect(world.replica.proposed).toHaveLength(1);
-    world.clusterClock.heard('n3', world.clock.wall_ms(), 0);
+    world.clusterClock.heard('n3', world.clock.wallMs(), 0);
     await world.run(100);
     world.replica.proposed[1]!.waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
@@ -422,26 +422,26 @@ describe('what a request is told at its deadline', () => {
     world.voters = ['n1', 'n2', 'n3'];
     world.replica.lead();
     // Since then the shard has had no leader.
-    world.replica.machine.clock_ms = world.clock.wall_ms() - 900_000;
+    world.replica.machine.clock_ms = world.clock.wallMs() - 900_000;
     const outcomes = world.execute(idempotent);
     await world.run(200);
     expect(world.replica.proposed).toEqual([]);
     world.execute(plain);
     expect(world.replica.proposed).toHaveLength(1);
-    world.clusterClock.heard('n3', world.clock.wall_ms(), 0);
+    world.clusterClock.heard('n3', world.clock.wallMs(), 0);
     await world.run(100);
     const { data, waiter } = world.replica.proposed[1]!;
-    expect((decodeCommand(data) as { stamp_ms: number }).stamp_ms).toBeGreaterThan(world.clock.wall_ms() - 1_000);
+    expect((decodeCommand(data) as { stamp_ms: number }).stamp_ms).toBeGreaterThan(world.clock.wallMs() - 1_000);
     waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
   });
 
   it('a stale read where every replica is too old: why', async () => {
     const world = new World();
-    world.replica.stale_ms = 20_000;
+    world.replica.staleMs = 20_000;
     const outcomes = world.execute(
       { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStaleness_ms: null },
-      { timeout_ms: 300 },
+      { timeoutMs: 300 },
     );
     for (let i = 0; i < 12; i++) {
       for (const call of world.calls.splice(0)) world.refuse(call, 'too_old');
@@ -479,7 +479,7 @@ describe('a forwarded write', () => {
   it('goes to the leader that others name where the own replica has not heard of its for long: it may be no member any more', () => {
     const world = new World();
     world.replica.follow('n2');
-    world.replica.leader_ms = 60_000;
+    world.replica.leaderMs = 60_000;
     world.leaders.hint(SHARD, 'n3');
     world.execute(plain);
     expect(world.calls.map(({ to }) => to)).toEqual(['n3']);
@@ -532,18 +532,18 @@ describe('a forwarded write', () => {
 
   it('for a slot that stays frozen asks its leader less and less often, and hears of a thaw there within 100 ms (F63)', async () => {
     const { world } = forwarded();
-    const asked_ms: number[] = [];
-    for (let passed_ms = 0; passed_ms < 5_000; passed_ms++) {
+    const askedMs: number[] = [];
+    for (let passedMs = 0; passedMs < 5_000; passedMs++) {
       for (const call of world.calls.splice(0)) {
-        asked_ms.push(passed_ms);
+        askedMs.push(passedMs);
         world.reply(call, FROZEN);
       }
       await world.run(1);
     }
-    const gaps = asked_ms.slice(1).map((at_ms, i) => at_ms - asked_ms[i]!);
+    const gaps = askedMs.slice(1).map((atMs, i) => atMs - askedMs[i]!);
     expect(Math.max(...gaps.slice(0, 9))).toBeLessThanOrEqual(40);
     expect(Math.max(...gaps)).toBeLessThanOrEqual(101);
-    expect(asked_ms.filter((at_ms) => at_ms >= 1_000).length).toBeLessThanOrEqual(50);
+    expect(askedMs.filter((atMs) => atMs >= 1_000).length).toBeLessThanOrEqual(50);
   });
 
   it('that the former owner turns away goes on at once if the newer map has come meanwhile (F59)', () => {
@@ -624,7 +624,7 @@ describe('a read', () => {
   it('that may be stale is asked of a quorum where the leader is here and was not confirmed lately enough', async () => {
     const world = new World();
     world.replica.lead();
-    world.replica.stale_ms = 60;
+    world.replica.staleMs = 60;
     world.replica.found = found('v');
     const stale = { kind: 'get', key: Buffer.from('k'), consistency: 'stale' } as const;
     const within = world.execute({ ...stale, maxStaleness_ms: 60 });
@@ -689,11 +689,11 @@ describe('a request that is not to be forwarded', () => {
     world.replica.follow('n2');
     const stale: KvRequest = { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStaleness_ms: 500 };
     expect(world.execute(stale, { noForward: true })).toEqual([{ kind: 'missing', shard: 's1' }]);
-    world.replica.stale_ms = 600;
+    world.replica.staleMs = 600;
     const outcomes = world.execute(stale, { noForward: true });
     await world.run(200);
     expect(outcomes).toEqual([]);
-    world.replica.stale_ms = 400;
+    world.replica.staleMs = 400;
     await world.run(200);
     expect(outcomes).toEqual([{ kind: 'missing', shard: 's1' }]);
     expect(world.calls).toEqual([]);
@@ -795,7 +795,7 @@ describe('limits', () => {
     const world = new World();
     world.hosted = false;
     for (let i = 0; i < 40; i++) world.execute(plain);
-    for (let answered = 0; world.scheduler.now_ms < 1_000; ) {
+    for (let answered = 0; world.scheduler.nowMs < 1_000; ) {
       await world.run(5);
       for (; answered < world.calls.length; answered++) world.refuse(world.calls[answered]!, 'not_leader');
     }
@@ -822,7 +822,7 @@ describe('limits', () => {
     const world = new World();
     world.hosted = hosted;
     for (let i = 0; i < 40; i++) world.execute(plain);
-    for (let answered = 0; world.scheduler.now_ms < 1_000; ) {
+    for (let answered = 0; world.scheduler.nowMs < 1_000; ) {
       await world.run(5);
       for (const end = world.calls.length; answered < end; answered++) {
         const call = world.calls[answered]!;
@@ -847,9 +847,9 @@ describe('limits', () => {
         else call.done({ kind: 'unsent' });
       }
     };
-    while (world.scheduler.now_ms < 1_000) await answer(false);
+    while (world.scheduler.nowMs < 1_000) await answer(false);
     expect(world.calls.length).toBeLessThan(150);
-    while (world.scheduler.now_ms < 1_200) await answer(true);
+    while (world.scheduler.nowMs < 1_200) await answer(true);
     expect(world.router.active).toBe(0);
   });
 
@@ -857,12 +857,12 @@ describe('limits', () => {
     const world = new World({ maxOperations: 10_000, map: mapOf(3, SHARD, ['n2', 'n3', 'n4']) });
     world.hosted = false;
     let answered = 0;
-    while (new Set(world.calls.map(({ to }) => to)).size < 3 && world.scheduler.now_ms < 3_000) {
+    while (new Set(world.calls.map(({ to }) => to)).size < 3 && world.scheduler.nowMs < 3_000) {
       world.execute(plain);
       await world.run(0.3);
       for (const end = world.calls.length; answered < end; answered++) world.calls[answered]!.done({ kind: 'unsent' });
     }
-    expect(world.scheduler.now_ms).toBeLessThan(100);
+    expect(world.scheduler.nowMs).toBeLessThan(100);
   });
 
   it('while a replica here waits for a leader, the others are asked now and then, not all the time', async () => {
@@ -931,7 +931,7 @@ describe('the load of this node', () => {
 it('a write that waited here while the process stood still is not sent, even if a leader is heard of before its deadline is looked at (F50)', async () => {
   const world = new World();
   const outcomes = world.execute(idempotent);
-  world.unread_ms = 900_000;
+  world.unreadMs = 900_000;
   world.replica.lead();
   world.router.wake();
   await world.run(0);

@@ -48,8 +48,8 @@ function world(seed = 1) {
   const wire = new Wire();
   const rpc = new Rpc(wire, clock, new SimRandom(seed));
   const results: CallResult[] = [];
-  const ask = (to = 'b', timeout_ms = 1_000): void => {
-    rpc.call(to, Method.Get, Buffer.from('question'), timeout_ms, (result) => results.push(result));
+  const ask = (to = 'b', timeoutMs = 1_000): void => {
+    rpc.call(to, Method.Get, Buffer.from('question'), timeoutMs, (result) => results.push(result));
   };
   return { scheduler, wire, rpc, results, ask };
 }

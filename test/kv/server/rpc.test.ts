@@ -61,8 +61,8 @@ class End implements Transport {
 }
 
 const clock: Clock = {
-  monotonic_ms: () => 0,
-  wall_ms: () => 0,
+  monotonicMs: () => 0,
+  wallMs: () => 0,
   after: () => ({ cancel: () => undefined }),
   soon: (task) => task(),
 };
@@ -154,12 +154,12 @@ it('what waited for a call that has been answered does not live on until a major
   answerer.event('a', UP);
   const waiting: Reply[] = [];
   b.handle(Method.Hello, (_from, _body, reply) => waiting.push(reply));
-  const promoted_bytes = promotedBy(() => {
+  const promotedBytes = promotedBy(() => {
     for (let i = 0; i < CALLS; i++) {
       const request = Buffer.alloc(REQUEST_BYTES).toString('latin1');
       a.call('b', Method.Hello, Buffer.of(), 1_000, () => request);
       if (waiting.length === 8) for (const reply of waiting.splice(0)) reply(Buffer.of());
     }
   });
-  expect(promoted_bytes / (CALLS * REQUEST_BYTES)).toBeLessThan(0.1);
+  expect(promotedBytes / (CALLS * REQUEST_BYTES)).toBeLessThan(0.1);
 });

@@ -19,7 +19,7 @@ async function withLeftovers(): Promise<Machine> {
   await importPages(shard, 7, SLOTS, await exportAll(owner, SLOTS));
   await shard.run({ kind: 'abort_import', move: 7, slots: SLOTS });
   // From now on it is known that nothing expires, and only the purge waits for the engine.
-  expect(await shard.machine.dueKeys(shard.now_ms, 1)).toBeNull();
+  expect(await shard.machine.dueKeys(shard.nowMs, 1)).toBeNull();
   return shard;
 }
 
@@ -50,9 +50,9 @@ async function kept(
   const keeper = new ShardKeeper({
     clock: new SimClock(scheduler),
     host: { groups: () => [1], get: () => replica as unknown as Replica } as unknown as ReplicaHost,
-    stampOf: () => ({ next: () => shard.now_ms }) as unknown as StampClock,
+    stampOf: () => ({ next: () => shard.nowMs }) as unknown as StampClock,
     firstSlots: async () => [],
-    work: { requests: () => 0, busy_ms: () => 0 },
+    work: { requests: () => 0, busyMs: () => 0 },
     undisturbed,
     leaving: () => Promise.resolve(),
     failed: (error) => errors.push(error),
@@ -103,8 +103,8 @@ describe('the chores of a shard', () => {
       await shard.endRound();
       if (left.length === 10) return;
       left.push(shard.machine.totals().keys);
-      for (let i = 0; i < 500; i++) shard.apply(put(`${left.length}/${i}`, 'v', { ttl_ms: 1 }));
-      shard.now_ms++;
+      for (let i = 0; i < 500; i++) shard.apply(put(`${left.length}/${i}`, 'v', { ttlMs: 1 }));
+      shard.nowMs++;
       await shard.endRound();
     });
     expect(left.length).toBe(10);

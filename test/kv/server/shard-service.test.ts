@@ -40,7 +40,7 @@ describe('a page and Install in one breath', () => {
       slotsChanged: () => changes++,
       arrived: () => undefined,
       epoch: () => 3,
-      work: { requests: () => 0, busy_ms: () => 0 },
+      work: { requests: () => 0, busyMs: () => 0 },
       room: { takesData: () => true },
       reclaiming: () => undefined,
       failed: (error) => {
@@ -83,17 +83,17 @@ describe('a page and Install in one breath', () => {
 
 describe('a copy whose destination does not answer', () => {
   /** `needs_ms`: for a page; whoever asks for less time does not hear of it. */
-  function world(needs_ms = Number.POSITIVE_INFINITY) {
+  function world(needsMs = Number.POSITIVE_INFINITY) {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
     const rpc = {
       self: 'n1',
       handle: () => undefined,
-      ask: (_to: string, _method: number, _body: Uint8Array, timeout_ms: number): Promise<CallResult> =>
+      ask: (_to: string, _method: number, _body: Uint8Array, timeoutMs: number): Promise<CallResult> =>
         new Promise((resolve) => {
-          const late = timeout_ms < needs_ms;
+          const late = timeoutMs < needsMs;
           const done: CallResult = { kind: 'reply', body: pack({ ok: true, value: { kind: 'ok' } }) };
-          clock.after(late ? timeout_ms : needs_ms, () => resolve(late ? { kind: 'lost' } : done));
+          clock.after(late ? timeoutMs : needsMs, () => resolve(late ? { kind: 'lost' } : done));
         }),
     } as unknown as Rpc;
     const caller = new ShardCaller({
@@ -132,7 +132,7 @@ describe('a copy whose destination does not answer', () => {
       slotsChanged: () => undefined,
       arrived: () => undefined,
       epoch: () => 3,
-      work: { requests: () => 0, busy_ms: () => 0 },
+      work: { requests: () => 0, busyMs: () => 0 },
       room: { takesData: () => true },
       reclaiming: () => undefined,
       failed: (error) => {
@@ -151,7 +151,7 @@ describe('a copy whose destination does not answer', () => {
         notesMax: null,
         timeout_ms: 600_000,
       })
-      .then((answer) => answers.push([answer, scheduler.now_ms]));
+      .then((answer) => answers.push([answer, scheduler.nowMs]));
     return { scheduler, replica, answers };
   }
 
@@ -227,7 +227,7 @@ describe('a cut-over', () => {
       slotsChanged: () => undefined,
       arrived: (news) => arrived.push(news),
       epoch: () => 3,
-      work: { requests: () => 0, busy_ms: () => 0 },
+      work: { requests: () => 0, busyMs: () => 0 },
       room: { takesData: () => true },
       reclaiming: () => undefined,
       failed: (error) => {
@@ -237,13 +237,13 @@ describe('a cut-over', () => {
     const ask = () => service.cutOver({ from: 1, to: 2, move: 7, round: 1, slots, since, max_pause_ms: 50 });
     /** The answer, and how long it took. */
     const answered = async () => {
-      const [asked_ms, asked] = [scheduler.now_ms, ask()];
-      let took_ms = 0;
+      const [askedMs, asked] = [scheduler.nowMs, ask()];
+      let tookMs = 0;
       void asked.then(() => {
-        took_ms = scheduler.now_ms - asked_ms;
+        tookMs = scheduler.nowMs - askedMs;
       });
       await scheduler.runFor(1_000);
-      return [await asked, took_ms] as const;
+      return [await asked, tookMs] as const;
     };
     return { scheduler, replica, arrived, answered, ask, freezes: () => freezes };
   }

@@ -4,13 +4,13 @@ import { put, SimCluster } from './sim-cluster.js';
 
 const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: false } as const;
 const list = { ...range, consistency: 'linearizable', maxStaleness_ms: null } as const;
-const context = { timeout_ms: 8_000, noForward: false, requestId: 'test' };
+const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
 
 describe('a node without a replica, whose leader has just fallen silent', () => {
   let cluster: SimCluster;
   let outside: string;
 
-  const untilSilent = (): Promise<void> => cluster.scheduler.runUntil(cluster.scheduler.now_ms + 4_000);
+  const untilSilent = (): Promise<void> => cluster.scheduler.runUntil(cluster.scheduler.nowMs + 4_000);
 
   beforeEach(async () => {
     cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
@@ -30,9 +30,9 @@ describe('a node without a replica, whose leader has just fallen silent', () => 
 
   it('sends it no more writes once it has been silent for seconds', async () => {
     await untilSilent();
-    const sent_ms = cluster.scheduler.now_ms;
+    const sentMs = cluster.scheduler.nowMs;
     expect(await cluster.execute(outside, put('k', '2'))).toMatchObject({ kind: 'stored', version: 2 });
-    expect(cluster.scheduler.now_ms - sent_ms).toBeLessThan(1_000);
+    expect(cluster.scheduler.nowMs - sentMs).toBeLessThan(1_000);
   });
 
   it.each([0, 1, 2])(

@@ -17,8 +17,8 @@ import { SimHttp } from '../../sim/sim-http.js';
 
 const MIB = 1024 * 1024;
 export const RAFT: RaftSettings = {
-  heartbeat_ms: 100,
-  election_timeout_ms: 1_000,
+  heartbeatMs: 100,
+  electionTimeoutMs: 1_000,
   snapshotLogBytes: 16 * MIB,
   catchUpLogBytes: 16 * MIB,
   maxInflightMessages: 64,
@@ -43,7 +43,7 @@ export interface Machine {
   /** Where it finds the cluster that it is to join; null: it is a founder. */
   readonly joins: readonly string[] | null;
   /** What its wall clock is wrong by. */
-  wallOffset_ms: number;
+  wallOffsetMs: number;
   clock: SimClock | null;
   transport: SimTransport | null;
   log: SimLog | null;
@@ -102,7 +102,7 @@ export class SimCluster {
       incarnation: `i-${id}`,
       clusterId: null,
       knownPeers: new Map(),
-      wallOffset_ms: 0,
+      wallOffsetMs: 0,
       clock: null,
       transport: null,
       log: null,
@@ -152,7 +152,7 @@ export class SimCluster {
   async start(id: string): Promise<ClusterNode> {
     const machine = this.machine(id);
     const clock = new SimClock(this.scheduler);
-    clock.jumpWall(machine.wallOffset_ms);
+    clock.jumpWall(machine.wallOffsetMs);
     this.network.restart(id);
     const { address, incarnation, labels } = machine;
     const clusterId = (): string | null => machine.clusterId;
@@ -181,7 +181,7 @@ export class SimCluster {
         log,
         transport,
         engines: machine.engines,
-        busy_ms: () => 0,
+        busyMs: () => 0,
         nearlyFull: () => machine.disk.nearlyFull,
       },
       {
@@ -243,19 +243,19 @@ export class SimCluster {
   }
 
   /** Lets time pass until the promise has settled. */
-  async settle<T>(promise: Promise<T>, limit_ms = WAIT_MS): Promise<T> {
+  async settle<T>(promise: Promise<T>, limitMs = WAIT_MS): Promise<T> {
     let done = false;
     const end = (): void => {
       done = true;
     };
     promise.then(end, end);
-    await this.until(() => done, 'the promise to settle', limit_ms);
+    await this.until(() => done, 'the promise to settle', limitMs);
     return promise;
   }
 
   /** Lets time pass until the condition holds. Returns how long that took. */
-  async until(condition: () => boolean, what: string, limit_ms = WAIT_MS): Promise<number> {
-    const from_ms = this.scheduler.now_ms;
+  async until(condition: () => boolean, what: string, limitMs = WAIT_MS): Promise<number> {
+    const fromMs = this.scheduler.nowMs;
     let held = condition();
     const beat = (): void => {
       held = condition();
@@ -263,10 +263,10 @@ export class SimCluster {
     };
     if (!held) {
       this.scheduler.after(1, beat);
-      await this.scheduler.runWhile(() => !held, from_ms + limit_ms);
+      await this.scheduler.runWhile(() => !held, fromMs + limitMs);
     }
-    if (!held) throw new Error(`waited ${limit_ms} ms in vain for ${what}; ${this.describe()}`);
-    return this.scheduler.now_ms - from_ms;
+    if (!held) throw new Error(`waited ${limitMs} ms in vain for ${what}; ${this.describe()}`);
+    return this.scheduler.nowMs - fromMs;
   }
 
   describe(): string {
@@ -305,7 +305,7 @@ export class SimCluster {
 
   send(id: string, request: KvRequest, context: Partial<RequestContext> = {}): Promise<KvOutcome> {
     const node = this.node(id);
-    const full = { timeout_ms: 8_000, noForward: false, requestId: 'test', ...context };
+    const full = { timeoutMs: 8_000, noForward: false, requestId: 'test', ...context };
     return new Promise((resolve) => this.machine(id).clock!.run(() => node.kv.execute(request, full, resolve)));
   }
 
@@ -313,7 +313,7 @@ export class SimCluster {
     return this.settle(this.send(id, request, context));
   }
 
-  put(id: string, key: string, value: string, more: { ttl_ms?: number; token?: string } = {}): Promise<KvOutcome> {
+  put(id: string, key: string, value: string, more: { ttlMs?: number; token?: string } = {}): Promise<KvOutcome> {
     return this.execute(id, put(key, value, more));
   }
 
@@ -336,14 +336,14 @@ export class SimCluster {
 
 const addressOf = (id: string): string => `${id}:7101`;
 
-export function put(key: string, value: string, more: { ttl_ms?: number; token?: string } = {}): KvRequest {
+export function put(key: string, value: string, more: { ttlMs?: number; token?: string } = {}): KvRequest {
   const fingerprint = new Uint8Array(16).fill(value.length);
   return {
     kind: 'put',
     key: Buffer.from(key),
     value: Buffer.from(value),
     contentType: 'text/plain',
-    ttl_ms: more.ttl_ms ?? 0,
+    ttlMs: more.ttlMs ?? 0,
     condition: { kind: 'none' },
     idempotency: more.token === undefined ? null : { key: more.token, fingerprint },
   };
@@ -368,12 +368,12 @@ export function granted<T>(answer: Answer<T>): T {
 }
 
 /** Before the machine starts: its engines take so long for each operation, by a clock that comes with the process. */
-export function slowDown(machine: Machine, delay_ms: (operation: string, now_ms: number) => number): void {
+export function slowDown(machine: Machine, delayMs: (operation: string, nowMs: number) => number): void {
   const clock: Clock = {
-    monotonic_ms: () => machine.clock!.monotonic_ms(),
-    wall_ms: () => machine.clock!.wall_ms(),
-    after: (wait_ms, run) => machine.clock!.after(wait_ms, run),
+    monotonicMs: () => machine.clock!.monotonicMs(),
+    wallMs: () => machine.clock!.wallMs(),
+    after: (waitMs, run) => machine.clock!.after(waitMs, run),
     soon: (run) => machine.clock!.soon(run),
   };
-  machine.engines = new SimEngines({ clock, delay_ms: (operation) => delay_ms(operation, clock.monotonic_ms()) });
+  machine.engines = new SimEngines({ clock, delayMs: (operation) => delayMs(operation, clock.monotonicMs()) });
 }

@@ -20,10 +20,10 @@ it.each([40, 100])(
     slowLine(transport!, clock!, LINE_BYTES_S, [asked]);
     for (let i = 0; i < count; i++) void cluster.send(asked, get('large'));
     await cluster.scheduler.runFor(50);
-    const from_ms = cluster.scheduler.now_ms;
+    const fromMs = cluster.scheduler.nowMs;
     const writes = Array.from({ length: 10 }, (_, i) => cluster.send(asked, put(`small-${i}`, 'v')));
     const outcomes = await cluster.settle(Promise.all(writes), 10_000);
     expect(outcomes.map(({ kind }) => kind)).toEqual(writes.map(() => 'stored'));
-    expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(500);
+    expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(500);
   },
 );

@@ -4,8 +4,8 @@ import { index } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { granted, put, SimCluster } from './sim-cluster.js';
 
-function slowDown(cluster: SimCluster, sync_ms: number): void {
-  for (const { log } of cluster.machines.values()) log!.setSyncLatency(sync_ms, sync_ms);
+function slowDown(cluster: SimCluster, syncMs: number): void {
+  for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs, syncMs);
 }
 
 it('F37: a leader whose disk is as slow as all others stays, and what it took is answered', async () => {
@@ -15,7 +15,7 @@ it('F37: a leader whose disk is as slow as all others stays, and what it took is
   slowDown(cluster, 3_500);
   const value = 'x'.repeat(100_000);
   const other = ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
-  const writes = Array.from({ length: 20 }, (_, i) => cluster.send(other, put(`k${i}`, value), { timeout_ms: 40_000 }));
+  const writes = Array.from({ length: 20 }, (_, i) => cluster.send(other, put(`k${i}`, value), { timeoutMs: 40_000 }));
   const outcomes = await cluster.settle(Promise.all(writes));
   expect(outcomes.filter(({ kind }) => kind !== 'stored')).toEqual([]);
   expect([cluster.leaderOf(1), cluster.replica(leader, 1).term]).toEqual([leader, term]);
@@ -33,7 +33,7 @@ describe('a write that was passed on', () => {
     slowDown(cluster, 3_500);
     const value = 'x'.repeat(100_000);
     const writes = Array.from({ length: 20 }, (_, i) =>
-      cluster.send(by, put(`k${i}`, value, { token: `t${i}` }), { timeout_ms: 20_000 }),
+      cluster.send(by, put(`k${i}`, value, { token: `t${i}` }), { timeoutMs: 20_000 }),
     );
     const outcomes = await cluster.settle(Promise.all(writes));
     expect(outcomes.map(({ kind }) => kind)).toEqual(writes.map(() => 'stored'));
@@ -45,14 +45,14 @@ describe('a write that was passed on', () => {
   });
 });
 
-it.each([1_300, 2_500])('F62: slots that are frozen are served again, though a sync takes %i ms', async (sync_ms) => {
+it.each([1_300, 2_500])('F62: slots that are frozen are served again, though a sync takes %i ms', async (syncMs) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   granted(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's2', dry_run: false }, 5_000)));
   const frozen = (): boolean => cluster.shard(1).countIn(SlotState.Frozen) > 0;
   await cluster.scheduler.runWhile(() => !frozen());
-  slowDown(cluster, sync_ms);
-  const took_ms = await cluster.until(() => !frozen(), 'an end of the pause', 120_000);
-  expect(took_ms).toBeLessThan(12 * sync_ms);
+  slowDown(cluster, syncMs);
+  const tookMs = await cluster.until(() => !frozen(), 'an end of the pause', 120_000);
+  expect(tookMs).toBeLessThan(12 * syncMs);
   await cluster.planOver();
   expect(cluster.controller().latestPlan()?.status).toBe('done');
 });

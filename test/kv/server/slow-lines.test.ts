@@ -12,12 +12,12 @@ it('F44: followers acknowledge in time, though their nodes pass on more than the
   for (const { id, transport, clock } of cluster.machines.values()) {
     if (id === leader) continue;
     slowLine(transport!, clock!, 1_250_000, [leader]);
-    for (let i = 0; i < 100; i++) void cluster.send(id, put(`${id}-${i}`, 'x'.repeat(100_000)), { timeout_ms: 30_000 });
+    for (let i = 0; i < 100; i++) void cluster.send(id, put(`${id}-${i}`, 'x'.repeat(100_000)), { timeoutMs: 30_000 });
   }
   await cluster.scheduler.runFor(5_000);
-  const from_ms = cluster.scheduler.now_ms;
+  const fromMs = cluster.scheduler.nowMs;
   expect(await cluster.put(leader, 'small', 'v')).toMatchObject({ kind: 'stored' });
-  expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(500);
+  expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(500);
 });
 
 it('F44: a leader knows what time it is also while others pass on big writes to it for half a minute', async () => {
@@ -28,7 +28,7 @@ it('F44: a leader knows what time it is also while others pass on big writes to 
   const outcomes = new Set<string>();
   const write = async (by: string, key: string): Promise<void> => {
     while (!over) {
-      outcomes.add((await cluster.send(by, put(key, 'x'.repeat(100_000)), { timeout_ms: 30_000 })).kind);
+      outcomes.add((await cluster.send(by, put(key, 'x'.repeat(100_000)), { timeoutMs: 30_000 })).kind);
     }
   };
   for (const id of others) {
@@ -42,7 +42,7 @@ it('F44: a leader knows what time it is also while others pass on big writes to 
   expect(lasts, JSON.stringify([lasts, leader, cluster.leaderOf(1), cluster.describe()])).toMatchObject({
     kind: 'stored',
   });
-  const brief = await cluster.put(leader, 'brief', 'v', { ttl_ms: 60_000 });
+  const brief = await cluster.put(leader, 'brief', 'v', { ttlMs: 60_000 });
   expect(brief, JSON.stringify(brief)).toMatchObject({ kind: 'stored' });
   over = true;
 });
@@ -60,14 +60,14 @@ it('F44: a line that carries 1 MB in 2 s serves a read of that size every 2.5 s'
   const reads: Promise<KvOutcome>[] = [];
   const took: number[] = [];
   for (let i = 0; i < 16; i++) {
-    const from_ms = cluster.scheduler.now_ms;
-    const read = cluster.send(asked, get('k'), { timeout_ms: 10_000 });
-    read.then(() => took.push(Math.round(cluster.scheduler.now_ms - from_ms)));
+    const fromMs = cluster.scheduler.nowMs;
+    const read = cluster.send(asked, get('k'), { timeoutMs: 10_000 });
+    read.then(() => took.push(Math.round(cluster.scheduler.nowMs - fromMs)));
     reads.push(read);
     await cluster.scheduler.runFor(2_500);
   }
   const outcomes = await cluster.settle(Promise.all(reads));
-  const sent = lines.reduce((sum, { sent_bytes }) => sum + sent_bytes[1]!, 0) / VALUE_BYTES;
+  const sent = lines.reduce((sum, { sentBytes }) => sum + sentBytes[1]!, 0) / VALUE_BYTES;
   expect(
     outcomes.map(({ kind }) => kind),
     `${sent} values sent; ${took} ms`,
@@ -90,10 +90,10 @@ it('F15: a node that stops gives its shard to a member that has the whole log', 
   handedOver.then(() => {
     over = true;
   });
-  const from_ms = cluster.scheduler.now_ms;
+  const fromMs = cluster.scheduler.nowMs;
   const write = cluster.send(heir, put('during', 'v'));
   await cluster.until(() => ![leader, null].includes(cluster.leaderOf(1)) || over, 'a new leader');
   expect([cluster.leaderOf(1), over]).toEqual([heir, false]);
   expect(await cluster.settle(write)).toMatchObject({ kind: 'stored' });
-  expect(cluster.scheduler.now_ms - from_ms).toBeLessThan(300);
+  expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(300);
 });

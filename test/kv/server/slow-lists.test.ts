@@ -4,17 +4,17 @@ import { put, SimCluster, slowDown } from './sim-cluster.js';
 
 it('a list is given the time that its caller has, not two seconds again and again', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });
-  let read_ms = 0.1;
+  let readMs = 0.1;
   for (const machine of cluster.machines.values()) {
-    slowDown(machine, (operation) => (operation === 'read' ? read_ms : 0.1));
+    slowDown(machine, (operation) => (operation === 'read' ? readMs : 0.1));
     await cluster.start(machine.id);
   }
   await cluster.untilHealthy();
   await cluster.execute('n1', put('k', 'v'));
-  read_ms = 3_000;
+  readMs = 3_000;
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: false } as const;
   const request = { ...range, consistency: 'linearizable', maxStaleness_ms: null } as const;
-  const context = { timeout_ms: 60_000, noForward: false, requestId: 'test' };
+  const context = { timeoutMs: 60_000, noForward: false, requestId: 'test' };
   const listed = await cluster.settle(cluster.node('n1').kv.list(request, context), 100_000);
   expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('v') }] });
 });

@@ -8,8 +8,8 @@ function watched() {
   const twins = new Twins(new SimClock(scheduler), (level, text) => told.push(`${level} ${text}`));
   /** Processes by when they began, in the order in which they are heard, one a second. */
   const hear = async (...began: number[]): Promise<boolean> => {
-    for (const began_ms of began) {
-      twins.heard('n3', began_ms);
+    for (const beganMs of began) {
+      twins.heard('n3', beganMs);
       await scheduler.runFor(1_000);
     }
     return twins.includes('n3');
@@ -28,7 +28,7 @@ it('two processes that go on talking as one node are told of once, until one of 
   expect(await hear(1, 2, 1, 2, 1, 2, 1, 2, 2, 1)).toBe(true);
   expect(told).toEqual([expect.stringContaining('error two processes run as n3')]);
   expect(twins.includes('n2')).toBe(false);
-  expect([1, 2, 1, 2].map((began_ms) => twins.heard('n3', began_ms))).toEqual([true, false, true, false]);
+  expect([1, 2, 1, 2].map((beganMs) => twins.heard('n3', beganMs))).toEqual([true, false, true, false]);
   await hear(1, 1, 1);
   await scheduler.runFor(8_000);
   expect(twins.includes('n3')).toBe(false);

@@ -25,10 +25,10 @@ it('the second one waits for the first, and is clean as well', async () => {
   const first = await begin('n1', 's1');
   await cluster.scheduler.runFor(1_000);
   const second = await begin('n2', 's2');
-  const begun_ms = cluster.scheduler.now_ms;
+  const begunMs = cluster.scheduler.nowMs;
   while ((await look(first)).state === 'running') await cluster.scheduler.runFor(500);
-  const waited_ms = cluster.scheduler.now_ms - begun_ms;
-  expect([waited_ms > 30_000, waited_ms < 60_000]).toEqual([true, true]);
+  const waitedMs = cluster.scheduler.nowMs - begunMs;
+  expect([waitedMs > 30_000, waitedMs < 60_000]).toEqual([true, true]);
   while ((await look(second)).state === 'running') await cluster.scheduler.runFor(500);
   expect((await look(first)).result).toBe('clean');
   const view = await look(second);

@@ -14,7 +14,7 @@ it('is read to its end', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 1_000; i++)
-    await shard.run(put(`session:${i}:`.padEnd(100, 'x'), 'value', { ttl_ms: 86_400_000 }));
+    await shard.run(put(`session:${i}:`.padEnd(100, 'x'), 'value', { ttlMs: 86_400_000 }));
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;

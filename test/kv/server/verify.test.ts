@@ -27,12 +27,12 @@ async function begin(cluster: SimCluster, at = 'n1', request: Partial<VerifyRequ
 const look = async (cluster: SimCluster, id: string, at = 'n1'): Promise<VerifyView> =>
   granted(await cluster.settle(cluster.node(at).admin.verification(id, 5_000)));
 
-async function ended(cluster: SimCluster, id: string, at = 'n1', limit_ms = 300_000): Promise<VerifyView> {
-  const until_ms = cluster.scheduler.now_ms + limit_ms;
+async function ended(cluster: SimCluster, id: string, at = 'n1', limitMs = 300_000): Promise<VerifyView> {
+  const untilMs = cluster.scheduler.nowMs + limitMs;
   for (;;) {
     const view = await look(cluster, id, at);
     if (view.state !== 'running') return view;
-    if (cluster.scheduler.now_ms > until_ms) throw new Error(`it goes on: ${JSON.stringify(view)}`);
+    if (cluster.scheduler.nowMs > untilMs) throw new Error(`it goes on: ${JSON.stringify(view)}`);
     await cluster.scheduler.runFor(100);
   }
 }
@@ -119,15 +119,15 @@ describe('a verification of sound replicas', () => {
 
   it('reads no faster than it was told, and says how far it is', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
-    const from_ms = cluster.scheduler.now_ms;
+    const fromMs = cluster.scheduler.nowMs;
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(2_000);
-    const { state, bytes, read_bytes } = stateOf(await look(cluster, begun.id), 's1', 'n2')!;
+    const { state, bytes, read_bytes: readBytes } = stateOf(await look(cluster, begun.id), 's1', 'n2')!;
     expect([state, bytes! > 4_000_000]).toEqual(['reading', true]);
-    expect(read_bytes).toBeGreaterThan(500_000);
-    expect(read_bytes).toBeLessThan(3_000_000);
+    expect(readBytes).toBeGreaterThan(500_000);
+    expect(readBytes).toBeLessThan(3_000_000);
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
-    expect(cluster.scheduler.now_ms - from_ms).toBeGreaterThan(3_500);
+    expect(cluster.scheduler.nowMs - fromMs).toBeGreaterThan(3_500);
   });
 
   it('finds replicas that a node has replayed from its log as sound as the others', async () => {

@@ -49,12 +49,12 @@ const words = fc.uint32Array({ minLength: 4, maxLength: 4 });
 const sums = fc.record({ keys: count, bytes: count, idempotency: count, digest: words });
 const part = fc
   .record({ key, expires_ms: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: sums })
-  .map(({ key, expires_ms, tokens, digest, left }) => ({
+  .map(({ key, expires_ms: expiresMs, tokens, digest, left }) => ({
     slot: slotOfKey(key),
     digest,
     left,
-    keys: [{ key, expires_ms }],
-    idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expires_ms })),
+    keys: [{ key, expires_ms: expiresMs }],
+    idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expires_ms: expiresMs })),
   }));
 const parts = fc
   .uniqueArray(part, { minLength: 1, maxLength: 3, selector: ({ slot }) => slot })
@@ -70,7 +70,7 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
     key,
     value: bytes,
     contentType: fc.constantFrom('application/octet-stream', 'text/plain', 'application/json', 'x/ünicode', ''),
-    ttl_ms: count,
+    ttlMs: count,
     condition,
     idempotency,
   }),
@@ -106,10 +106,10 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
 describe('commands', () => {
   it('come back as they were, with the stamp that they got last', () => {
     fc.assert(
-      fc.property(command, count, count, (given, first_ms, stamp_ms) => {
-        const encoded = encodeCommand(given, first_ms);
-        stampCommand(encoded, stamp_ms);
-        expect(decodeCommand(encoded)).toEqual({ stamp_ms, command: given });
+      fc.property(command, count, count, (given, firstMs, stampMs) => {
+        const encoded = encodeCommand(given, firstMs);
+        stampCommand(encoded, stampMs);
+        expect(decodeCommand(encoded)).toEqual({ stamp_ms: stampMs, command: given });
       }),
       { seed: 1, numRuns: 2_000 },
     );
@@ -128,8 +128,8 @@ describe('commands', () => {
     await shard.run({ kind: 'init', slots: [[0, 9_000]] });
     const mutated = fc
       .tuple(command, count, fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { maxLength: 4 }), fc.nat(30))
-      .map(([given, stamp_ms, changes, cut]) => {
-        const encoded = Buffer.from(encodeCommand(given, stamp_ms));
+      .map(([given, stampMs, changes, cut]) => {
+        const encoded = Buffer.from(encodeCommand(given, stampMs));
         for (const [at, value] of changes) if (at < encoded.length) encoded[at] = value;
         return encoded.subarray(0, encoded.length - Math.max(0, cut - 25));
       });

@@ -17,7 +17,7 @@ const idempotency = token('t', 1);
 
 it.each<[string, KvCommand, boolean[]]>([
   ['a put', put('k', 'v'), [true, false, false]],
-  ['a put with both', put('k', 'v', { idempotency, ttl_ms: 1 }), [true, true, true]],
+  ['a put with both', put('k', 'v', { idempotency, ttlMs: 1 }), [true, true, true]],
   ['a delete', del('k'), [false, false, false]],
   ['a delete with a token', del('k', { idempotency }), [false, true, false]],
   ['a page', { kind: 'page', move: 7, slots: EVERYTHING, records: [] }, [true, false, false]],

@@ -46,13 +46,13 @@ const copy: fc.Arbitrary<Copy> = fc.record({
 
 async function carryOut(shard: Machine, step: Change): Promise<void> {
   if (step.kind === 'put') {
-    const options = { ttl_ms: step.ttl ? 40_000 : 0, idempotency: token(`t${step.token}`, step.token) };
-    await shard.run(put(KEYS[step.key]!, LARGE, step.token === 0 ? { ttl_ms: options.ttl_ms } : options));
+    const options = { ttlMs: step.ttl ? 40_000 : 0, idempotency: token(`t${step.token}`, step.token) };
+    await shard.run(put(KEYS[step.key]!, LARGE, step.token === 0 ? { ttlMs: options.ttlMs } : options));
   } else if (step.kind === 'delete') {
     await shard.run(del(KEYS[step.key]!));
   } else {
-    shard.now_ms += 30_000;
-    const due = await shard.machine.dueKeys(shard.now_ms, 100);
+    shard.nowMs += 30_000;
+    const due = await shard.machine.dueKeys(shard.nowMs, 100);
     if (due !== null) await shard.run(due);
   }
 }
@@ -138,7 +138,7 @@ it('ends once more has changed than may wait, however much is left to copy', asy
   await from.run({ kind: 'begin_export', move: 7, slots: EVERYTHING });
   let written = 0;
   const send = async () => {
-    for (let i = 0; i < 10; i++) from.apply(put(`{user}session:${written++}`, 'v', { ttl_ms: 1_000 }));
+    for (let i = 0; i < 10; i++) from.apply(put(`{user}session:${written++}`, 'v', { ttlMs: 1_000 }));
     return { kind: 'ok' } as const;
   };
   const job = { move: 7, slots: EVERYTHING, machine: from.machine, since: null, notesMax: 45, send };

@@ -21,7 +21,7 @@ async function filled(): Promise<Machine> {
   await shard.run({ kind: 'init', slots: EVERYTHING });
   await shard.run(put('a', 'the value', { contentType: 'x/y', idempotency: token('t', 1) }));
   await shard.run({ kind: 'begin_export', move: 1, slots: [[0, 16_383]] });
-  await shard.run(put('a', 'the other', { contentType: 'x/y', ttl_ms: 5_000 }));
+  await shard.run(put('a', 'the other', { contentType: 'x/y', ttlMs: 5_000 }));
   await shard.run({ kind: 'freeze', move: 1, round: 1, slots: EVERYTHING });
   await shard.run({ kind: 'thaw', move: 1, round: 1, slots: EVERYTHING });
   return shard;

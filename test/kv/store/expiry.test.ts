@@ -15,52 +15,52 @@ beforeEach(async () => {
 });
 
 const look = (key: string) => shard.machine.lookup(Buffer.from(key));
-const due = (limit = 100) => shard.machine.dueKeys(shard.now_ms, limit);
+const due = (limit = 100) => shard.machine.dueKeys(shard.nowMs, limit);
 const tick = (): Promise<KvResult> => shard.run({ kind: 'expire', keys: [], idempotency: [] });
 
 describe('expiry', () => {
   it('hides a key from the instant that the replicated clock says, and not before', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    shard.now_ms += 99;
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    shard.nowMs += 99;
     expect(look('a').kind).toBe('found');
     await tick();
     expect(look('a').kind).toBe('found');
-    shard.now_ms += 1;
+    shard.nowMs += 1;
     await tick();
     expect(look('a')).toEqual({ kind: 'missing' });
   });
 
   it('follows the largest stamp: one that goes back changes nothing', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    shard.now_ms += 1_000;
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    shard.nowMs += 1_000;
     await tick();
-    shard.now_ms -= 5_000;
-    expect(await shard.run(put('b', '1', { ttl_ms: 10 }))).toMatchObject({ kind: 'stored' });
+    shard.nowMs -= 5_000;
+    expect(await shard.run(put('b', '1', { ttlMs: 10 }))).toMatchObject({ kind: 'stored' });
     expect(shard.machine.clock_ms).toBe(1_001_000);
     expect(look('a')).toEqual({ kind: 'missing' });
     expect(look('b')).toMatchObject({ record: { expires_ms: 1_001_010 } });
   });
 
   it('is cleared by a put without a TTL and moved by one with another', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    await shard.run(put('b', '1', { ttl_ms: 100 }));
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    await shard.run(put('b', '1', { ttlMs: 100 }));
     await shard.run(put('a', '2'));
-    await shard.run(put('b', '2', { ttl_ms: 300 }));
-    shard.now_ms += 100;
+    await shard.run(put('b', '2', { ttlMs: 300 }));
+    shard.nowMs += 100;
     expect(await due()).toBeNull();
     expect((await shard.dump()).filter((row) => row.startsWith('13')).length).toBe(1);
-    shard.now_ms += 200;
+    shard.nowMs += 200;
     expect(await due()).toEqual({ kind: 'expire', keys: [{ key: Buffer.from('b'), revision: 4 }], idempotency: [] });
   });
 
   it('removes what is due, and nothing that has changed since', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    await shard.run(put('b', '1', { ttl_ms: 100 }));
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    await shard.run(put('b', '1', { ttlMs: 100 }));
     const rows = (await shard.dump()).length;
-    shard.now_ms += 100;
+    shard.nowMs += 100;
     const found = await due();
     expect(found?.keys.map(({ key }) => key.toString())).toEqual(['a', 'b']);
-    await shard.run(put('b', 'kept', { ttl_ms: 100 }));
+    await shard.run(put('b', 'kept', { ttlMs: 100 }));
     expect(await shard.run(found!)).toEqual({ kind: 'expired', keys: 1 });
     expect(look('b').kind).toBe('found');
     // Record, slot index, expiry and sums of `a`.
@@ -75,18 +75,18 @@ describe('expiry', () => {
   });
 
   it('leaves a key that was written again and is due again to the next round', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    shard.now_ms += 100;
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    shard.nowMs += 100;
     const found = await due();
-    await shard.run(put('a', '2', { ttl_ms: 10 }));
-    shard.now_ms += 10;
+    await shard.run(put('a', '2', { ttlMs: 10 }));
+    shard.nowMs += 10;
     expect(await shard.run(found!)).toEqual({ kind: 'expired', keys: 0 });
     expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
   });
 
   it('draws a revision, so that a key that comes back has the larger one', async () => {
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    shard.now_ms += 100;
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    shard.nowMs += 100;
     await shard.run((await due())!);
     expect(await shard.run(put('a', '2'))).toEqual({ kind: 'stored', created: true, revision: 3, version: 1 });
   });
@@ -109,8 +109,8 @@ describe('expiry', () => {
       ] as const) {
         shard = await Machine.create();
         await shard.run({ kind: 'init', slots: EVERYTHING });
-        await shard.run(put('a', '1', { ttl_ms: 100 }));
-        shard.now_ms += 100;
+        await shard.run(put('a', '1', { ttlMs: 100 }));
+        shard.nowMs += 100;
         expect(await shard.run(write)).toEqual(result);
         expect(shard.machine.totals().keys).toBe(result.kind === 'stored' ? 1 : 0);
         expect((await shard.dump()).filter((row) => row.startsWith('13'))).toEqual([]);
@@ -119,10 +119,10 @@ describe('expiry', () => {
   }
 
   it('finds everything that is due in batches, the earliest first, also after a restart', async () => {
-    for (let i = 0; i < 25; i++) shard.apply(put(`k${i}`, 'v', { ttl_ms: 100 - i }));
+    for (let i = 0; i < 25; i++) shard.apply(put(`k${i}`, 'v', { ttlMs: 100 - i }));
     await shard.endRound();
     await shard.reopen();
-    shard.now_ms += 100;
+    shard.nowMs += 100;
     const batches: number[] = [];
     for (let found = await due(10); found !== null; found = await due(10)) {
       if (batches.length === 0) expect(found.keys[0]!.key.toString()).toBe('k24');
@@ -134,28 +134,28 @@ describe('expiry', () => {
   });
 
   it('does not pass again over all that went before', async () => {
-    for (let i = 0; i < 50; i++) shard.apply(put(`k${i}`, 'v', { ttl_ms: 1_000 + i }));
+    for (let i = 0; i < 50; i++) shard.apply(put(`k${i}`, 'v', { ttlMs: 1_000 + i }));
     await shard.endRound();
-    const began_ms = shard.now_ms;
-    shard.now_ms += 60_000;
+    const beganMs = shard.nowMs;
+    shard.nowMs += 60_000;
     for (let batch = 0; batch < 3; batch++) await shard.run((await due(10))!);
     const range = vi.spyOn(shard.engine, 'range');
     await due(10);
     const begins = range.mock.calls.map(([{ gte }]) => Buffer.from(gte)).find((gte) => gte[0] === Table.KeyExpiry)!;
     // 30 are gone: no more than those of the last batch are looked at again.
-    expect(timeOfExpiry(begins)).toBeGreaterThanOrEqual(began_ms + 1_020);
+    expect(timeOfExpiry(begins)).toBeGreaterThanOrEqual(beganMs + 1_020);
   });
 
   it('F62: does not pass again and again over what is due in slots that are not served, and finds it once they are', async () => {
     const slot = slotOfKey(Buffer.from('{gone}'));
     const slots: SlotRanges = [[slot, slot]];
-    const options = { ttl_ms: 600_000, idempotency: token('t', 1) };
+    const options = { ttlMs: 600_000, idempotency: token('t', 1) };
     for (let i = 0; i < 2_500; i++) shard.apply(put(`{gone}${i}`, 'v', options));
-    shard.apply(put('stays', 'v', { ttl_ms: 600_001 }));
+    shard.apply(put('stays', 'v', { ttlMs: 600_001 }));
     await shard.endRound();
     await shard.run({ kind: 'begin_export', move: 1, slots });
     await freeze(shard, 1, slots);
-    shard.now_ms += 600_001;
+    shard.nowMs += 600_001;
     // What has just come may not have been in the engine, and is looked for a second time.
     for (let i = 0; i < 2; i++) expect((await due())!.keys.map(({ key }) => key.toString())).toEqual(['stays']);
     const range = vi.spyOn(shard.engine, 'range');
@@ -171,16 +171,16 @@ describe('expiry', () => {
   });
 
   it('finds a key that comes with an earlier time than was looked at before', async () => {
-    expect(await shard.machine.dueKeys(shard.now_ms + 5_000, 10)).toBeNull();
-    await shard.run(put('a', '1', { ttl_ms: 100 }));
-    shard.now_ms += 6_000;
+    expect(await shard.machine.dueKeys(shard.nowMs + 5_000, 10)).toBeNull();
+    await shard.run(put('a', '1', { ttlMs: 100 }));
+    shard.nowMs += 6_000;
     expect((await due())?.keys.length).toBe(1);
   });
 
   it('finds a key that was written while nothing was due, also one that is still on its way to the engine', async () => {
     expect(await due()).toBeNull();
-    shard.apply(put('a', '1', { ttl_ms: 1 }));
-    shard.now_ms += 1_000;
+    shard.apply(put('a', '1', { ttlMs: 1 }));
+    shard.nowMs += 1_000;
     expect(await due()).toBeNull();
     await shard.endRound();
     expect((await due())?.keys.length).toBe(1);
@@ -193,42 +193,42 @@ describe('expiry', () => {
       reads++;
       return range(wanted);
     };
-    await shard.run(put('a', '1', { ttl_ms: 60_000 }));
+    await shard.run(put('a', '1', { ttlMs: 60_000 }));
     expect(await due()).toBeNull();
     const first = reads;
     for (let second = 0; second < 59; second++) {
-      shard.now_ms += 1_000;
+      shard.nowMs += 1_000;
       expect(await due()).toBeNull();
     }
     expect(reads).toBe(first);
-    shard.now_ms += 1_000;
+    shard.nowMs += 1_000;
     await shard.run((await due())!);
     expect(await due()).toBeNull();
     const last = reads;
-    shard.now_ms += 1_000_000;
+    shard.nowMs += 1_000_000;
     expect(await due()).toBeNull();
     expect(reads).toBe(last);
   });
 });
 
 describe('what is due', () => {
-  const remembered = (key: string, ttl_ms = 0) => put(key, 'v', { ttl_ms, idempotency: token('t', 1) });
+  const remembered = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: token('t', 1) });
 
   it.each([
-    ['a key', put('a', 'v', { ttl_ms: IDEMPOTENCY_LIFE_MS })],
+    ['a key', put('a', 'v', { ttlMs: IDEMPOTENCY_LIFE_MS })],
     ['an idempotency record', remembered('a')],
   ])('is found when its time comes, however often it was looked for since a restart: %s', async (_, write) => {
     await shard.run(write);
     await shard.reopen();
     expect([await due(), await due()]).toEqual([null, null]);
-    shard.now_ms += IDEMPOTENCY_LIFE_MS;
-    expect([shard.machine.mayBeDue(shard.now_ms - 1), shard.machine.mayBeDue(shard.now_ms)]).toEqual([false, true]);
+    shard.nowMs += IDEMPOTENCY_LIFE_MS;
+    expect([shard.machine.mayBeDue(shard.nowMs - 1), shard.machine.mayBeDue(shard.nowMs)]).toEqual([false, true]);
     expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
   });
 
   it('comes up to the limit, keys and idempotency records together', async () => {
     for (const key of ['a', 'b']) await shard.run(remembered(key, 1));
-    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_LIFE_MS;
     for (const limit of [1, 2, 3, 4]) {
       const { keys, idempotency } = (await due(limit))!;
       expect(keys.length + idempotency.length).toBe(limit);
@@ -237,7 +237,7 @@ describe('what is due', () => {
 
   it('F64: stays if its slot is frozen before the command is applied', async () => {
     await shard.run(remembered('{a}', 1));
-    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_LIFE_MS;
     const late = (await due())!;
     await shard.run({ kind: 'begin_export', move: 7, slots: A });
     const { digest } = await freeze(shard, 7, A);
@@ -246,10 +246,10 @@ describe('what is due', () => {
   });
 
   it('F64: is found from the earliest on once its slot is served again', async () => {
-    for (const ttl_ms of [1, 2]) await shard.run(put(`{a}${ttl_ms}`, 'v', { ttl_ms }));
+    for (const ttlMs of [1, 2]) await shard.run(put(`{a}${ttlMs}`, 'v', { ttlMs }));
     await shard.run({ kind: 'begin_export', move: 7, slots: A });
     await freeze(shard, 7, A);
-    shard.now_ms += 2;
+    shard.nowMs += 2;
     expect([await due(), await due()]).toEqual([null, null]);
     await shard.run({ kind: 'unfreeze', move: 7, slots: A });
     expect((await due())?.keys).toHaveLength(2);
@@ -257,7 +257,7 @@ describe('what is due', () => {
 
   it('F50: goes once, and the same command again leaves an idempotency key that was used anew', async () => {
     await shard.run(remembered('a'));
-    shard.now_ms += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_LIFE_MS;
     const command = (await due())!;
     await shard.run(command);
     expect(await shard.run(command)).toEqual({ kind: 'expired', keys: 0 });

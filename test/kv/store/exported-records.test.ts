@@ -12,7 +12,7 @@ import { exportSince, freeze, purge } from './support/moves.js';
 
 /** Each with a time of expiry and an idempotency record. */
 const written = (tag: string, count: number): KvCommand[] =>
-  times(count, (i) => put(`${tag}${i}`, 'v', { ttl_ms: 3_600_000, idempotency: token('t', 1) }));
+  times(count, (i) => put(`${tag}${i}`, 'v', { ttlMs: 3_600_000, idempotency: token('t', 1) }));
 
 async function copied(...writes: readonly KvCommand[]): Promise<Machine> {
   const shard = await shardAfter(...writes, { kind: 'begin_export', move: 7, slots: BOTH });
@@ -50,7 +50,7 @@ describe('a purge after a copy', () => {
   it.each([
     ['a key more', put('{a}2', 'v'), ['{a}0', '{a}1', '{a}2']],
     ['a key less', del('{a}0'), ['{a}1']],
-    ['another time of expiry', put('{a}0', 'v', { ttl_ms: 7_200_000 }), ['{a}0', '{a}1']],
+    ['another time of expiry', put('{a}0', 'v', { ttlMs: 7_200_000 }), ['{a}0', '{a}1']],
   ])('F62: reads a slot again that has %s by now, and only that one', async (_, write, read) => {
     const shard = await copied(...written('{a}', 2), ...written('{b}', 2));
     await shard.run(write);

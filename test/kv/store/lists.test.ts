@@ -57,17 +57,17 @@ describe('list', () => {
   });
 
   it('gives values with all that belongs to them, or keys only', async () => {
-    await shard.run(put('a', 'value', { contentType: 'text/plain', ttl_ms: 1_000 }));
-    const item = { revision: 1, version: 1, contentType: 'text/plain', expires_ms: shard.now_ms + 1_000 };
+    await shard.run(put('a', 'value', { contentType: 'text/plain', ttlMs: 1_000 }));
+    const item = { revision: 1, version: 1, contentType: 'text/plain', expires_ms: shard.nowMs + 1_000 };
     expect((await ask()).items).toEqual([{ key: Buffer.from('a'), value: Buffer.from('value'), ...item }]);
     expect((await ask({ keysOnly: true })).items).toEqual([{ key: Buffer.from('a'), value: Buffer.alloc(0), ...item }]);
   });
 
   it('hides keys whose time has come, deleted ones, and those of slots that are not served', async () => {
     for (const key of ['a', 'b', 'c']) await shard.run(put(key, key));
-    await shard.run(put('d', 'd', { ttl_ms: 10 }));
+    await shard.run(put('d', 'd', { ttlMs: 10 }));
     await shard.run(del('a'));
-    shard.now_ms += 10;
+    shard.nowMs += 10;
     const slot = slotOfKey(Buffer.from('b'));
     await shard.run({ kind: 'begin_export', move: 1, slots: [[slot, slot]] });
     expect(names(await ask())).toEqual(['b', 'c']);

@@ -20,7 +20,7 @@ async function source(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (const [i, key] of KEYS.entries()) {
-    await shard.run(put(key, `value of ${key}`, { ttl_ms: i % 3 === 0 ? 60_000 : 0, idempotency: token(`t${i}`, i) }));
+    await shard.run(put(key, `value of ${key}`, { ttlMs: i % 3 === 0 ? 60_000 : 0, idempotency: token(`t${i}`, i) }));
   }
   for (const key of OUTSIDE) await shard.run(put(key, 'stays'));
   return shard;
@@ -56,12 +56,12 @@ describe('a move', () => {
     const [from, to] = [await source(), await Machine.create()];
     await from.run(put(KEYS[0]!, 'x'));
     await from.run(del(KEYS[0]!));
-    from.now_ms += 5_000;
+    from.nowMs += 5_000;
     await from.run(put(OUTSIDE[0]!, 'y'));
-    const { revision, clock_ms } = from.machine;
-    to.now_ms = 1;
+    const { revision, clock_ms: clockMs } = from.machine;
+    to.nowMs = 1;
     await moveSlots(from, to, 7, SLOTS);
-    expect(to.machine.clock_ms).toBe(clock_ms);
+    expect(to.machine.clock_ms).toBe(clockMs);
     expect(await to.run(put(KEYS[0]!, 'again'))).toEqual({
       kind: 'stored',
       created: true,
@@ -74,13 +74,13 @@ describe('a move', () => {
     const [from, to] = [await source(), await Machine.create()];
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     const receipt = await freeze(from, 7, SLOTS);
-    from.now_ms += 50;
+    from.nowMs += 50;
     await from.run(put(OUTSIDE[0]!, 'more'));
     await from.reopen();
     expect(await freeze(from, 7, SLOTS)).toEqual(receipt);
     await importPages(to, 7, SLOTS, await exportAll(from, SLOTS));
     const first = await install(to, 7, SLOTS, receipt);
-    to.now_ms += 50;
+    to.nowMs += 50;
     await to.run(put(KEYS[0]!, 'more'));
     await to.reopen();
     expect(await install(to, 7, SLOTS, receipt)).toEqual(first);
@@ -111,15 +111,15 @@ describe('a move', () => {
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     const receipt = await freeze(from, 7, SLOTS);
     await importPages(to, 7, SLOTS, await exportAll(from, SLOTS));
-    const later_ms = from.now_ms + 700_000;
+    const laterMs = from.nowMs + 700_000;
     for (const shard of [from, to]) {
-      shard.now_ms = later_ms;
-      expect((await shard.machine.dueKeys(later_ms, 100))?.keys ?? []).toEqual([]);
+      shard.nowMs = laterMs;
+      expect((await shard.machine.dueKeys(laterMs, 100))?.keys ?? []).toEqual([]);
       const expire = { kind: 'expire' as const, keys: [{ key: Buffer.from(KEYS[0]!), revision: 1 }], idempotency: [] };
       expect(await shard.run(expire)).toEqual({ kind: 'expired', keys: 0 });
     }
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-    const due = await to.machine.dueKeys(later_ms, 100);
+    const due = await to.machine.dueKeys(laterMs, 100);
     expect(due?.keys.length).toBe(7);
     expect(due?.idempotency.length).toBe(20);
     expect(await to.run(due!)).toEqual({ kind: 'expired', keys: 27 });
@@ -151,8 +151,8 @@ describe('a move', () => {
     // Noted as well, for a drain that sends only what has changed.
     const noted = (await from.dump()).filter((row) => row.startsWith('15'));
     expect(noted.length).toBe(3);
-    from.now_ms += 600_000;
-    const due = (await from.machine.dueKeys(from.now_ms, 15))!;
+    from.nowMs += 600_000;
+    const due = (await from.machine.dueKeys(from.nowMs, 15))!;
     expect([due.keys.length, due.idempotency.length]).toEqual([7, 8]);
     await from.run(due);
     await from.reopen();
@@ -333,7 +333,7 @@ describe('pages', () => {
     const from = await source();
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     const first = (await exportAll(from, SLOTS)).flat();
-    from.now_ms += 600_000;
+    from.nowMs += 600_000;
     await from.run(put(KEYS[0]!, 'again', { idempotency: token('t0', 99) }));
     const receipt = await freeze(from, 7, SLOTS);
     const now = (await exportAll(from, SLOTS)).flat();
@@ -344,7 +344,7 @@ describe('pages', () => {
       const to = await Machine.create();
       await importPages(to, 7, SLOTS, pages);
       expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-      to.now_ms = from.now_ms;
+      to.nowMs = from.nowMs;
       expect(await to.run(put(KEYS[0]!, 'again', { idempotency: token('t0', 99) }))).toMatchObject({ kind: 'stored' });
       expect(await to.run(put(KEYS[0]!, 'else', { idempotency: token('t0', 0) }))).toEqual({ kind: 'conflict' });
     }

@@ -130,12 +130,12 @@ describe('many notes of a move', BUSY, () => {
   it('go without a trace, so that replicas of an earlier build, which have none and do not know the command, keep the same time', async () => {
     const [replica, earlier] = [await Machine.create(), await Machine.create()];
     for (const shard of [replica, earlier]) await shard.run({ kind: 'init', slots: EVERYTHING });
-    replica.now_ms += 40;
+    replica.nowMs += 40;
     await replica.run(replica.machine.notesLeft(256)!);
     // Of the next leader, whose clock is a little behind.
     for (const shard of [replica, earlier]) {
-      shard.now_ms = 1_000_010;
-      await shard.run(put('k', 'v', { ttl_ms: 5_000 }));
+      shard.nowMs = 1_000_010;
+      await shard.run(put('k', 'v', { ttlMs: 5_000 }));
     }
     expect(await replica.dump()).toEqual(await earlier.dump());
   });

@@ -58,10 +58,10 @@ describe('a key and its idempotency record that come and go twice while they are
       const history = [];
       for (let i = 0; i < 4; i++) {
         const note = from.machine.newestNote;
-        const write = put('{a}', 'v', { ttl_ms: 1, idempotency: token('t', 1) });
-        await from.run((await from.machine.dueKeys(from.now_ms, 9)) ?? write);
+        const write = put('{a}', 'v', { ttlMs: 1, idempotency: token('t', 1) });
+        await from.run((await from.machine.dueKeys(from.nowMs, 9)) ?? write);
         history.push({ pages: await exportSince(from, A, note), sums: from.machine.sums(A) });
-        from.now_ms += IDEMPOTENCY_LIFE_MS;
+        from.nowMs += IDEMPOTENCY_LIFE_MS;
       }
       const [to, restarting] = [await Machine.create(), await Machine.create()];
       const sent = [...order].map(Number);

@@ -19,7 +19,7 @@ async function given(): Promise<{ from: Machine; to: Machine }> {
   const [from, to] = [await Machine.create(), await Machine.create()];
   await from.run({ kind: 'init', slots: EVERYTHING });
   for (const [i, key] of KEYS.entries())
-    await from.run(put(key, `value ${i}`, { ttl_ms: i % 2 === 0 ? 60_000 : 0, idempotency: token(`t${i}`, i) }));
+    await from.run(put(key, `value ${i}`, { ttlMs: i % 2 === 0 ? 60_000 : 0, idempotency: token(`t${i}`, i) }));
   await from.run({ kind: 'begin_export', move: MOVE, slots: SLOTS });
   const receipt = await freeze(from, MOVE, SLOTS);
   await importPages(to, MOVE, SLOTS, await exportAll(from, SLOTS));

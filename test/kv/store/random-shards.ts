@@ -48,9 +48,7 @@ export class RandomShards {
 
   static async create(seed: number): Promise<RandomShards> {
     const made = new RandomShards(seed);
-    made.#shards = await Promise.all(
-      CLOCKS_MS.map((now_ms, i) => ReplicatedShard.create(made.#random.fork(i), now_ms)),
-    );
+    made.#shards = await Promise.all(CLOCKS_MS.map((nowMs, i) => ReplicatedShard.create(made.#random.fork(i), nowMs)));
     await made.#shards[0]!.run({ kind: 'init', slots: EVERYTHING });
     return made;
   }
@@ -74,7 +72,7 @@ export class RandomShards {
 
   #wait(): void {
     const ms = this.#random.pick(WAITS_MS);
-    for (const shard of this.#shards) shard.now_ms += ms;
+    for (const shard of this.#shards) shard.nowMs += ms;
   }
 
   /** Who serves the key carries it out; all others refuse. */
@@ -99,19 +97,19 @@ export class RandomShards {
     if (command.idempotency === null && result.kind === 'stored') expect(digest).not.toBe(before);
   }
 
-  #randomWrite(key: Buffer, clock_ms: number): WriteCommand {
+  #randomWrite(key: Buffer, clockMs: number): WriteCommand {
     const random = this.#random;
-    const condition = this.#randomCondition(key, clock_ms);
+    const condition = this.#randomCondition(key, clockMs);
     const idempotency = random.chance(0.5) ? token(`t${random.int(1, 4)}`, random.int(1, 3)) : null;
     if (random.chance(0.45)) return { ...del('', { condition }), key, idempotency };
-    const [contentType, ttl_ms] = [random.pick(CONTENT_TYPES), random.pick(TTLS_MS)];
-    return { ...put('', random.pick(VALUES), { condition, contentType, ttl_ms }), key, idempotency };
+    const [contentType, ttlMs] = [random.pick(CONTENT_TYPES), random.pick(TTLS_MS)];
+    return { ...put('', random.pick(VALUES), { condition, contentType, ttlMs }), key, idempotency };
   }
 
-  #randomCondition(key: Buffer, clock_ms: number): Condition {
+  #randomCondition(key: Buffer, clockMs: number): Condition {
     const kind = this.#random.pick(['none', 'none', 'none', 'exists', 'absent', 'revision'] as const);
     if (kind !== 'revision') return { kind };
-    const current = this.#clients.recordOf(key, clock_ms)?.revision ?? 5;
+    const current = this.#clients.recordOf(key, clockMs)?.revision ?? 5;
     return { kind, revision: this.#random.chance(0.7) ? current : this.#random.int(1, 100) };
   }
 
@@ -149,10 +147,10 @@ export class RandomShards {
   #checkSlot(slot: number): void {
     const owner = this.#ownerOf(slot);
     if (owner === undefined) return;
-    const { clock_ms } = owner.machine;
-    const before_ms = this.#clocks.get(slot) ?? 0;
-    if (clock_ms < before_ms) throw new Error(`slot ${slot}: time goes back from ${before_ms} to ${clock_ms}`);
-    this.#clocks.set(slot, clock_ms);
+    const { clock_ms: clockMs } = owner.machine;
+    const beforeMs = this.#clocks.get(slot) ?? 0;
+    if (clockMs < beforeMs) throw new Error(`slot ${slot}: time goes back from ${beforeMs} to ${clockMs}`);
+    this.#clocks.set(slot, clockMs);
     for (const key of KEYS) if (slotOfKey(key) === slot) this.#clients.checkLookup(owner.machine, key);
   }
 

@@ -29,9 +29,9 @@ it('a copy reads each large value once, not again for every page', async () => {
 it('a list of few keys does not go through hidden ones two at a time', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
-  for (let i = 0; i < 1_000; i++) shard.apply(put(`session:${i}`, 'v', { ttl_ms: 1_000 }));
+  for (let i = 0; i < 1_000; i++) shard.apply(put(`session:${i}`, 'v', { ttlMs: 1_000 }));
   await shard.endRound();
-  shard.now_ms += 2_000;
+  shard.nowMs += 2_000;
   await shard.run(put('other', 'v'));
   const snapshot = shard.engine.snapshot.bind(shard.engine);
   let reads = 0;

@@ -23,11 +23,11 @@ async function play(steps: readonly Step[]): Promise<{ moves: number; installs: 
         await world.write(one);
         break;
       case 'wait':
-        world.now_ms += one.ms;
+        world.nowMs += one.ms;
         break;
       case 'expire':
         for (const shard of [0, 1]) {
-          const due = await world.shards[shard]!.machine.dueKeys(world.now_ms, 2);
+          const due = await world.shards[shard]!.machine.dueKeys(world.nowMs, 2);
           if (due !== null) await world.run(shard, due);
         }
         break;
@@ -59,19 +59,19 @@ describe('two shards and a careless driver', () => {
 });
 
 /** Commands for one shard that owns all, is given pages, loses slots. */
-async function history(steps: readonly Step[]): Promise<{ readonly command: KvCommand; readonly now_ms: number }[]> {
+async function history(steps: readonly Step[]): Promise<{ readonly command: KvCommand; readonly nowMs: number }[]> {
   const world = new World();
   await world.start();
-  const log: { command: KvCommand; now_ms: number }[] = [];
+  const log: { command: KvCommand; nowMs: number }[] = [];
   const inner = world.run.bind(world);
   world.run = (shard, command) => {
-    if (shard === 0) log.push({ command, now_ms: world.now_ms });
+    if (shard === 0) log.push({ command, nowMs: world.nowMs });
     return inner(shard, command);
   };
-  log.push({ command: { kind: 'init', slots: EVERYTHING }, now_ms: world.now_ms });
+  log.push({ command: { kind: 'init', slots: EVERYTHING }, nowMs: world.nowMs });
   for (const one of steps) {
     if (one.kind === 'put' || one.kind === 'delete') await world.write(one);
-    else if (one.kind === 'wait') world.now_ms += one.ms;
+    else if (one.kind === 'wait') world.nowMs += one.ms;
     else if (one.kind === 'move') await world.drive(one.at);
   }
   return log;
@@ -89,13 +89,13 @@ describe('F30: replicas', () => {
           async (steps, rounds) => {
             const log = await history(steps);
             const [one, other] = [await Machine.create(), await Machine.create()];
-            for (const { command, now_ms } of log) {
-              one.now_ms = now_ms;
+            for (const { command, nowMs } of log) {
+              one.nowMs = nowMs;
               await one.run(command);
             }
             let left = rounds[0]!;
-            for (const [at, { command, now_ms }] of log.entries()) {
-              other.now_ms = now_ms;
+            for (const [at, { command, nowMs }] of log.entries()) {
+              other.nowMs = nowMs;
               other.apply(command);
               if (--left > 0) continue;
               await other.endRound();
@@ -119,7 +119,7 @@ describe('F30: replicas', () => {
     const variants: KvCommand[][] = [
       [put('a', '1')],
       [put('a', '2')],
-      [put('a', '1', { ttl_ms: 5 })],
+      [put('a', '1', { ttlMs: 5 })],
       [put('a', '1', { contentType: 'text/plain' })],
       [put('a', '1', { idempotency: token('t', 1) })],
       [put('b', '1')],
@@ -146,7 +146,7 @@ describe('the digest', () => {
         await world.start();
         for (const one of steps) {
           if (one.kind === 'put' || one.kind === 'delete') await world.write(one);
-          if (one.kind === 'wait') world.now_ms += one.ms;
+          if (one.kind === 'wait') world.nowMs += one.ms;
         }
         const { machine } = world.shards[0]!;
         await world.run(0, { kind: 'begin_export', move: 9, slots: EVERYTHING });

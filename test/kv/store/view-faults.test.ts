@@ -78,7 +78,7 @@ describe('F38: a view names', () => {
   it('a clock that is not stored', async () => {
     const shard = await holding();
     const meta = await tableRows(shard.engine, Table.Meta);
-    shard.now_ms++;
+    shard.nowMs++;
     await shard.run({ kind: 'expire', keys: [], idempotency: [] });
     await shard.engine.write(meta);
     expect(await found(shard)).toEqual([expect.stringMatching(/^state: .* clock/)]);

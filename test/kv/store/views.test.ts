@@ -24,7 +24,7 @@ async function filled(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (const key of ['a', 'b', 'c', 'd']) await shard.run(put(key, `value of ${key}`, { idempotency: token('t', 1) }));
-  await shard.run(put('e', 'short', { ttl_ms: 60_000 }));
+  await shard.run(put('e', 'short', { ttlMs: 60_000 }));
   await shard.run(del('d'));
   return shard;
 }
@@ -58,7 +58,7 @@ describe('a mark', () => {
   it('changes nothing, not even the clock, whether anybody waits for it or not', async () => {
     const shard = await filled();
     const [before, rows] = [shard.machine.stateHash(), await shard.dump()];
-    shard.now_ms += 10_000;
+    shard.nowMs += 10_000;
     expect(await shard.run({ kind: 'mark', token: 'x' })).toEqual({ kind: 'marked', index: shard.index });
     await (await mark(shard)).close();
     expect(shard.machine.stateHash()).toBe(before);
@@ -145,7 +145,7 @@ describe('a view of sound rows', () => {
         await world.start();
         for (const one of steps) {
           if (one.kind === 'put' || one.kind === 'delete') await world.write(one);
-          else if (one.kind === 'wait') world.now_ms += one.ms;
+          else if (one.kind === 'wait') world.nowMs += one.ms;
           else if (one.kind === 'move') await world.drive(one.at);
         }
         for (const shard of world.shards) expect((await reported(shard)).findings.map(told)).toEqual([]);

@@ -50,7 +50,7 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   [
     put('k', 'v', {
       contentType: 'a/ü',
-      ttl_ms: 2,
+      ttlMs: 2,
       condition: { kind: 'revision', revision: 3 },
       idempotency: token('t', 7),
     }),
@@ -237,7 +237,7 @@ describe('a command', () => {
   it('has no number below zero, not even a zero', () => {
     const decoded = decodeCommand(fromHex('0101', STAMP, '0000', '0100', '0000000000000080', ZERO, text('k')));
     if (!('command' in decoded) || decoded.command.kind !== 'put') throw new Error('expected a put');
-    expect(Object.is(decoded.command.ttl_ms, 0)).toBe(true);
+    expect(Object.is(decoded.command.ttlMs, 0)).toBe(true);
   });
 
   it('says of itself whose rows it reads, and whether its stamp matters', () => {
@@ -246,7 +246,7 @@ describe('a command', () => {
     expect(writeTarget(encodeCommand(del('k'), 1))).toEqual({ key: Buffer.from('k'), token: null });
     expect(writeTarget(encodeCommand({ kind: 'init', slots: SLOTS }, 1))).toBeNull();
     expect(writeTarget(withToken.subarray(0, 31))).toBeNull();
-    const times = [put('k', 'v', { ttl_ms: 1 }), put('k', 'v'), del('k')].map((write) => encodeCommand(write, 1));
+    const times = [put('k', 'v', { ttlMs: 1 }), put('k', 'v'), del('k')].map((write) => encodeCommand(write, 1));
     expect(times.map(needsTime)).toEqual([true, false, false]);
     expect(needsTime(times[0]!.subarray(0, 29))).toBe(false);
   });

@@ -62,7 +62,7 @@ describe('put and delete', () => {
 
   it('leaves nothing of deleted keys in the engine', async () => {
     const before = (await shard.dump()).length;
-    await shard.run(put('a', '1', { ttl_ms: 5_000 }));
+    await shard.run(put('a', '1', { ttlMs: 5_000 }));
     await shard.run(del('a'));
     expect((await shard.dump()).length).toBe(before);
     expect(shard.machine.totals()).toEqual({ keys: 0, bytes: 0 });
@@ -156,19 +156,19 @@ describe('idempotency keys', () => {
   it('remembers for ten minutes of the replicated clock, and no longer', async () => {
     const write = put('a', '1', { idempotency: token('t', 1) });
     await shard.run(write);
-    shard.now_ms += 600_000 - 1;
+    shard.nowMs += 600_000 - 1;
     expect(await shard.run(write)).toMatchObject({ revision: 1 });
-    shard.now_ms += 1;
+    shard.nowMs += 1;
     expect(await shard.run(write)).toMatchObject({ revision: 2 });
-    shard.now_ms += 600_000 - 1;
+    shard.nowMs += 600_000 - 1;
     expect(await shard.run(write)).toMatchObject({ revision: 2 });
   });
 
   it('removes records whose time has come with the expire command', async () => {
     await shard.run(put('a', '1', { idempotency: token('t', 1) }));
     const rows = (await shard.dump()).length;
-    shard.now_ms += 600_000;
-    const due = await shard.machine.dueKeys(shard.now_ms, 10);
+    shard.nowMs += 600_000;
+    const due = await shard.machine.dueKeys(shard.nowMs, 10);
     expect(due).toEqual({ kind: 'expire', keys: [], idempotency: [{ key: Buffer.from('a'), idempotencyKey: 't' }] });
     expect(await shard.run(due!)).toEqual({ kind: 'expired', keys: 1 });
     expect((await shard.dump()).length).toBe(rows - 2);

@@ -267,8 +267,11 @@ describe('the space that a storage takes', () => {
 
   const KIB = 1024;
   const GROUPS = 24;
-  async function openTroubled(sync_ms: number, capacity_bytes: number): Promise<LogStorage> {
-    await writeFile(join(directory, 'troubles.json'), JSON.stringify({ sync_ms, capacity_bytes }));
+  async function openTroubled(syncMs: number, capacityBytes: number): Promise<LogStorage> {
+    await writeFile(
+      join(directory, 'troubles.json'),
+      JSON.stringify({ sync_ms: syncMs, capacity_bytes: capacityBytes }),
+    );
     const workerUrl = new URL('./troubled-worker.mjs', import.meta.url);
     return openLogStorage({ directory, segmentBytes: 64 * KIB, zeroAheadBytes: 16 * KIB, workerUrl });
   }

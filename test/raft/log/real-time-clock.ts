@@ -2,10 +2,10 @@
 import type { Clock } from '../../../src/raft/index.js';
 
 export const realTimeClock = (): Clock => ({
-  monotonic_ms: () => performance.now(),
-  wall_ms: () => performance.now(),
-  after: (delay_ms, run) => {
-    const timer = setTimeout(run, delay_ms);
+  monotonicMs: () => performance.now(),
+  wallMs: () => performance.now(),
+  after: (delayMs, run) => {
+    const timer = setTimeout(run, delayMs);
     return { cancel: () => clearTimeout(timer) };
   },
   soon: (run) => {

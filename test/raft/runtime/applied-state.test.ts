@@ -32,7 +32,7 @@ class Bench {
   constructor(seed: number) {
     this.random = new SimRandom(seed);
     const clock = new SimClock(this.scheduler);
-    this.engines = new SimEngines({ clock, delay_ms: () => this.random.between(0, 5) });
+    this.engines = new SimEngines({ clock, delayMs: () => this.random.between(0, 5) });
   }
 
   async run<T>(promise: Promise<T>): Promise<T> {

@@ -40,7 +40,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     expect(n2.propose('d=1').outcome).toEqual({ kind: 'refused', reason: 'not_leader' });
     expect(n2.read(() => 0).refused).toBe(true);
     expect(n2.replica.leaderNode).toBeNull();
-    expect(n2.replica.staleness_ms()).toBe(Number.POSITIVE_INFINITY);
+    expect(n2.replica.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
     await world.end();
   });
 
@@ -94,7 +94,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     await world.run(n2.start());
     await world.agreed();
     await world.scheduler.runFor(100);
-    n2.engineDelay_ms = (operation) => (operation === 'write' ? 500 : 0.2);
+    n2.engineDelayMs = (operation) => (operation === 'write' ? 500 : 0.2);
     // One round is being written, one waits for it, one breaks off.
     for (const [i, text] of ['b=1', 'c=1'].entries()) {
       await world.put([text]);
@@ -107,7 +107,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     await world.scheduler.runFor(3000);
     n2.crash('kill');
     let checked = 0;
-    n2.engineDelay_ms = () => 0.2;
+    n2.engineDelayMs = () => 0.2;
     n2.machine = {
       beforeOpen: (engine) => {
         checked++;

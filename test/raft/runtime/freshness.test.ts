@@ -11,7 +11,7 @@ import { SimRandom } from '../../sim/fakes/random.js';
 import { SETTINGS, World, type WorldNode } from './world.js';
 
 const BIG = 'x'.repeat(10_000);
-const HEARTBEAT_MS = SETTINGS.heartbeat_ms;
+const HEARTBEAT_MS = SETTINGS.heartbeatMs;
 const BOUND_MS = 500;
 
 /**
@@ -23,12 +23,12 @@ async function neverCallsOldFresh(world: World, node: WorldNode, value: string):
   await world.until(() => {
     if (node.chain.register('k') === value) return true;
     const { role } = node.replica;
-    const age_ms = node.replica.staleness_ms();
-    if (age_ms < BOUND_MS) lies.push(`${role} says ${age_ms} ms`);
+    const ageMs = node.replica.stalenessMs();
+    if (ageMs < BOUND_MS) lies.push(`${role} says ${ageMs} ms`);
     return false;
   });
   expect(lies).toEqual([]);
-  await world.until(() => node.replica.staleness_ms() < BOUND_MS);
+  await world.until(() => node.replica.stalenessMs() < BOUND_MS);
 }
 
 /** Changes the Raft messages that a node sends. */
@@ -66,7 +66,7 @@ describe('a replica that comes back', () => {
     await world.put(Array.from({ length: 100 }, (_, i) => `a${i}=${BIG}`));
     await world.put(['k=new']);
     await world.scheduler.runFor(60_000);
-    n3.engineDelay_ms = (operation) => (operation === 'write' ? 200 : 0.2);
+    n3.engineDelayMs = (operation) => (operation === 'write' ? 200 : 0.2);
     await world.run(n3.start());
     await neverCallsOldFresh(world, n3, 'new');
     expect(n3.events.some((event) => event.includes('restored from a snapshot'))).toBe(true);
@@ -116,12 +116,12 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
     expect(n2.replica.term).toBe(n1.replica.term);
     n1.life!.clock.resume();
     let heard = false;
-    const until_ms = world.scheduler.now_ms + 5_000;
+    const untilMs = world.scheduler.nowMs + 5_000;
     await world.scheduler.runWhile(() => {
-      heard ||= n2.replica.leaderAge_ms() < BOUND_MS;
-      expect(n2.replica.staleness_ms()).toBeGreaterThan(30_000);
+      heard ||= n2.replica.leaderAgeMs() < BOUND_MS;
+      expect(n2.replica.stalenessMs()).toBeGreaterThan(30_000);
       return true;
-    }, until_ms);
+    }, untilMs);
     expect(heard).toBe(true);
     world.network.heal();
     await neverCallsOldFresh(world, n2, 'new');
@@ -183,14 +183,14 @@ describe('a heartbeat that was long under way', () => {
   it('of which it is not known what it came after says nothing', () => {
     const stamps = new Stamps(new SimRandom(1));
     const [first, second] = [stamps.take(10), stamps.take(20)];
-    expect([first, second].map((stamp) => stamps.sentAt_ms(stamp))).toEqual([10, 20]);
-    expect([0, first - 1, second + 1].map((stamp) => stamps.sentAt_ms(stamp))).toEqual([null, null, null]);
+    expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([10, 20]);
+    expect([0, first - 1, second + 1].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, null, null]);
     for (let i = 0; i < 1_023; i++) stamps.take(30 + i);
-    expect([first, second].map((stamp) => stamps.sentAt_ms(stamp))).toEqual([null, 20]);
+    expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, 20]);
     // Another process on the same node knows nothing of them.
     const later = new Stamps(new SimRandom(2));
     later.take(5);
-    expect(later.sentAt_ms(second)).toBeNull();
+    expect(later.sentAtMs(second)).toBeNull();
   });
 });
 
@@ -201,19 +201,19 @@ describe('where all is well', () => {
     await world.agreed();
     await world.scheduler.runFor(4 * HEARTBEAT_MS);
     const worst = new Map<string, number>();
-    const watch = async (duration_ms: number): Promise<void> => {
-      const end_ms = world.scheduler.now_ms + duration_ms;
+    const watch = async (durationMs: number): Promise<void> => {
+      const endMs = world.scheduler.nowMs + durationMs;
       await world.scheduler.runWhile(() => {
-        for (const { id, replica } of world.nodes) worst.set(id, Math.max(worst.get(id) ?? 0, replica.staleness_ms()));
+        for (const { id, replica } of world.nodes) worst.set(id, Math.max(worst.get(id) ?? 0, replica.stalenessMs()));
         return true;
-      }, end_ms);
+      }, endMs);
     };
     await watch(2_000);
     for (let i = 0; i < 200; i++) {
       world.leader!.propose(`k=${i}`);
       await watch(5);
     }
-    for (const age_ms of worst.values()) expect(age_ms).toBeLessThanOrEqual(2.2 * HEARTBEAT_MS);
+    for (const ageMs of worst.values()) expect(ageMs).toBeLessThanOrEqual(2.2 * HEARTBEAT_MS);
     await world.end();
   });
 
@@ -224,24 +224,24 @@ describe('where all is well', () => {
     ['follower', 'back', 2, -3_600_000],
   ])(
     'a wall clock of a %s that is set %s makes nobody seem old for more than four heartbeats',
-    async (_, how, place, by_ms) => {
+    async (_, how, place, byMs) => {
       const world = await World.ready(`set ${how} ${place}`);
       const set = world.nodes[place]!;
       const others = world.nodes.filter((node) => node !== set);
       await world.put(['k=1']);
       for (let i = 0; i < 20; i++) {
         await world.scheduler.runFor(20 * HEARTBEAT_MS + 7);
-        const at_ms = world.scheduler.now_ms;
-        set.life!.clock.jumpWall(by_ms);
-        expect(set.replica.staleness_ms()).toBeGreaterThan(1_000_000);
+        const atMs = world.scheduler.nowMs;
+        set.life!.clock.jumpWall(byMs);
+        expect(set.replica.stalenessMs()).toBeGreaterThan(1_000_000);
         await world.scheduler.runWhile(
           () => {
-            for (const { replica } of others) expect(replica.staleness_ms()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+            for (const { replica } of others) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
             return true;
           },
-          at_ms + 3 * HEARTBEAT_MS,
+          atMs + 3 * HEARTBEAT_MS,
         );
-        for (const { replica } of world.nodes) expect(replica.staleness_ms()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+        for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
       }
       expect(world.leader).toBe(world.nodes[0]);
       await world.end();
@@ -257,7 +257,7 @@ describe('where all is well', () => {
     await world.scheduler.runFor(2_000);
     for (let i = 0; i < 100; i++) {
       await world.scheduler.runFor(7);
-      expect(n2.replica.staleness_ms()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
+      expect(n2.replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
     }
     expect(n1.replica.leads).toBe(true);
     await world.end();
@@ -294,8 +294,8 @@ describe('where all is well', () => {
     world.network.split(['n1'], ['n2', 'n3']);
     await world.scheduler.runFor(300);
     expect(n1.replica.role).toBe('leader');
-    expect(n1.replica.staleness_ms()).toBeGreaterThanOrEqual(300);
-    expect(n1.replica.leaderAge_ms()).toBeGreaterThanOrEqual(300);
+    expect(n1.replica.stalenessMs()).toBeGreaterThanOrEqual(300);
+    expect(n1.replica.leaderAgeMs()).toBeGreaterThanOrEqual(300);
     await world.end();
   });
 });
@@ -316,7 +316,7 @@ describe('a replica that nobody asks how old it is', () => {
     await world.until(() => n2.replica.leads);
     await writeFor(1_100);
     n2.crash();
-    for (const { replica } of [n1, n3]) expect(replica.staleness_ms()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
+    for (const { replica } of [n1, n3]) expect(replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
     await world.end();
   });
 });
@@ -324,45 +324,45 @@ describe('a replica that nobody asks how old it is', () => {
 describe('what is known of the age of a state', () => {
   it('counts from the last word whose index is applied', () => {
     const freshness = new Freshness();
-    expect(freshness.asOf_ms(100)).toBe(Number.NEGATIVE_INFINITY);
+    expect(freshness.asOfMs(100)).toBe(Number.NEGATIVE_INFINITY);
     freshness.note(5, 10, 0);
     freshness.note(7, 20, 0);
     freshness.note(9, 30, 0);
-    expect([4, 5, 6, 8, 9].map((applied) => freshness.asOf_ms(applied))).toEqual([
+    expect([4, 5, 6, 8, 9].map((applied) => freshness.asOfMs(applied))).toEqual([
       Number.NEGATIVE_INFINITY,
       10,
       10,
       20,
       30,
     ]);
-    expect(freshness.asOf_ms(9)).toBe(30);
+    expect(freshness.asOfMs(9)).toBe(30);
   });
 
   it('does not wait for what an earlier leader never got committed', () => {
     const freshness = new Freshness();
     freshness.note(12, 10, 0);
     freshness.note(8, 20, 0);
-    expect(freshness.asOf_ms(8)).toBe(20);
+    expect(freshness.asOfMs(8)).toBe(20);
   });
 
   it('keeps up with a state that keeps up, also where nobody asks', () => {
     const freshness = new Freshness();
     for (let i = 1; i <= 2_000; i++) freshness.note(i, i, i - 1);
-    expect(freshness.asOf_ms(2_000)).toBe(2_000);
+    expect(freshness.asOfMs(2_000)).toBe(2_000);
     // What the last leader wanted never comes, but what the next one wants is there.
     for (let i = 2_001; i <= 4_000; i++) freshness.note(i + 10, i, 2_000);
     freshness.note(2_000, 4_001, 2_000);
-    expect(freshness.asOf_ms(2_000)).toBe(4_001);
+    expect(freshness.asOfMs(2_000)).toBe(4_001);
   });
 
   it('F42 needs no more room for a state that never comes', () => {
     const freshness = new Freshness();
     for (let i = 1; i <= 100_000; i++) freshness.note(i, i, 0);
     // The first words are kept: the state has to come past them.
-    expect(freshness.asOf_ms(1_000)).toBe(1_000);
-    expect(freshness.asOf_ms(100_000)).toBe(1_024);
+    expect(freshness.asOfMs(1_000)).toBe(1_000);
+    expect(freshness.asOfMs(100_000)).toBe(1_024);
     freshness.note(100_001, 100_001, 100_000);
-    expect(freshness.asOf_ms(100_001)).toBe(100_001);
+    expect(freshness.asOfMs(100_001)).toBe(100_001);
   });
 });
 
@@ -371,10 +371,10 @@ describe('the pulse of a node', () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
     const pulse = new Pulse(clock, 100);
-    const tick = async (after_ms: number): Promise<number> => {
-      await scheduler.runFor(after_ms);
+    const tick = async (afterMs: number): Promise<number> => {
+      await scheduler.runFor(afterMs);
       pulse.tick();
-      return pulse.asOf_ms();
+      return pulse.asOfMs();
     };
     return { clock, pulse, tick };
   };
@@ -382,21 +382,21 @@ describe('the pulse of a node', () => {
   it('dates what arrives after a late tick back to the tick before, until a heartbeat`s time has passed', async () => {
     const { tick } = setUp();
     const seen: number[] = [];
-    for (const after_ms of [50, 50, 5_000, 50, 50, 50]) seen.push(await tick(after_ms));
+    for (const afterMs of [50, 50, 5_000, 50, 50, 50]) seen.push(await tick(afterMs));
     expect(seen).toEqual([50, 100, 100, 100, 5_200, 5_250]);
   });
 
   it('has a clock that goes on while the machine sleeps, and never goes back', async () => {
     const { clock, pulse, tick } = setUp();
     await tick(50);
-    for (const [by_ms, now_ms] of [
+    for (const [byMs, nowMs] of [
       [600_000, 600_050],
       [900, 600_050],
       [-5_000, 605_050],
     ] as const) {
-      clock.jumpWall(by_ms);
-      expect(pulse.now_ms()).toBe(now_ms);
-      expect(pulse.asOf_ms()).toBe(50);
+      clock.jumpWall(byMs);
+      expect(pulse.nowMs()).toBe(nowMs);
+      expect(pulse.asOfMs()).toBe(50);
     }
     const seen: number[] = [];
     for (let i = 0; i < 4; i++) seen.push(await tick(50));
@@ -414,7 +414,7 @@ describe('the pulse of a node', () => {
     const { pulse, tick } = setUp();
     await tick(50);
     await tick(50);
-    expect([0, 1, 2, 3].map((ago) => pulse.asOf_ms(ago))).toEqual([100, 50, 0, Number.NEGATIVE_INFINITY]);
-    expect(pulse.asOf_ms(Number.POSITIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY);
+    expect([0, 1, 2, 3].map((ago) => pulse.asOfMs(ago))).toEqual([100, 50, 0, Number.NEGATIVE_INFINITY]);
+    expect(pulse.asOfMs(Number.POSITIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY);
   });
 });

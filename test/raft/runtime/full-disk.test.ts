@@ -105,7 +105,7 @@ describe('F36 a node whose disk is short of room for what it has', () => {
     await world.put(Array.from({ length: 60 }, (_, i) => `k${i}=${'x'.repeat(1000)}`));
     const states = () => n2.engines.names().filter((name) => name.startsWith(`g${GROUP}-`)).length;
     n2.disk.shortWhile(() => states() > 1);
-    n2.engineDelay_ms = (operation) => (operation === 'flush' ? 500 : 0.2);
+    n2.engineDelayMs = (operation) => (operation === 'flush' ? 500 : 0.2);
     await world.run(n2.start());
     await world.until(() => n2.life!.log.full);
     await world.until(() => states() === 1 && !n2.life!.log.full);

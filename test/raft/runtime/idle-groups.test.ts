@@ -36,10 +36,10 @@ async function idleWork(): Promise<IdleWork> {
   const steps = world.scheduler.steps;
   const sends = world.nodes.map(({ life }) => vi.spyOn(life!.transport, 'send'));
   const passes = world.nodes.flatMap(({ host }) => GROUPS.map((group) => vi.spyOn(host.get(group)!, 'pass')));
-  const disks = world.nodes.flatMap((node) => [vi.spyOn(node.life!.log, 'append'), vi.spyOn(node, 'engineDelay_ms')]);
+  const disks = world.nodes.flatMap((node) => [vi.spyOn(node.life!.log, 'append'), vi.spyOn(node, 'engineDelayMs')]);
   await world.scheduler.runFor(SECONDS * 1_000);
 
-  const heartbeats = (SECONDS * 1_000) / world.settings.heartbeat_ms;
+  const heartbeats = (SECONDS * 1_000) / world.settings.heartbeatMs;
   const frames = sends.flatMap(({ mock }) => mock.calls.map(([, , frame]) => frame));
   const work = {
     events: (world.scheduler.steps - steps) / heartbeats,

@@ -37,7 +37,7 @@ describe('a replica that joins', () => {
     await world.run(n4.host.join(GROUP, NEWCOMER));
     await world.scheduler.runFor(5_000);
     expect(n4.replica.status()).toMatchObject({ role: 'learner', term: 0, applied: 0 });
-    expect(n4.replica.staleness_ms()).toBe(Number.POSITIVE_INFINITY);
+    expect(n4.replica.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
     change(asLearner);
     await world.until(
       () => n4.replica.conf.voters.length === 3 && n4.replica.applied === world.leader!.replica.applied,
@@ -91,7 +91,7 @@ describe('a replica that joins', () => {
     const [n1] = world.nodes as [WorldNode];
     await world.run(n4.host.join(GROUP, NEWCOMER));
     await world.scheduler.runFor(1_000);
-    n1.engineDelay_ms = (operation) => (operation === 'write' ? 400 : 0.2);
+    n1.engineDelayMs = (operation) => (operation === 'write' ? 400 : 0.2);
     change(asLearner);
     await world.until(() => n4.replica.conf.voters.length === 3);
     expect(n1.events.some((event) => event.includes('it is of before that replica joined'))).toBe(true);
@@ -101,30 +101,27 @@ describe('a replica that joins', () => {
 });
 
 describe('a learner', () => {
-  it.each([60, 100, 150])(
-    'becomes a voter although writes go on and its disk takes %i ms for each',
-    async (sync_ms) => {
-      const { world, n4, change } = await withFourth('slow learner');
-      const { replica } = world.leader!;
-      n4.life!.log.setSyncLatency(sync_ms, sync_ms);
-      await world.run(n4.host.join(GROUP, NEWCOMER));
-      change(asLearner);
-      const write = (): void => {
-        world.leader!.propose('steady=1');
-        world.leader!.life!.clock.after(5, write);
-      };
-      write();
-      await world.scheduler.runFor(3_000);
-      const promoted = (): boolean =>
-        replica.proposeConfChange({ steps: [asVoter], transition: 'auto' }, replica.confIndex).ok;
-      // As the driver of members does.
-      for (let tries = 1; !promoted(); tries++) {
-        expect(tries).toBeLessThan(20);
-        await world.scheduler.runFor(97);
-      }
-      await world.until(() => n4.replica.status().role === 'follower');
-    },
-  );
+  it.each([60, 100, 150])('becomes a voter although writes go on and its disk takes %i ms for each', async (syncMs) => {
+    const { world, n4, change } = await withFourth('slow learner');
+    const { replica } = world.leader!;
+    n4.life!.log.setSyncLatency(syncMs, syncMs);
+    await world.run(n4.host.join(GROUP, NEWCOMER));
+    change(asLearner);
+    const write = (): void => {
+      world.leader!.propose('steady=1');
+      world.leader!.life!.clock.after(5, write);
+    };
+    write();
+    await world.scheduler.runFor(3_000);
+    const promoted = (): boolean =>
+      replica.proposeConfChange({ steps: [asVoter], transition: 'auto' }, replica.confIndex).ok;
+    // As the driver of members does.
+    for (let tries = 1; !promoted(); tries++) {
+      expect(tries).toBeLessThan(20);
+      await world.scheduler.runFor(97);
+    }
+    await world.until(() => n4.replica.status().role === 'follower');
+  });
 });
 
 describe('a change of members', () => {
@@ -165,9 +162,9 @@ describe('a leader that is removed', () => {
     // What n1 says now waits, and all that waits goes in the order of the queue.
     slowLine(n1.life!.transport, n1.life!.clock, MIB);
     n1.life!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
-    const from_ms = world.scheduler.now_ms;
+    const fromMs = world.scheduler.nowMs;
     await world.until(() => n2.replica.leads);
-    expect(world.scheduler.now_ms - from_ms).toBeLessThan(world.settings.election_timeout_ms);
+    expect(world.scheduler.nowMs - fromMs).toBeLessThan(world.settings.electionTimeoutMs);
     await world.end();
   });
 });

@@ -109,7 +109,7 @@ describe('close', () => {
     const world = await World.ready('settled');
     const n1 = world.nodes[0]!;
     const replica = n1.replica;
-    n1.engineDelay_ms = (operation) => (operation === 'write' ? 1000 : 0.2);
+    n1.engineDelayMs = (operation) => (operation === 'write' ? 1000 : 0.2);
     const pending = n1.propose('a=1');
     await world.until(() => pending.outcome !== null);
     const early = replica.settled();

@@ -14,20 +14,20 @@ it('answers of large values leave time for heartbeats however many groups are re
 
   // A turn takes the time of the answers that it gives.
   const { clock } = life!;
-  const now_ms = clock.monotonic_ms.bind(clock);
-  let [turn_ms, longest_ms, idleFrom_ms] = [0, 0, 0];
-  clock.monotonic_ms = () => now_ms() + turn_ms;
+  const nowMs = clock.monotonicMs.bind(clock);
+  let [turnMs, longestMs, idleFromMs] = [0, 0, 0];
+  clock.monotonicMs = () => nowMs() + turnMs;
   clock.soon = (run) =>
-    void clock.after(Math.max(0, idleFrom_ms - now_ms()), () => {
-      if (now_ms() < idleFrom_ms) return clock.soon(run);
+    void clock.after(Math.max(0, idleFromMs - nowMs()), () => {
+      if (nowMs() < idleFromMs) return clock.soon(run);
       run();
-      idleFrom_ms = now_ms() + turn_ms;
-      longest_ms = Math.max(longest_ms, turn_ms);
-      turn_ms = 0;
+      idleFromMs = nowMs() + turnMs;
+      longestMs = Math.max(longestMs, turnMs);
+      turnMs = 0;
     });
   const read = (group: number, answered: () => void): void => {
     const ready = (): void => {
-      turn_ms += READ_MS;
+      turnMs += READ_MS;
       answered();
     };
     host.get(group)!.read({ ready, refused: () => expect.unreachable() });
@@ -39,5 +39,5 @@ it('answers of large values leave time for heartbeats however many groups are re
   let waiting = others.length * READS;
   for (const group of others) for (let i = 0; i < READS; i++) read(group, () => waiting--);
   await world.until(() => waiting === 0, 2 * GROUPS * READS * READ_MS);
-  expect(longest_ms).toBeLessThan(world.settings.heartbeat_ms);
+  expect(longestMs).toBeLessThan(world.settings.heartbeatMs);
 });

@@ -5,17 +5,17 @@ import { ReadTime } from '../../../src/raft/runtime/read-time.js';
 
 it('answers of large values leave time for heartbeats, and all come in their order (F44)', () => {
   const ANSWER_MS = 3;
-  let now_ms = 0;
+  let nowMs = 0;
   let turns = 0;
   let scheduled = true;
-  const time = new ReadTime({ monotonic_ms: () => now_ms });
+  const time = new ReadTime({ monotonicMs: () => nowMs });
   const reads = new PendingReads(time, () => {
     scheduled = true;
   });
   const answered: number[] = [];
   for (let i = 0; i < 600; i++) {
     const ready = (): void => {
-      now_ms += ANSWER_MS;
+      nowMs += ANSWER_MS;
       answered.push(i);
     };
     reads.add({ ready, refused: () => expect.fail('nobody is refused') });
@@ -23,14 +23,14 @@ it('answers of large values leave time for heartbeats, and all come in their ord
   while (scheduled) {
     scheduled = false;
     turns++;
-    const began_ms = now_ms;
+    const beganMs = nowMs;
     time.newTurn();
     reads.askAll(() => true);
     reads.answered([{ context: 1, index: index(1) }]);
     // More than once in a turn, as after each round of entries.
     reads.applied(index(1));
     reads.applied(index(1));
-    expect(now_ms - began_ms).toBeLessThan(30);
+    expect(nowMs - beganMs).toBeLessThan(30);
   }
   expect(turns).toBeGreaterThan(50);
   expect(answered).toEqual([...Array(600).keys()]);

@@ -121,7 +121,7 @@ export class RandomHosts {
   async step(): Promise<void> {
     const random = this.#random;
     let events = random.int(0, 40);
-    if (random.chance(0.4)) await this.world.scheduler.runWhile(() => events-- > 0, this.world.scheduler.now_ms + 100);
+    if (random.chance(0.4)) await this.world.scheduler.runWhile(() => events-- > 0, this.world.scheduler.nowMs + 100);
     else await this.world.scheduler.runFor(random.pick([1, 10, 50, 200]));
     this.#govern(random.pick([0, 0.3, 1]));
     random.pick(this.#deeds)();
@@ -286,17 +286,17 @@ export class RandomHosts {
       duplicate: random.pick([0, 0.1]),
       reorder: random.pick([0, 0.1]),
       reset: random.pick([0, 0.01]),
-      delayMax_ms: random.pick([1, 20]),
+      delayMaxMs: random.pick([1, 20]),
     });
   }
 
   #slowDown(node: WorldNode): void {
     const random = this.#random;
-    const sync_ms = random.pick([2, 30, 300, 2_000]);
-    node.life?.log.setSyncLatency(sync_ms / 4, sync_ms);
+    const syncMs = random.pick([2, 30, 300, 2_000]);
+    node.life?.log.setSyncLatency(syncMs / 4, syncMs);
     const slow = random.pick(['write', 'flush', 'open', 'remove', 'read']);
-    const delay_ms = random.pick([5, 100, 1_000]);
-    node.engineDelay_ms = (operation) => (operation === slow ? delay_ms : 0.2);
+    const delayMs = random.pick([5, 100, 1_000]);
+    node.engineDelayMs = (operation) => (operation === slow ? delayMs : 0.2);
   }
 
   #fill(node: WorldNode): void {
@@ -310,7 +310,7 @@ export class RandomHosts {
     node.disk.limitTo(FAR);
     node.disk.shortWhile(() => false);
     node.life?.log.setSyncLatency(0.2, 2);
-    node.engineDelay_ms = () => 0.2;
+    node.engineDelayMs = () => 0.2;
   }
 
   #transfer(): void {
@@ -408,7 +408,7 @@ export class RandomHosts {
   async calm(): Promise<number> {
     const { world } = this;
     this.#calm = true;
-    world.network.setFaults({ loss: 0, duplicate: 0, reorder: 0, reset: 0, delayMax_ms: 1 });
+    world.network.setFaults({ loss: 0, duplicate: 0, reorder: 0, reset: 0, delayMaxMs: 1 });
     world.network.heal();
     for (const node of world.nodes) {
       node.life?.clock.interrupt(null);
@@ -416,18 +416,18 @@ export class RandomHosts {
       node.life?.clock.resume();
       this.#relieve(node);
     }
-    const from_ms = world.scheduler.now_ms;
+    const fromMs = world.scheduler.nowMs;
     const written = new Map<GroupBook, boolean>();
     while (!this.#settled(written)) {
-      if (world.scheduler.now_ms > from_ms + CALM_MS) throw new Error(`not settled in calm:\n${this.describe()}`);
+      if (world.scheduler.nowMs > fromMs + CALM_MS) throw new Error(`not settled in calm:\n${this.describe()}`);
       for (const node of world.nodes) this.#start(node);
       this.#govern(1);
       await world.scheduler.runFor(100);
       this.#check();
     }
-    const took_ms = world.scheduler.now_ms - from_ms;
+    const tookMs = world.scheduler.nowMs - fromMs;
     await this.#end();
-    return took_ms;
+    return tookMs;
   }
 
   #settled(written: Map<GroupBook, boolean>): boolean {
@@ -485,6 +485,6 @@ export class RandomHosts {
     const books = this.books.map(({ id, members, change, retired }) =>
       JSON.stringify({ id, members, change, retired }),
     );
-    return [`at ${this.world.scheduler.now_ms} ms`, ...books, ...lines].join('\n');
+    return [`at ${this.world.scheduler.nowMs} ms`, ...books, ...lines].join('\n');
   }
 }

@@ -17,9 +17,9 @@ describe('a read', () => {
   });
 
   it('is served where an answer takes longer than several heartbeats', async () => {
-    const world = await World.ready('slow line', { heartbeat_ms: 20, election_timeout_ms: 2000 });
+    const world = await World.ready('slow line', { heartbeatMs: 20, electionTimeoutMs: 2000 });
     await world.put(['x=1']);
-    world.network.setFaults({ delayMin_ms: 60, delayMax_ms: 70 });
+    world.network.setFaults({ delayMinMs: 60, delayMaxMs: 70 });
     const reads = world.nodes.map((node) => register(node, 'x'));
     await world.until(() => reads.every(({ value }) => value === '1'), 2000);
     await world.end();
@@ -115,7 +115,7 @@ describe('a read', () => {
     await world.put(['x=0']);
     n3.crash();
     await world.put(Array.from({ length: 20 }, (_, i) => `x=${i}${' '.repeat(1000)}`));
-    n3.engineDelay_ms = () => 2;
+    n3.engineDelayMs = () => 2;
     await world.run(n3.start());
     let acknowledged = 19;
     let served = 0;
@@ -142,17 +142,17 @@ describe('a read', () => {
     const world = await World.ready('slow engine');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
-    n1.engineDelay_ms = (operation) => (operation === 'write' ? 30_000 : 0.2);
+    n1.engineDelayMs = (operation) => (operation === 'write' ? 30_000 : 0.2);
     // More than may wait for the engine: what is committed from now on is not applied for half a minute.
     await world.put(Array.from({ length: 22 }, (_, i) => `k${i}=${'y'.repeat(800_000)}`));
     const clock = n1.life!.clock;
-    const now_ms = clock.monotonic_ms.bind(clock);
-    let busy_ms = 0;
-    vi.spyOn(clock, 'monotonic_ms').mockImplementation(() => now_ms() + busy_ms);
+    const nowMs = clock.monotonicMs.bind(clock);
+    let busyMs = 0;
+    vi.spyOn(clock, 'monotonicMs').mockImplementation(() => nowMs() + busyMs);
     vi.spyOn(clock, 'soon').mockImplementation((run) => void clock.after(READ_MS, run));
     const reads = Array.from({ length: 40 }, () =>
       n1.read((machine) => {
-        busy_ms += READ_MS;
+        busyMs += READ_MS;
         return machine.register('x');
       }),
     );

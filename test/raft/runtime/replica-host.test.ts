@@ -88,25 +88,25 @@ describe('three replicas', () => {
       turns++;
       soon(run);
     };
-    await world.scheduler.runFor(20 * SETTINGS.heartbeat_ms);
+    await world.scheduler.runFor(20 * SETTINGS.heartbeatMs);
     expect(turns).toBeGreaterThanOrEqual(19);
     expect(turns).toBeLessThanOrEqual(21);
     await world.end();
   });
 
   it('elect anew at once when the leader`s process has ended, long before the election timeout', async () => {
-    const took_ms: number[] = [];
+    const tookMs: number[] = [];
     for (let i = 0; i < 10; i++) {
-      const world = await World.ready(`gone ${i}`, { election_timeout_ms: 5000 });
+      const world = await World.ready(`gone ${i}`, { electionTimeoutMs: 5000 });
       await world.put(['a=1']);
-      const from_ms = world.scheduler.now_ms;
+      const fromMs = world.scheduler.nowMs;
       world.nodes[0]!.crash('kill');
       await world.elected();
-      took_ms.push(world.scheduler.now_ms - from_ms);
+      tookMs.push(world.scheduler.nowMs - fromMs);
       await world.end();
     }
     // Two may stand in each other's way three times in a row: once in 27 cases.
-    expect(took_ms.sort((a, b) => a - b)[8]).toBeLessThan(1000);
+    expect(tookMs.sort((a, b) => a - b)[8]).toBeLessThan(1000);
   });
 
   it('F1 F32 lose nothing that was acknowledged when the power of a majority fails', async () => {
@@ -146,11 +146,11 @@ describe('three replicas', () => {
       const victims = chance.shuffle(world.nodes).slice(0, chance.int(1, 3));
       for (const node of victims) node.crash();
       for (const node of victims) await world.run(node.start());
-      const until_ms = world.scheduler.now_ms + chance.between(300, 1500);
+      const untilMs = world.scheduler.nowMs + chance.between(300, 1500);
       await world.scheduler.runWhile(() => {
         look();
         return true;
-      }, until_ms);
+      }, untilMs);
     }
     expect(leaders.size).toBeGreaterThan(5);
     await world.end();

@@ -5,11 +5,11 @@ import { World } from './world.js';
 describe('a group whose leader has died', () => {
   it.each([800, 1_200, 2_000, 3_500])(
     'has another one, though a sync takes %i ms and a timeout 1,000',
-    async (sync_ms) => {
-      const world = await World.ready('slow disks', { heartbeat_ms: 100, election_timeout_ms: 1_000 });
+    async (syncMs) => {
+      const world = await World.ready('slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 });
       await world.put(['before=1']);
       world.leader!.crash('kill');
-      for (const { life } of world.running) life!.log.setSyncLatency(0.9 * sync_ms, 1.1 * sync_ms);
+      for (const { life } of world.running) life!.log.setSyncLatency(0.9 * syncMs, 1.1 * syncMs);
       await world.until(() => world.leader !== null, 60_000);
       for (const { life } of world.running) life!.log.setSyncLatency(1, 1);
       await world.put(['after=1']);
@@ -24,14 +24,14 @@ describe('a group whose leader has died', () => {
   ])(
     'has another one, though of %i disks those of %j take 3,000 ms, and no majority does without them',
     async (size, slow) => {
-      const world = await World.ready('some slow disks', { heartbeat_ms: 100, election_timeout_ms: 1_000 }, size);
+      const world = await World.ready('some slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 }, size);
       await world.put(['before=1']);
       world.leader!.crash('kill');
       for (const id of slow) world.nodes[id - 1]!.life!.log.setSyncLatency(3_000, 3_000);
-      const from_ms = world.scheduler.now_ms;
+      const fromMs = world.scheduler.nowMs;
       await world.until(() => world.leader !== null);
       // Votes in a few terms at most, and the first entry.
-      expect(world.scheduler.now_ms - from_ms).toBeLessThan(20_000);
+      expect(world.scheduler.nowMs - fromMs).toBeLessThan(20_000);
       await world.end();
     },
   );

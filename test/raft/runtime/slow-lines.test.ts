@@ -8,8 +8,8 @@ const MIB = 1024 * 1024;
 const QUIET = 100;
 /** As start-node.ts and the defaults of the configuration have them. */
 const PRODUCTION = {
-  heartbeat_ms: 100,
-  election_timeout_ms: 1_000,
+  heartbeatMs: 100,
+  electionTimeoutMs: 1_000,
   maxInflightMessages: 256,
   maxInflightBytes: 16 * MIB,
   maxMessageBytes: MIB,
@@ -50,20 +50,20 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
     const { term } = quiet;
     const took: number[] = [];
     const writeSmall = (): void => {
-      const from_ms = world.scheduler.now_ms;
+      const fromMs = world.scheduler.nowMs;
       const applied = (): void => {
-        took.push(world.scheduler.now_ms - from_ms);
+        took.push(world.scheduler.nowMs - fromMs);
         leader.life!.clock.after(50, writeSmall);
       };
       quiet.propose(Buffer.from('small=1'), { applied, refused: () => undefined, unknown: () => undefined });
     };
     writeSmall();
     const seen = new Set<string>();
-    const until_ms = world.scheduler.now_ms + 3_000;
+    const untilMs = world.scheduler.nowMs + 3_000;
     await world.until(() => {
       const followers = world.nodes.slice(1).map((node) => node.host.get(QUIET)!.leaderNode);
       seen.add(`led by n1: ${quiet.isLeader}, n2 and n3 know ${followers}, ${quiet.term - term} terms later`);
-      return world.scheduler.now_ms >= until_ms;
+      return world.scheduler.nowMs >= untilMs;
     });
     over = true;
     expect
@@ -94,10 +94,10 @@ describe('a follower that was away', () => {
     await world.until(() => applied === groups * mib);
     const line = slowLine(leader.life!.transport, leader.life!.clock, 100_000_000 / 8, ['n3']);
     await world.run(n3.start());
-    const from_ms = world.scheduler.now_ms;
+    const fromMs = world.scheduler.nowMs;
     await world.until(() => busy.every((group) => n3.host.get(group)!.applied === leader.host.get(group)!.applied));
-    const once_ms = (groups * mib * MIB * 8 * 1000) / 100_000_000;
-    expect(world.scheduler.now_ms - from_ms).toBeLessThan(1.1 * once_ms + 500);
-    expect(line.sent_bytes[Channel.Raft]).toBeLessThan(1.05 * groups * mib * MIB);
+    const onceMs = (groups * mib * MIB * 8 * 1000) / 100_000_000;
+    expect(world.scheduler.nowMs - fromMs).toBeLessThan(1.1 * onceMs + 500);
+    expect(line.sentBytes[Channel.Raft]).toBeLessThan(1.05 * groups * mib * MIB);
   });
 });

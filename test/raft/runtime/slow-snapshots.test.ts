@@ -27,36 +27,36 @@ describe('a replica that needs a snapshot', () => {
     const line = slowLine(transport, clock, 768 * 1024);
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied, 180_000);
-    expect(line.sent_bytes[Channel.Snapshot]).toBeLessThan(2 * 24 * MIB);
+    expect(line.sentBytes[Channel.Snapshot]).toBeLessThan(2 * 24 * MIB);
     await world.end();
   });
 
   it('gets the rest at the speed of the line once that lets anything through again', async () => {
     const { world, n3 } = await withLaggard('silent line', 60, 100_000);
-    let silentUntil_ms = Number.NaN;
+    let silentUntilMs = Number.NaN;
     world.leader!.onSnapshotFrame = ({ seq }) => {
-      if (seq === 4 && Number.isNaN(silentUntil_ms)) silentUntil_ms = world.scheduler.now_ms + 3_000;
-      return !(world.scheduler.now_ms < silentUntil_ms);
+      if (seq === 4 && Number.isNaN(silentUntilMs)) silentUntilMs = world.scheduler.nowMs + 3_000;
+      return !(world.scheduler.nowMs < silentUntilMs);
     };
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied);
     // The next repetition comes up to two seconds later.
-    expect(world.scheduler.now_ms - silentUntil_ms).toBeLessThan(4_000);
+    expect(world.scheduler.nowMs - silentUntilMs).toBeLessThan(4_000);
     await world.end();
   });
 
   it('gets a small one whole with the next repetition, where the line has swallowed all of it', async () => {
     const { world, n3 } = await withLaggard('small and swallowed', 60, 1_000);
     let sent = 0;
-    let silentUntil_ms = Number.NaN;
+    let silentUntilMs = Number.NaN;
     world.leader!.onSnapshotFrame = () => {
-      if (sent++ === 0) silentUntil_ms = world.scheduler.now_ms + 6_000;
-      return world.scheduler.now_ms >= silentUntil_ms;
+      if (sent++ === 0) silentUntilMs = world.scheduler.nowMs + 6_000;
+      return world.scheduler.nowMs >= silentUntilMs;
     };
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied);
     // The next repetition comes up to four seconds later.
-    expect(world.scheduler.now_ms - silentUntil_ms).toBeLessThan(4_500);
+    expect(world.scheduler.nowMs - silentUntilMs).toBeLessThan(4_500);
     await world.end();
   });
 
@@ -65,9 +65,9 @@ describe('a replica that needs a snapshot', () => {
     async (slow) => {
       const { world, n3 } = await withLaggard(`slow ${slow}`, 30, 10_000);
       await world.run(n3.start());
-      n3.engineDelay_ms = (operation) => (operation === slow ? 30_000 : 0.2);
+      n3.engineDelayMs = (operation) => (operation === slow ? 30_000 : 0.2);
       await world.until(() => n3.replica.applied === world.leader!.replica.applied, 300_000);
-      n3.engineDelay_ms = () => 0.2;
+      n3.engineDelayMs = () => 0.2;
       await world.end();
     },
   );

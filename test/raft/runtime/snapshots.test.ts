@@ -128,15 +128,15 @@ describe('a replica that needs a snapshot', () => {
   it('gets it at the speed of the line: no frame is sent twice where none is lost', async () => {
     const { world, n3 } = await withLaggard('speed', fat(400));
     const sent = framesOf(world.leader!);
-    const from_ms = world.scheduler.now_ms;
-    n3.engineDelay_ms = (operation) => (operation === 'write' ? 20 : 0.2);
+    const fromMs = world.scheduler.nowMs;
+    n3.engineDelayMs = (operation) => (operation === 'write' ? 20 : 0.2);
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied);
     const rows = sent.filter((frame) => frame.kind === 'rows');
     expect(rows.length).toBeGreaterThan(10);
     expect(new Set(rows.map((frame) => frame.seq)).size).toBe(rows.length);
     // 16 pages of 20 ms each, the connection, and the election timeout that the leader gives a lost follower.
-    expect(world.scheduler.now_ms - from_ms).toBeLessThan(2500);
+    expect(world.scheduler.nowMs - fromMs).toBeLessThan(2500);
     await world.end();
   });
 
@@ -147,7 +147,7 @@ describe('a replica that needs a snapshot', () => {
         loss: 0.1,
         duplicate: 0.2,
         reorder: 0.2,
-        reorder_ms: 2000,
+        reorderMs: 2000,
         unordered: [Channel.Raft, Channel.Snapshot],
       });
       await world.run(n3.start());
@@ -165,7 +165,7 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('sender dies', fat(200));
     const sender = world.leader!;
     const sent = framesOf(sender);
-    n3.engineDelay_ms = () => 30;
+    n3.engineDelayMs = () => 30;
     await world.run(n3.start());
     await world.until(() => sent.length > 4);
     sender.crash('kill');
@@ -181,7 +181,7 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('half done', fat(200));
     let heard = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => heard;
-    n3.engineDelay_ms = () => 30;
+    n3.engineDelayMs = () => 30;
     await world.run(n3.start());
     await world.until(() => n3.replica.snapshotIncoming);
     heard = false;
@@ -201,7 +201,7 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('deposed sender', fat(200));
     let heard = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => heard;
-    n3.engineDelay_ms = () => 30;
+    n3.engineDelayMs = () => 30;
     await world.run(n3.start());
     await world.until(() => n3.replica.snapshotIncoming);
     const sender = world.leader!;
@@ -224,7 +224,7 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('window', fat(400));
     const sent = framesOf(world.leader!);
     const acked = framesOf(n3);
-    n3.engineDelay_ms = () => 50;
+    n3.engineDelayMs = () => 50;
     let most = 0;
     await world.run(n3.start());
     await world.until(() => {
@@ -244,14 +244,14 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('quick', fat(50));
     const leader = world.leader!;
     const seen: boolean[] = [];
-    n3.engineDelay_ms = () => 15;
+    n3.engineDelayMs = () => 15;
     await world.run(n3.start());
     for (let i = 0; i < 400; i++) {
       leader.propose(`more${i}=${BIG}`);
       await world.scheduler.runFor(10);
       seen.push(n3.replica.snapshotIncoming);
     }
-    n3.engineDelay_ms = () => 0.2;
+    n3.engineDelayMs = () => 0.2;
     await world.agreed();
     expect(seen.includes(true)).toBe(true);
     expect(n3.chain.count).toBe(451);
@@ -261,13 +261,13 @@ describe('a replica that needs a snapshot', () => {
   it('has, when it has switched, exactly the state of the snapshot`s index', async () => {
     const { world, n3 } = await withLaggard('exact', fat(50));
     const leader = world.leader!;
-    leader.engineDelay_ms = () => 3;
+    leader.engineDelayMs = () => 3;
     await world.run(n3.start());
     let before = n3.replica.machine;
     let switches = 0;
     for (let i = 0; i < 300; i++) {
       leader.propose(`w${i}=${i}`);
-      const until_ms = world.scheduler.now_ms + 5;
+      const untilMs = world.scheduler.nowMs + 5;
       await world.scheduler.runWhile(() => {
         const now = n3.replica.machine;
         if (now !== before) {
@@ -276,7 +276,7 @@ describe('a replica that needs a snapshot', () => {
           expect(n3.chain.chain).toBe(leader.chain.chains.get(n3.chain.index));
         }
         return true;
-      }, until_ms);
+      }, untilMs);
     }
     expect(switches).toBeGreaterThan(0);
     await world.agreed();
@@ -306,9 +306,9 @@ describe('a replica that needs a snapshot', () => {
     await world.put(['before=1']);
     await world.agreed();
     // One write of the engine in force takes long, and all others behind it; the next engine is as fast as ever.
-    n3.engineDelay_ms = (operation) => {
+    n3.engineDelayMs = (operation) => {
       if (operation !== 'write') return 0.2;
-      n3.engineDelay_ms = () => 0.2;
+      n3.engineDelayMs = () => 0.2;
       return 20_000;
     };
     const huge = 'x'.repeat(2_000_000);
@@ -359,7 +359,7 @@ const logBytesOf = (node: WorldNode): number => {
  */
 async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = {}) {
   const { world, n3 } = await withLaggard(seed, fat(100), settings);
-  n3.engineDelay_ms = (operation) => (operation === 'write' ? 200 : 0.2);
+  n3.engineDelayMs = (operation) => (operation === 'write' ? 200 : 0.2);
   await world.run(n3.start());
   let writes = 0;
   let refused = 0;
@@ -391,7 +391,7 @@ describe('a replica that needs a snapshot while writes go on', () => {
     const { world, n3, stop } = await withSteadyWrites('steady');
     const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 20;
     await world.until(() => restoredBy(n3) > 0 && abreast(), 10_000);
-    n3.engineDelay_ms = () => 0.2;
+    n3.engineDelayMs = () => 0.2;
     await world.scheduler.runFor(5_000);
     expect(abreast()).toBe(true);
     expect(restoredBy(n3)).toBe(1);
@@ -402,15 +402,15 @@ describe('a replica that needs a snapshot while writes go on', () => {
     await world.end();
   });
 
-  it.each([60, 300])('needs one also where the state takes %i ms to open', async (open_ms) => {
+  it.each([60, 300])('needs one also where the state takes %i ms to open', async (openMs) => {
     const { world, n3, stop } = await withSteadyWrites('slow to open');
-    n3.machine = { beforeOpen: () => new Promise((resolve) => n3.life!.clock.after(open_ms, resolve)) };
+    n3.machine = { beforeOpen: () => new Promise((resolve) => n3.life!.clock.after(openMs, resolve)) };
     const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 50;
     await world.until(() => restoredBy(n3) > 0 && abreast(), 15_000);
     await world.scheduler.runFor(10_000);
     expect([restoredBy(n3), abreast()]).toEqual([1, true]);
     stop();
-    n3.engineDelay_ms = () => 0.2;
+    n3.engineDelayMs = () => 0.2;
     await world.agreed();
     await world.end();
   });

@@ -25,8 +25,8 @@ import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
 export const GROUP = 7;
 
 export const SETTINGS: RaftSettings = {
-  heartbeat_ms: 50,
-  election_timeout_ms: 500,
+  heartbeatMs: 50,
+  electionTimeoutMs: 500,
   snapshotLogBytes: 64 * 1024 * 1024,
   catchUpLogBytes: 8 * 1024 * 1024,
   maxInflightMessages: 64,
@@ -60,7 +60,7 @@ export class WorldNode {
   newMachine: (group: GroupId) => ChainMachine = () => new ChainMachine(this.machine);
   /** Of the log that is opened next. */
   logOptions: Partial<SimLogOptions> = {};
-  engineDelay_ms: (operation: SimEngineOperation) => number = () => 0.2;
+  engineDelayMs: (operation: SimEngineOperation) => number = () => 0.2;
   readonly fatals: Error[] = [];
   readonly events: string[] = [];
   readonly appends: LogWrite[] = [];
@@ -73,12 +73,12 @@ export class WorldNode {
     this.disk = new SimDisk({ random: world.random.fork(`disk ${id}`), name: id });
     this.engines = new SimEngines({
       clock: {
-        monotonic_ms: () => this.life!.clock.monotonic_ms(),
-        wall_ms: () => this.life!.clock.wall_ms(),
-        after: (delay_ms, run) => this.life!.clock.after(delay_ms, run),
+        monotonicMs: () => this.life!.clock.monotonicMs(),
+        wallMs: () => this.life!.clock.wallMs(),
+        after: (delayMs, run) => this.life!.clock.after(delayMs, run),
         soon: (run) => this.life!.clock.soon(run),
       },
-      delay_ms: (operation) => this.engineDelay_ms(operation),
+      delayMs: (operation) => this.engineDelayMs(operation),
     });
   }
 
@@ -238,19 +238,19 @@ export class World {
   }
 
   /** Lets time pass until the promise is settled. */
-  async run<T>(promise: Promise<T>, limit_ms = 60_000): Promise<T> {
+  async run<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
     let settled = false;
     promise.then(
       () => (settled = true),
       () => (settled = true),
     );
-    const done = await this.scheduler.runWhile(() => !settled, this.scheduler.now_ms + limit_ms);
-    if (!done && !settled) throw new Error(`nothing came of it in ${limit_ms} ms`);
+    const done = await this.scheduler.runWhile(() => !settled, this.scheduler.nowMs + limitMs);
+    if (!done && !settled) throw new Error(`nothing came of it in ${limitMs} ms`);
     return promise;
   }
 
-  async until(condition: () => boolean, limit_ms = 60_000): Promise<void> {
-    const done = await this.scheduler.runWhile(() => !condition(), this.scheduler.now_ms + limit_ms);
+  async until(condition: () => boolean, limitMs = 60_000): Promise<void> {
+    const done = await this.scheduler.runWhile(() => !condition(), this.scheduler.nowMs + limitMs);
     expect(done || condition(), 'waited for in vain').toBe(true);
   }
 

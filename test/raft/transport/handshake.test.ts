@@ -29,7 +29,7 @@ const answer: fc.Arbitrary<Answer> = fc.record({
   node: name,
   incarnation: name,
   refusal: fc.option(fc.record({ name: fc.constantFrom(...REFUSALS), detail: name })),
-  maxFrame_bytes: fc.nat(),
+  maxFrameBytes: fc.nat(),
 });
 
 const identity = (clusterId: string | null, incarnation = 'i') => ({ clusterId, node: 'n1', incarnation });
@@ -95,7 +95,7 @@ describe('handshake', () => {
     const bodyOf = (bytes: Buffer): Buffer => new GreetingReader().push(bytes)!.body;
     const nobody = { clusterId: null, node: '', incarnation: 'i' };
     expect(() => decodeHello(bodyOf(encodeHello({ ...nobody, target: null })))).toThrow(MalformedFrame);
-    expect(() => decodeAnswer(bodyOf(encodeAnswer({ ...nobody, refusal: null, maxFrame_bytes: 1 })))).toThrow(
+    expect(() => decodeAnswer(bodyOf(encodeAnswer({ ...nobody, refusal: null, maxFrameBytes: 1 })))).toThrow(
       MalformedFrame,
     );
   });

@@ -44,7 +44,7 @@ export class RawClient {
 export class RawServer {
   readonly frames: { readonly channel: Channel; readonly bytes: number }[] = [];
   readonly sockets: Socket[] = [];
-  received_bytes = 0;
+  receivedBytes = 0;
   readonly #server: Server;
   readonly #node: string;
   readonly #greeting: Buffer | null;
@@ -80,12 +80,12 @@ export class RawServer {
     let greeted = false;
     socket.on('data', (chunk) => {
       if (greeted) {
-        this.received_bytes += chunk.length;
+        this.receivedBytes += chunk.length;
         parser.push(chunk);
       } else if (reader.push(chunk) !== null) {
         greeted = true;
         const identity = { clusterId: 'c1', node: this.#node, incarnation: 'raw' };
-        socket.write(this.#greeting ?? encodeAnswer({ ...identity, refusal: null, maxFrame_bytes: 64 * 1024 * 1024 }));
+        socket.write(this.#greeting ?? encodeAnswer({ ...identity, refusal: null, maxFrameBytes: 64 * 1024 * 1024 }));
       }
     });
   }

@@ -21,7 +21,7 @@ class SimWorld implements TransportWorld {
   }
 
   async until(condition: () => boolean): Promise<void> {
-    const reached = await this.#scheduler.runWhile(() => !condition(), this.#scheduler.now_ms + 60_000);
+    const reached = await this.#scheduler.runWhile(() => !condition(), this.#scheduler.nowMs + 60_000);
     if (!reached) throw new Error('not reached in a minute of simulated time');
   }
 

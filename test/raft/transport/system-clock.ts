@@ -2,10 +2,10 @@
 import type { Clock, Random } from '../../../src/raft/index.js';
 
 export const systemClock: Clock = {
-  monotonic_ms: () => performance.now(),
-  wall_ms: () => Date.now(),
-  after(delay_ms, run) {
-    const timer = setTimeout(run, delay_ms);
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  after(delayMs, run) {
+    const timer = setTimeout(run, delayMs);
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   },

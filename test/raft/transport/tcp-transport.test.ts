@@ -17,10 +17,10 @@ const MIB = 1024 * 1024;
 type LookedUp = (error: Error | null, addresses: LookupAddress[]) => void;
 
 /** Until `restore`, every name stands for these addresses, and to find that out takes so long. */
-function namesAre(addresses: readonly string[], after_ms = 0): { count: () => number; restore: () => void } {
+function namesAre(addresses: readonly string[], afterMs = 0): { count: () => number; restore: () => void } {
   const spy = vi.spyOn(dns, 'lookup').mockImplementation(((_host: string, _options: unknown, done: LookedUp) => {
     const found = addresses.map((address) => ({ address, family: 4 }));
-    setTimeout(() => done(null, found), after_ms);
+    setTimeout(() => done(null, found), afterMs);
   }) as never);
   syncBuiltinESMExports();
   return {
@@ -127,7 +127,7 @@ describe('TCP transport', () => {
   });
 
   it('refuses a frame above the limit by name', async () => {
-    const b = await open('n2', { frame_bytes: 1000 });
+    const b = await open('n2', { frameBytes: 1000 });
     const peer = client(b);
     await peer.greet('n1', 'n2');
     peer.socket.write(fragment(Channel.Rpc, Buffer.alloc(1001)));
@@ -137,7 +137,7 @@ describe('TCP transport', () => {
 
   it('does not send what the peer would refuse, and says so', async () => {
     const a = await open('n1');
-    await open('n2', { frame_bytes: 1000 });
+    await open('n2', { frameBytes: 1000 });
     const events = eventsOf(a);
     a.setPeers(new Map([['n2', { address: world.address('n2'), incarnation: null }]]));
     await until(() => events.length === 1);
@@ -158,7 +158,7 @@ describe('TCP transport', () => {
   });
 
   it('turns away from an acceptor of another protocol version by name', async () => {
-    const greeting = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrame_bytes: 1 });
+    const greeting = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrameBytes: 1 });
     greeting.writeUInt16LE(9, 4);
     const raw = await server('raw', greeting);
     const a = await open('n1');
@@ -178,7 +178,7 @@ describe('TCP transport', () => {
   });
 
   it('keeps no connection that does not get through the handshake', async () => {
-    const b = await open('n2', { handshake_ms: 50 });
+    const b = await open('n2', { handshakeMs: 50 });
     const silent = client(b);
     await silent.ended();
     expect(reasons()).toEqual(['inbound_broken: no handshake in time']);
@@ -186,7 +186,7 @@ describe('TCP transport', () => {
 
   it('gives a connection up on which the peer confirms nothing, and dials again', async () => {
     const raw = await server('raw');
-    const a = await open('n1', { stall_ms: 1000 });
+    const a = await open('n1', { stallMs: 1000 });
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
@@ -198,8 +198,8 @@ describe('TCP transport', () => {
 
   it('does not give up a connection on which nothing was sent', async () => {
     const raw = await server('raw');
-    const a = await open('n1', { stall_ms: 1000 });
-    const idle = await open('n2', { stall_ms: 1000 });
+    const a = await open('n1', { stallMs: 1000 });
+    const idle = await open('n2', { stallMs: 1000 });
     const events = eventsOf(a);
     const idleEvents = eventsOf(idle);
     toRaw(a, raw);
@@ -224,23 +224,23 @@ describe('TCP transport', () => {
 
   it('lets Raft pass a snapshot that is under way, however much of it waits', async () => {
     const raw = await server('raw');
-    const a = await open('n1', { snapshotWindow_bytes: 256 * 1024 });
+    const a = await open('n1', { snapshotWindowBytes: 256 * 1024 });
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
     for (let i = 0; i < 8; i++) expect(a.send('raw', Channel.Snapshot, Buffer.alloc(MIB))).toBe(true);
     // Nothing is confirmed: the snapshot stops at its window, after at most one fragment beyond it.
-    await until(() => raw.received_bytes >= 256 * 1024);
+    await until(() => raw.receivedBytes >= 256 * 1024);
     expect(a.send('raw', Channel.Raft, Buffer.from('raft'))).toBe(true);
     expect(a.send('raw', Channel.Rpc, Buffer.from('rpc'))).toBe(true);
     await until(() => raw.frames.length === 2);
     expect(raw.frames.map((frame) => frame.channel)).toEqual([Channel.Raft, Channel.Rpc]);
-    expect(raw.received_bytes).toBeLessThanOrEqual((256 + 64) * 1024 + 100);
+    expect(raw.receivedBytes).toBeLessThanOrEqual((256 + 64) * 1024 + 100);
     // Confirmed step by step, all of it comes.
     while (raw.frames.length < 10) {
-      const before = raw.received_bytes;
+      const before = raw.receivedBytes;
       raw.acknowledge(before);
-      await until(() => raw.received_bytes > before || raw.frames.length === 10);
+      await until(() => raw.receivedBytes > before || raw.frames.length === 10);
     }
     expect(raw.frames.slice(2).every((frame) => frame.channel === Channel.Snapshot && frame.bytes === MIB)).toBe(true);
   });
@@ -259,7 +259,7 @@ describe('TCP transport', () => {
   });
 
   it('reaches a peer whose name takes longer to look up than a dial may last', async () => {
-    const a = await open('n1', { handshake_ms: 200 });
+    const a = await open('n1', { handshakeMs: 200 });
     const b = await open('n2');
     const events = eventsOf(a);
     // As where the first server of resolv.conf is down: the second is asked after 5 s, each time anew.
@@ -302,7 +302,7 @@ describe('TCP transport', () => {
   });
 
   it('answers one who asks who is there, hangs up, and takes no frame from it', async () => {
-    const b = await open('n2', { frame_bytes: 1000 });
+    const b = await open('n2', { frameBytes: 1000 });
     const frames: string[] = [];
     b.onFrame(Channel.Raft, (from) => frames.push(from));
     const stranger = client(b);
@@ -314,7 +314,7 @@ describe('TCP transport', () => {
       node: 'n2',
       incarnation: 'n2-first',
       refusal: null,
-      maxFrame_bytes: 1000,
+      maxFrameBytes: 1000,
     });
     expect(frames).toEqual([]);
     expect(b.stats()).toMatchObject({ inbound: 0, refusals: 0, malformed: 0 });
@@ -347,13 +347,13 @@ describe('TCP transport', () => {
 
   it('gives up on one who is silent where it asks who is there', async () => {
     const raw = await server('raw', Buffer.alloc(0));
-    const a = await open('n1', { handshake_ms: 50 });
+    const a = await open('n1', { handshakeMs: 50 });
     expect(await a.discover(raw.address)).toBeNull();
     await until(() => raw.sockets[0]!.destroyed);
   });
 
   it('takes no answer that is broken or of another version for somebody, and says so', async () => {
-    const answer = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrame_bytes: 1 });
+    const answer = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrameBytes: 1 });
     const bad = Buffer.from(answer);
     bad[bad.length - 1]! ^= 1;
     const newer = Buffer.from(answer);

@@ -7,7 +7,7 @@ import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-fr
 import { fragment } from './raw-peer.js';
 
 const SEED = 20240917;
-const LIMITS = { raft_bytes: 1 << 26, rpc_bytes: 1 << 26, snapshot_bytes: 1 << 26 };
+const LIMITS = { raftBytes: 1 << 26, rpcBytes: 1 << 26, snapshotBytes: 1 << 26 };
 
 interface Seen {
   readonly channel: Channel;
@@ -190,7 +190,7 @@ describe('the send queue', () => {
   it('gives a snapshot its share though the others never rest', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Snapshot, Buffer.alloc(200_000));
-    let others_bytes = 0;
+    let othersBytes = 0;
     let snapshots = 0;
     const target = Buffer.alloc(4 * FRAGMENT_BYTES);
     while (snapshots < 3) {
@@ -199,13 +199,13 @@ describe('the send queue', () => {
       const bytes = queue.fill(target, target.length, 0);
       const sent = order(target.subarray(0, bytes));
       snapshots += sent.filter((one) => one === Channel.Snapshot).length;
-      others_bytes += bytes;
+      othersBytes += bytes;
     }
-    expect(others_bytes).toBeLessThan(4 * SNAPSHOT_SHARE_BYTES);
+    expect(othersBytes).toBeLessThan(4 * SNAPSHOT_SHARE_BYTES);
   });
 
   it('F42 refuses what is above its bound, counts tiny frames too, and takes one frame of any size when empty', () => {
-    const queue = new SendQueue({ raft_bytes: 1000, rpc_bytes: 1000, snapshot_bytes: 1000 });
+    const queue = new SendQueue({ raftBytes: 1000, rpcBytes: 1000, snapshotBytes: 1000 });
     expect(queue.push(Channel.Raft, Buffer.alloc(5000))).toBe(true);
     expect(queue.push(Channel.Raft, Buffer.alloc(0))).toBe(false);
     let tiny = 0;

@@ -72,8 +72,8 @@ async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: Sim
   if (!(await inRounds(stage, asked, [[compacting], [put(key, 10)], small]))) return;
   const controller = leaderOf(stage.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
   if (controller === undefined) return;
-  const { rebuildAfter_ms } = controller.settings();
-  await ask(stage, (admin) => [admin.changeSettings({ rebuildAfter_ms }, TIMEOUT_MS)]);
+  const { rebuildAfter_ms: rebuildAfterMs } = controller.settings();
+  await ask(stage, (admin) => [admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS)]);
   for (const node of members) {
     node.logTap = (bytes, offset) => {
       if (!isBatchAt(bytes, offset) || copiesOf(id, bytes) !== 1) return;
@@ -98,11 +98,11 @@ async function givesSpaceBack({ fail, until }: Stage, node: SimNode, random: Sim
 
 /** In words; null: it is within bounds. */
 function waste(files: DiskCopy, random: SimRandom): string | null {
-  const used_bytes = [...files.values()].reduce((sum, file) => sum + file.length, 0);
-  const beyond_bytes = used_bytes - WASTED_SEGMENTS * SEGMENT_BYTES;
-  if (beyond_bytes <= 0) return null;
+  const usedBytes = [...files.values()].reduce((sum, file) => sum + file.length, 0);
+  const beyondBytes = usedBytes - WASTED_SEGMENTS * SEGMENT_BYTES;
+  if (beyondBytes <= 0) return null;
   const entries = [...foundIn(files, random).values()].flatMap((group) => group.entries);
-  const needed_bytes = entries.reduce((sum, { data }) => sum + data.length + AROUND_BYTES, 0);
-  if (beyond_bytes <= 2 * needed_bytes) return null;
-  return `takes ${used_bytes} bytes of its disk, and its groups need ${needed_bytes}`;
+  const neededBytes = entries.reduce((sum, { data }) => sum + data.length + AROUND_BYTES, 0);
+  if (beyondBytes <= 2 * neededBytes) return null;
+  return `takes ${usedBytes} bytes of its disk, and its groups need ${neededBytes}`;
 }

@@ -27,7 +27,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const successor = await overtake(stage, absent, writer, NAME);
   const client = http.client({
     endpoints: [`http://${absent.node}:80`],
-    timeout_ms: PATIENCE_MS,
+    timeoutMs: PATIENCE_MS,
     direct: false,
     random,
   });

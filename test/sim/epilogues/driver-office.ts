@@ -31,13 +31,13 @@ async function handTo(run: Run, heir: NodeId | undefined): Promise<boolean> {
  * Offices that begin meanwhile wait only so long for a newcomer: half a minute would be most of what a scene costs. None of them
  * outlasts `scene`.
  */
-export async function withPatience(run: Run, patience_ms: number, scene: () => Promise<void>): Promise<void> {
-  const { newcomerPatience_ms } = DRIVER_DEFAULTS;
-  Object.assign(DRIVER_DEFAULTS, { newcomerPatience_ms: patience_ms });
+export async function withPatience(run: Run, patienceMs: number, scene: () => Promise<void>): Promise<void> {
+  const { newcomerPatienceMs } = DRIVER_DEFAULTS;
+  Object.assign(DRIVER_DEFAULTS, { newcomerPatienceMs: patienceMs });
   try {
     await scene();
   } finally {
-    Object.assign(DRIVER_DEFAULTS, { newcomerPatience_ms });
+    Object.assign(DRIVER_DEFAULTS, { newcomerPatienceMs });
   }
   const impatient = leaderNodeOf(run, CONTROLLER_GROUP);
   if (impatient === undefined || (await beginOffice(run))) return;

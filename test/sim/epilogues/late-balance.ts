@@ -26,7 +26,7 @@ const NAMES = 300;
 /** Over the minute that rates remember this is what counts as enough to compare. */
 const READS = 3_000;
 const READ = { kind: 'get', consistency: 'stale', maxStaleness_ms: null } as const;
-const CONTEXT = { timeout_ms: 500, noForward: true, requestId: 'heat' };
+const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
 const READS_MS = 50;
 /** One slot has moved by then, and whoever proposes still waits. */
 const LATE_MS = 1_500;

@@ -9,9 +9,9 @@ import type { Stage } from './epilogue.js';
  * while the monotonic ones have not, and so it takes no simulated time. A node that starts afterwards knows nothing of it.
  */
 export function sleepLong({ cluster }: Stage, random: SimRandom): number {
-  const slept_ms = Math.round(IDEMPOTENCY_LIFE_MS * random.between(1.2, 6));
-  for (const { clock } of cluster.nodes) clock?.jumpWall(slept_ms);
-  return slept_ms;
+  const sleptMs = Math.round(IDEMPOTENCY_LIFE_MS * random.between(1.2, 6));
+  for (const { clock } of cluster.nodes) clock?.jumpWall(sleptMs);
+  return sleptMs;
 }
 
 /** A client's line, on which the first answer that a write was carried out does not arrive. */

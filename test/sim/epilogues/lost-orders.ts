@@ -29,7 +29,7 @@ export const lostOrders: Epilogue = {
     const { id, followers } = random.pick(shards);
     const node = cluster.node(random.pick(followers).node);
     node.crash('kill');
-    node.start({ election_timeout_ms: ELECTION_TIMEOUT_MS });
+    node.start({ electionTimeoutMs: ELECTION_TIMEOUT_MS });
     if (!(await awaitOrder(stage, `${node.id} has got a shorter election timeout`))) return;
     const replica = node.node!.host.get(id);
     if (replica !== undefined && (await takeOffice(stage, node, replica))) await stopUnheard(stage, node, replica);

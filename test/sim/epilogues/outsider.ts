@@ -37,9 +37,9 @@ export async function askOnce(
 ): Promise<boolean> {
   const ask = async (key: string): Promise<void> => {
     const url = `http://${node}:80/v1/kv/${key}?timeout=${PATIENCE_MS}ms`;
-    const request: HttpRequest = { method, url, headers: {}, timeout_ms: 2 * PATIENCE_MS };
+    const request: HttpRequest = { method, url, headers: {}, timeoutMs: 2 * PATIENCE_MS };
     const write = {
-      headers: { 'Idempotency-Key': `at-${Math.round(stage.scheduler.now_ms)}` },
+      headers: { 'Idempotency-Key': `at-${Math.round(stage.scheduler.nowMs)}` },
       body: Buffer.from(when),
     };
     const { status, body } = await stage.http.send(method === 'PUT' ? { ...request, ...write } : request);

@@ -3,7 +3,7 @@
  * all the same, by a read or a list (F64); and with room all goes on (F36).
  */
 import type { KvStateMachine } from '../../../src/kv/store/index.js';
-import { SIM_EPOCH_ms } from '../fakes/clock.js';
+import { SIM_EPOCH_MS } from '../fakes/clock.js';
 import type { SimRandom } from '../fakes/random.js';
 import type { SimNode } from '../sim-node.js';
 import type { Epilogue, Stage } from './epilogue.js';
@@ -41,12 +41,12 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
 
 /** Those of the nodes, and what shards take for the time, which never goes back. */
 function keepsTime({ cluster, scheduler }: Stage): boolean {
-  const true_ms = SIM_EPOCH_ms + scheduler.now_ms;
-  const isTrue = ({ clock }: SimNode): boolean => Math.abs((clock?.wall_ms() ?? true_ms) - true_ms) <= CLOCKS_OFF_MS;
+  const trueMs = SIM_EPOCH_MS + scheduler.nowMs;
+  const isTrue = ({ clock }: SimNode): boolean => Math.abs((clock?.wallMs() ?? trueMs) - trueMs) <= CLOCKS_OFF_MS;
   const shards = cluster.replicas().flatMap(({ group, replica }) => (group === 0 ? [] : [replica.machine]));
   return (
     cluster.nodes.every(isTrue) &&
-    shards.every((machine) => (machine as KvStateMachine).clock_ms <= true_ms + CLOCKS_OFF_MS)
+    shards.every((machine) => (machine as KvStateMachine).clock_ms <= trueMs + CLOCKS_OFF_MS)
   );
 }
 

@@ -38,10 +38,10 @@ export const overtakenBatch: Epilogue = {
 function holdBack(stage: Stage, { to }: CutOverOrder): void {
   const { network, scheduler } = stage;
   const controller = controllerOf(stage);
-  const end_ms = scheduler.now_ms + UNHEARD_MS;
+  const endMs = scheduler.nowMs + UNHEARD_MS;
   const isLost = ({ type }: Message): boolean => type === MessageType.AppendResponse;
   network.filterRaft((frame) =>
-    scheduler.now_ms < end_ms && controller?.runningPlan()?.receipts === 0 ? without(frame, to, isLost) : frame,
+    scheduler.nowMs < endMs && controller?.runningPlan()?.receipts === 0 ? without(frame, to, isLost) : frame,
   );
 }
 

@@ -32,9 +32,9 @@ export const overtakenLeader: Epilogue = {
     if (writer === null) return;
     const absence = random.chance(STANDS_STILL) ? standStill(stage, shard) : await holdVotesUp(stage, shard, random);
     if (absence !== null) {
-      const unconfirmed_ms = stage.scheduler.now_ms + UNCONFIRMED_MS;
+      const unconfirmedMs = stage.scheduler.nowMs + UNCONFIRMED_MS;
       const successor = await overtake(stage, absence.absent, writer, 'overtaken');
-      if (successor !== null) await stage.until(() => stage.scheduler.now_ms >= unconfirmed_ms, UNCONFIRMED_MS);
+      if (successor !== null) await stage.until(() => stage.scheduler.nowMs >= unconfirmedMs, UNCONFIRMED_MS);
       absence.end();
       if (successor !== null) await hearOut(stage, absence.absent, successor.replica.commit);
     }

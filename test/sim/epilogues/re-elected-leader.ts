@@ -40,7 +40,7 @@ const creation = (key: string): KvRequest => ({
   key: Buffer.from(key),
   value: Buffer.alloc(VALUE_BYTES, 'once'),
   contentType: 'text/plain',
-  ttl_ms: 0,
+  ttlMs: 0,
   condition: { kind: 'absent' },
   idempotency: { key, fingerprint: new Uint8Array(16) },
 });

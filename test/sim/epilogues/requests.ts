@@ -13,7 +13,7 @@ const NAMES = 300;
 export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id }) => `http://${id}:80`);
 
 export const clientOf = ({ http }: Stage, map: ShardMap, random: SimRandom): QuorateClient =>
-  http.client({ endpoints: endpointsOf(map), timeout_ms: PATIENCE_MS, direct: false, random });
+  http.client({ endpoints: endpointsOf(map), timeoutMs: PATIENCE_MS, direct: false, random });
 
 /** So many keys of the shard; fewer where it has hardly any slots. */
 export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, count: number): string[] {

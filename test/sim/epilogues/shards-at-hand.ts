@@ -31,8 +31,8 @@ export function shardsAtHand(run: Run): readonly ShardAtHand[] {
 
 const ONCE = { condition: { kind: 'none' }, idempotency: null } as const;
 
-export function put(key: Buffer, size_bytes: number, ttl_ms = 0): KvRequest {
-  return { kind: 'put', key, value: Buffer.alloc(size_bytes, 'v'), contentType: 'text/plain', ttl_ms, ...ONCE };
+export function put(key: Buffer, sizeBytes: number, ttlMs = 0): KvRequest {
+  return { kind: 'put', key, value: Buffer.alloc(sizeBytes, 'v'), contentType: 'text/plain', ttlMs, ...ONCE };
 }
 
 export const remove = (key: Buffer): KvRequest => ({ kind: 'delete', key, ...ONCE });
@@ -44,13 +44,11 @@ export const get = (key: Buffer): KvRequest => ({
   maxStaleness_ms: null,
 });
 
-export const contextOf = (timeout_ms: number) => ({ timeout_ms, noForward: false, requestId: 'epilogue' });
+export const contextOf = (timeoutMs: number) => ({ timeoutMs, noForward: false, requestId: 'epilogue' });
 
 /** Nothing comes of it where the node dies meanwhile. */
-export function send(node: SimNode, request: KvRequest, timeout_ms = PATIENCE_MS): Promise<KvOutcome> {
-  return new Promise((resolve) =>
-    node.clock!.run(() => node.node!.kv.execute(request, contextOf(timeout_ms), resolve)),
-  );
+export function send(node: SimNode, request: KvRequest, timeoutMs = PATIENCE_MS): Promise<KvOutcome> {
+  return new Promise((resolve) => node.clock!.run(() => node.node!.kv.execute(request, contextOf(timeoutMs), resolve)));
 }
 
 /** Lets time go by until it is there. null: something is violated. */

@@ -20,14 +20,14 @@ export const sleepingClient: Epilogue = {
     const map = unharmedMap(stage);
     if (map === null) return;
     const sleeps = random.chance(SLEEPS);
-    let missed_ms = 0;
+    let missedMs = 0;
     const clock: ClientClock = {
-      monotonic_ms: () => scheduler.now_ms + (sleeps ? 0 : missed_ms),
-      wall_ms: () => scheduler.now_ms + missed_ms,
-      after: (delay_ms, run) => scheduler.after(delay_ms, run),
+      monotonicMs: () => scheduler.nowMs + (sleeps ? 0 : missedMs),
+      wallMs: () => scheduler.nowMs + missedMs,
+      after: (delayMs, run) => scheduler.after(delayMs, run),
     };
     const line = new HangingLine(http);
-    const options = { endpoints: endpointsOf(map), timeout_ms: 3 * PATIENCE_MS, direct: false };
+    const options = { endpoints: endpointsOf(map), timeoutMs: 3 * PATIENCE_MS, direct: false };
     const sleeper = new QuorateClient({ ...options, send: line.send, clock, random });
     const other = clientOf(stage, map, random);
     const key = `asleep/${random.int(0, 999)}`;
@@ -36,13 +36,13 @@ export const sleepingClient: Epilogue = {
       if (!(error instanceof OutcomeUnknown)) fail(`a write that may have been carried out ends in: ${error.message}`);
     });
     if (!(await until(() => line.hasHung, CALM_LIMIT_MS))) return fail(`in a calm cluster ${key} is not written`);
-    missed_ms = sleepLong(stage, random);
+    missedMs = sleepLong(stage, random);
     await done(stage, 'a write after a long sleep', other.put(key, 'second'));
     line.breakOff();
     const read = first.then(() => other.get(key));
     const found = await done(stage, 'a read after a long sleep', read);
     if (found !== undefined && `${found?.value}` !== 'second')
-      fail(`${key} is "${found?.value}": a client that was away for ${missed_ms} ms has undone a later write`);
+      fail(`${key} is "${found?.value}": a client that was away for ${missedMs} ms has undone a later write`);
     sleeper.close();
     other.close();
   },

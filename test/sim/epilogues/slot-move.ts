@@ -19,19 +19,19 @@ export async function prepareMove(
   stage: Stage,
   random: SimRandom,
   keys: number,
-  size_bytes: number,
+  sizeBytes: number,
 ): Promise<SlotMove | null> {
   const [from, to] = random.shuffle(wholeShards(stage, 2));
   if (from === undefined || to === undefined) return null;
   const writer = SlotWriter.into(stage, from.slots, random);
   if (writer === null) return null;
-  for (let i = 0; i < keys; i++) if (!(await writer.put(from.leader.node, `moved/${i}`, size_bytes))) return null;
+  for (let i = 0; i < keys; i++) if (!(await writer.put(from.leader.node, `moved/${i}`, sizeBytes))) return null;
   return { slot: writer.slot, from: from.id, to: to.id };
 }
 
 /** False: the controller has not taken it. */
-export function beginMove(stage: Stage, { slot, to }: SlotMove, rate_bytes: number | null): Promise<boolean> {
-  const rate = rate_bytes === null ? {} : { max_rate_bytes: rate_bytes };
+export function beginMove(stage: Stage, { slot, to }: SlotMove, rateBytes: number | null): Promise<boolean> {
+  const rate = rateBytes === null ? {} : { max_rate_bytes: rateBytes };
   const order = { slots: formatSlots([[slot, slot]]), to: shardName(to), dry_run: false, max_pause_ms: TIMEOUT_MS };
   return ask(stage, (admin) => [admin.move({ ...order, ...rate }, TIMEOUT_MS)]);
 }

@@ -33,12 +33,12 @@ export class SlotWriter {
   }
 
   /** False: it was not acknowledged, as when the office changes hands just now. */
-  async put(asked: string, name: string, size_bytes: number, options: PutOptions = {}): Promise<boolean> {
+  async put(asked: string, name: string, sizeBytes: number, options: PutOptions = {}): Promise<boolean> {
     const { http, until } = this.#stage;
     const random = this.#random;
-    const client = http.client({ endpoints: [`http://${asked}:80`], timeout_ms: TIMEOUT_MS, direct: false, random });
+    const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     const outcomes: boolean[] = [];
-    client.put(this.key(name), Buffer.alloc(size_bytes, random.int(0, 255)), options).then(
+    client.put(this.key(name), Buffer.alloc(sizeBytes, random.int(0, 255)), options).then(
       () => outcomes.push(true),
       () => outcomes.push(false),
     );

@@ -22,7 +22,7 @@ const ANSWERS_MS = 1_000;
 /** Of those that are asked once it has its replica: the ones before show that it is there. */
 const MISSED = 3;
 /** The driver has noticed by then. */
-const UNANSWERED_MS = DRIVER_DEFAULTS.call_timeout_ms + 700;
+const UNANSWERED_MS = DRIVER_DEFAULTS.callTimeoutMs + 700;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
   if (!isAllWell(stage)) return;

@@ -62,13 +62,13 @@ async function leaveBehind(
   { node, group, replica }: ReplicaView,
   writer: SlotWriter,
 ): Promise<boolean> {
-  const size_bytes = Math.ceil(cluster.node(leader.node).raft.snapshotLogBytes / 2);
+  const sizeBytes = Math.ceil(cluster.node(leader.node).raft.snapshotLogBytes / 2);
   const isBehind = (): boolean => leader.replica.termAt(replica.lastIndex) === null;
   network.filterRaft((frame, _from, to) =>
     to === node ? without(frame, group, ({ type }) => type === MessageType.Append) : frame,
   );
   for (let writes = 0; writes < WRITES_MAX && !isBehind(); writes++)
-    if (!(await writer.put(leader.node, 'backlog', size_bytes))) break;
+    if (!(await writer.put(leader.node, 'backlog', sizeBytes))) break;
   network.filterRaft(null);
   return isBehind();
 }

@@ -21,13 +21,13 @@ export const largestShard = (map: ShardMap): string => namesBySize(map)[0]!;
 export const bystanders = (map: ShardMap): string[] => namesBySize(map).slice(1);
 
 /** False: it was not begun, or the run has failed. */
-export async function splitOff(stage: Stage, map: ShardMap, count: number, max_pause_ms: number): Promise<boolean> {
+export async function splitOff(stage: Stage, map: ShardMap, count: number, maxPauseMs: number): Promise<boolean> {
   const retired = controllerOf(stage)?.retired();
   if (retired === undefined) return false;
   const next = Math.max(...retired, ...map.shards.map(({ id }) => id)) + 1;
   const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), WEIGHT_MIN]));
   const shards = map.shards.length + count;
-  return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms, dry_run: false });
+  return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms: maxPauseMs, dry_run: false });
 }
 
 /** False likewise. */

@@ -51,8 +51,8 @@ function vacate({ cluster, network, scheduler }: Stage, group: number, random: S
   if (leader === undefined) return;
   const handsOver = random.chance(HANDS_OVER);
   const isLost = ({ type }: Message): boolean => !handsOver || type === MessageType.TimeoutNow;
-  const end_ms = scheduler.now_ms + random.between(...UNHEARD_MS);
-  network.filterRaft((frame) => (scheduler.now_ms < end_ms ? without(frame, group, isLost) : frame));
+  const endMs = scheduler.nowMs + random.between(...UNHEARD_MS);
+  network.filterRaft((frame) => (scheduler.nowMs < endMs ? without(frame, group, isLost) : frame));
   if (!handsOver) return;
   const heir = random.pick(leader.replica.conf.voters.filter(({ node }) => node !== leader.node));
   cluster.node(leader.node).clock!.run(() => leader.replica.transferLeader(heir.node));

@@ -23,16 +23,16 @@ export const writeUponWaking: Epilogue = {
     const { fail, http, network, scheduler } = stage;
     const map = unharmedMap(stage);
     if (map === null) return;
-    const unasked_ms = random.between(...UNASKED_MS);
-    const known_ms = scheduler.now_ms + unasked_ms + GREETED_MS;
-    network.holdUp((frame) => requestedMethod(frame) === Method.Hello, unasked_ms);
+    const unaskedMs = random.between(...UNASKED_MS);
+    const knownMs = scheduler.nowMs + unaskedMs + GREETED_MS;
+    network.holdUp((frame) => requestedMethod(frame) === Method.Hello, unaskedMs);
     sleepLong(stage, random);
 
     const line = new HangingLine(http);
     const ports = { send: line.send, clock: new SimClock(scheduler), random };
-    const client = new QuorateClient({ ...ports, endpoints: endpointsOf(map), timeout_ms: PATIENCE_MS, direct: false });
+    const client = new QuorateClient({ ...ports, endpoints: endpointsOf(map), timeoutMs: PATIENCE_MS, direct: false });
     const key = `waking/${random.int(0, 999)}`;
-    scheduler.at(known_ms, function breakOff() {
+    scheduler.at(knownMs, function breakOff() {
       if (line.hasHung) line.breakOff();
       else scheduler.after(GREETED_MS, breakOff);
     });

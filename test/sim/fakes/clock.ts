@@ -12,13 +12,13 @@ import type { Clock, Timer } from '../../../src/raft/index.js';
 import { EventHeap } from './event-heap.js';
 
 class SimEvent implements Timer {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly seq: number;
   /** null: cancelled, or done. */
   run: (() => void) | null;
 
-  constructor(at_ms: number, seq: number, run: () => void) {
-    this.at_ms = at_ms;
+  constructor(atMs: number, seq: number, run: () => void) {
+    this.atMs = atMs;
     this.seq = seq;
     this.run = run;
   }
@@ -38,7 +38,7 @@ export class SimScheduler {
   /** What was asked for the present moment, from `#soonAt` on: in order as it comes, so it needs no heap. */
   readonly #soon: SimEvent[] = [];
   #soonAt = 0;
-  #now_ms = 0;
+  #nowMs = 0;
   #seq = 0;
   #running = false;
   /** What `steps` was when time went on last. */
@@ -47,53 +47,53 @@ export class SimScheduler {
   steps = 0;
 
   /** Milliseconds of true time since the simulation began; no node sees it. */
-  get now_ms(): number {
-    return this.#now_ms;
+  get nowMs(): number {
+    return this.#nowMs;
   }
 
   get idle(): boolean {
     return this.#peek() === null;
   }
 
-  /** At `at_ms`, or now if that is past. */
-  at(at_ms: number, run: () => void): Timer {
-    const event = new SimEvent(Math.max(at_ms, this.#now_ms), this.#seq++, run);
-    if (at_ms <= this.#now_ms) this.#soon.push(event);
+  /** At `atMs`, or now if that is past. */
+  at(atMs: number, run: () => void): Timer {
+    const event = new SimEvent(Math.max(atMs, this.#nowMs), this.#seq++, run);
+    if (atMs <= this.#nowMs) this.#soon.push(event);
     else this.#heap.push(event);
     return event;
   }
 
-  after(delay_ms: number, run: () => void): Timer {
-    return this.at(this.#now_ms + Math.max(0, delay_ms), run);
+  after(delayMs: number, run: () => void): Timer {
+    return this.at(this.#nowMs + Math.max(0, delayMs), run);
   }
 
-  /** Runs everything up to and including `at_ms`. Rejects with what an event throws. */
-  async runUntil(at_ms: number): Promise<void> {
-    await this.#run(() => true, at_ms);
-    this.#now_ms = Math.max(this.#now_ms, at_ms);
+  /** Runs everything up to and including `atMs`. Rejects with what an event throws. */
+  async runUntil(atMs: number): Promise<void> {
+    await this.#run(() => true, atMs);
+    this.#nowMs = Math.max(this.#nowMs, atMs);
   }
 
   /** Runs for that long. */
-  runFor(duration_ms: number): Promise<void> {
-    return this.runUntil(this.#now_ms + duration_ms);
+  runFor(durationMs: number): Promise<void> {
+    return this.runUntil(this.#nowMs + durationMs);
   }
 
   /**
-   * Runs as long as the condition holds, which is asked before each event. False: it still held at `until_ms`, or nothing
+   * Runs as long as the condition holds, which is asked before each event. False: it still held at `untilMs`, or nothing
    * was left to do.
    */
-  async runWhile(condition: () => boolean, until_ms: number = Number.POSITIVE_INFINITY): Promise<boolean> {
+  async runWhile(condition: () => boolean, untilMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
     let done = false;
     await this.#run(() => {
       done = !condition();
       return !done;
-    }, until_ms);
-    if (!done && until_ms < Number.POSITIVE_INFINITY) this.#now_ms = Math.max(this.#now_ms, until_ms);
+    }, untilMs);
+    if (!done && untilMs < Number.POSITIVE_INFINITY) this.#nowMs = Math.max(this.#nowMs, untilMs);
     return done;
   }
 
-  /** Resolves the first time `more` says no, or nothing is due up to `until_ms`. Rejects with what an event throws. */
-  #run(more: () => boolean, until_ms: number): Promise<void> {
+  /** Resolves the first time `more` says no, or nothing is due up to `untilMs`. Rejects with what an event throws. */
+  #run(more: () => boolean, untilMs: number): Promise<void> {
     if (this.#running) throw new Error('invariant: the scheduler runs already');
     this.#running = true;
     return new Promise<void>((resolve, reject) => {
@@ -107,7 +107,7 @@ export class SimScheduler {
         if (ended) return;
         try {
           const event = more() ? this.#peek() : null;
-          if (event !== null && event.at_ms <= until_ms) {
+          if (event !== null && event.atMs <= untilMs) {
             this.#step(event);
             return;
           }
@@ -129,10 +129,10 @@ export class SimScheduler {
 
   #step(event: SimEvent): void {
     if (event === this.#heap.top) this.#heap.pop();
-    if (event.at_ms > this.#now_ms) this.#moment = this.steps;
+    if (event.atMs > this.#nowMs) this.#moment = this.steps;
     else if (this.steps - this.#moment > STEPS_IN_A_MOMENT_MAX)
       throw new Error('time stands still: a loop without an end');
-    this.#now_ms = event.at_ms;
+    this.#nowMs = event.atMs;
     this.steps++;
     const run = event.run!;
     event.run = null;
@@ -162,12 +162,12 @@ export class SimScheduler {
 }
 
 function before(a: SimEvent, b: SimEvent): boolean {
-  return a.at_ms < b.at_ms || (a.at_ms === b.at_ms && a.seq < b.seq);
+  return a.atMs < b.atMs || (a.atMs === b.atMs && a.seq < b.seq);
 }
 
 export interface SimClockOptions {
   /** What the node's wall clock shows at true time 0. */
-  readonly wall_ms?: number;
+  readonly wallMs?: number;
   /** How fast the node's clocks run: 1.01 is one percent too fast. */
   readonly rate?: number;
 }
@@ -182,25 +182,25 @@ class ClockTimer implements Timer {
   #event: Timer;
   #run: (() => void) | null;
   /** In true time, if the machine does not sleep again. */
-  #due_ms: number;
-  /** What the clock's `slept_ms` was when that was worked out. */
-  #slept_ms: number;
+  #dueMs: number;
+  /** What the clock's `sleptMs` was when that was worked out. */
+  #sleptMs: number;
 
-  constructor(scheduler: SimScheduler, clock: SimClock, delay_ms: number, run: () => void) {
+  constructor(scheduler: SimScheduler, clock: SimClock, delayMs: number, run: () => void) {
     this.#scheduler = scheduler;
     this.#clock = clock;
     this.#run = run;
-    this.#due_ms = scheduler.now_ms + Math.max(0, delay_ms);
-    this.#slept_ms = clock.slept_ms;
-    this.#event = scheduler.at(this.#due_ms, () => this.#due());
+    this.#dueMs = scheduler.nowMs + Math.max(0, delayMs);
+    this.#sleptMs = clock.sleptMs;
+    this.#event = scheduler.at(this.#dueMs, () => this.#due());
   }
 
   #due(): void {
     if (this.#clock.asleep) return this.#clock.onWake(() => this.#due());
-    this.#due_ms += this.#clock.slept_ms - this.#slept_ms;
-    this.#slept_ms = this.#clock.slept_ms;
+    this.#dueMs += this.#clock.sleptMs - this.#sleptMs;
+    this.#sleptMs = this.#clock.sleptMs;
     if (this.#run === null) return;
-    if (this.#due_ms > this.#scheduler.now_ms) this.#event = this.#scheduler.at(this.#due_ms, () => this.#due());
+    if (this.#dueMs > this.#scheduler.nowMs) this.#event = this.#scheduler.at(this.#dueMs, () => this.#due());
     else this.#clock.run(() => this.#run?.());
   }
 
@@ -227,7 +227,7 @@ function inMicrotasks(count: number, run: () => void): void {
 }
 
 /** Where the simulated wall clocks start: 2024-01-01. */
-export const SIM_EPOCH_ms = 1_704_067_200_000;
+export const SIM_EPOCH_MS = 1_704_067_200_000;
 
 /**
  * The clock of one run of one process. A paused process (SIGSTOP) runs nothing while its clocks go on; what was due comes in
@@ -236,13 +236,13 @@ export const SIM_EPOCH_ms = 1_704_067_200_000;
 export class SimClock implements Clock {
   readonly #scheduler: SimScheduler;
   #rate: number;
-  #rateSince_ms: number;
-  #monotonicBase_ms: number;
+  #rateSinceMs: number;
+  #monotonicBaseMs: number;
   /** Wall minus monotonic. */
-  #wallOffset_ms: number;
+  #wallOffsetMs: number;
   #paused = false;
   /** What the monotonic clock showed when the machine fell asleep. */
-  #asleep_ms: number | null = null;
+  #asleepMs: number | null = null;
   #stopped = false;
   /** How often the process has done anything. */
   runs = 0;
@@ -252,17 +252,17 @@ export class SimClock implements Clock {
   #held: (() => void)[] = [];
   #wakers: (() => void)[] = [];
   /** True time for which the machine has slept, but for the sleep it is in. */
-  slept_ms = 0;
+  sleptMs = 0;
   /** True time: since when the process has not been paused. */
-  awakeSince_ms: number;
+  awakeSinceMs: number;
 
   constructor(scheduler: SimScheduler, options: SimClockOptions = {}) {
     this.#scheduler = scheduler;
     this.#rate = options.rate ?? 1;
-    this.#rateSince_ms = this.awakeSince_ms = scheduler.now_ms;
+    this.#rateSinceMs = this.awakeSinceMs = scheduler.nowMs;
     // A clock that starts late has run at its own rate from the beginning, as the node's hardware did.
-    this.#monotonicBase_ms = scheduler.now_ms * this.#rate;
-    this.#wallOffset_ms = options.wall_ms ?? SIM_EPOCH_ms;
+    this.#monotonicBaseMs = scheduler.nowMs * this.#rate;
+    this.#wallOffsetMs = options.wallMs ?? SIM_EPOCH_MS;
   }
 
   get paused(): boolean {
@@ -273,16 +273,16 @@ export class SimClock implements Clock {
     return this.#stopped;
   }
 
-  monotonic_ms(): number {
-    return this.#monotonicBase_ms + (this.#scheduler.now_ms - this.#rateSince_ms) * this.#rate;
+  monotonicMs(): number {
+    return this.#monotonicBaseMs + (this.#scheduler.nowMs - this.#rateSinceMs) * this.#rate;
   }
 
-  wall_ms(): number {
-    return Math.floor(this.#wallOffset_ms + this.monotonic_ms());
+  wallMs(): number {
+    return Math.floor(this.#wallOffsetMs + this.monotonicMs());
   }
 
-  after(delay_ms: number, run: () => void): Timer {
-    return new ClockTimer(this.#scheduler, this, delay_ms / this.#rate, run);
+  after(delayMs: number, run: () => void): Timer {
+    return new ClockTimer(this.#scheduler, this, delayMs / this.#rate, run);
   }
 
   soon(run: () => void): void {
@@ -328,19 +328,19 @@ export class SimClock implements Clock {
     if (!this.#paused) return;
     this.#wake();
     this.#paused = false;
-    this.awakeSince_ms = this.#scheduler.now_ms;
+    this.awakeSinceMs = this.#scheduler.nowMs;
     const held = this.#held;
     this.#held = [];
     for (const what of held) this.#scheduler.after(0, () => this.run(what));
   }
 
   get asleep(): boolean {
-    return this.#asleep_ms !== null;
+    return this.#asleepMs !== null;
   }
 
   /** True time for which the machine has slept, with the sleep it is in. */
-  get sleptSoFar_ms(): number {
-    return this.slept_ms + (this.#asleep_ms === null ? 0 : (this.monotonic_ms() - this.#asleep_ms) / this.#rate);
+  get sleptSoFarMs(): number {
+    return this.sleptMs + (this.#asleepMs === null ? 0 : (this.monotonicMs() - this.#asleepMs) / this.#rate);
   }
 
   /** Runs what was due while the machine slept. */
@@ -350,17 +350,17 @@ export class SimClock implements Clock {
 
   /** The machine sleeps: its processes are paused, and the monotonic clock stands still while the wall clock goes on. */
   suspend(): void {
-    this.#asleep_ms ??= this.monotonic_ms();
+    this.#asleepMs ??= this.monotonicMs();
     this.pause();
   }
 
   #wake(): void {
-    if (this.#asleep_ms === null) return;
-    const slept_ms = this.monotonic_ms() - this.#asleep_ms;
-    this.#asleep_ms = null;
-    this.#monotonicBase_ms -= slept_ms;
-    this.#wallOffset_ms += slept_ms;
-    this.slept_ms += slept_ms / this.#rate;
+    if (this.#asleepMs === null) return;
+    const sleptMs = this.monotonicMs() - this.#asleepMs;
+    this.#asleepMs = null;
+    this.#monotonicBaseMs -= sleptMs;
+    this.#wallOffsetMs += sleptMs;
+    this.sleptMs += sleptMs / this.#rate;
     const wakers = this.#wakers;
     this.#wakers = [];
     for (const run of wakers) run();
@@ -373,13 +373,13 @@ export class SimClock implements Clock {
 
   /** From now on both clocks run at this rate. Timers that are set keep their time. */
   setRate(rate: number): void {
-    this.#monotonicBase_ms = this.monotonic_ms();
-    this.#rateSince_ms = this.#scheduler.now_ms;
+    this.#monotonicBaseMs = this.monotonicMs();
+    this.#rateSinceMs = this.#scheduler.nowMs;
     this.#rate = rate;
   }
 
   /** The wall clock is set forward or back; the monotonic clock does not notice. */
-  jumpWall(by_ms: number): void {
-    this.#wallOffset_ms += by_ms;
+  jumpWall(byMs: number): void {
+    this.#wallOffsetMs += byMs;
   }
 }

@@ -4,13 +4,13 @@
  */
 
 export interface Timed {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly seq: number;
 }
 
 export class EventHeap<T extends Timed> {
   readonly #events: T[] = [];
-  readonly #times_ms: number[] = [];
+  readonly #timesMs: number[] = [];
 
   /** The earliest. */
   get top(): T | null {
@@ -20,38 +20,38 @@ export class EventHeap<T extends Timed> {
   /** Its `seq` is higher than that of all before it. */
   push(event: T): void {
     const events = this.#events;
-    const times_ms = this.#times_ms;
-    const { at_ms } = event;
+    const timesMs = this.#timesMs;
+    const { atMs } = event;
     let at = events.length;
-    for (; at > 0 && at_ms < times_ms[(at - 1) >> 1]!; at = (at - 1) >> 1) {
+    for (; at > 0 && atMs < timesMs[(at - 1) >> 1]!; at = (at - 1) >> 1) {
       events[at] = events[(at - 1) >> 1]!;
-      times_ms[at] = times_ms[(at - 1) >> 1]!;
+      timesMs[at] = timesMs[(at - 1) >> 1]!;
     }
     events[at] = event;
-    times_ms[at] = at_ms;
+    timesMs[at] = atMs;
   }
 
   /** Takes `top` away; there is one. */
   pop(): void {
     const events = this.#events;
-    const times_ms = this.#times_ms;
+    const timesMs = this.#timesMs;
     const last = events.length - 1;
     let at = 0;
     for (let child = 1; child < last; child = 2 * at + 1) {
       if (child + 1 < last && this.#before(child + 1, child)) child++;
       if (!this.#before(child, last)) break;
       events[at] = events[child]!;
-      times_ms[at] = times_ms[child]!;
+      timesMs[at] = timesMs[child]!;
       at = child;
     }
     events[at] = events[last]!;
-    times_ms[at] = times_ms[last]!;
+    timesMs[at] = timesMs[last]!;
     events.pop();
-    times_ms.pop();
+    timesMs.pop();
   }
 
   #before(a: number, b: number): boolean {
-    const times_ms = this.#times_ms;
-    return times_ms[a]! < times_ms[b]! || (times_ms[a] === times_ms[b] && this.#events[a]!.seq < this.#events[b]!.seq);
+    const timesMs = this.#timesMs;
+    return timesMs[a]! < timesMs[b]! || (timesMs[a] === timesMs[b] && this.#events[a]!.seq < this.#events[b]!.seq);
   }
 }

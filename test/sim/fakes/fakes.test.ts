@@ -16,7 +16,7 @@ describe('SimScheduler', () => {
     };
     scheduler.at(5, again);
     await expect(scheduler.runUntil(100)).rejects.toThrow('time stands still');
-    expect(scheduler.now_ms).toBe(5);
+    expect(scheduler.nowMs).toBe(5);
   });
 
   it('runs events by time and, within a time, in the order they were asked for', async () => {
@@ -34,7 +34,7 @@ describe('SimScheduler', () => {
           .filter((one) => !one.cancel)
           .sort((a, b) => a.at - b.at || a.i - b.i);
         expect(ran).toEqual(want.map((one) => one.i));
-        expect(scheduler.now_ms).toBe(100);
+        expect(scheduler.nowMs).toBe(100);
       }),
       { seed: 20240917 },
     );
@@ -66,10 +66,10 @@ describe('SimScheduler', () => {
     for (let i = 1; i <= 100; i++) scheduler.at(i, () => count++);
     for (const target of [1, 2, 50]) {
       expect(await scheduler.runWhile(() => count < target)).toBe(true);
-      expect([count, scheduler.now_ms]).toEqual([target, target]);
+      expect([count, scheduler.nowMs]).toEqual([target, target]);
     }
     expect(await scheduler.runWhile(() => count < 1000, 70)).toBe(false);
-    expect([count, scheduler.now_ms]).toEqual([70, 70]);
+    expect([count, scheduler.nowMs]).toEqual([70, 70]);
     expect(await scheduler.runWhile(() => count < 1000)).toBe(false);
     expect(count).toBe(100);
   });
@@ -102,7 +102,7 @@ describe('SimClock', () => {
     scheduler.at(12, () => clock.run(() => ran.push('delivery 12')));
     await scheduler.runUntil(100);
     expect(ran).toEqual([]);
-    expect(clock.monotonic_ms()).toBe(100);
+    expect(clock.monotonicMs()).toBe(100);
     cancelled.cancel();
     clock.resume();
     clock.soon(() => ran.push('soon'));
@@ -112,18 +112,18 @@ describe('SimClock', () => {
 
   it('runs fast or slow, jumps, and never goes back on the monotonic side', async () => {
     const scheduler = new SimScheduler();
-    const clock = new SimClock(scheduler, { wall_ms: 1000, rate: 2 });
+    const clock = new SimClock(scheduler, { wallMs: 1000, rate: 2 });
     let fired_at = 0;
     clock.after(100, () => {
-      fired_at = scheduler.now_ms;
+      fired_at = scheduler.nowMs;
     });
     await scheduler.runUntil(60);
-    expect([fired_at, clock.monotonic_ms(), clock.wall_ms()]).toEqual([50, 120, 1120]);
+    expect([fired_at, clock.monotonicMs(), clock.wallMs()]).toEqual([50, 120, 1120]);
     clock.setRate(0.5);
     await scheduler.runUntil(80);
-    expect([clock.monotonic_ms(), clock.wall_ms()]).toEqual([130, 1130]);
+    expect([clock.monotonicMs(), clock.wallMs()]).toEqual([130, 1130]);
     clock.jumpWall(-500);
-    expect([clock.monotonic_ms(), clock.wall_ms()]).toEqual([130, 630]);
+    expect([clock.monotonicMs(), clock.wallMs()]).toEqual([130, 630]);
   });
 
   it('runs nothing of a process that has died', async () => {
@@ -168,8 +168,8 @@ describe('a process that dies amid a step', () => {
 
   it('gets to where no crash at a time ever finds it, and no further', async () => {
     const crashes = new Set<string>();
-    for (let at_ms = 0.25; at_ms <= 10; at_ms += 0.5)
-      crashes.add(await reached((scheduler, clock) => void scheduler.at(at_ms, () => clock.stop())));
+    for (let atMs = 0.25; atMs <= 10; atMs += 0.5)
+      crashes.add(await reached((scheduler, clock) => void scheduler.at(atMs, () => clock.stop())));
     expect(crashes).toEqual(new Set(['', 'abcde']));
     const interruptions: string[] = [];
     for (const after of [0, 1])
@@ -328,7 +328,7 @@ class Trio {
 describe('SimNetwork', () => {
   it('replays exactly under the same seed, and differs under another', async () => {
     const run = async (seed: number): Promise<string[]> => {
-      const trio = await Trio.up(seed, { loss: 0.1, duplicate: 0.1, reorder: 0.2, reset: 0.01, delayMax_ms: 20 });
+      const trio = await Trio.up(seed, { loss: 0.1, duplicate: 0.1, reorder: 0.2, reset: 0.01, delayMaxMs: 20 });
       for (let i = 0; i < 300; i++) {
         trio.send(trio.names[i % 3]!, trio.names[(i + 1) % 3]!, `${i}`, (i % 3) as Channel);
         await trio.scheduler.runFor(5);
@@ -343,7 +343,7 @@ describe('SimNetwork', () => {
   });
 
   it('F45 loses, repeats and reorders Raft frames by seconds, but keeps the order of the others', async () => {
-    const trio = await Trio.up(3, { loss: 0.2, duplicate: 0.2, reorder: 0.2, reorder_ms: 5000 });
+    const trio = await Trio.up(3, { loss: 0.2, duplicate: 0.2, reorder: 0.2, reorderMs: 5000 });
     for (let i = 0; i < 300; i++) {
       trio.send('n1', 'n2', `${i}`, Channel.Raft);
       trio.send('n1', 'n2', `${i}`, Channel.Rpc);
@@ -405,12 +405,12 @@ describe('SimNetwork', () => {
 
   it('lets nodes discover each other as it lets them dial: late, not through a partition, and the same each time', async () => {
     const run = async (seed: number): Promise<string[]> => {
-      const trio = await Trio.up(seed, { delayMin_ms: 10, delayMax_ms: 100 });
+      const trio = await Trio.up(seed, { delayMinMs: 10, delayMaxMs: 100 });
       const heard: string[] = [];
       const ask = async (to: string): Promise<void> => {
-        const from_ms = trio.scheduler.now_ms;
+        const fromMs = trio.scheduler.nowMs;
         const found = trio.nodes.get('n1')!.discover(to);
-        void found.then((who) => heard.push(`${who?.node ?? 'nobody'} ${trio.scheduler.now_ms - from_ms}`));
+        void found.then((who) => heard.push(`${who?.node ?? 'nobody'} ${trio.scheduler.nowMs - fromMs}`));
         await trio.scheduler.runFor(4_000);
       };
       await ask('n2');
@@ -524,7 +524,7 @@ describe('SimNetwork', () => {
   });
 
   it('delivers nothing to a process that came back from frames for the one before', async () => {
-    const trio = await Trio.up(10, { delayMin_ms: 50, delayMax_ms: 60 });
+    const trio = await Trio.up(10, { delayMinMs: 50, delayMaxMs: 60 });
     trio.send('n1', 'n2', 'for the old one');
     trio.network.crash('n2');
     trio.open('n2');

@@ -16,15 +16,15 @@ export { SimTransport, type SimTransportOptions } from './sim-transport.js';
 
 export interface NetworkFaults {
   /** One way. Each link has its own place in this range and scatters around it. */
-  readonly delayMin_ms: number;
-  readonly delayMax_ms: number;
+  readonly delayMinMs: number;
+  readonly delayMaxMs: number;
   /** Probability that a frame vanishes. */
   readonly loss: number;
   /** Probability that a frame of an unordered channel comes twice. */
   readonly duplicate: number;
-  /** Probability that a frame of an unordered channel (or its repetition) is late by up to `reorder_ms`, past others. */
+  /** Probability that a frame of an unordered channel (or its repetition) is late by up to `reorderMs`, past others. */
   readonly reorder: number;
-  readonly reorder_ms: number;
+  readonly reorderMs: number;
   /** Probability that a frame breaks its connection instead of arriving. */
   readonly reset: number;
   readonly unordered: readonly Channel[];
@@ -35,11 +35,11 @@ export interface NetworkFaults {
   /** Probability that such a request is held up for a second at most. */
   readonly held: number;
   /**
-   * Probability that one comes again, up to `late_ms` after the first time: close behind a later one to the same node, for
+   * Probability that one comes again, up to `lateMs` after the first time: close behind a later one to the same node, for
    * that is where it can do most harm.
    */
   readonly late: number;
-  readonly late_ms: number;
+  readonly lateMs: number;
   /** Probability that a frame which can be torn is: it arrives as what `tear` makes of it. */
   readonly torn: number;
   /** null: not a frame for that. */
@@ -47,19 +47,19 @@ export interface NetworkFaults {
 }
 
 export const CALM: NetworkFaults = {
-  delayMin_ms: 0.1,
-  delayMax_ms: 1,
+  delayMinMs: 0.1,
+  delayMaxMs: 1,
   loss: 0,
   duplicate: 0,
   reorder: 0,
-  reorder_ms: 5000,
+  reorderMs: 5000,
   reset: 0,
   unordered: [Channel.Raft],
   repeatable: () => false,
   recalled: () => null,
   held: 0,
   late: 0,
-  late_ms: 20_000,
+  lateMs: 20_000,
   torn: 0,
   tear: () => null,
 };
@@ -76,7 +76,7 @@ export interface NetworkStats {
 /** Frames that arrive no sooner than this. */
 interface HoldUp {
   readonly meant: (frame: Uint8Array) => boolean;
-  readonly until_ms: number;
+  readonly untilMs: number;
 }
 
 /** What is left of a frame on the Raft channel when it arrives; null: nothing. */
@@ -85,7 +85,7 @@ export type RaftFilter = (frame: Uint8Array, from: NodeId, to: NodeId) => Uint8A
 /** A request that may come again. */
 interface Kept {
   readonly deliver: () => void;
-  readonly until_ms: number;
+  readonly untilMs: number;
 }
 
 const KEPT_MAX = 64;
@@ -102,7 +102,7 @@ export interface Direction {
   readonly share: number;
   blocked: boolean;
   /** Handshakes get through from then on. */
-  dials_ms: number;
+  dialsMs: number;
 }
 
 export class SimNetwork {
@@ -178,8 +178,8 @@ export class SimNetwork {
    * The connection from `a` to `b` breaks, with all that is on its way in it; the next one takes so long to come about, as
    * when the first packet of a handshake is lost and sent again.
    */
-  sever(a: NodeId, b: NodeId, for_ms: number): void {
-    this.#direction(a, b).dials_ms = this.scheduler.now_ms + for_ms;
+  sever(a: NodeId, b: NodeId, forMs: number): void {
+    this.#direction(a, b).dialsMs = this.scheduler.nowMs + forMs;
     for (const connection of this.#dialled(a, b)) connection.breakOff();
   }
 
@@ -251,17 +251,17 @@ export class SimNetwork {
   }
 
   /** Frames on the Rpc channel that are meant do not arrive for so long, however often they are sent; others pass them. */
-  holdUp(meant: (frame: Uint8Array) => boolean, for_ms: number): void {
-    const now_ms = this.scheduler.now_ms;
-    this.#holdUps = this.#holdUps.filter(({ until_ms }) => until_ms > now_ms);
-    this.#holdUps.push({ meant, until_ms: now_ms + for_ms });
+  holdUp(meant: (frame: Uint8Array) => boolean, forMs: number): void {
+    const nowMs = this.scheduler.nowMs;
+    this.#holdUps = this.#holdUps.filter(({ untilMs }) => untilMs > nowMs);
+    this.#holdUps.push({ meant, untilMs: nowMs + forMs });
   }
 
   /** How long this frame is held up from now; null: it is not. */
-  heldUp_ms(frame: Uint8Array): number | null {
-    const now_ms = this.scheduler.now_ms;
-    const holdUp = this.#holdUps.find(({ meant, until_ms }) => until_ms > now_ms && meant(frame));
-    return holdUp === undefined ? null : holdUp.until_ms - now_ms;
+  heldUpMs(frame: Uint8Array): number | null {
+    const nowMs = this.scheduler.nowMs;
+    const holdUp = this.#holdUps.find(({ meant, untilMs }) => untilMs > nowMs && meant(frame));
+    return holdUp === undefined ? null : holdUp.untilMs - nowMs;
   }
 
   /** See `filterRaft`. */
@@ -293,8 +293,8 @@ export class SimNetwork {
 
   /** A packet of the handshake, or one that ends a connection: late like all, never lost but behind a partition. */
   carry(a: NodeId, b: NodeId, arrive: () => void): void {
-    const at_ms = this.scheduler.now_ms + this.delay_ms(a, b);
-    this.scheduler.at(Math.max(at_ms, this.#direction(a, b).dials_ms), () => {
+    const atMs = this.scheduler.nowMs + this.delayMs(a, b);
+    this.scheduler.at(Math.max(atMs, this.#direction(a, b).dialsMs), () => {
       if (!this.blocked(a, b)) arrive();
     });
   }
@@ -304,7 +304,7 @@ export class SimNetwork {
     const kinds = this.#kept.get(to) ?? new Map<number, Kept[]>();
     const kept = kinds.get(kind) ?? [];
     this.#kept.set(to, kinds.set(kind, kept));
-    kept.push({ deliver, until_ms: this.scheduler.now_ms + this.#faults.late_ms });
+    kept.push({ deliver, untilMs: this.scheduler.nowMs + this.#faults.lateMs });
     if (kept.length > KEPT_MAX) kept.shift();
   }
 
@@ -313,7 +313,7 @@ export class SimNetwork {
     const { late } = this.#faults;
     if (late === 0) return;
     const kinds = [...(this.#kept.get(to)?.values() ?? [])];
-    for (const kept of kinds) while (kept.length > 0 && kept[0]!.until_ms < this.scheduler.now_ms) kept.shift();
+    for (const kept of kinds) while (kept.length > 0 && kept[0]!.untilMs < this.scheduler.nowMs) kept.shift();
     const left = kinds.filter((kept) => kept.length > 0);
     const random = this.#direction('', to).random;
     for (let i = 0; i < RECALLED_MAX && left.length > 0 && random.chance(late); i++) {
@@ -324,25 +324,25 @@ export class SimNetwork {
     }
   }
 
-  delay_ms(a: NodeId, b: NodeId): number {
-    return this.delayOf_ms(this.#direction(a, b));
+  delayMs(a: NodeId, b: NodeId): number {
+    return this.delayOfMs(this.#direction(a, b));
   }
 
-  delayOf_ms({ random, share }: Readonly<Direction>): number {
-    const { delayMin_ms, delayMax_ms } = this.#faults;
-    return (delayMin_ms + share * (delayMax_ms - delayMin_ms)) * (0.5 + random.next());
+  delayOfMs({ random, share }: Readonly<Direction>): number {
+    const { delayMinMs, delayMaxMs } = this.#faults;
+    return (delayMinMs + share * (delayMaxMs - delayMinMs)) * (0.5 + random.next());
   }
 
   /** For the jitter of a node's own back-off. */
   randomOfNode(node: NodeId): Random {
-    return this.#random.fork(`node ${node} at ${this.scheduler.now_ms}`);
+    return this.#random.fork(`node ${node} at ${this.scheduler.nowMs}`);
   }
 
   #direction(a: NodeId, b: NodeId): Direction {
     const known = this.#directions.get(a)?.get(b);
     if (known !== undefined) return known;
     const random = this.#random.fork(`${a}>${b}`);
-    const direction: Direction = { from: a, to: b, random, share: random.next(), blocked: false, dials_ms: 0 };
+    const direction: Direction = { from: a, to: b, random, share: random.next(), blocked: false, dialsMs: 0 };
     const from = this.#directions.get(a) ?? new Map<NodeId, Direction>();
     this.#directions.set(a, from.set(b, direction));
     return direction;

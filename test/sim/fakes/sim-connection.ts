@@ -32,8 +32,8 @@ export class SimConnection {
   fromOpen = true;
   /** The acceptor still listens to it. */
   toOpen = true;
-  readonly #inFlight_bytes = [0, 0, 0];
-  readonly #lastArrival_ms = [0, 0, 0];
+  readonly #inFlightBytes = [0, 0, 0];
+  readonly #lastArrivalMs = [0, 0, 0];
   /** What a partition holds back, in order. */
   #stuck: (() => void)[] = [];
   #draining = false;
@@ -53,9 +53,9 @@ export class SimConnection {
   send(channel: Channel, whole: Uint8Array): boolean {
     const frame = this.#torn(channel, whole);
     const bytes = frame.length + FRAME_OVERHEAD_BYTES;
-    const waiting = this.#inFlight_bytes[channel]!;
+    const waiting = this.#inFlightBytes[channel]!;
     if (waiting > 0 && waiting + bytes > limitOf(channel)) return false;
-    this.#inFlight_bytes[channel] = waiting + bytes;
+    this.#inFlightBytes[channel] = waiting + bytes;
     this.#watchStall();
     const network = this.#network;
     const { faults, stats } = network;
@@ -63,8 +63,8 @@ export class SimConnection {
     const unordered = faults.unordered.includes(channel);
     if (random.chance(faults.reset)) {
       stats.resets++;
-      this.#at(this.#arrival_ms(channel, false, 0), () => {
-        this.#inFlight_bytes[channel]! -= bytes;
+      this.#at(this.#arrivalMs(channel, false, 0), () => {
+        this.#inFlightBytes[channel]! -= bytes;
         this.to.dropInbound(this);
       });
       return true;
@@ -75,19 +75,19 @@ export class SimConnection {
     if (late) stats.reordered++;
     const repeatable = channel === Channel.Rpc && faults.repeatable(frame);
     const held = repeatable && random.chance(faults.held);
-    const heldUp_ms = channel === Channel.Rpc ? network.heldUp_ms(frame) : null;
-    const arrival_ms =
-      heldUp_ms === null
-        ? this.#arrival_ms(channel, held || late, held ? HELD_MS : faults.reorder_ms)
-        : network.scheduler.now_ms + heldUp_ms + network.delayOf_ms(this.#forth);
-    this.#at(arrival_ms, () => {
-      this.#inFlight_bytes[channel]! -= bytes;
+    const heldUpMs = channel === Channel.Rpc ? network.heldUpMs(frame) : null;
+    const arrivalMs =
+      heldUpMs === null
+        ? this.#arrivalMs(channel, held || late, held ? HELD_MS : faults.reorderMs)
+        : network.scheduler.nowMs + heldUpMs + network.delayOfMs(this.#forth);
+    this.#at(arrivalMs, () => {
+      this.#inFlightBytes[channel]! -= bytes;
       if (!lost) this.#deliver(channel, frame);
       if (repeatable) network.recall(this.to.self);
     });
     if (unordered && random.chance(faults.duplicate)) {
       stats.duplicated++;
-      this.#at(this.#arrival_ms(channel, true, faults.reorder_ms), () => this.#deliver(channel, frame));
+      this.#at(this.#arrivalMs(channel, true, faults.reorderMs), () => this.#deliver(channel, frame));
     }
     const kind = repeatable ? faults.recalled(frame) : null;
     if (kind !== null) network.keep(this.to.self, kind, () => this.#deliver(channel, frame));
@@ -102,17 +102,17 @@ export class SimConnection {
   }
 
   /** In the channel's order, or `late`: past those that follow. */
-  #arrival_ms(channel: Channel, late: boolean, late_ms: number): number {
+  #arrivalMs(channel: Channel, late: boolean, lateMs: number): number {
     const network = this.#network;
-    const at_ms = network.scheduler.now_ms + network.delayOf_ms(this.#forth);
-    if (late) return at_ms + this.#forth.random.between(0, late_ms);
-    this.#lastArrival_ms[channel] = Math.max(at_ms, this.#lastArrival_ms[channel]!);
-    return this.#lastArrival_ms[channel];
+    const atMs = network.scheduler.nowMs + network.delayOfMs(this.#forth);
+    if (late) return atMs + this.#forth.random.between(0, lateMs);
+    this.#lastArrivalMs[channel] = Math.max(atMs, this.#lastArrivalMs[channel]!);
+    return this.#lastArrivalMs[channel];
   }
 
-  #at(at_ms: number, arrive: () => void): void {
+  #at(atMs: number, arrive: () => void): void {
     const network = this.#network;
-    network.scheduler.at(at_ms, () => {
+    network.scheduler.at(atMs, () => {
       if (this.#stuck.length > 0 || network.isCut(this.#forth)) this.#stuck.push(arrive);
       else arrive();
     });
@@ -139,7 +139,7 @@ export class SimConnection {
   unblock(): void {
     if (this.#stuck.length === 0 || this.#draining) return;
     this.#draining = true;
-    this.#network.scheduler.after(this.#network.delayOf_ms(this.#forth), () => {
+    this.#network.scheduler.after(this.#network.delayOfMs(this.#forth), () => {
       this.#draining = false;
       if (this.#network.isCut(this.#forth)) return;
       const stuck = this.#stuck;
@@ -180,7 +180,7 @@ export class SimConnection {
   /** Nothing comes back from the other side: after a while the connection is given up. */
   #watchStall(): void {
     if (this.#stall !== null || !this.#silent()) return;
-    this.#stall = this.from.clock.after(DEFAULT_LIMITS.stall_ms, () => {
+    this.#stall = this.from.clock.after(DEFAULT_LIMITS.stallMs, () => {
       this.#stall = null;
       if (this.fromOpen && this.#silent()) this.from.outboundEnded(this);
     });
@@ -195,6 +195,6 @@ const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 function limitOf(channel: Channel): number {
-  const { raft_bytes, rpc_bytes, snapshot_bytes } = DEFAULT_LIMITS.queue;
-  return [raft_bytes, rpc_bytes, snapshot_bytes][channel]!;
+  const { raftBytes, rpcBytes, snapshotBytes } = DEFAULT_LIMITS.queue;
+  return [raftBytes, rpcBytes, snapshotBytes][channel]!;
 }

@@ -17,7 +17,7 @@ export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */
   readonly clock?: Clock;
   /** How long an operation takes; only with a clock. 0 by default, which still is one event later. */
-  readonly delay_ms?: (operation: SimEngineOperation) => number;
+  readonly delayMs?: (operation: SimEngineOperation) => number;
   /** Writes beyond this many bytes become durable by themselves, the oldest first, as LevelDB's write buffer does. */
   readonly unflushedBytesMax?: number;
   /** Asked for each engine that is to be made: there is no room for it, or there are no handles left. */
@@ -218,9 +218,9 @@ export class SimEngines implements StateEngines {
   }
 
   #later(operation: SimEngineOperation, run: () => void): void {
-    const { clock, delay_ms } = this.#options;
+    const { clock, delayMs } = this.#options;
     if (clock === undefined) queueMicrotask(run);
-    else clock.after(delay_ms?.(operation) ?? 0, run);
+    else clock.after(delayMs?.(operation) ?? 0, run);
   }
 }
 

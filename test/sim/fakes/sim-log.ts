@@ -33,8 +33,8 @@ export interface SimLogOptions {
   /** Copied out of old segments in one step. */
   readonly maintenanceBytes?: number;
   /** Uniform between the two. Default 0.2 to 2. */
-  readonly syncLatencyMin_ms?: number;
-  readonly syncLatencyMax_ms?: number;
+  readonly syncLatencyMinMs?: number;
+  readonly syncLatencyMaxMs?: number;
 }
 
 const RETRY_FULL_MS = 100;
@@ -63,8 +63,8 @@ export class SimLog implements LogStorage {
   readonly #alive: () => boolean;
   readonly #durable: DurableLog;
   readonly #lost: (what: string) => void;
-  #latencyMin_ms: number;
-  #latencyMax_ms: number;
+  #latencyMinMs: number;
+  #latencyMaxMs: number;
   /** Between two of its steps, such as those in which it copies an old segment. Mostly no time passes there. */
   pause_ms = 0;
 
@@ -75,8 +75,8 @@ export class SimLog implements LogStorage {
     this.#alive = () => disk.generation === generation;
     this.#durable = options.durable ?? new DurableLog();
     this.#lost = options.lost ?? (() => {});
-    this.#latencyMin_ms = options.syncLatencyMin_ms ?? 0.2;
-    this.#latencyMax_ms = options.syncLatencyMax_ms ?? 2;
+    this.#latencyMinMs = options.syncLatencyMinMs ?? 0.2;
+    this.#latencyMaxMs = options.syncLatencyMaxMs ?? 2;
     this.#log = openInProcessLog({
       files: disk.view(),
       segmentBytes: options.segmentBytes ?? SEGMENT_BYTES,
@@ -96,13 +96,13 @@ export class SimLog implements LogStorage {
   }
 
   /** A disk that gets slow, or fast again (F37). */
-  setSyncLatency(min_ms: number, max_ms: number): void {
-    this.#latencyMin_ms = min_ms;
-    this.#latencyMax_ms = max_ms;
+  setSyncLatency(minMs: number, maxMs: number): void {
+    this.#latencyMinMs = minMs;
+    this.#latencyMaxMs = maxMs;
   }
 
   #draw(random: Random): number {
-    return this.#latencyMin_ms + random.next() * (this.#latencyMax_ms - this.#latencyMin_ms);
+    return this.#latencyMinMs + random.next() * (this.#latencyMaxMs - this.#latencyMinMs);
   }
 
   get full(): boolean {

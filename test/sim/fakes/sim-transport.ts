@@ -130,7 +130,7 @@ export class SimTransport implements Transport {
         resolve(found);
       };
       const giveUp = (): void => end(null);
-      const timer = this.clock.after(DEFAULT_LIMITS.handshake_ms, giveUp);
+      const timer = this.clock.after(DEFAULT_LIMITS.handshakeMs, giveUp);
       this.#discoveries.add(giveUp);
       // Whoever has never listened has no place in the network yet: the address stands for it.
       this.greet(
@@ -268,8 +268,8 @@ class SimLink {
   #attempt = 0;
   #timer: Timer | null = null;
   #connection: SimConnection | null = null;
-  #backoff_ms = DEFAULT_LIMITS.backoffMin_ms;
-  #upSince_ms = 0;
+  #backoffMs = DEFAULT_LIMITS.backoffMinMs;
+  #upSinceMs = 0;
   #told: string | null = null;
 
   constructor(owner: SimTransport, peer: NodeId, address: PeerAddress) {
@@ -284,7 +284,7 @@ class SimLink {
 
   send(channel: Channel, frame: Uint8Array): boolean {
     const connection = this.#connection;
-    if (connection === null || frame.length > DEFAULT_LIMITS.frame_bytes) return false;
+    if (connection === null || frame.length > DEFAULT_LIMITS.frameBytes) return false;
     const now = this.#owner.identity().clusterId;
     if (!stillAgrees(connection.fromShown.clusterId, connection.toShown.clusterId, now)) {
       this.ended(connection);
@@ -308,7 +308,7 @@ class SimLink {
   }
 
   peerDialled(): void {
-    this.#backoff_ms = DEFAULT_LIMITS.backoffMin_ms;
+    this.#backoffMs = DEFAULT_LIMITS.backoffMinMs;
     if (this.#phase === 'waiting') this.dial();
   }
 
@@ -325,7 +325,7 @@ class SimLink {
     const attempt = ++this.#attempt;
     this.#timer?.cancel();
     this.#phase = 'dialling';
-    this.#timer = owner.clock.after(DEFAULT_LIMITS.handshake_ms, () => this.#failed(attempt, null));
+    this.#timer = owner.clock.after(DEFAULT_LIMITS.handshakeMs, () => this.#failed(attempt, null));
     owner.greet(
       { address: this.#address.address, guess: this.#peer },
       (there, hello) => there.accept(owner, hello, this.#peer),
@@ -362,8 +362,8 @@ class SimLink {
     this.#timer = null;
     this.#phase = 'up';
     this.#connection = connection;
-    this.#upSince_ms = this.#owner.clock.monotonic_ms();
-    this.#backoff_ms = DEFAULT_LIMITS.backoffMin_ms;
+    this.#upSinceMs = this.#owner.clock.monotonicMs();
+    this.#backoffMs = DEFAULT_LIMITS.backoffMinMs;
     this.#told = null;
     this.#owner.learn(connection.fromShown, connection.toShown);
     this.#owner.emit(this.#peer, { kind: 'up', incarnation: connection.toShown.incarnation });
@@ -371,7 +371,7 @@ class SimLink {
 
   ended(connection: SimConnection, refusal: Refusal | null = null): void {
     if (connection !== this.#connection) return;
-    const stable = this.#owner.clock.monotonic_ms() - this.#upSince_ms >= STABLE_AFTER_ms;
+    const stable = this.#owner.clock.monotonicMs() - this.#upSinceMs >= STABLE_AFTER_ms;
     connection.closeFrom();
     this.#connection = null;
     this.#phase = 'waiting';
@@ -393,10 +393,10 @@ class SimLink {
   }
 
   #wait(): void {
-    const delay_ms = this.#backoff_ms * (0.5 + this.#owner.random.next() / 2);
-    this.#backoff_ms = Math.min(this.#backoff_ms * 2, DEFAULT_LIMITS.backoffMax_ms);
+    const delayMs = this.#backoffMs * (0.5 + this.#owner.random.next() / 2);
+    this.#backoffMs = Math.min(this.#backoffMs * 2, DEFAULT_LIMITS.backoffMaxMs);
     this.#timer?.cancel();
-    this.#timer = this.#owner.clock.after(delay_ms, () => {
+    this.#timer = this.#owner.clock.after(delayMs, () => {
       if (this.#phase === 'waiting') this.dial();
     });
   }

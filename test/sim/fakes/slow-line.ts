@@ -9,19 +9,19 @@ import type { SimTransport } from './network.js';
 const MIB = 1024 * 1024;
 
 export interface Line {
-  readonly sent_bytes: number[];
+  readonly sentBytes: number[];
   refused: number;
 }
 
 export function slowLine(transport: SimTransport, clock: SimClock, bytesPerS: number, peers?: readonly string[]): Line {
-  const line: Line = { sent_bytes: [0, 0, 0], refused: 0 };
+  const line: Line = { sentBytes: [0, 0, 0], refused: 0 };
   const send = transport.send.bind(transport);
   const links = new Map<string, SendQueue['push']>();
   const linkTo = (to: string): SendQueue['push'] => {
     const queue = new SendQueue(DEFAULT_LIMITS.queue);
     const buffer = Buffer.alloc(2 * FRAGMENT_BYTES);
-    const parser = new FrameParser(DEFAULT_LIMITS.frame_bytes, (channel, frame) => {
-      line.sent_bytes[channel]! += frame.length;
+    const parser = new FrameParser(DEFAULT_LIMITS.frameBytes, (channel, frame) => {
+      line.sentBytes[channel]! += frame.length;
       send(to, channel, Buffer.from(frame));
     });
     let busy = false;

@@ -1,7 +1,7 @@
 /** All invariants of one run, and what each is shown of the simulated world. A new one is entered here. */
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { ClusterView } from '../cluster-view.js';
-import { SIM_EPOCH_ms, type SimScheduler } from '../fakes/clock.js';
+import { SIM_EPOCH_MS, type SimScheduler } from '../fakes/clock.js';
 import { CALM, type SimNetwork } from '../fakes/network.js';
 import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import type { Fault } from '../faults.js';
@@ -106,11 +106,11 @@ export class Invariants {
   readonly #settled = new SettledMembers((id, group, index) => this.cluster.node(id).knows(group, index));
   readonly #fresh = new FreshStates({
     asleep: (id) => this.cluster.node(id).paused,
-    late_ms: () => this.#lateFrames_ms(),
+    lateMs: () => this.#lateFramesMs(),
   });
   readonly #heard = new NoFresherThanHeard({
-    now_ms: () => this.#options.scheduler.now_ms,
-    keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).slept_ms === 0,
+    nowMs: () => this.#options.scheduler.nowMs,
+    keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).sleptMs === 0,
   });
   readonly watch = new Watch({
     always: [
@@ -140,14 +140,14 @@ export class Invariants {
       new LeadersStepDown({
         reaches: (from, to) => this.cluster.reaches(from, to),
         asleep: (id) => this.cluster.node(id).paused,
-        awakeSince_ms: (id) => this.cluster.node(id).clock?.awakeSince_ms ?? 0,
-        late_ms: () => this.#lateFrames_ms(),
+        awakeSinceMs: (id) => this.cluster.node(id).clock?.awakeSinceMs ?? 0,
+        lateMs: () => this.#lateFramesMs(),
       }),
       new SlowLeaders((id) => this.cluster.node(id).paused),
       new AgreedTime({
-        true_ms: () => this.#true_ms(),
-        clocks_ms: () => this.#options.nodes.map(({ clock }) => clock?.wall_ms() ?? null),
-        drift_ms: () => this.#parted_ms(),
+        trueMs: () => this.#trueMs(),
+        clocksMs: () => this.#options.nodes.map(({ clock }) => clock?.wallMs() ?? null),
+        driftMs: () => this.#partedMs(),
       }),
       this.#fullLeaders,
       this.refused,
@@ -161,17 +161,17 @@ export class Invariants {
       this.#fresh,
       this.#heard,
     ],
-    often_ms: SLOW_CHECK_MS,
+    oftenMs: SLOW_CHECK_MS,
   });
   readonly #books: Books = new Books({
-    now_ms: () => this.#options.scheduler.now_ms,
+    nowMs: () => this.#options.scheduler.nowMs,
     placeOf: (group, slot) => this.verdicts.placeOf(group, slot),
     isBlank: (group) => this.verdicts.isBlank(group),
     reclaims: (group) => this.#options.nodes.reduce((sum, node) => sum + node.reclaims(group), 0),
     unsettled: (group) => this.#settled.missing(group),
     failed: (what) => this.#options.failed(what),
     clocksDiffer: () => this.#options.faults.has('clock_rate'),
-    slept_ms: () => this.#slept_ms(),
+    sleptMs: () => this.#sleptMs(),
   });
   readonly verdicts: Verdicts = new Verdicts(
     (what) => this.#options.failed(what),
@@ -187,14 +187,14 @@ export class Invariants {
   /** After each step. */
   check(): void {
     const { failed, nodes, scheduler } = this.#options;
-    const wrong = this.watch.check(scheduler.now_ms) ?? this.#epochs.check(nodes);
+    const wrong = this.watch.check(scheduler.nowMs) ?? this.#epochs.check(nodes);
     if (wrong !== null) failed(wrong);
   }
 
   /** A process goes on after a pause: what it says then of how old its states are must not be of before. */
   awoke(): void {
     const { failed, scheduler } = this.#options;
-    const wrong = this.#fresh.check({ now_ms: scheduler.now_ms, replicas: this.cluster.replicas(), changed: [] });
+    const wrong = this.#fresh.check({ nowMs: scheduler.nowMs, replicas: this.cluster.replicas(), changed: [] });
     if (wrong !== null) failed(`${this.#fresh.name}: ${wrong}`);
   }
 
@@ -218,11 +218,11 @@ export class Invariants {
       new AnswersHaveAWay(failed),
       new NoSecondBeginning(() => newestMap(this.#options.nodes), failed),
       new ReserveIsUsed(this.#options.limits.catchUpLogBytes, failed),
-      new TrueAbsences(() => this.#options.scheduler.now_ms, failed),
+      new TrueAbsences(() => this.#options.scheduler.nowMs, failed),
       new StampsKeepTime({
-        true_ms: () => this.#true_ms(),
-        slept_ms: () => this.#slept_ms(),
-        early_ms: () => this.expiryTolerance_ms(),
+        trueMs: () => this.#trueMs(),
+        sleptMs: () => this.#sleptMs(),
+        earlyMs: () => this.expiryToleranceMs(),
         failed,
       }),
       this.refused,
@@ -235,19 +235,19 @@ export class Invariants {
       () => overhearingCores([...rules, this.#heard], play),
     );
     const complete = new CompleteReads((group) => this.committed.last(group)?.index ?? 0, failed);
-    return this.queues.countingReads(() => this.#options.scheduler.now_ms, failed, complete, heard);
+    return this.queues.countingReads(() => this.#options.scheduler.nowMs, failed, complete, heard);
   }
 
-  #true_ms(): number {
-    return SIM_EPOCH_ms + this.#options.scheduler.now_ms;
+  #trueMs(): number {
+    return SIM_EPOCH_MS + this.#options.scheduler.nowMs;
   }
 
-  #slept_ms(): number {
-    return this.#options.nodes.reduce((sum, node) => sum + node.slept_ms, 0);
+  #sleptMs(): number {
+    return this.#options.nodes.reduce((sum, node) => sum + node.sleptMs, 0);
   }
 
-  #lateFrames_ms(): number {
-    return this.#options.faults.has('duplicate') || this.#options.faults.has('reorder') ? CALM.reorder_ms : 0;
+  #lateFramesMs(): number {
+    return this.#options.faults.has('duplicate') || this.#options.faults.has('reorder') ? CALM.reorderMs : 0;
   }
 
   /**
@@ -255,13 +255,13 @@ export class Invariants {
    * rates differ they part more and more; and where only two of three nodes have been heard, the slower one is believed until the third
    * is (cluster-clock.ts).
    */
-  expiryTolerance_ms(): number {
+  expiryToleranceMs(): number {
     if (this.#options.faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
-    return 300 + this.#parted_ms();
+    return 300 + this.#partedMs();
   }
 
   /** By how much clocks may have parted by their rates alone. */
-  #parted_ms(): number {
-    return this.#options.faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#options.scheduler.now_ms : 0;
+  #partedMs(): number {
+    return this.#options.faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#options.scheduler.nowMs : 0;
   }
 }

@@ -41,10 +41,10 @@ export class AskedOnce {
         ControllerCaller.prototype,
         'propose',
         (propose) =>
-          async function (this: ControllerCaller, command: ControllerCommand, timeout_ms) {
+          async function (this: ControllerCaller, command: ControllerCommand, timeoutMs) {
             const what = textOf(encodeControllerCommand(command, 0));
             self.#count(what, 1);
-            const answer = await propose.call(this, command, timeout_ms);
+            const answer = await propose.call(this, command, timeoutMs);
             if (answer.kind === 'unavailable') self.#count(what, -1);
             return answer;
           },

@@ -45,8 +45,8 @@ const RECEIPT: BatchReceipt = {
 
 class World {
   readonly wrong: string[] = [];
-  now_ms = 0;
-  slept_ms = 0;
+  nowMs = 0;
+  sleptMs = 0;
   place: Place = NOWHERE;
   blank = true;
   unsettled: (group: number) => string | null = () => null;
@@ -55,12 +55,12 @@ class World {
   reclaims = true;
   #looks = 0;
   readonly books: Books = new Books({
-    now_ms: () => this.now_ms,
+    nowMs: () => this.nowMs,
     placeOf: () => this.place,
     isBlank: () => this.blank,
     failed: (what) => this.wrong.push(what),
     clocksDiffer: () => false,
-    slept_ms: () => this.slept_ms,
+    sleptMs: () => this.sleptMs,
     unsettled: (group) => this.unsettled(group),
     reclaims: () => (this.reclaims ? this.#looks++ : 0),
   });
@@ -100,8 +100,8 @@ class World {
     this.apply({ kind: 'publish', move: this.move, receipt: { ...RECEIPT, ...receipt } });
   }
 
-  done(pause_ms = 20): void {
-    this.apply({ kind: 'batch_done', move: this.move, pause_ms });
+  done(pauseMs = 20): void {
+    this.apply({ kind: 'batch_done', move: this.move, pause_ms: pauseMs });
   }
 
   /** The latest plan, as far as its slots go: each move is one batch, for which nothing goes wrong. */
@@ -157,7 +157,7 @@ describe('the books of the controller', () => {
       world.apply(move);
       world.start();
       world.freeze();
-      world.now_ms = 20;
+      world.nowMs = 20;
       world.install();
       world.publish();
       world.done();
@@ -285,20 +285,19 @@ describe('the books of the controller', () => {
   });
 
   it('are false where the source is not rid of what it gave, or slots were frozen longer than they say', async () => {
-    const end = (change: (world: World) => void, slept_ms = 0): Promise<string[]> =>
+    const end = (change: (world: World) => void, sleptMs = 0): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
         world.start();
         world.freeze();
-        world.now_ms = 500;
-        world.slept_ms = slept_ms;
+        world.nowMs = 500;
+        world.sleptMs = sleptMs;
         world.install();
         world.publish();
         change(world);
       });
     // Of a machine that slept meanwhile, the clock did not go on.
-    const slept = (slept_ms: number, pause_ms: number): Promise<string[]> =>
-      end((world) => world.done(pause_ms), slept_ms);
+    const slept = (sleptMs: number, pauseMs: number): Promise<string[]> => end((world) => world.done(pauseMs), sleptMs);
     expect(await end((world) => world.done(480))).toEqual([]);
     expect(await end((world) => world.done(400))).toEqual([
       expect.stringMatching(/a pause of 400 ms; .* frozen for 500/),
@@ -318,11 +317,11 @@ describe('the books of the controller', () => {
         world.apply(move);
         world.start();
         world.freeze(1);
-        world.now_ms = 300;
+        world.nowMs = 300;
         world.shard({ kind: 'thaw', round: 1 }, { kind: 'thawed' });
         change(world);
         world.freeze(2);
-        world.now_ms = 310;
+        world.nowMs = 310;
         world.install();
         world.publish();
         world.done(10);

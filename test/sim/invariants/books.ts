@@ -46,7 +46,7 @@ import type { Place } from './guards-table.js';
 import { arrivedFault, begunFault, ownersFault, reshardFault, sourcesFault } from './shares.js';
 
 export interface BooksOptions {
-  readonly now_ms: () => number;
+  readonly nowMs: () => number;
   /** Where a slot stands in a shard. */
   readonly placeOf: (group: GroupId, slot: number) => Place;
   /** No slot of this shard stands anywhere: nothing is left in it. */
@@ -59,7 +59,7 @@ export interface BooksOptions {
   /** A node may measure less than the time that has passed. */
   readonly clocksDiffer: () => boolean;
   /** For how long machines have slept until now, all together: whoever measured a pause meanwhile may have slept through it. */
-  readonly slept_ms: () => number;
+  readonly sleptMs: () => number;
 }
 
 /** One attempt at a batch, as its shards saw it. */
@@ -70,8 +70,8 @@ interface Attempt {
   aborted: boolean;
   undone: boolean;
   /** Since when its slots are frozen, by time that nobody has slept through; null: they are not. */
-  froze_ms: number | null;
-  longest_ms: number;
+  frozeMs: number | null;
+  longestMs: number;
   /** The shard that was frozen. */
   source: GroupId | null;
   /** Its source froze something else meanwhile. */
@@ -153,8 +153,8 @@ export class Books {
       installed: null,
       aborted: false,
       undone: false,
-      froze_ms: null,
-      longest_ms: 0,
+      frozeMs: null,
+      longestMs: 0,
       source: null,
       beside: false,
       givenUp: false,
@@ -184,21 +184,21 @@ export class Books {
     return null;
   }
 
-  #awake_ms(): number {
-    return this.#options.now_ms() - this.#options.slept_ms();
+  #awakeMs(): number {
+    return this.#options.nowMs() - this.#options.sleptMs();
   }
 
   #freeze(attempt: Attempt, source: GroupId): void {
     for (const other of this.#attempts.values())
-      if (other.froze_ms !== null && other.source === source && other.office === attempt.office) other.beside = true;
-    attempt.froze_ms = this.#awake_ms();
+      if (other.frozeMs !== null && other.source === source && other.office === attempt.office) other.beside = true;
+    attempt.frozeMs = this.#awakeMs();
     attempt.source = source;
   }
 
   #melt(attempt: Attempt): void {
-    if (attempt.froze_ms === null) return;
-    attempt.longest_ms = Math.max(attempt.longest_ms, this.#awake_ms() - attempt.froze_ms);
-    attempt.froze_ms = null;
+    if (attempt.frozeMs === null) return;
+    attempt.longestMs = Math.max(attempt.longestMs, this.#awakeMs() - attempt.frozeMs);
+    attempt.frozeMs = null;
   }
 
   // ------------------------------------------------------------------------------------------------------ the controller
@@ -363,12 +363,12 @@ export class Books {
       const place = this.#options.placeOf(from, slot);
       if (place.move === move) return `${shardName(from)} is not rid of slot ${slot}: ${JSON.stringify(place)}`;
     }
-    const { longest_ms, office } = this.#attempt(move);
+    const { longestMs, office } = this.#attempt(move);
     // A driver that took over knows of the last pause only what stamps say.
     if (office !== this.#office || this.#options.clocksDiffer()) return null;
-    const { pause_ms } = machine.receipts(plan)[receipt - 1] ?? { pause_ms: null };
-    return (pause_ms ?? 0) + LATE_MS < longest_ms
-      ? `move ${move} tells of a pause of ${pause_ms} ms; its slots were frozen for ${longest_ms} ms`
+    const { pause_ms: pauseMs } = machine.receipts(plan)[receipt - 1] ?? { pause_ms: null };
+    return (pauseMs ?? 0) + LATE_MS < longestMs
+      ? `move ${move} tells of a pause of ${pauseMs} ms; its slots were frozen for ${longestMs} ms`
       : null;
   }
 

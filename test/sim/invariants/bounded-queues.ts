@@ -52,7 +52,7 @@ export class BoundedQueues implements Invariant {
   readonly #uncommitted = new WeakMap<Replica, Uncommitted>();
   /** By group: the biggest entry that a leader has had, and how far that was looked at. */
   readonly #biggest = new Map<number, { bytes: number; seen: number }>();
-  #next_ms = 0;
+  #nextMs = 0;
   readonly #reads = new WeakMap<Replica, WaitingReads>();
   /** The fullest that each has been, for the test that anything fills them at all. */
   readonly peaks = { inflightMessages: 0, inflightBytes: 0, uncommittedBytes: 0, refusedReads: 0 };
@@ -66,8 +66,8 @@ export class BoundedQueues implements Invariant {
       const wrong = view.replica.role === 'leader' ? this.#uncommittedGrows(view) : null;
       if (wrong !== null) return wrong;
     }
-    if (state.now_ms < this.#next_ms) return null;
-    this.#next_ms = state.now_ms + LOOK_MS;
+    if (state.nowMs < this.#nextMs) return null;
+    this.#nextMs = state.nowMs + LOOK_MS;
     for (const view of state.replicas) {
       const wrong = miscounted(view) ?? (view.replica.role === 'leader' ? this.#windows(view) : null);
       if (wrong !== null) return wrong;
@@ -131,8 +131,8 @@ export class BoundedQueues implements Invariant {
   }
 
   /** When the oldest read was asked that still waits at this replica; null: none does. */
-  oldestRead_ms(replica: Replica): number | null {
-    return this.#reads.get(replica)?.oldest_ms ?? null;
+  oldestReadMs(replica: Replica): number | null {
+    return this.#reads.get(replica)?.oldestMs ?? null;
   }
 
   #readsAt(replica: Replica): WaitingReads {
@@ -146,7 +146,7 @@ export class BoundedQueues implements Invariant {
 
   /** Stands in front of each replica's reads while `run` runs: how many wait there? `complete` judges what they are served from. */
   countingReads<T>(
-    now_ms: () => number,
+    nowMs: () => number,
     failed: (what: string) => void,
     complete: CompleteReads,
     run: () => Promise<T>,
@@ -159,7 +159,7 @@ export class BoundedQueues implements Invariant {
         (read) =>
           function (this: Replica, waiter): void {
             const waiting = self.#readsAt(this);
-            read.call(this, waiting.add(now_ms(), waiter, complete.asked(this)));
+            read.call(this, waiting.add(nowMs(), waiter, complete.asked(this)));
             if (waiting.count > READS_MAX)
               failed(`queues are bounded: ${waiting.count} reads wait at a replica of ${nameOf(this.group)}`);
           },

@@ -45,7 +45,7 @@ export class ConfirmedIsHeld implements Invariant {
     if (damage !== null || term !== leader.replica.term || match <= lastIndex || this.#options.lost(node)) return false;
     if (!this.#options.forgetful(node)) return true;
     // The leader says no more of the commit index than what it believes the follower to have.
-    if (leader.replica.commit <= lastIndex || replica.leaderAge_ms() > HEARD_MS) return false;
+    if (leader.replica.commit <= lastIndex || replica.leaderAgeMs() > HEARD_MS) return false;
     const looks = (this.#looks.get(replica) ?? 0) + 1;
     this.#looks.set(replica, looks);
     return looks >= LOOKS;

@@ -19,10 +19,10 @@ describe('the disk of a peer', () => {
 
 describe('a reserve of 100 bytes', () => {
   /** Of one that behaves as if it had so many. */
-  async function heard(limit_bytes: number): Promise<string[]> {
+  async function heard(limitBytes: number): Promise<string[]> {
     const failed: string[] = [];
     await new ReserveIsUsed(100, (what) => failed.push(what)).during(async () => {
-      const [reserve, one, other] = [new LogReserve(limit_bytes), {}, {}];
+      const [reserve, one, other] = [new LogReserve(limitBytes), {}, {}];
       reserve.take(one, 60);
       reserve.take(one, 70);
       reserve.take(other, 40);

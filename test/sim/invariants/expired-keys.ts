@@ -9,8 +9,8 @@ import { standIn, withStandIns } from '../stand-in.js';
 type Rows = Pick<SimEngine, 'first'>;
 
 /** A key that was due before this time and is still there, or null. */
-export function overdueKey(rows: Rows, by_ms: number): string | null {
-  const row = rows.first(tableStart(Table.KeyExpiry), keyExpiryKey(by_ms));
+export function overdueKey(rows: Rows, byMs: number): string | null {
+  const row = rows.first(tableStart(Table.KeyExpiry), keyExpiryKey(byMs));
   return row === undefined ? null : subjectOfExpiry(row.key).toString();
 }
 
@@ -42,8 +42,8 @@ export class ExpiredKeys {
         KvStateMachine.prototype,
         'dueKeys',
         (dueKeys) =>
-          function (this: KvStateMachine, now_ms, limit) {
-            const found = dueKeys.call(this, now_ms, limit);
+          function (this: KvStateMachine, nowMs, limit) {
+            const found = dueKeys.call(this, nowMs, limit);
             self.#searching(this, found);
             return found;
           },
@@ -52,9 +52,9 @@ export class ExpiredKeys {
         KvStateMachine.prototype,
         'mayBeDue',
         (mayBeDue) =>
-          function (this: KvStateMachine, now_ms) {
-            const may = mayBeDue.call(this, now_ms);
-            if (!may) self.#nothingDue(this, now_ms);
+          function (this: KvStateMachine, nowMs) {
+            const may = mayBeDue.call(this, nowMs);
+            if (!may) self.#nothingDue(this, nowMs);
             return may;
           },
       ),
@@ -68,9 +68,9 @@ export class ExpiredKeys {
   }
 
   /** What a leader overlooks the next one finds: at the end nothing shows of it. */
-  #nothingDue(machine: KvStateMachine, now_ms: number): void {
+  #nothingDue(machine: KvStateMachine, nowMs: number): void {
     const rows = (this.#searches.get(machine) ?? 0) > 0 ? undefined : this.#rowsOf(machine);
-    const key = rows === undefined ? null : overdueKey(rows, now_ms);
+    const key = rows === undefined ? null : overdueKey(rows, nowMs);
     if (key !== null && machine.serves(slotOfKey(Buffer.from(key))))
       this.#failed(`expiry: ${key} is due, and its shard does not look for it`);
   }
@@ -81,9 +81,9 @@ export class ExpiredKeys {
     // A failure is for the one who has asked.
     const found = await page.catch(() => null);
     if (found === null || meta === undefined) return;
-    const { clock_ms } = decodeMeta(meta.value);
-    const gone = found.items.find(({ expires_ms }) => expires_ms !== 0 && expires_ms <= clock_ms);
+    const { clock_ms: clockMs } = decodeMeta(meta.value);
+    const gone = found.items.find(({ expires_ms: expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs);
     if (gone !== undefined)
-      this.#failed(`expiry: ${gone.key} was listed at ${clock_ms}, and its time had come at ${gone.expires_ms}`);
+      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, and its time had come at ${gone.expires_ms}`);
   }
 }

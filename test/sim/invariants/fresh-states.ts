@@ -13,7 +13,7 @@ const TOLERANCE_MS = 1_300;
 const OLDEST_MS = 5_000;
 
 interface Seen {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly commit: number;
 }
 
@@ -21,7 +21,7 @@ export interface FreshStatesOptions {
   /** It does nothing now. */
   readonly asleep: (node: string) => boolean;
   /** How long a frame may be on its way: what comes over a line counts as new. */
-  readonly late_ms: () => number;
+  readonly lateMs: () => number;
 }
 
 export class FreshStates implements Invariant {
@@ -34,31 +34,31 @@ export class FreshStates implements Invariant {
     this.#options = options;
   }
 
-  check({ now_ms, replicas }: ClusterState): string | null {
-    const { asleep, late_ms } = this.#options;
-    const latest_ms = now_ms - late_ms() - TOLERANCE_MS;
-    for (const { group, replica } of replicas) if (replica.damage === null) this.#note(group, now_ms, replica.commit);
+  check({ nowMs, replicas }: ClusterState): string | null {
+    const { asleep, lateMs } = this.#options;
+    const latestMs = nowMs - lateMs() - TOLERANCE_MS;
+    for (const { group, replica } of replicas) if (replica.damage === null) this.#note(group, nowMs, replica.commit);
     for (const { node, group, replica } of replicas) {
       if (!isWhole(replica) || asleep(node)) continue;
-      const age_ms = replica.staleness_ms();
-      if (age_ms > OLDEST_MS) continue;
-      const due = this.#committedBy(group, latest_ms - age_ms);
+      const ageMs = replica.stalenessMs();
+      if (ageMs > OLDEST_MS) continue;
+      const due = this.#committedBy(group, latestMs - ageMs);
       if (replica.applied < due)
-        return `${node} calls its state of ${nameOf(group)} ${age_ms.toFixed(0)} ms old: it has applied ${replica.applied}, and ${due} was committed by then`;
+        return `${node} calls its state of ${nameOf(group)} ${ageMs.toFixed(0)} ms old: it has applied ${replica.applied}, and ${due} was committed by then`;
     }
     return null;
   }
 
-  #note(group: number, at_ms: number, commit: number): void {
+  #note(group: number, atMs: number, commit: number): void {
     const history = this.#history.get(group) ?? [];
     this.#history.set(group, history);
-    if (commit > (history.at(-1)?.commit ?? 0)) history.push({ at_ms, commit });
-    const old = history.findIndex((seen) => seen.at_ms >= at_ms - 2 * OLDEST_MS);
+    if (commit > (history.at(-1)?.commit ?? 0)) history.push({ atMs, commit });
+    const old = history.findIndex((seen) => seen.atMs >= atMs - 2 * OLDEST_MS);
     // The last one before that still counts.
     if (old > 1) history.splice(0, old - 1);
   }
 
-  #committedBy(group: number, by_ms: number): number {
-    return this.#history.get(group)?.findLast(({ at_ms }) => at_ms <= by_ms)?.commit ?? 0;
+  #committedBy(group: number, byMs: number): number {
+    return this.#history.get(group)?.findLast(({ atMs }) => atMs <= byMs)?.commit ?? 0;
   }
 }

@@ -23,7 +23,7 @@ export class FullLeaders implements Invariant {
   readonly #refused = new WeakMap<Replica, number>();
   /** Where its log ended then, if nothing of it waited for the disk: only a further entry can show that others do better. */
   readonly #idleAt = new WeakMap<Replica, number>();
-  readonly #since = new WeakMap<Replica, { readonly term: number; readonly since_ms: number }>();
+  readonly #since = new WeakMap<Replica, { readonly term: number; readonly sinceMs: number }>();
   readonly #pace = new QuorumPace();
 
   constructor(options: FullLeadersOptions) {
@@ -38,7 +38,7 @@ export class FullLeaders implements Invariant {
     else this.#idleAt.delete(replica);
   }
 
-  check({ now_ms, replicas }: ClusterState): string | null {
+  check({ nowMs, replicas }: ClusterState): string | null {
     for (const view of replicas) {
       const { node, group, replica } = view;
       if (
@@ -50,11 +50,11 @@ export class FullLeaders implements Invariant {
       // Where the disk is full anew, it takes somebody new to ask.
       if (!this.#options.full(node)) this.#refused.delete(replica);
       const known = this.#since.get(replica);
-      const slack = replica.role === 'leader' ? this.#pace.slack(replica, now_ms) : 1;
+      const slack = replica.role === 'leader' ? this.#pace.slack(replica, nowMs) : 1;
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);
-      else if (known?.term !== replica.term) this.#since.set(replica, { term: replica.term, since_ms: now_ms });
-      else if (now_ms - known.since_ms > LIMIT_MS * slack)
-        return `${node} has led ${nameOf(group)} for ${now_ms - known.since_ms} ms with a full disk, and a majority has room`;
+      else if (known?.term !== replica.term) this.#since.set(replica, { term: replica.term, sinceMs: nowMs });
+      else if (nowMs - known.sinceMs > LIMIT_MS * slack)
+        return `${node} has led ${nameOf(group)} for ${nowMs - known.sinceMs} ms with a full disk, and a majority has room`;
     }
     return null;
   }

@@ -25,7 +25,7 @@ export const isWhole = ({ damage, snapshotIncoming, role }: Replica): boolean =>
   damage === null && (!snapshotIncoming || role === 'leader');
 
 export interface ClusterState {
-  readonly now_ms: number;
+  readonly nowMs: number;
   /** Replicas of processes that run, paused ones too. */
   readonly replicas: readonly ReplicaView[];
   /** Those whose role, term, log or state machine moved since this invariant was asked last. */

@@ -32,7 +32,7 @@ import { StableIsDurable } from './stable-is-durable.js';
 const view = (replica: unknown, group = 1): ReplicaView => ({ node: 'n1', group, replica: replica as Replica });
 
 function ask(invariant: Invariant, seen: ReplicaView): string | null {
-  const state: ClusterState = { now_ms: 0, replicas: [seen], changed: [seen] };
+  const state: ClusterState = { nowMs: 0, replicas: [seen], changed: [seen] };
   return invariant.check(state);
 }
 
@@ -58,8 +58,8 @@ describe('F24: outdated replicas make room', () => {
       isGone: () => gone,
     });
     const replicas = [view({ id }), { ...view({ leads: true }, 0), node: 'n2' }];
-    expect(invariant.check({ now_ms: 0, replicas, changed: [] })).toBeNull();
-    return invariant.check({ now_ms: 16_000, replicas, changed: [] });
+    expect(invariant.check({ nowMs: 0, replicas, changed: [] })).toBeNull();
+    return invariant.check({ nowMs: 16_000, replicas, changed: [] });
   };
 
   it('lets a node keep the one that its map means, and another while it cannot ask', () => {
@@ -137,8 +137,8 @@ describe('F37: leaders with a slow disk give way', () => {
     },
     status: () => log,
   };
-  const look = (invariant: Invariant, now_ms: number): string | null =>
-    invariant.check({ now_ms, replicas: [view(replica)], changed: [] });
+  const look = (invariant: Invariant, nowMs: number): string | null =>
+    invariant.check({ nowMs, replicas: [view(replica)], changed: [] });
 
   it('lets them be late for a while, and followers for as long as it takes', () => {
     const invariant = new SlowLeaders(() => false);
@@ -179,9 +179,9 @@ describe('F37: leaders with a slow disk give way', () => {
 
 describe('F13: no clock decides alone', () => {
   const machine = new KvStateMachine();
-  const looks = (clocks_ms: readonly number[], clock_ms: number): string | null => {
-    Object.defineProperty(machine, 'clock_ms', { value: clock_ms, configurable: true });
-    const invariant = new AgreedTime({ true_ms: () => 10_000, clocks_ms: () => clocks_ms, drift_ms: () => 0 });
+  const looks = (clocksMs: readonly number[], clockMs: number): string | null => {
+    Object.defineProperty(machine, 'clock_ms', { value: clockMs, configurable: true });
+    const invariant = new AgreedTime({ trueMs: () => 10_000, clocksMs: () => clocksMs, driftMs: () => 0 });
     return ask(invariant, view({ machine }));
   };
 
@@ -217,10 +217,10 @@ describe('leaders with a full disk', () => {
     asleep: () => false,
   });
   /** What it says first in this time. */
-  const look = (from_ms: number, to_ms: number): string | null => {
+  const look = (fromMs: number, toMs: number): string | null => {
     const replicas = members.map((member) => ({ ...view(member), node: `n${member.id}` }));
-    for (let now_ms = from_ms; now_ms <= to_ms; now_ms += 100) {
-      const wrong = invariant.check({ now_ms, replicas, changed: [] });
+    for (let nowMs = fromMs; nowMs <= toMs; nowMs += 100) {
+      const wrong = invariant.check({ nowMs, replicas, changed: [] });
       if (wrong !== null) return wrong;
     }
     return null;
@@ -380,7 +380,7 @@ describe('one effect per idempotency key', () => {
     key: Buffer.from('k'),
     value: Buffer.from('v'),
     contentType: '',
-    ttl_ms: 0,
+    ttlMs: 0,
     condition: { kind: 'none' },
     idempotency: { key: token, fingerprint: Buffer.alloc(16, fingerprint) },
   });
@@ -498,7 +498,7 @@ describe('each slot has an owner', () => {
 });
 
 describe('what was confirmed is held', () => {
-  const follower = { role: 'follower', term: 4, damage: null, lastIndex: 9, leaderAge_ms: () => 20 };
+  const follower = { role: 'follower', term: 4, damage: null, lastIndex: 9, leaderAgeMs: () => 20 };
   const progress = [{ id: 2, match: 12 }];
   const leader = {
     role: 'leader',
@@ -510,7 +510,7 @@ describe('what was confirmed is held', () => {
   };
   const cluster = (of: object, then: object): ClusterState => {
     const replicas = [view({ ...leader, ...of }), { ...view({ ...follower, ...then }), node: 'n2' }];
-    return { now_ms: 0, replicas, changed: replicas };
+    return { nowMs: 0, replicas, changed: replicas };
   };
   const asked = (forgetful: boolean, lost: boolean): ConfirmedIsHeld =>
     new ConfirmedIsHeld({ forgetful: () => forgetful, lost: () => lost });
@@ -529,7 +529,7 @@ describe('what was confirmed is held', () => {
   it('gives one with an old disk the time until it is found out, by heartbeats that tell it (F26)', () => {
     const untold = asked(true, false);
     for (let i = 0; i < 50; i++) expect(untold.check(cluster({ commit: 9 }, {}))).toBeNull();
-    for (let i = 0; i < 50; i++) expect(untold.check(cluster({}, { leaderAge_ms: () => 3_000 }))).toBeNull();
+    for (let i = 0; i < 50; i++) expect(untold.check(cluster({}, { leaderAgeMs: () => 3_000 }))).toBeNull();
     const told = asked(true, false);
     const one = cluster({}, {});
     for (let i = 1; i < 8; i++) expect(told.check(one)).toBeNull();
@@ -538,16 +538,16 @@ describe('what was confirmed is held', () => {
 });
 
 describe('a state is no older than it says', () => {
-  const states = (now_ms: number, applied: number, age_ms: number, late_ms = 0): string | null => {
-    const fresh = new FreshStates({ asleep: () => false, late_ms: () => late_ms });
+  const states = (nowMs: number, applied: number, ageMs: number, lateMs = 0): string | null => {
+    const fresh = new FreshStates({ asleep: () => false, lateMs: () => lateMs });
     const at = (commit: number, more: object): ReplicaView[] => {
-      const leader = { role: 'leader', damage: null, commit, applied: commit, staleness_ms: () => 0 };
+      const leader = { role: 'leader', damage: null, commit, applied: commit, stalenessMs: () => 0 };
       return [view(leader), { ...view({ ...leader, role: 'follower', snapshotIncoming: false, ...more }), node: 'n2' }];
     };
     const before = at(7, {});
-    expect(fresh.check({ now_ms: 1_000, replicas: before, changed: before })).toBeNull();
-    const after = at(8, { commit: 7, applied, staleness_ms: () => age_ms });
-    return fresh.check({ now_ms, replicas: after, changed: after });
+    expect(fresh.check({ nowMs: 1_000, replicas: before, changed: before })).toBeNull();
+    const after = at(8, { commit: 7, applied, stalenessMs: () => ageMs });
+    return fresh.check({ nowMs, replicas: after, changed: after });
   };
 
   it('lets a replica be behind that says so, or as far as its leader can be', () => {
@@ -600,9 +600,9 @@ describe('queues are bounded', () => {
     expect(ask(new BoundedQueues(() => limits), truncated, 0)).toMatch(/counts 32 uncommitted bytes of s1, and has 0/);
   });
 
-  const ask = (invariant: BoundedQueues, replica: object, now_ms: number): string | null => {
+  const ask = (invariant: BoundedQueues, replica: object, nowMs: number): string | null => {
     const views = [view(replica)];
-    return invariant.check({ now_ms, replicas: views, changed: views });
+    return invariant.check({ nowMs, replicas: views, changed: views });
   };
 
   it('F42 accepts full windows, and one entry too many bytes', () => {
@@ -760,8 +760,8 @@ describe('voters', () => {
       replica: { lastIndex: endsAt, damage: null } as unknown as Replica,
     };
     const invariant = new Promotions();
-    const at = (now_ms: number): string | null =>
-      invariant.check({ now_ms, replicas: [seen, newcomer], changed: [seen] });
+    const at = (nowMs: number): string | null =>
+      invariant.check({ nowMs, replicas: [seen, newcomer], changed: [seen] });
     expect(at(0)).toBeNull();
     Object.assign(replica, { commit: 60, lastIndex: 60 });
     expect(at(100)).toBeNull();
@@ -783,16 +783,16 @@ describe('leaders without a majority', () => {
   const seen = view({ role: 'leader', damage: null, conf: { voters, outgoing: [] } });
   const near = new Set<string>();
   const asleep = new Set<string>();
-  let awakeSince_ms = 0;
+  let awakeSinceMs = 0;
   const make = () =>
     new LeadersStepDown({
       reaches: (a, b) => near.has(`${a}${b}`),
       asleep: (node) => asleep.has(node),
-      awakeSince_ms: () => awakeSince_ms,
-      late_ms: () => 0,
+      awakeSinceMs: () => awakeSinceMs,
+      lateMs: () => 0,
     });
-  const at = (invariant: Invariant, now_ms: number): string | null =>
-    invariant.check({ now_ms, replicas: [seen], changed: [] });
+  const at = (invariant: Invariant, nowMs: number): string | null =>
+    invariant.check({ nowMs, replicas: [seen], changed: [] });
 
   it('may be without one for a while, not for long; one that sleeps cannot know', () => {
     const invariant = make();
@@ -808,9 +808,9 @@ describe('leaders without a majority', () => {
   it('has had no time to notice that while it slept, also where nobody asked meanwhile', () => {
     const invariant = make();
     expect(at(invariant, 0)).toBeNull();
-    awakeSince_ms = 9_000;
+    awakeSinceMs = 9_000;
     expect([at(invariant, 9_100), at(invariant, 13_000)]).toEqual([null, expect.stringContaining('3500 ms')]);
-    awakeSince_ms = 0;
+    awakeSinceMs = 0;
   });
 
   it('have one where another hears them and is heard', () => {

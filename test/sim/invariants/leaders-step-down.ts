@@ -14,9 +14,9 @@ export interface LeadersStepDownOptions {
   /** It does nothing now. */
   readonly asleep: (node: string) => boolean;
   /** Since when it has been at work: while it was not, nobody may have asked here. */
-  readonly awakeSince_ms: (node: string) => number;
+  readonly awakeSinceMs: (node: string) => number;
   /** How long an answer may have been under way, or come again: a leader that gets one takes its sender for there. */
-  readonly late_ms: () => number;
+  readonly lateMs: () => number;
 }
 
 export class LeadersStepDown implements Invariant {
@@ -35,12 +35,12 @@ export class LeadersStepDown implements Invariant {
         this.#alone.delete(view.replica);
         continue;
       }
-      const alone_ms = this.#alone.get(view.replica) ?? state.now_ms;
-      const since_ms = Math.max(alone_ms, this.#options.awakeSince_ms(view.node));
-      this.#alone.set(view.replica, since_ms);
-      const limit_ms = LIMIT_MS + this.#options.late_ms();
-      if (state.now_ms - since_ms > limit_ms)
-        return `${view.node} has led ${nameOf(view.group)} for ${limit_ms} ms without reaching a majority`;
+      const aloneMs = this.#alone.get(view.replica) ?? state.nowMs;
+      const sinceMs = Math.max(aloneMs, this.#options.awakeSinceMs(view.node));
+      this.#alone.set(view.replica, sinceMs);
+      const limitMs = LIMIT_MS + this.#options.lateMs();
+      if (state.nowMs - sinceMs > limitMs)
+        return `${view.node} has led ${nameOf(view.group)} for ${limitMs} ms without reaching a majority`;
     }
     return null;
   }

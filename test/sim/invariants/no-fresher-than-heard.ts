@@ -13,7 +13,7 @@ import { type ClusterState, type Invariant, nameOf } from './invariant.js';
 const TOLERANCE_MS = 300;
 
 export interface NoFresherThanHeardOptions {
-  readonly now_ms: () => number;
+  readonly nowMs: () => number;
   /** It runs, and its clocks have never stood still. */
   readonly keepsTime: (node: string) => boolean;
 }
@@ -24,8 +24,8 @@ const nameOfBeat = ({ term, logTerm: tick }: Message): number => term * 2 ** 20 
 export class NoFresherThanHeard implements Invariant, CoreListener {
   readonly name = 'a state is no fresher than what was heard';
   readonly #options: NoFresherThanHeardOptions;
-  readonly #sent_ms = new Map<number, number>();
-  readonly #heard_ms = new WeakMap<object, number>();
+  readonly #sentMs = new Map<number, number>();
+  readonly #heardMs = new WeakMap<object, number>();
 
   constructor(options: NoFresherThanHeardOptions) {
     this.#options = options;
@@ -42,28 +42,25 @@ export class NoFresherThanHeard implements Invariant, CoreListener {
 
   said(_core: unknown, { messages }: { readonly messages: readonly Message[] }): void {
     for (const message of messages)
-      if (message.type === MessageType.Heartbeat) this.#sent_ms.set(nameOfBeat(message), this.#options.now_ms());
+      if (message.type === MessageType.Heartbeat) this.#sentMs.set(nameOfBeat(message), this.#options.nowMs());
   }
 
   arrives(replica: Pick<Replica, 'role'>, message: Message): void {
     // What it learns as a leader, by the votes for it too, it still knows afterwards.
     if (replica.role === 'leader' || message.type === MessageType.VoteResponse)
-      this.#heard_ms.set(replica, this.#options.now_ms());
+      this.#heardMs.set(replica, this.#options.nowMs());
     else if (message.type === MessageType.Heartbeat)
-      this.#heard_ms.set(
-        replica,
-        Math.max(this.#heard_ms.get(replica) ?? 0, this.#sent_ms.get(nameOfBeat(message)) ?? 0),
-      );
+      this.#heardMs.set(replica, Math.max(this.#heardMs.get(replica) ?? 0, this.#sentMs.get(nameOfBeat(message)) ?? 0));
   }
 
-  check({ now_ms, replicas }: ClusterState): string | null {
+  check({ nowMs, replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      const silent_ms = now_ms - (this.#heard_ms.get(replica) ?? now_ms);
-      const least_ms = silent_ms * (1 - CLOCK_RATE_OFF) - TOLERANCE_MS;
-      if (least_ms <= 0 || replica.role === 'leader' || !this.#options.keepsTime(node)) continue;
-      const age_ms = replica.staleness_ms();
-      if (age_ms < least_ms)
-        return `${node} calls its state of ${nameOf(group)} ${age_ms.toFixed(0)} ms old: its newest heartbeat was sent ${silent_ms.toFixed(0)} ms ago`;
+      const silentMs = nowMs - (this.#heardMs.get(replica) ?? nowMs);
+      const leastMs = silentMs * (1 - CLOCK_RATE_OFF) - TOLERANCE_MS;
+      if (leastMs <= 0 || replica.role === 'leader' || !this.#options.keepsTime(node)) continue;
+      const ageMs = replica.stalenessMs();
+      if (ageMs < leastMs)
+        return `${node} calls its state of ${nameOf(group)} ${ageMs.toFixed(0)} ms old: its newest heartbeat was sent ${silentMs.toFixed(0)} ms ago`;
     }
     return null;
   }

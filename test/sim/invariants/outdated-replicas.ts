@@ -19,21 +19,21 @@ export interface OutdatedReplicasOptions {
 export class OutdatedReplicas implements Invariant {
   readonly name = 'outdated replicas make room';
   readonly #options: OutdatedReplicasOptions;
-  readonly #since_ms = new WeakMap<Replica, number>();
+  readonly #sinceMs = new WeakMap<Replica, number>();
 
   constructor(options: OutdatedReplicasOptions) {
     this.#options = options;
   }
 
-  check({ now_ms, replicas }: ClusterState): string | null {
+  check({ nowMs, replicas }: ClusterState): string | null {
     const { reaches, isGone } = this.#options;
     for (const { node, group, replica } of replicas.filter((view) => this.#isOutdated(view) && !isGone(view.node))) {
       const canAsk = replicas.some(
         (other) => other.group === 0 && other.replica.leads && reaches(node, other.node) && reaches(other.node, node),
       );
-      const since_ms = canAsk ? (this.#since_ms.get(replica) ?? now_ms) : now_ms;
-      this.#since_ms.set(replica, since_ms);
-      if (now_ms - since_ms > LIMIT_MS)
+      const sinceMs = canAsk ? (this.#sinceMs.get(replica) ?? nowMs) : nowMs;
+      this.#sinceMs.set(replica, sinceMs);
+      if (nowMs - sinceMs > LIMIT_MS)
         return `${node} keeps replica ${replica.id} of ${nameOf(group)}, and has known for ${LIMIT_MS} ms that it is to have another`;
     }
     return null;

@@ -10,7 +10,7 @@ const WHILE_MS = 1_000;
 const KEPT_MS = 30_000;
 
 interface Moment {
-  readonly at_ms: number;
+  readonly atMs: number;
   readonly last: number;
   readonly commit: number;
 }
@@ -42,7 +42,7 @@ export class Promotions implements Invariant {
     const known = this.#known.get(replica);
     const leads = role === 'leader';
     if (known !== undefined && known.confIndex === confIndex) {
-      if (leads) remember(known.moments, state.now_ms, lastIndex, commit);
+      if (leads) remember(known.moments, state.nowMs, lastIndex, commit);
       else known.moments.length = 0;
       return null;
     }
@@ -65,11 +65,11 @@ export class Promotions implements Invariant {
   }
 }
 
-function remember(moments: Moment[], at_ms: number, last: number, commit: number): void {
+function remember(moments: Moment[], atMs: number, last: number, commit: number): void {
   const before = moments.at(-1);
   if (before?.last === last && before.commit === commit) return;
-  moments.push({ at_ms, last, commit });
-  while (moments[0]!.at_ms < at_ms - KEPT_MS) moments.shift();
+  moments.push({ atMs, last, commit });
+  while (moments[0]!.atMs < atMs - KEPT_MS) moments.shift();
 }
 
 /** What this leader knew to be committed a while before it had this entry; 0: it is not known. */
@@ -77,6 +77,6 @@ function committedBefore(moments: readonly Moment[], entry: number): number {
   const first = moments.findIndex(({ last }) => last >= entry);
   // At the first look it may have been there already.
   if (first <= 0) return 0;
-  const until_ms = moments[first]!.at_ms - WHILE_MS;
-  return moments.findLast(({ at_ms }) => at_ms <= until_ms)?.commit ?? 0;
+  const untilMs = moments[first]!.atMs - WHILE_MS;
+  return moments.findLast(({ atMs }) => atMs <= untilMs)?.commit ?? 0;
 }

@@ -11,23 +11,23 @@ interface Pace {
   readonly term: number;
   /** Was not committed then. */
   readonly last: number;
-  readonly since_ms: number;
+  readonly sinceMs: number;
   /** Entries before it, the slowest for longest: it depends on when a disk was last synced whether one takes that long or twice. */
-  readonly took_ms: number;
+  readonly tookMs: number;
 }
 
 export class QuorumPace {
   readonly #paces = new WeakMap<Replica, Pace>();
 
   /** How many times as long as where disks are quick this leader may take to give way. To be asked all along. */
-  slack(replica: Replica, now_ms: number): number {
+  slack(replica: Replica, nowMs: number): number {
     const { commit, lastIndex, term } = replica.status();
     let pace = this.#paces.get(replica);
     if (pace === undefined || pace.term !== term || commit >= pace.last) {
-      const took_ms = pace?.term === term ? Math.max(now_ms - pace.since_ms, REMEMBERED * pace.took_ms) : 0;
-      pace = { term, last: lastIndex, since_ms: now_ms, took_ms };
+      const tookMs = pace?.term === term ? Math.max(nowMs - pace.sinceMs, REMEMBERED * pace.tookMs) : 0;
+      pace = { term, last: lastIndex, sinceMs: nowMs, tookMs };
       this.#paces.set(replica, pace);
     }
-    return Math.max(1, (2 * pace.took_ms) / ELECTION_TIMEOUT_MS);
+    return Math.max(1, (2 * pace.tookMs) / ELECTION_TIMEOUT_MS);
   }
 }

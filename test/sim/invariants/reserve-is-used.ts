@@ -6,13 +6,13 @@ import { LogReserve } from '../../../src/raft/runtime/log-reserve.js';
 import { before, standIn, withStandIns } from '../stand-in.js';
 
 export class ReserveIsUsed {
-  readonly #limit_bytes: number;
+  readonly #limitBytes: number;
   readonly #failed: (what: string) => void;
   /** Of each process, by who keeps them. */
-  readonly #kept_bytes = new WeakMap<object, Map<object, number>>();
+  readonly #keptBytes = new WeakMap<object, Map<object, number>>();
 
-  constructor(limit_bytes: number, failed: (what: string) => void) {
-    this.#limit_bytes = limit_bytes;
+  constructor(limitBytes: number, failed: (what: string) => void) {
+    this.#limitBytes = limitBytes;
     this.#failed = failed;
   }
 
@@ -30,19 +30,19 @@ export class ReserveIsUsed {
           },
       ),
       before(LogReserve.prototype, 'release', function (holder) {
-        self.#kept_bytes.get(this)?.delete(holder);
+        self.#keptBytes.get(this)?.delete(holder);
       }),
     ]);
   }
 
   #answered(reserve: object, holder: object, bytes: number, granted: boolean): void {
-    const kept = this.#kept_bytes.get(reserve) ?? new Map<object, number>();
-    this.#kept_bytes.set(reserve, kept);
+    const kept = this.#keptBytes.get(reserve) ?? new Map<object, number>();
+    this.#keptBytes.set(reserve, kept);
     const others = [...kept].reduce((sum, [other, its]) => (other === holder ? sum : sum + its), 0);
     if (granted) kept.set(holder, bytes);
-    if (granted === others + bytes <= this.#limit_bytes) return;
+    if (granted === others + bytes <= this.#limitBytes) return;
     this.#failed(
-      `the reserve of logs: a leader is ${granted ? 'granted' : 'refused'} ${bytes} bytes, and others keep ${others} of ${this.#limit_bytes}`,
+      `the reserve of logs: a leader is ${granted ? 'granted' : 'refused'} ${bytes} bytes, and others keep ${others} of ${this.#limitBytes}`,
     );
   }
 }

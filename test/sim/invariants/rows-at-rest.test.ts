@@ -28,9 +28,9 @@ beforeEach(async () => {
   shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   await shard.run(put('a', '1'));
-  await shard.run(put('b', '2', { ttl_ms: 9_000 }));
-  await shard.run(put('b', '3', { ttl_ms: 8_000, idempotency: token('once', 1) }));
-  await shard.run(put('c', '4', { ttl_ms: 7_000 }));
+  await shard.run(put('b', '2', { ttlMs: 9_000 }));
+  await shard.run(put('b', '3', { ttlMs: 8_000, idempotency: token('once', 1) }));
+  await shard.run(put('c', '4', { ttlMs: 7_000 }));
   await shard.run(put('c', '5'));
   await shard.run(put('d', '6'));
   await shard.run(del('d', { idempotency: token('gone', 2) }));

@@ -16,7 +16,7 @@ it.each([
   const rule = new SentOnce((what) => failed.push(what));
   for (const node of ['n1', 'n2']) {
     const answer = Promise.reject(error);
-    rule.sent({ method: 'PUT', url: `http://${node}/v1/kv/k`, headers, body: Buffer.from('v'), timeout_ms: 1 }, answer);
+    rule.sent({ method: 'PUT', url: `http://${node}/v1/kv/k`, headers, body: Buffer.from('v'), timeoutMs: 1 }, answer);
     await Promise.allSettled([answer]);
   }
   expect(failed.length === 0).toBe(may);

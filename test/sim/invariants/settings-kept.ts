@@ -47,11 +47,11 @@ function changeFault(before: Settings, after: Settings, entry: Entry): string | 
 function changed(before: Settings, command: CheckedCommand): Settings {
   if (command.kind === 'change_settings') return { ...before, rebuildAfter_ms: command.rebuildAfter_ms };
   if (command.kind !== 'balance_settings') return before;
-  const { auto, limit_percent, hold_s } = before.balance;
+  const { auto, limit_percent, hold_s: holdSeconds } = before.balance;
   const balance = {
     auto: command.auto ?? auto,
     limit_percent: command.limit_percent ?? limit_percent,
-    hold_s: command.hold_s ?? hold_s,
+    hold_s: command.hold_s ?? holdSeconds,
   };
   return { ...before, balance };
 }

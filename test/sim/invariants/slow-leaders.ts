@@ -16,7 +16,7 @@ interface Mark {
   /** Was committed then. */
   readonly commit: number;
   readonly term: number;
-  readonly since_ms: number;
+  readonly sinceMs: number;
 }
 
 export class SlowLeaders implements Invariant {
@@ -31,7 +31,7 @@ export class SlowLeaders implements Invariant {
   }
 
   /** Of all leaders: what is wrong here is that nothing moves. */
-  check({ now_ms, replicas }: ClusterState): string | null {
+  check({ nowMs, replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
       // Not by role: one that has stopped keeps its last while its node waits for the disk, but nobody waits for it any more.
       if (!replica.isLeader || this.#asleep(node)) {
@@ -40,11 +40,11 @@ export class SlowLeaders implements Invariant {
       }
       const { commit, stableIndex, term } = replica.status();
       const mark = this.#marks.get(replica);
-      const limit_ms = LIMIT_MS * this.#pace.slack(replica, now_ms);
+      const limitMs = LIMIT_MS * this.#pace.slack(replica, nowMs);
       if (mark === undefined || mark.term !== term || stableIndex >= mark.commit)
-        this.#marks.set(replica, { commit, term, since_ms: now_ms });
-      else if (now_ms - mark.since_ms > limit_ms)
-        return `${node} leads ${nameOf(group)}, whose entry ${mark.commit} was committed ${now_ms - mark.since_ms} ms ago and is not durable there yet`;
+        this.#marks.set(replica, { commit, term, sinceMs: nowMs });
+      else if (nowMs - mark.sinceMs > limitMs)
+        return `${node} leads ${nameOf(group)}, whose entry ${mark.commit} was committed ${nowMs - mark.sinceMs} ms ago and is not durable there yet`;
     }
     return null;
   }

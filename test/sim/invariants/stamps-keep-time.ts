@@ -19,17 +19,17 @@ const UNNOTICED_SLEEP_MS = 500;
 
 export interface StampsKeepTimeOptions {
   /** Since 1970. */
-  readonly true_ms: () => number;
+  readonly trueMs: () => number;
   /** For how long machines have slept until now, all together. */
-  readonly slept_ms: () => number;
+  readonly sleptMs: () => number;
   /** How much too early a key may expire. */
-  readonly early_ms: () => number;
+  readonly earlyMs: () => number;
   readonly failed: (what: string) => void;
 }
 
 export class StampsKeepTime {
   readonly #options: StampsKeepTimeOptions;
-  readonly #last = new WeakMap<object, { readonly stamp_ms: number; readonly awake_ms: number }>();
+  readonly #last = new WeakMap<object, { readonly stamp_ms: number; readonly awakeMs: number }>();
 
   constructor(options: StampsKeepTimeOptions) {
     this.#options = options;
@@ -42,10 +42,10 @@ export class StampsKeepTime {
         StampClock.prototype,
         'next',
         (next) =>
-          function (this: StampClock, applied_ms) {
-            const stamp_ms = next.call(this, applied_ms);
-            self.given(this, stamp_ms);
-            return stamp_ms;
+          function (this: StampClock, appliedMs) {
+            const stampMs = next.call(this, appliedMs);
+            self.given(this, stampMs);
+            return stampMs;
           },
       ),
       before(Replica.prototype, 'propose', function (data) {
@@ -54,22 +54,22 @@ export class StampsKeepTime {
     ]);
   }
 
-  given(clock: object, stamp_ms: number): void {
-    const { failed, slept_ms, true_ms } = this.#options;
-    const awake_ms = true_ms() - slept_ms();
-    const last = this.#last.get(clock) ?? { stamp_ms, awake_ms };
-    this.#last.set(clock, { stamp_ms, awake_ms });
-    const [grown_ms, passed_ms] = [stamp_ms - last.stamp_ms, awake_ms - last.awake_ms];
-    if (grown_ms < Math.max(0, PACE_MIN * passed_ms - ROUNDING_MS))
-      failed(`stamps keep time: they have gone on by ${grown_ms} ms in ${passed_ms.toFixed(0)} ms`);
+  given(clock: object, stampMs: number): void {
+    const { failed, sleptMs, trueMs } = this.#options;
+    const awakeMs = trueMs() - sleptMs();
+    const last = this.#last.get(clock) ?? { stamp_ms: stampMs, awakeMs };
+    this.#last.set(clock, { stamp_ms: stampMs, awakeMs });
+    const [grownMs, passedMs] = [stampMs - last.stamp_ms, awakeMs - last.awakeMs];
+    if (grownMs < Math.max(0, PACE_MIN * passedMs - ROUNDING_MS))
+      failed(`stamps keep time: they have gone on by ${grownMs} ms in ${passedMs.toFixed(0)} ms`);
   }
 
   proposed(command: Buffer): void {
     if (!needsTime(command)) return;
-    const { early_ms, failed, slept_ms, true_ms } = this.#options;
+    const { earlyMs, failed, sleptMs, trueMs } = this.#options;
     const decoded = decodeCommand(command);
-    const behind_ms = 'stamp_ms' in decoded ? true_ms() - decoded.stamp_ms : 0;
-    if (behind_ms > early_ms() + Math.min(slept_ms(), UNNOTICED_SLEEP_MS))
-      failed(`stamps keep time: a time to live is counted from ${behind_ms.toFixed(0)} ms ago`);
+    const behindMs = 'stamp_ms' in decoded ? trueMs() - decoded.stamp_ms : 0;
+    if (behindMs > earlyMs() + Math.min(sleptMs(), UNNOTICED_SLEEP_MS))
+      failed(`stamps keep time: a time to live is counted from ${behindMs.toFixed(0)} ms ago`);
   }
 }

@@ -3,18 +3,18 @@ import { HelloService } from '../../../src/kv/server/hello.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { before, withStandIns } from '../stand-in.js';
 
-type Observer = Pick<HelloService, 'downFor_ms'>;
+type Observer = Pick<HelloService, 'downForMs'>;
 
 /** Absences grow by a second at a time. */
 const TOLERANCE_MS = 1_000;
 
 export class TrueAbsences {
-  readonly #now_ms: () => number;
+  readonly #nowMs: () => number;
   readonly #failed: (what: string) => void;
-  readonly #there_ms = new WeakMap<Observer, Map<string, number>>();
+  readonly #thereMs = new WeakMap<Observer, Map<string, number>>();
 
-  constructor(now_ms: () => number, failed: (what: string) => void) {
-    this.#now_ms = now_ms;
+  constructor(nowMs: () => number, failed: (what: string) => void) {
+    this.#nowMs = nowMs;
     this.#failed = failed;
   }
 
@@ -29,14 +29,14 @@ export class TrueAbsences {
 
   /** Each node greets each other one every second. */
   greets(observer: Observer, peer: string): void {
-    const there_ms = this.#there_ms.get(observer) ?? new Map<string, number>();
-    this.#there_ms.set(observer, there_ms);
-    const down_ms = observer.downFor_ms(peer);
-    if (down_ms === null) there_ms.set(peer, this.#now_ms());
-    const away_ms = this.#now_ms() - (there_ms.get(peer) ?? 0);
-    if (down_ms !== null && down_ms > away_ms * (1 + CLOCK_RATE_OFF) + TOLERANCE_MS)
+    const thereMs = this.#thereMs.get(observer) ?? new Map<string, number>();
+    this.#thereMs.set(observer, thereMs);
+    const downMs = observer.downForMs(peer);
+    if (downMs === null) thereMs.set(peer, this.#nowMs());
+    const awayMs = this.#nowMs() - (thereMs.get(peer) ?? 0);
+    if (downMs !== null && downMs > awayMs * (1 + CLOCK_RATE_OFF) + TOLERANCE_MS)
       this.#failed(
-        `true absences: ${peer} is called down for ${down_ms.toFixed(0)} ms, and was there ${away_ms.toFixed(0)} ms ago`,
+        `true absences: ${peer} is called down for ${downMs.toFixed(0)} ms, and was there ${awayMs.toFixed(0)} ms ago`,
       );
   }
 }

@@ -45,7 +45,7 @@ class Replica {
     let answer: KvResult | null = null;
     for (const command of commands) {
       const { shard } = this;
-      const data = encodeCommand(command, shard.now_ms);
+      const data = encodeCommand(command, shard.nowMs);
       const entry: Entry = { term: term(1), index: index(shard.index + 1), kind: EntryKind.Command, data };
       answer = this.#verdicts.applied(shard.machine, entry, () => this.#doctor(shard.applyBytes(data), command));
       await shard.endRound();

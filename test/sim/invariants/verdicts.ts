@@ -129,9 +129,9 @@ export class Verdicts {
     const serves = state === SlotState.Own || state === SlotState.Exporting;
     if (serves === (answer.kind === 'not_serving'))
       this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, was answered ${answer.kind}`);
-    const expires_ms = answer.kind === 'found' ? answer.record.expires_ms : 0;
-    if (expires_ms !== 0 && expires_ms <= machine.clock_ms)
-      this.#failed(`expiry: a key was read at ${machine.clock_ms} whose time had come at ${expires_ms}`);
+    const expiresMs = answer.kind === 'found' ? answer.record.expires_ms : 0;
+    if (expiresMs !== 0 && expiresMs <= machine.clock_ms)
+      this.#failed(`expiry: a key was read at ${machine.clock_ms} whose time had come at ${expiresMs}`);
     return answer;
   }
 

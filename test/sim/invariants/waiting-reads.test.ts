@@ -4,18 +4,18 @@ import { WaitingReads } from './waiting-reads.js';
 it('knows how many reads wait and since when, in whichever order they are answered, and passes each answer on', () => {
   const told: string[] = [];
   const reads = new WaitingReads(() => told.push('counted'));
-  const ask = (at_ms: number) =>
-    reads.add(at_ms, { ready: () => told.push(`ready ${at_ms}`), refused: () => told.push(`refused ${at_ms}`) }, () =>
-      told.push(`served ${at_ms}`),
+  const ask = (atMs: number) =>
+    reads.add(atMs, { ready: () => told.push(`ready ${atMs}`), refused: () => told.push(`refused ${atMs}`) }, () =>
+      told.push(`served ${atMs}`),
     );
   const [first, second, third] = [ask(1), ask(2), ask(3)];
   second.ready();
-  expect([reads.count, reads.oldest_ms]).toEqual([2, 1]);
+  expect([reads.count, reads.oldestMs]).toEqual([2, 1]);
   first.refused();
-  expect([reads.count, reads.oldest_ms]).toEqual([1, 3]);
+  expect([reads.count, reads.oldestMs]).toEqual([1, 3]);
   third.ready();
-  expect([reads.count, reads.oldest_ms]).toEqual([0, null]);
+  expect([reads.count, reads.oldestMs]).toEqual([0, null]);
   ask(4);
-  expect([reads.count, reads.oldest_ms]).toEqual([1, 4]);
+  expect([reads.count, reads.oldestMs]).toEqual([1, 4]);
   expect(told).toEqual(['served 2', 'ready 2', 'counted', 'refused 1', 'served 3', 'ready 3']);
 });

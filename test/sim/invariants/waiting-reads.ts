@@ -15,13 +15,13 @@ export class WaitingReads {
   }
 
   /** When the oldest was asked; null: none waits. */
-  get oldest_ms(): number | null {
-    return this.count === 0 ? null : this.#reads[this.#oldest]!.asked_ms;
+  get oldestMs(): number | null {
+    return this.count === 0 ? null : this.#reads[this.#oldest]!.askedMs;
   }
 
   /** The answer stands in for `waiter`, and calls `served` before it says `ready`. */
-  add(asked_ms: number, waiter: Waiter, served: () => void): Waiter {
-    const read = new WaitingRead(this, asked_ms, waiter, served);
+  add(askedMs: number, waiter: Waiter, served: () => void): Waiter {
+    const read = new WaitingRead(this, askedMs, waiter, served);
     this.#reads.push(read);
     this.count++;
     return read;
@@ -41,14 +41,14 @@ export class WaitingReads {
 
 class WaitingRead {
   readonly #among: WaitingReads;
-  readonly asked_ms: number;
+  readonly askedMs: number;
   readonly #waiter: Waiter;
   readonly #served: () => void;
   waits = true;
 
-  constructor(among: WaitingReads, asked_ms: number, waiter: Waiter, served: () => void) {
+  constructor(among: WaitingReads, askedMs: number, waiter: Waiter, served: () => void) {
     this.#among = among;
-    this.asked_ms = asked_ms;
+    this.askedMs = askedMs;
     this.#waiter = waiter;
     this.#served = served;
   }

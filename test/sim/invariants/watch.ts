@@ -66,7 +66,7 @@ export interface WatchOptions {
   readonly always: readonly Invariant[];
   /** Asked every so often, for those that cost more than a few comparisons. */
   readonly often: readonly Invariant[];
-  readonly often_ms: number;
+  readonly oftenMs: number;
 }
 
 export type LeaderEvent = 'campaigns' | 'elected' | 'committed' | 'reconfigured';
@@ -92,7 +92,7 @@ export class Watch {
   #views: Watched[] = [];
   #processes: Process[] = [];
   #pending: Watched[] = [];
-  #next_ms = 0;
+  #nextMs = 0;
   #onLeader: LeaderListener = () => {};
 
   constructor(options: WatchOptions) {
@@ -137,9 +137,9 @@ export class Watch {
   }
 
   /** What is violated, or null. */
-  check(now_ms: number): string | null {
+  check(nowMs: number): string | null {
     const changed = this.#moved();
-    if (changed === null && now_ms < this.#next_ms) return null;
+    if (changed === null && nowMs < this.#nextMs) return null;
     for (const view of changed ?? []) {
       if (view.elected) this.#onLeader(view, 'elected');
       else if (view.campaigns) this.#onLeader(view, 'campaigns');
@@ -149,18 +149,18 @@ export class Watch {
       view.pending = true;
       this.#pending.push(view);
     }
-    const wrong = changed === null ? null : this.#ask(this.#options.always, now_ms, changed);
-    if (wrong !== null || now_ms < this.#next_ms) return wrong;
-    this.#next_ms = now_ms + this.#options.often_ms;
+    const wrong = changed === null ? null : this.#ask(this.#options.always, nowMs, changed);
+    if (wrong !== null || nowMs < this.#nextMs) return wrong;
+    this.#nextMs = nowMs + this.#options.oftenMs;
     for (const invariant of this.#options.often) invariant.look?.();
     const pending = this.#pending;
     this.#pending = [];
     for (const view of pending) view.pending = false;
-    return pending.length === 0 ? null : this.#ask(this.#options.often, now_ms, pending);
+    return pending.length === 0 ? null : this.#ask(this.#options.often, nowMs, pending);
   }
 
-  #ask(invariants: readonly Invariant[], now_ms: number, changed: readonly ReplicaView[]): string | null {
-    const state = { now_ms, replicas: this.#views, changed };
+  #ask(invariants: readonly Invariant[], nowMs: number, changed: readonly ReplicaView[]): string | null {
+    const state = { nowMs, replicas: this.#views, changed };
     for (const invariant of invariants) {
       const wrong = invariant.check(state);
       if (wrong !== null) return `${invariant.name}: ${wrong}`;

@@ -21,8 +21,8 @@ const HOLD_S_MAX = 86_400;
 
 const percent = (share: number): string => `${(share * 100).toFixed(1)} %`;
 
-function settingsText({ auto, limit_percent, hold_s }: BalanceSettingsView): string {
-  const when = `a shard is overloaded at ${limit_percent} % above its fair share for ${durationText(hold_s * 1_000)}`;
+function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
+  const when = `a shard is overloaded at ${limit_percent} % above its fair share for ${durationText(holdSeconds * 1_000)}`;
   return `${when}; ${auto ? 'that is put right by itself' : 'nothing is moved without being asked for (--auto on)'}`;
 }
 
@@ -46,9 +46,9 @@ async function render(colors: Colors, view: BalanceView): Promise<string> {
 const limitPercent = (text: string): number => wholeNumber('--limit', text.replace(/\s*%$/, ''), 10, LIMIT_MAX);
 
 function seconds(text: string): number {
-  const hold_s = Math.round(duration('--hold', text) / 1_000);
-  if (hold_s < 1 || hold_s > HOLD_S_MAX) throw new UsageError(`--hold: must be from 1s to 1d, not ${text}`);
-  return hold_s;
+  const holdSeconds = Math.round(duration('--hold', text) / 1_000);
+  if (holdSeconds < 1 || holdSeconds > HOLD_S_MAX) throw new UsageError(`--hold: must be from 1s to 1d, not ${text}`);
+  return holdSeconds;
 }
 
 /** What it shows is what is known now; between that and the start the load may have changed. */

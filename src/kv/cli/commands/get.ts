@@ -31,7 +31,7 @@ export const getCommand = (yargs: Argv<Globals>) =>
       const found = await withClient(args, (client) =>
         client.get(key, {
           ...(consistency === undefined ? {} : { consistency }),
-          ...(maxStaleness === undefined ? {} : { maxStaleness_ms: duration('--max-staleness', maxStaleness) }),
+          ...(maxStaleness === undefined ? {} : { maxStalenessMs: duration('--max-staleness', maxStaleness) }),
         }),
       );
       if (found === null) throw new CliError(`there is no key ${printable(key)}`);
@@ -52,7 +52,7 @@ export const getCommand = (yargs: Argv<Globals>) =>
         version: found.version,
         content_type: found.contentType,
         shard: found.shard,
-        ...(found.expiresIn_ms === null ? {} : { expires_in: found.expiresIn_ms }),
+        ...(found.expiresInMs === null ? {} : { expires_in: found.expiresInMs }),
       };
       await print(args.output, answer, () => '');
     },

@@ -31,7 +31,7 @@ function row(item: ListedKey): string[] {
     printable(item.key),
     item.revision,
     String(item.version),
-    durationText(item.expiresIn_ms),
+    durationText(item.expiresInMs),
     item.contentType ?? '-',
     byteText(value.length),
     shorten(printable(beginningOf(value)), VALUE_WIDTH),
@@ -48,7 +48,7 @@ function asJson(item: ListedKey) {
     revision: item.revision,
     version: item.version,
     content_type: item.contentType,
-    ...(item.expiresIn_ms === null ? {} : { expires_in: item.expiresIn_ms }),
+    ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
   };
 }
 

@@ -55,7 +55,7 @@ async function untilDone(client: BasicClient, shard: string, begun: MembersView,
         line.show(whereText(view));
       },
       place: whereText,
-      patience_ms: PATIENCE_MS,
+      patienceMs: PATIENCE_MS,
       stuck(view) {
         if (underWay(view)) {
           line.note(`still waiting: ${whereText(view)}; 'quorate status' tells more`);

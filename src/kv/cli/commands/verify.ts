@@ -103,12 +103,12 @@ export const verifyCommand = (yargs: Argv<Globals>) =>
       const { shard: shards } = nameLists({ shard: args.shard });
       const mibPerS =
         args.mibPerS === undefined ? undefined : wholeNumber('--mib-per-s', args.mibPerS, 1, MIB_PER_S_MAX);
-      const giveUp_ms = args.giveUpAfter === undefined ? undefined : duration('--give-up-after', args.giveUpAfter);
+      const giveUpMs = args.giveUpAfter === undefined ? undefined : duration('--give-up-after', args.giveUpAfter);
       const options = {
         ...(shards === undefined ? {} : { shards }),
         ...(args.plan === undefined ? {} : { plan: args.plan }),
         ...(mibPerS === undefined ? {} : { mibPerS }),
-        ...(giveUp_ms === undefined ? {} : { giveUp_ms }),
+        ...(giveUpMs === undefined ? {} : { giveUpMs }),
       };
       const view = await withClient(args, async (client) => {
         const begun = await withHints(HINTS, () => client.verify(options));

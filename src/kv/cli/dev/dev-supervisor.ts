@@ -51,7 +51,7 @@ export class DevSupervisor {
   /** The cluster once every shard has a leader and every node that runs is ready; null where it was stopped before. */
   async ready(): Promise<ClusterView | null> {
     const { send, say } = this.#options;
-    let reminder_ms = performance.now() + PATIENCE_MS;
+    let reminderMs = performance.now() + PATIENCE_MS;
     for (;;) {
       if (this.#stopped) return null;
       if (this.#hopeless !== null) throw this.#hopeless;
@@ -62,8 +62,8 @@ export class DevSupervisor {
         send,
       );
       if (state.ready) return state.view;
-      if (performance.now() > reminder_ms) {
-        reminder_ms += PATIENCE_MS;
+      if (performance.now() > reminderMs) {
+        reminderMs += PATIENCE_MS;
         if (!this.#stopped) say(`still waiting: ${state.waitingFor}; the nodes' logs: ${this.#logs()}`);
       }
       await sleep(POLL_MS);

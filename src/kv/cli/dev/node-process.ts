@@ -48,7 +48,7 @@ export class NodeProcess {
   #child: ChildProcess | null = null;
   #timer: NodeJS.Timeout | null = null;
   #stopping = false;
-  #pause_ms: number = BACKOFF_MS.first;
+  #pauseMs: number = BACKOFF_MS.first;
   /** Deaths since it last ran steadily. */
   #deaths = 0;
   #gone: Promise<void> = Promise.resolve();
@@ -75,7 +75,7 @@ export class NodeProcess {
     if (command === undefined) throw new Error('invariant: a program has a name');
     if (existsSync(files.log) && statSync(files.log).size > LOG_BYTES_MAX) renameSync(files.log, `${files.log}.1`);
     const log = openSync(files.log, 'a');
-    const started_ms = performance.now();
+    const startedMs = performance.now();
     // A session of its own: Ctrl-C reaches `dev` alone, which then stops its nodes in order. The channel tells a node when
     // `dev` has ended, however that came about.
     const child = spawn(command, [...args, 'node', '--config', files.config], {
@@ -90,26 +90,26 @@ export class NodeProcess {
         if (this.#child !== child) return;
         this.#child = null;
         resolve();
-        this.#ended(how, performance.now() - started_ms);
+        this.#ended(how, performance.now() - startedMs);
       };
       child.once('error', (error) => ended(error.message));
       child.once('exit', (code, signal) => ended(signal ?? `exit code ${code}`));
     });
   }
 
-  #ended(how: string, lived_ms: number): void {
+  #ended(how: string, livedMs: number): void {
     if (this.#stopping) return;
     const { files, restart, say, died } = this.#options;
-    if (lived_ms > STEADY_MS) {
-      this.#pause_ms = BACKOFF_MS.first;
+    if (livedMs > STEADY_MS) {
+      this.#pauseMs = BACKOFF_MS.first;
       this.#deaths = 0;
     }
     this.#deaths++;
     if (restart) {
-      const pause_ms = this.#pause_ms;
-      this.#pause_ms = Math.min(BACKOFF_MS.max, pause_ms * 2);
-      say(`${files.id} died (${how}); starting it again in ${pause_ms / 1_000} s; its log: ${files.log}`);
-      this.#timer = setTimeout(() => this.start(), pause_ms);
+      const pauseMs = this.#pauseMs;
+      this.#pauseMs = Math.min(BACKOFF_MS.max, pauseMs * 2);
+      say(`${files.id} died (${how}); starting it again in ${pauseMs / 1_000} s; its log: ${files.log}`);
+      this.#timer = setTimeout(() => this.start(), pauseMs);
     } else {
       say(`${files.id} died (${how}) and stays dead (--no-restart); its log: ${files.log}`);
     }
@@ -117,13 +117,13 @@ export class NodeProcess {
   }
 
   /** SIGTERM, and SIGKILL to whoever has not ended after `grace_ms`. */
-  async stop(grace_ms: number): Promise<void> {
+  async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     if (this.#timer !== null) clearTimeout(this.#timer);
     const child = this.#child;
     if (child === null) return;
     child.kill('SIGTERM');
-    const killer = setTimeout(() => child.kill('SIGKILL'), grace_ms);
+    const killer = setTimeout(() => child.kill('SIGKILL'), graceMs);
     await this.#gone;
     clearTimeout(killer);
   }

@@ -16,16 +16,16 @@ function probe(port: number): Promise<string | null> {
 }
 
 /**
- * Throws with a line that names the first port that is taken. `patience_ms`: how long to wait for ports that are being
+ * Throws with a line that names the first port that is taken. `patienceMs`: how long to wait for ports that are being
  * given up.
  */
-export async function checkPorts(ports: readonly number[], patience_ms: number): Promise<void> {
-  const end_ms = performance.now() + patience_ms;
+export async function checkPorts(ports: readonly number[], patienceMs: number): Promise<void> {
+  const endMs = performance.now() + patienceMs;
   for (const port of ports) {
     for (;;) {
       const code = await probe(port);
       if (code === null) break;
-      if (performance.now() < end_ms) {
+      if (performance.now() < endMs) {
         await sleep(RETRY_MS);
         continue;
       }

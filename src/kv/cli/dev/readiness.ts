@@ -32,9 +32,9 @@ export async function probeCluster(bases: readonly string[], send: HttpSend): Pr
   let last: Readiness = waitingFor('no node is running');
   for (const base of bases) {
     try {
-      const answer = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeout_ms: PROBE_MS });
+      const answer = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
       if (answer.status !== 200) return waitingFor(`${base} is not ready${whyNot(answer)}`);
-      const client = new BasicClient({ endpoints: [base], send, timeout_ms: PROBE_MS });
+      const client = new BasicClient({ endpoints: [base], send, timeoutMs: PROBE_MS });
       last = judge(await client.cluster());
       if (!last.ready) return last;
     } catch {

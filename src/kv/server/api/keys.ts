@@ -25,7 +25,7 @@ export interface ListRangeRequest {
 /** Common to all requests on keys. */
 export interface RequestContext {
   /** From now; the request is answered by then, with 503 or 504 if need be. */
-  readonly timeout_ms: number;
+  readonly timeoutMs: number;
   /** `X-Quorate-No-Forward: 1`: a node that does not lead the key's shard answers `wrong_shard`, but to reads that may be stale. */
   readonly noForward: boolean;
   readonly requestId: string;
@@ -52,7 +52,7 @@ export type KvOutcome =
       readonly revision: number;
       readonly version: number;
       /** null: never. */
-      readonly expiresIn_ms: number | null;
+      readonly expiresInMs: number | null;
       readonly shard: string;
     }
   | { readonly kind: 'missing'; readonly shard: string }
@@ -60,7 +60,7 @@ export type KvOutcome =
   | { readonly kind: 'failed'; readonly error: ApiError };
 
 export interface ListedItem extends ListItem {
-  readonly expiresIn_ms: number | null;
+  readonly expiresInMs: number | null;
 }
 
 export type ListOutcome =

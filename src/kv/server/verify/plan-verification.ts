@@ -30,7 +30,7 @@ const PAUSE_MS = 200;
 export interface PlanVerificationOptions {
   readonly clock: Clock;
   readonly controller: Pick<ControllerCaller, 'audit' | 'auditedReceipts'>;
-  readonly remains: (shard: GroupId, members: readonly ShardMember[], timeout_ms: number) => Promise<Remains>;
+  readonly remains: (shard: GroupId, members: readonly ShardMember[], timeoutMs: number) => Promise<Remains>;
 }
 
 /** A plan that is there and over, while no other one is under way. */
@@ -91,11 +91,11 @@ export class PlanVerification {
 
   async #page(first: number) {
     const { clock, controller } = this.#options;
-    const begun_ms = clock.monotonic_ms();
+    const begunMs = clock.monotonicMs();
     for (;;) {
       const page = await controller.auditedReceipts(this.#before.plan.id, first, PAGE_RECEIPTS, ASK_MS);
       if (page !== null) return page;
-      if (this.#cancelled || clock.monotonic_ms() - begun_ms >= PATIENCE_MS) break;
+      if (this.#cancelled || clock.monotonicMs() - begunMs >= PATIENCE_MS) break;
       await delay(clock, PAUSE_MS);
     }
     this.#unchecked.push(

@@ -11,19 +11,19 @@ const REST_MS_MAX = 100;
 export class ReadingPace {
   readonly #clock: Clock;
   readonly #bytesPerMs: number;
-  #resumed_ms: number;
+  #resumedMs: number;
 
   constructor(clock: Clock, bytesPerS: number) {
     this.#clock = clock;
     this.#bytesPerMs = bytesPerS / 1_000;
-    this.#resumed_ms = clock.monotonic_ms();
+    this.#resumedMs = clock.monotonicMs();
   }
 
   /** Resolves when the next page may be read after one of so many bytes. What a slow disk costs is not made up for. */
   async rest(bytes: number): Promise<void> {
-    const worked_ms = this.#clock.monotonic_ms() - this.#resumed_ms;
-    const early_ms = bytes / this.#bytesPerMs - worked_ms;
-    await delay(this.#clock, Math.max(early_ms, Math.min(worked_ms, REST_MS_MAX)));
-    this.#resumed_ms = this.#clock.monotonic_ms();
+    const workedMs = this.#clock.monotonicMs() - this.#resumedMs;
+    const earlyMs = bytes / this.#bytesPerMs - workedMs;
+    await delay(this.#clock, Math.max(earlyMs, Math.min(workedMs, REST_MS_MAX)));
+    this.#resumedMs = this.#clock.monotonicMs();
   }
 }

@@ -50,9 +50,9 @@ export interface ShardTask {
 export interface ShardVerificationOptions {
   readonly clock: Clock;
   /** null: no answer. */
-  readonly ask: (node: NodeId, call: ViewCall, timeout_ms: number) => Promise<ViewAnswer | null>;
+  readonly ask: (node: NodeId, call: ViewCall, timeoutMs: number) => Promise<ViewAnswer | null>;
   /** The index of the mark. Rejects with `ShardUnavailable`. */
-  readonly mark: (shard: GroupId, token: string, timeout_ms: number) => Promise<number>;
+  readonly mark: (shard: GroupId, token: string, timeoutMs: number) => Promise<number>;
   /** The node has been silent for so long that nobody should wait for it. */
   readonly down: (node: NodeId) => boolean;
 }
@@ -68,7 +68,7 @@ interface Member {
   read: number;
   /** What it said last, and when that was something else than before. */
   said: string;
-  moved_ms: number;
+  movedMs: number;
 }
 
 export class ShardVerification {
@@ -79,12 +79,12 @@ export class ShardVerification {
   #index: number | null = null;
   #differences: readonly VerifyDifference[] = [];
   #cancelled = false;
-  #kept_ms = 0;
+  #keptMs = 0;
 
   constructor(task: ShardTask, options: ShardVerificationOptions) {
     this.task = task;
     this.#options = options;
-    const now_ms = options.clock.monotonic_ms();
+    const nowMs = options.clock.monotonicMs();
     this.#members = task.nodes.map(
       (node): Member => ({
         node,
@@ -96,7 +96,7 @@ export class ShardVerification {
         bytes: null,
         read: 0,
         said: '',
-        moved_ms: now_ms,
+        movedMs: nowMs,
       }),
     );
   }
@@ -125,7 +125,7 @@ export class ShardVerification {
 
   async run(): Promise<void> {
     this.#state = 'preparing';
-    for (const member of this.#members) member.moved_ms = this.#now_ms;
+    for (const member of this.#members) member.movedMs = this.#nowMs;
     try {
       await this.#prepareAll();
       if (!this.#cancelled && (await this.#mark())) {
@@ -140,8 +140,8 @@ export class ShardVerification {
     }
   }
 
-  get #now_ms(): number {
-    return this.#options.clock.monotonic_ms();
+  get #nowMs(): number {
+    return this.#options.clock.monotonicMs();
   }
 
   #ask(node: NodeId, call: ViewCall): Promise<ViewAnswer | null> {
@@ -156,17 +156,25 @@ export class ShardVerification {
 
   /** Every member that answers waits for the mark, or says why it cannot. Those that are silent may still come in time. */
   async #prepareAll(): Promise<void> {
-    const begun_ms = this.#now_ms;
+    const begunMs = this.#nowMs;
     await this.#poll(async (member) => {
       await this.#prepare(member);
-      const waited = this.#options.down(member.node) || this.#now_ms - begun_ms >= PREPARE_MS;
+      const waited = this.#options.down(member.node) || this.#nowMs - begunMs >= PREPARE_MS;
       return member.prepared || (member.said === SILENT && waited);
     });
   }
 
   async #prepare(member: Member): Promise<void> {
-    const { shard, token, records, gone, bytesPerS, giveUp_ms } = this.task;
-    const answer = await this.#ask(member.node, { op: 'prepare', token, shard, records, gone, bytesPerS, giveUp_ms });
+    const { shard, token, records, gone, bytesPerS, giveUp_ms: giveUpMs } = this.task;
+    const answer = await this.#ask(member.node, {
+      op: 'prepare',
+      token,
+      shard,
+      records,
+      gone,
+      bytesPerS,
+      giveUp_ms: giveUpMs,
+    });
     this.#heard(member, answer);
     if (answer?.kind === 'ready') {
       member.prepared = true;
@@ -178,7 +186,7 @@ export class ShardVerification {
     if (!this.#members.some(({ prepared }) => prepared)) return false;
     try {
       this.#index = await this.#options.mark(this.task.shard, this.task.token, MARK_MS);
-      for (const member of this.#open) member.moved_ms = this.#now_ms;
+      for (const member of this.#open) member.movedMs = this.#nowMs;
       return true;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
@@ -204,7 +212,7 @@ export class ShardVerification {
   /** Asks all that are open again and again, until `ask` says of each that it is enough, or it is open no more. */
   async #poll(ask: (member: Member) => Promise<boolean>): Promise<void> {
     const enough = new Set<Member>();
-    for (let pause_ms = POLL_MS_MIN; ; pause_ms = Math.min(pause_ms * 1.5, POLL_MS_MAX)) {
+    for (let pauseMs = POLL_MS_MIN; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MS_MAX)) {
       const left = this.#open.filter((member) => !enough.has(member));
       if (left.length === 0 || this.#cancelled) return;
       await Promise.all([
@@ -214,14 +222,14 @@ export class ShardVerification {
         }),
         this.#keepRead(),
       ]);
-      await delay(this.#options.clock, pause_ms);
+      await delay(this.#options.clock, pauseMs);
     }
   }
 
   /** Those that are prepared or have been read wait for the others, and let go if nobody asks for them. */
   async #keepRead(): Promise<void> {
-    if (this.#now_ms - this.#kept_ms < KEEP_MS) return;
-    this.#kept_ms = this.#now_ms;
+    if (this.#nowMs - this.#keptMs < KEEP_MS) return;
+    this.#keptMs = this.#nowMs;
     const waiting = this.#members.filter(
       ({ prepared, state }) => prepared && (state === 'waiting' || state === 'read'),
     );
@@ -230,7 +238,7 @@ export class ShardVerification {
 
   #heard(member: Member, answer: ViewAnswer | null): void {
     const said = answer === null ? SILENT : JSON.stringify(answer.kind === 'read' ? 'read' : answer);
-    if (said !== member.said && answer !== null) member.moved_ms = this.#now_ms;
+    if (said !== member.said && answer !== null) member.movedMs = this.#nowMs;
     member.said = said;
     switch (answer?.kind) {
       case 'busy':
@@ -257,7 +265,7 @@ export class ShardVerification {
   #judgePatience(member: Member): void {
     if (member.state !== 'waiting' && member.state !== 'reading') return;
     if (this.#options.down(member.node)) return this.#end(member, 'unanswered', `${member.node} is down`);
-    if (this.#now_ms - member.moved_ms < PATIENCE_MS) return;
+    if (this.#nowMs - member.movedMs < PATIENCE_MS) return;
     const waited = `for ${PATIENCE_MS / 1_000} s`;
     const why =
       member.said === SILENT
@@ -340,8 +348,8 @@ export class ShardVerification {
   async #compareKeys(slots: SlotRanges): Promise<readonly VerifyDifference[]> {
     if (slots.length === 0) return [];
     const listed = new Map<NodeId, RecordListing | null>();
-    const begun_ms = this.#now_ms;
-    while (!this.#cancelled && this.#now_ms - begun_ms < this.task.giveUp_ms) {
+    const begunMs = this.#nowMs;
+    while (!this.#cancelled && this.#nowMs - begunMs < this.task.giveUp_ms) {
       const left = this.reports.filter(({ node }) => !listed.has(node));
       if (left.length === 0) break;
       await Promise.all(left.map(async ({ node }) => this.#list(node, slots, listed)));

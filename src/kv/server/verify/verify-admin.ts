@@ -69,7 +69,7 @@ export class VerifyAdmin {
 
   // ----------------------------------------------------------------------------------------------------------- begin
 
-  async start(request: VerifyRequest, timeout_ms: number): Promise<Answer<VerifyView>> {
+  async start(request: VerifyRequest, timeoutMs: number): Promise<Answer<VerifyView>> {
     const active = this.#runs.find((run) => !run.over);
     if (active !== undefined || this.#beginning) {
       const which = active === undefined ? 'one that is just being begun' : active.id;
@@ -77,7 +77,7 @@ export class VerifyAdmin {
     }
     this.#beginning = true;
     try {
-      const begun = await this.#begin(request, timeout_ms);
+      const begun = await this.#begin(request, timeoutMs);
       if (!begun.ok) return begun;
       const run = begun.value;
       this.#runs.push(run);
@@ -89,10 +89,10 @@ export class VerifyAdmin {
     }
   }
 
-  async #begin(request: VerifyRequest, timeout_ms: number): Promise<Answer<VerifyRun>> {
-    const newest = await this.#options.controller.map(null, timeout_ms);
+  async #begin(request: VerifyRequest, timeoutMs: number): Promise<Answer<VerifyRun>> {
+    const newest = await this.#options.controller.map(null, timeoutMs);
     if (newest === null || newest === 'missing') return AWAY;
-    const plan = request.plan === null ? null : await this.#planOf(request.plan, timeout_ms);
+    const plan = request.plan === null ? null : await this.#planOf(request.plan, timeoutMs);
     if (plan?.ok === false) return plan;
     const map = plan?.value.map ?? newest.map;
     const shards = shardsOf(request, map);
@@ -103,9 +103,9 @@ export class VerifyAdmin {
       clock,
       controller,
       down,
-      ask: (node, call, limit_ms) => this.#ask(node, call, limit_ms),
-      mark: (shard, token, limit_ms) => this.#mark(shard, token, limit_ms),
-      remains: (shard, members, limit_ms) => port.remains(shard, members, limit_ms),
+      ask: (node, call, limitMs) => this.#ask(node, call, limitMs),
+      mark: (shard, token, limitMs) => this.#mark(shard, token, limitMs),
+      remains: (shard, members, limitMs) => port.remains(shard, members, limitMs),
     });
     return { ok: true, value: run };
   }
@@ -117,8 +117,8 @@ export class VerifyAdmin {
   }
 
   /** Nothing may be said of slots that are on their way. */
-  async #planOf(id: string, timeout_ms: number): Promise<Answer<AuditedPlan>> {
-    const audit = await this.#options.controller.audit(id, timeout_ms);
+  async #planOf(id: string, timeoutMs: number): Promise<Answer<AuditedPlan>> {
+    const audit = await this.#options.controller.audit(id, timeoutMs);
     if (audit === null) return AWAY;
     const { plan, map, running } = audit;
     if (plan === null || map === null) return fail('not_found', `there is no plan ${id}`);
@@ -130,14 +130,14 @@ export class VerifyAdmin {
     return { ok: true, value: { ...audit, plan, map } };
   }
 
-  async #ask(node: NodeId, call: ViewCall, timeout_ms: number): Promise<ViewAnswer | null> {
+  async #ask(node: NodeId, call: ViewCall, timeoutMs: number): Promise<ViewAnswer | null> {
     const { self, rpc, views } = this.#options;
     if (node === self) return views.answer(call);
-    const called = await callJson(rpc, node, Method.View, call, viewAnswerSchema, timeout_ms);
+    const called = await callJson(rpc, node, Method.View, call, viewAnswerSchema, timeoutMs);
     return called.kind === 'answer' ? called.value : null;
   }
 
-  #mark(shard: GroupId, token: string, timeout_ms: number): Promise<number> {
+  #mark(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
     const query: ShardQuery = { kind: 'mark', shard, token };
     return this.#options.caller.ask(
       shard,
@@ -145,7 +145,7 @@ export class VerifyAdmin {
       () => query,
       leaderAnswers.index,
       async (service) => (await service.query(query)) as LeaderAnswer<number>,
-      timeout_ms,
+      timeoutMs,
       MARK_ATTEMPT_MS,
     );
   }
@@ -159,15 +159,15 @@ export class VerifyAdmin {
 
   // ------------------------------------------------------------------------------------------------------- afterwards
 
-  show(id: string, timeout_ms: number): Promise<Answer<VerifyView>> {
-    return this.#atItsNode({ op: 'show', id }, timeout_ms);
+  show(id: string, timeoutMs: number): Promise<Answer<VerifyView>> {
+    return this.#atItsNode({ op: 'show', id }, timeoutMs);
   }
 
-  cancel(id: string, timeout_ms: number): Promise<Answer<VerifyView>> {
-    return this.#atItsNode({ op: 'cancel', id }, timeout_ms);
+  cancel(id: string, timeoutMs: number): Promise<Answer<VerifyView>> {
+    return this.#atItsNode({ op: 'cancel', id }, timeoutMs);
   }
 
-  async #atItsNode(request: Extract<Request, { id: string }>, timeout_ms: number): Promise<Answer<VerifyView>> {
+  async #atItsNode(request: Extract<Request, { id: string }>, timeoutMs: number): Promise<Answer<VerifyView>> {
     const { self, rpc, maps } = this.#options;
     const { id } = request;
     const node = RUN_ID.exec(id)?.[1];
@@ -176,7 +176,7 @@ export class VerifyAdmin {
     if (maps.map?.nodes.some((known) => known.id === node) !== true) {
       return fail('not_found', `${node}, which carried on verification ${id}, is no node of the cluster`);
     }
-    const called = await callJson(rpc, node, Method.Verify, request, shownSchema, timeout_ms);
+    const called = await callJson(rpc, node, Method.Verify, request, shownSchema, timeoutMs);
     if (called.kind !== 'answer') {
       return fail(
         'unavailable',
@@ -187,16 +187,16 @@ export class VerifyAdmin {
   }
 
   /** Of all nodes. */
-  async list(timeout_ms: number): Promise<Answer<VerifyRunsView>> {
+  async list(timeoutMs: number): Promise<Answer<VerifyRunsView>> {
     const { self, rpc, maps, down } = this.#options;
     const silent: NodeId[] = [];
     const others = (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
     const said = await Promise.all(
       others.map(async (node) => {
-        const limit_ms = Math.min(LIST_MS, timeout_ms);
+        const limitMs = Math.min(LIST_MS, timeoutMs);
         const called = down(node)
           ? null
-          : await callJson(rpc, node, Method.Verify, { op: 'list' }, listedSchema, limit_ms);
+          : await callJson(rpc, node, Method.Verify, { op: 'list' }, listedSchema, limitMs);
         if (called?.kind === 'answer') return called.value;
         silent.push(node);
         return [];

@@ -32,13 +32,13 @@ export class VerifyRun {
   #shards: readonly ShardVerification[] = [];
   #state: VerifyView['state'] = 'running';
   #reason: string | null = null;
-  readonly #started_ms: number;
-  #ended_ms: number | null = null;
+  readonly #startedMs: number;
+  #endedMs: number | null = null;
 
   constructor(course: VerifyCourse, options: VerifyRunOptions) {
     this.#course = course;
     this.#options = options;
-    this.#started_ms = options.clock.wall_ms();
+    this.#startedMs = options.clock.wallMs();
     this.#plan = course.plan === null ? null : new PlanVerification(course.plan, options);
     this.#shards = this.#tasks().map((task) => new ShardVerification(task, options));
   }
@@ -60,7 +60,7 @@ export class VerifyRun {
       this.#state = 'failed';
       this.#reason = error instanceof Error ? error.message : String(error);
     }
-    this.#ended_ms = this.#options.clock.wall_ms();
+    this.#endedMs = this.#options.clock.wallMs();
   }
 
   async #carryOut(): Promise<void> {
@@ -131,7 +131,7 @@ export class VerifyRun {
   }
 
   get summary(): VerifySummary {
-    const started = new Date(this.#started_ms).toISOString();
+    const started = new Date(this.#startedMs).toISOString();
     return { id: this.id, state: this.#state, result: this.#result, started };
   }
 
@@ -139,7 +139,7 @@ export class VerifyRun {
     return {
       ...this.summary,
       ...(this.#reason === null ? {} : { reason: this.#reason }),
-      ended: this.#ended_ms === null ? null : new Date(this.#ended_ms).toISOString(),
+      ended: this.#endedMs === null ? null : new Date(this.#endedMs).toISOString(),
       mib_per_s: this.#course.request.mib_per_s,
       shards: this.#shards.map((shard) => shard.view()),
       plan: this.#plan?.view() ?? null,

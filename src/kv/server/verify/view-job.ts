@@ -31,7 +31,7 @@ interface Held {
   readonly view: MarkedView;
   readonly replica: Replica;
   readonly machine: KvStateMachine;
-  readonly fixed_ms: number;
+  readonly fixedMs: number;
   readonly keys: number;
   readonly bytes: number;
 }
@@ -80,7 +80,7 @@ export class ViewJob {
       return;
     }
     const { keys, bytes } = view.expected;
-    this.#held = { view, replica, machine, fixed_ms: this.#options.clock.monotonic_ms(), keys, bytes };
+    this.#held = { view, replica, machine, fixedMs: this.#options.clock.monotonicMs(), keys, bytes };
     this.#state = { kind: 'reading' };
     const { records, gone } = this.#options.request;
     const done = (report: ViewReport): State => ({ kind: 'read', keys, bytes, report });
@@ -116,9 +116,9 @@ export class ViewJob {
     return false;
   }
 
-  #isOld({ fixed_ms }: Held): boolean {
+  #isOld({ fixedMs }: Held): boolean {
     const { clock, request } = this.#options;
-    return clock.monotonic_ms() - fixed_ms >= request.giveUp_ms;
+    return clock.monotonicMs() - fixedMs >= request.giveUp_ms;
   }
 
   /** A view that waits for others to be read is not held for ever either; what was found in it stays. */

@@ -26,7 +26,7 @@ const UNKNOWN: ViewAnswer = { kind: 'unknown' };
 export class ViewService {
   readonly #options: ViewServiceOptions;
   #job: ViewJob | null = null;
-  #heard_ms = 0;
+  #heardMs = 0;
   #sweeper: Timer | null = null;
 
   constructor(options: ViewServiceOptions) {
@@ -38,7 +38,7 @@ export class ViewService {
     if (call.op === 'prepare') return this.#prepare(call);
     const job = this.#job;
     if (job === null || job.token !== call.token) return UNKNOWN;
-    this.#heard_ms = this.#options.clock.monotonic_ms();
+    this.#heardMs = this.#options.clock.monotonicMs();
     switch (call.op) {
       case 'look':
         return job.look(call.index);
@@ -58,7 +58,7 @@ export class ViewService {
     const job = this.#job;
     if (job !== null && job.token !== request.token) return { kind: 'busy', by: job.token };
     const { clock, host, undisturbed } = this.#options;
-    this.#heard_ms = clock.monotonic_ms();
+    this.#heardMs = clock.monotonicMs();
     this.#job = job ?? new ViewJob({ clock, host, undisturbed, request });
     this.#sweeper ??= clock.after(SWEEP_MS, () => this.#sweep());
     const now = this.#job.look(null);
@@ -70,7 +70,7 @@ export class ViewService {
     if (this.#job === null) return;
     const { clock } = this.#options;
     this.#job.letGoInTime();
-    if (clock.monotonic_ms() - this.#heard_ms >= SILENCE_MS_MAX) this.#release();
+    if (clock.monotonicMs() - this.#heardMs >= SILENCE_MS_MAX) this.#release();
     else this.#sweeper = clock.after(SWEEP_MS, () => this.#sweep());
   }
 

@@ -21,8 +21,8 @@ const isBehind = (db: Db): boolean => tablesAt(db, 0) >= NEW_TABLES || tablesAt(
 
 /** Has LevelDB do what is asked for, and then what its writes need. */
 export async function thenCatchUp(db: Db, work: () => Promise<void>): Promise<void> {
-  const began_ms = performance.now();
+  const beganMs = performance.now();
   await work();
-  const looks = Math.max(LOOKS, (PART * (performance.now() - began_ms)) / LOOK_EVERY_MS);
+  const looks = Math.max(LOOKS, (PART * (performance.now() - beganMs)) / LOOK_EVERY_MS);
   for (let look = 0; look < looks && isBehind(db); look++) await sleep(LOOK_EVERY_MS);
 }

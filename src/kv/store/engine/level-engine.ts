@@ -142,7 +142,7 @@ export class LevelEngine implements StateEngine {
     if (this.#closing !== null) throw this.#closedError();
     const view = this.#beforeWrite?.share() ?? new LevelView(this.#db);
     this.#views.add(view);
-    const since_ms = performance.now();
+    const sinceMs = performance.now();
     let open = true;
     return {
       range: async (range) => {
@@ -153,7 +153,7 @@ export class LevelEngine implements StateEngine {
         if (!open) return;
         open = false;
         await this.#close(view);
-        if (performance.now() - since_ms >= LONG_READ_MS) this.#letGoOfReplaced().catch(() => undefined);
+        if (performance.now() - sinceMs >= LONG_READ_MS) this.#letGoOfReplaced().catch(() => undefined);
       },
     };
   }

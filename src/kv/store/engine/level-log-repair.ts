@@ -73,8 +73,8 @@ class SequenceCheck {
   }
 }
 
-async function cut(path: string, at_bytes: number): Promise<void> {
-  await truncate(path, at_bytes);
+async function cut(path: string, atBytes: number): Promise<void> {
+  await truncate(path, atBytes);
   const file = await open(path, 'r+');
   try {
     await file.sync();

@@ -40,7 +40,7 @@ function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tabl
 
 /** The old one is in force until the new one is durable. LevelDB removes it, as it removes what a crash leaves of this. */
 export async function renewLongManifest(directory: string, manifest: LevelManifest): Promise<void> {
-  if (manifest.size_bytes < LONG_BYTES) return;
+  if (manifest.sizeBytes < LONG_BYTES) return;
   const number = String(manifest.nextFile).padStart(6, '0');
   const temporary = join(directory, `${number}.dbtmp`);
   await writeFile(join(directory, `MANIFEST-${number}`), encodeManifest(manifest), { flush: true });

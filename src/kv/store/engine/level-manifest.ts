@@ -34,7 +34,7 @@ const TRAILER_BYTES = 8;
 const PIECE_BYTES = 32 * BLOCK_BYTES;
 
 export interface LevelTable {
-  readonly size_bytes: number;
+  readonly sizeBytes: number;
   readonly lastKey: Buffer;
   /** The field of the edit that made it known, as it stands there. */
   readonly field: Buffer;
@@ -42,7 +42,7 @@ export interface LevelTable {
 
 export interface LevelManifest {
   readonly file: string;
-  readonly size_bytes: number;
+  readonly sizeBytes: number;
   /** No file has this number or a higher one, but for logs. */
   readonly nextFile: number;
   /** Logs with this number and above are live. */
@@ -83,11 +83,11 @@ function applyEdit(draft: Draft, edit: VarintReader): void {
     } else if (tag === 7) {
       edit.number();
       const number = edit.number();
-      const size_bytes = edit.number();
+      const sizeBytes = edit.number();
       edit.string();
       const last = edit.string();
       const lastKey = Buffer.from(last.subarray(0, last.length - TRAILER_BYTES));
-      draft.tables.set(number, { size_bytes, lastKey, field: Buffer.from(edit.since(from)) });
+      draft.tables.set(number, { sizeBytes, lastKey, field: Buffer.from(edit.since(from)) });
     } else throw new RangeError(`unknown field ${tag}`);
   }
 }
@@ -113,10 +113,10 @@ async function readAt(file: FileHandle, from: number, length: number): Promise<B
 }
 
 /** What is broken from `end` on is the last edit, and nothing else. */
-async function isTorn(file: FileHandle, size_bytes: number, end: number): Promise<boolean> {
-  if (size_bytes - end > TORN_BYTES_MAX) return false;
+async function isTorn(file: FileHandle, sizeBytes: number, end: number): Promise<boolean> {
+  if (sizeBytes - end > TORN_BYTES_MAX) return false;
   const block = end - (end % BLOCK_BYTES);
-  return !recordBeginsBehind(await readAt(file, block, size_bytes - block), end - block);
+  return !recordBeginsBehind(await readAt(file, block, sizeBytes - block), end - block);
 }
 
 /** Throws LevelFileError when the bytes are not a MANIFEST that LevelDB could have left behind. */
@@ -134,13 +134,13 @@ async function parseManifest(name: string, file: FileHandle): Promise<LevelManif
     unreadable = tryEdit(draft, record);
     return unreadable;
   });
-  const { size: size_bytes } = await file.stat();
-  for (let at = 0; at < size_bytes; at += PIECE_BYTES) {
-    if (!walker.push(await readAt(file, at, Math.min(PIECE_BYTES, size_bytes - at)))) break;
+  const { size: sizeBytes } = await file.stat();
+  for (let at = 0; at < sizeBytes; at += PIECE_BYTES) {
+    if (!walker.push(await readAt(file, at, Math.min(PIECE_BYTES, sizeBytes - at)))) break;
   }
   const { end, broken } = walker.finish();
   if (unreadable !== null) throw new LevelFileError(name, unreadable);
-  if (broken !== null && !(await isTorn(file, size_bytes, end))) {
+  if (broken !== null && !(await isTorn(file, sizeBytes, end))) {
     throw new LevelFileError(name, `${broken}, at byte ${end} or after`);
   }
   const { comparator, logNumber, prevLogNumber, nextFile, lastSequence, tables } = draft;
@@ -151,7 +151,7 @@ async function parseManifest(name: string, file: FileHandle): Promise<LevelManif
     throw new LevelFileError(name, 'its first edits are missing');
   }
   const tornAt = broken === null ? null : end;
-  return { file: name, size_bytes, nextFile, logNumber, prevLogNumber, lastSequence, tables, tornAt };
+  return { file: name, sizeBytes, nextFile, logNumber, prevLogNumber, lastSequence, tables, tornAt };
 }
 
 /** null: there is no database yet. Rejects with LevelFileError when there must have been one. */

@@ -13,8 +13,8 @@ export async function cutsOf(directory: string): Promise<Buffer[]> {
   const tables = [...(manifest?.tables.values() ?? [])].sort((a, b) => Buffer.compare(a.lastKey, b.lastKey));
   const cuts: Buffer[] = [];
   let bytes = 0;
-  for (const { size_bytes, lastKey } of tables) {
-    bytes += size_bytes;
+  for (const { sizeBytes, lastKey } of tables) {
+    bytes += sizeBytes;
     if (bytes < PIECE_BYTES) continue;
     cuts.push(lastKey);
     bytes = 0;

@@ -91,13 +91,13 @@ async function checkTableFile(
   directory: string,
   present: ReadonlySet<string>,
   number: number,
-  size_bytes: number,
+  sizeBytes: number,
 ): Promise<void> {
   const name = tableNames(number).find((candidate) => present.has(candidate));
   if (name === undefined) throw new LevelFileError(`table ${number}`, 'it is missing');
   const table = await readFile(join(directory, name));
-  if (table.length !== size_bytes) {
-    throw new LevelFileError(name, `it has ${table.length} bytes, the MANIFEST says ${size_bytes}`);
+  if (table.length !== sizeBytes) {
+    throw new LevelFileError(name, `it has ${table.length} bytes, the MANIFEST says ${sizeBytes}`);
   }
   try {
     checkTable(table);
@@ -113,7 +113,7 @@ export async function checkTables(directory: string, names: readonly string[], m
   const tables = manifest.tables.entries();
   // One iterator for all readers: each takes the next table when it is done with its last.
   const reader = async (): Promise<void> => {
-    for (const [number, { size_bytes }] of tables) await checkTableFile(directory, present, number, size_bytes);
+    for (const [number, { sizeBytes }] of tables) await checkTableFile(directory, present, number, sizeBytes);
   };
   await Promise.all(Array.from({ length: READERS }, reader));
 }

@@ -17,8 +17,8 @@ const MEMORY_BYTES_EACH = 16 * LARGE_BYTES_MAX;
 const DISK_BYTES_MIN = 5 * 1024 * MIB;
 
 /** How many engines of a node may have a large write buffer. Both sizes are of the whole, not of what is free. */
-export const largeWriteBuffersFor = (memory_bytes: number, disk_bytes: number): number =>
-  disk_bytes < DISK_BYTES_MIN ? 0 : Math.min(LARGE_COUNT_MAX, Math.floor(memory_bytes / MEMORY_BYTES_EACH));
+export const largeWriteBuffersFor = (memoryBytes: number, diskBytes: number): number =>
+  diskBytes < DISK_BYTES_MIN ? 0 : Math.min(LARGE_COUNT_MAX, Math.floor(memoryBytes / MEMORY_BYTES_EACH));
 
 /** The engines that are opened first get the large ones. */
 export class WriteBuffers {

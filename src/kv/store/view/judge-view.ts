@@ -56,12 +56,12 @@ export function judgeStored(stored: StoredState, kept: KeptState, findings: Find
   }
   if (stored.side !== kept.side)
     findings.addUnplaced('state', 'receipts or notes of moves are not stored as they are in memory');
-  const { revision, clock_ms } = kept.meta;
+  const { revision, clock_ms: clockMs } = kept.meta;
   const { meta } = stored;
-  if (meta.revision !== revision || meta.clock_ms !== clock_ms)
+  if (meta.revision !== revision || meta.clock_ms !== clockMs)
     findings.addUnplaced(
       'state',
-      `revision ${meta.revision} and clock ${meta.clock_ms} are stored, ${revision} and ${clock_ms} are in memory`,
+      `revision ${meta.revision} and clock ${meta.clock_ms} are stored, ${revision} and ${clockMs} are in memory`,
     );
 }
 

@@ -21,13 +21,13 @@ export interface KeptState {
 }
 
 export function keptState(state: StoreState, index: number): KeptState {
-  const { slots, revision, clock_ms } = state;
+  const { slots, revision, clock_ms: clockMs } = state;
   return {
     index,
     sums: copySlotArrays(slots),
     control: slots.control.copy(),
     side: state.sideHash(),
-    meta: { revision, clock_ms },
+    meta: { revision, clock_ms: clockMs },
   };
 }
 

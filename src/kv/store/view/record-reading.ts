@@ -77,9 +77,9 @@ export class RecordReading {
     }
     hashRecord(key, row);
     countRecord(this.sums, slot, bytes, true, true);
-    const expires_ms = expiresOf(row);
-    if (expires_ms === 0) return;
-    this.derived.due('expiry', slot, keyExpiryKey(expires_ms, key), encodeKeyExpiry(slot, revisionOf(row)));
+    const expiresMs = expiresOf(row);
+    if (expiresMs === 0) return;
+    this.derived.due('expiry', slot, keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
   }
 
   #indexed(row: Buffer, value: Buffer): void {

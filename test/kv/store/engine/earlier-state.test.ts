@@ -43,12 +43,12 @@ it('gives back what only an earlier state needed, although nothing more is writt
   const view = engine.snapshot();
   for (let i = 0; i < 4; i++) await writeAll(engine);
   await mergeAll(engine);
-  const before_bytes = await engine.sizeBytes();
-  const later_ms = performance.now() + HOUR_MS;
-  vi.spyOn(performance, 'now').mockReturnValue(later_ms);
+  const beforeBytes = await engine.sizeBytes();
+  const laterMs = performance.now() + HOUR_MS;
+  vi.spyOn(performance, 'now').mockReturnValue(laterMs);
   await view.close();
   await vi.waitFor(
-    async () => expect(before_bytes - (await engine.sizeBytes())).toBeGreaterThan((ROWS * VALUE_BYTES) / 2),
+    async () => expect(beforeBytes - (await engine.sizeBytes())).toBeGreaterThan((ROWS * VALUE_BYTES) / 2),
     { timeout: 10_000 },
   );
   await engine.close();

@@ -79,8 +79,8 @@ describe('a MANIFEST after months without a restart', () => {
     await renewLongManifest(sandbox.directory, long);
     const image = readImage(sandbox.directory);
     const short = (await readManifest(sandbox.directory, [...image.keys()]))!;
-    expect(short.size_bytes).toBeLessThan(1_000);
-    expect(short).toEqual({ ...long, file: short.file, size_bytes: short.size_bytes, nextFile: long.nextFile + 1 });
+    expect(short.sizeBytes).toBeLessThan(1_000);
+    expect(short).toEqual({ ...long, file: short.file, sizeBytes: short.sizeBytes, nextFile: long.nextFile + 1 });
     expect(await sandbox.batchesAfterCrash(image)).toBe(30);
   });
 });

@@ -105,7 +105,7 @@ it('has what was written, whatever is read and merged meanwhile', { timeout: SEC
   directory = await mkdtemp(join(tmpdir(), 'engine-'));
   const engines = await openLevelEngines({ directory });
   const run = new Run(await engines.open('shard'));
-  for (const until_ms = performance.now() + SECONDS * 1_000; performance.now() < until_ms; ) await run.step();
+  for (const untilMs = performance.now() + SECONDS * 1_000; performance.now() < untilMs; ) await run.step();
   await run.end();
   const again = await engines.open('shard');
   expect(versions(await again.range(ALL))).toEqual(sorted(run.model));

@@ -24,20 +24,20 @@ it('takes little more space while it gives some back', { timeout: 120_000 }, asy
   await engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
   const gone = Array.from({ length: ROWS / 8 }, (_, i) => keyOf(8 * i));
   for (const key of gone) await engine.write([{ key, value: null }]);
-  const before_bytes = await engine.sizeBytes();
-  let most_bytes = 0;
+  const beforeBytes = await engine.sizeBytes();
+  let mostBytes = 0;
   let done = false;
   const watch = async (): Promise<void> => {
-    for (; !done; await sleep(2)) most_bytes = Math.max(most_bytes, await engine.sizeBytes());
+    for (; !done; await sleep(2)) mostBytes = Math.max(mostBytes, await engine.sizeBytes());
   };
   const watching = watch();
   await engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
   done = true;
   await watching;
-  const after_bytes = await engine.sizeBytes();
+  const afterBytes = await engine.sizeBytes();
   await engine.close();
-  expect(before_bytes - after_bytes).toBeGreaterThan((ROWS / 8) * VALUE_BYTES * 0.9);
-  expect(most_bytes - before_bytes).toBeLessThan(48 * MIB);
+  expect(beforeBytes - afterBytes).toBeGreaterThan((ROWS / 8) * VALUE_BYTES * 0.9);
+  expect(mostBytes - beforeBytes).toBeLessThan(48 * MIB);
 });
 
 it('waits for who reads an earlier state, and so holds on to its tables', async () => {
@@ -47,12 +47,12 @@ it('waits for who reads an earlier state, and so holds on to its tables', async 
   await engine.flush();
   const view = engine.snapshot();
   await engine.write([{ key: keyOf(0), value: null }]);
-  const before_bytes = await engine.sizeBytes();
+  const beforeBytes = await engine.sizeBytes();
   const reclaimed = engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
   await sleep(1_000);
-  expect((await engine.sizeBytes()) - before_bytes).toBeLessThan(MIB);
+  expect((await engine.sizeBytes()) - beforeBytes).toBeLessThan(MIB);
   await view.close();
   await reclaimed;
-  expect(await engine.sizeBytes()).toBeLessThan(before_bytes);
+  expect(await engine.sizeBytes()).toBeLessThan(beforeBytes);
   await engine.close();
 });

@@ -13,11 +13,11 @@ class ManualClock implements Clock {
   #now = 0;
   #timers: { at: number; run: () => void }[] = [];
 
-  monotonic_ms = (): number => this.#now;
-  wall_ms = (): number => this.#now;
+  monotonicMs = (): number => this.#now;
+  wallMs = (): number => this.#now;
 
-  after(delay_ms: number, run: () => void): { cancel(): void } {
-    const timer = { at: this.#now + delay_ms, run };
+  after(delayMs: number, run: () => void): { cancel(): void } {
+    const timer = { at: this.#now + delayMs, run };
     this.#timers.push(timer);
     return { cancel: () => this.#drop(timer) };
   }
@@ -94,7 +94,7 @@ describe('engines of the simulator', () => {
 
   it('leave a crashed handle dead: nothing it began ever completes, nothing new begins', async () => {
     const clock = new ManualClock();
-    const engines = new SimEngines({ clock, delay_ms: () => 5 });
+    const engines = new SimEngines({ clock, delayMs: () => 5 });
     const opening = engines.open('e');
     await clock.pass(5);
     const engine = await opening;
@@ -134,7 +134,7 @@ describe('engines of the simulator', () => {
 
   it('cover with a flush what was written before its call, not during it', async () => {
     const clock = new ManualClock();
-    const engines = new SimEngines({ clock, delay_ms: (operation) => (operation === 'flush' ? 100 : 1) });
+    const engines = new SimEngines({ clock, delayMs: (operation) => (operation === 'flush' ? 100 : 1) });
     const opening = engines.open('e');
     await clock.pass(1);
     const engine = await opening;

@@ -43,7 +43,7 @@ async function fillAndDelete(table: number): Promise<void> {
 }
 
 /** The state as it is, two rows a page, after something else has been written; and how long the event loop was at work with it, for each page. */
-async function readEarlier(): Promise<{ rows: EngineRow[]; busy_ms: number }> {
+async function readEarlier(): Promise<{ rows: EngineRow[]; busyMs: number }> {
   const snapshot = engine.snapshot();
   await fill(1, 1, Buffer.from('later'));
   const rows: EngineRow[] = [];
@@ -55,26 +55,26 @@ async function readEarlier(): Promise<{ rows: EngineRow[]; busy_ms: number }> {
     rows.push(...page);
     gte = Buffer.concat([page.at(-1)!.key, Buffer.of(0)]);
   }
-  const busy_ms = performance.eventLoopUtilization(before).active / pages;
+  const busyMs = performance.eventLoopUtilization(before).active / pages;
   await snapshot.close();
-  return { rows, busy_ms };
+  return { rows, busyMs };
 }
 
 it('deleted rows behind all others do not hold up the event loop for each page', async () => {
   await fill(1, 20, Buffer.from('kept'));
   await fillAndDelete(2);
-  const { rows, busy_ms } = await readEarlier();
+  const { rows, busyMs } = await readEarlier();
   expect(rows.map(({ value }) => value.toString())).toEqual(Array.from({ length: 21 }, () => 'kept'));
-  expect(busy_ms).toBeLessThan(30);
+  expect(busyMs).toBeLessThan(30);
 });
 
 it('nor do those on which a page ends', async () => {
   await fill(1, 1, Buffer.from('kept'));
   await fillAndDelete(2);
   await fill(3, 2, Buffer.from('kept'));
-  const { rows, busy_ms } = await readEarlier();
+  const { rows, busyMs } = await readEarlier();
   expect(rows.slice(1).map(({ key }) => key)).toEqual([keyOf(1, 0), keyOf(3, 0), keyOf(3, 1)]);
-  expect(busy_ms).toBeLessThan(30);
+  expect(busyMs).toBeLessThan(30);
 });
 
 it('nor do those before a range that begins where the one before ended', async () => {

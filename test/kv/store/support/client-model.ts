@@ -13,7 +13,7 @@ import { IDEMPOTENCY_LIFE_MS } from '../../../../src/kv/store/index.js';
 interface Remembered {
   readonly fingerprint: Uint8Array;
   readonly result: KvResult;
-  readonly until_ms: number;
+  readonly untilMs: number;
 }
 
 /** Times are those of the replicated clock of the shard that answers. */
@@ -24,33 +24,33 @@ export class ClientModel {
   readonly #lastRevisions = new Map<string, number>();
 
   /** The key's record. What has once been found expired never comes back. */
-  recordOf(key: Uint8Array, clock_ms: number): KvRecord | undefined {
+  recordOf(key: Uint8Array, clockMs: number): KvRecord | undefined {
     const record = this.#records.get(textOf(key));
-    if (record === undefined || record.expires_ms === 0 || record.expires_ms > clock_ms) return record;
+    if (record === undefined || record.expires_ms === 0 || record.expires_ms > clockMs) return record;
     this.#records.delete(textOf(key));
     return undefined;
   }
 
   /** A shard that serves the key has answered a write. */
-  judge(command: WriteCommand, result: KvResult, clock_ms: number): void {
+  judge(command: WriteCommand, result: KvResult, clockMs: number): void {
     const { key, idempotency } = command;
     if (idempotency !== null) {
       const place = `${textOf(key)} ${idempotency.key}`;
       const first = this.#remembered.get(place);
-      if (first !== undefined && clock_ms < first.until_ms) {
+      if (first !== undefined && clockMs < first.untilMs) {
         const same = Buffer.compare(first.fingerprint, idempotency.fingerprint) === 0;
         expect(result).toEqual(same ? first.result : { kind: 'conflict' });
         return;
       }
-      const until_ms = clock_ms + IDEMPOTENCY_LIFE_MS;
-      this.#remembered.set(place, { fingerprint: idempotency.fingerprint, result, until_ms });
+      const untilMs = clockMs + IDEMPOTENCY_LIFE_MS;
+      this.#remembered.set(place, { fingerprint: idempotency.fingerprint, result, untilMs });
     }
-    this.#judgeEffect(command, result, clock_ms);
+    this.#judgeEffect(command, result, clockMs);
   }
 
-  #judgeEffect(command: WriteCommand, result: KvResult, clock_ms: number): void {
+  #judgeEffect(command: WriteCommand, result: KvResult, clockMs: number): void {
     const { key } = command;
-    const old = this.recordOf(key, clock_ms);
+    const old = this.recordOf(key, clockMs);
     const revision = 'revision' in result ? (result.revision ?? 0) : 0;
     const due = dueAnswer(command, old, revision);
     expect(result).toEqual(due);
@@ -58,7 +58,7 @@ export class ClientModel {
     expect(revision).toBeGreaterThan(this.#lastRevisions.get(textOf(key)) ?? 0);
     this.#lastRevisions.set(textOf(key), revision);
     if (command.kind === 'delete') this.#records.delete(textOf(key));
-    else this.#records.set(textOf(key), recordAfter(command, old, revision, clock_ms));
+    else this.#records.set(textOf(key), recordAfter(command, old, revision, clockMs));
   }
 
   /** What a shard that serves the key has of it is what clients know. */
@@ -94,19 +94,19 @@ function holds(condition: Condition, old: KvRecord | undefined): boolean {
 }
 
 const recordAfter = (
-  { value, contentType, ttl_ms }: PutCommand,
+  { value, contentType, ttlMs }: PutCommand,
   old: KvRecord | undefined,
   revision: number,
-  clock_ms: number,
+  clockMs: number,
 ): KvRecord => ({
   value: Buffer.from(value),
   contentType,
   revision,
   version: (old?.version ?? 0) + 1,
-  expires_ms: ttl_ms === 0 ? 0 : clock_ms + ttl_ms,
+  expires_ms: ttlMs === 0 ? 0 : clockMs + ttlMs,
 });
 
 const textOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
 
-const inWords = ({ value, contentType, revision, version, expires_ms }: KvRecord): string =>
-  `'${value}' (${contentType}), revision ${revision}, version ${version}, expires ${expires_ms}`;
+const inWords = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
+  `'${value}' (${contentType}), revision ${revision}, version ${version}, expires ${expiresMs}`;

@@ -7,7 +7,7 @@ export const EVERYTHING: SlotRanges = ALL_SLOTS;
 interface Options {
   readonly condition?: Condition;
   readonly idempotency?: Idempotency;
-  readonly ttl_ms?: number;
+  readonly ttlMs?: number;
   readonly contentType?: string;
 }
 
@@ -16,7 +16,7 @@ export const put = (key: string, value: string, options: Options = {}): PutComma
   key: Buffer.from(key),
   value: Buffer.from(value),
   contentType: options.contentType ?? 'application/octet-stream',
-  ttl_ms: options.ttl_ms ?? 0,
+  ttlMs: options.ttlMs ?? 0,
   condition: options.condition ?? { kind: 'none' },
   idempotency: options.idempotency ?? null,
 });

@@ -66,7 +66,7 @@ export class Machine {
   #rows!: RoundRows;
   #index = 0;
   /** The stamp of the next entry. */
-  now_ms = 1_000_000;
+  nowMs = 1_000_000;
 
   static async create(): Promise<Machine> {
     const made = new Machine();
@@ -92,7 +92,7 @@ export class Machine {
 
   /** Applies, without closing the round. */
   apply(command: KvCommand): KvResult {
-    return this.applyBytes(encodeCommand(command, this.now_ms));
+    return this.applyBytes(encodeCommand(command, this.nowMs));
   }
 
   /** Closes the round: its rows are in the engine afterwards. */

@@ -70,8 +70,8 @@ export function install(
   receipt: Pick<FreezeReceipt, 'digest' | 'revision' | 'clock_ms'>,
   round = 1,
 ): Promise<KvResult> {
-  const { digest, revision, clock_ms } = receipt;
-  return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms });
+  const { digest, revision, clock_ms: clockMs } = receipt;
+  return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
 }
 
 /** Says how many records went with each command. */

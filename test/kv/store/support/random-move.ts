@@ -133,8 +133,8 @@ export class RandomMove {
   async #cutOver(): Promise<void> {
     const drained = this.#random.chance(0.7);
     if (drained) await this.#drain();
-    const { digest, revision, clock_ms } = this.#receipt!;
-    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clock_ms });
+    const { digest, revision, clock_ms: clockMs } = this.#receipt!;
+    this.#to.sendLate({ kind: 'install', ...this.#inRound(), digest, revision, clock_ms: clockMs });
     if (this.#random.chance(0.15)) this.phase = 'aborting';
     else if (this.#random.chance(0.25)) await this.#thaw();
     else await this.#install(drained);

@@ -36,17 +36,17 @@ export class ReplicatedShard {
   /** Commands that have been sent, without writes. */
   readonly #sent: Buffer[] = [];
   /** The stamp of the next entry. */
-  now_ms: number;
+  nowMs: number;
 
-  private constructor(random: SimRandom, now_ms: number, leader: Machine, follower: Machine) {
+  private constructor(random: SimRandom, nowMs: number, leader: Machine, follower: Machine) {
     this.#random = random;
-    this.now_ms = now_ms;
+    this.nowMs = nowMs;
     this.#leader = leader;
     this.#follower = follower;
   }
 
-  static async create(random: SimRandom, now_ms: number): Promise<ReplicatedShard> {
-    return new ReplicatedShard(random, now_ms, await Machine.create(), await Machine.create());
+  static async create(random: SimRandom, nowMs: number): Promise<ReplicatedShard> {
+    return new ReplicatedShard(random, nowMs, await Machine.create(), await Machine.create());
   }
 
   /** The leader's. */
@@ -55,7 +55,7 @@ export class ReplicatedShard {
   }
 
   run(command: KvCommand): Promise<KvResult> {
-    const data = encodeCommand(command, this.now_ms);
+    const data = encodeCommand(command, this.nowMs);
     if (!isWrite(command)) this.#sent.push(data);
     return this.#append(data);
   }
@@ -70,7 +70,7 @@ export class ReplicatedShard {
     if (this.#sent.length === 0) return;
     const latest = this.#sent.slice(-this.#random.int(1, this.#sent.length));
     const data = Buffer.from(this.#random.pick(latest));
-    stampCommand(data, this.now_ms);
+    stampCommand(data, this.nowMs);
     await this.#append(data);
   }
 
@@ -94,8 +94,8 @@ export class ReplicatedShard {
     [this.#leader, this.#follower] = [this.#follower, this.#leader];
   }
 
-  get #clock_ms(): number {
-    return Math.max(this.now_ms, this.machine.clock_ms);
+  get #clockMs(): number {
+    return Math.max(this.nowMs, this.machine.clock_ms);
   }
 
   /**
@@ -106,13 +106,13 @@ export class ReplicatedShard {
     const gone = await this.expire(Number.POSITIVE_INFINITY);
     await this.#endRound();
     await this.#follower.reopen();
-    expect(await this.#follower.machine.dueKeys(this.#clock_ms, 1)).toBeNull();
+    expect(await this.#follower.machine.dueKeys(this.#clockMs, 1)).toBeNull();
     return gone;
   }
 
   /** Whatever is found due must go. Returns how much it was. */
   async expire(limit: number): Promise<number> {
-    const due = await this.machine.dueKeys(this.#clock_ms, limit);
+    const due = await this.machine.dueKeys(this.#clockMs, limit);
     if (due === null) return 0;
     const keys = due.keys.length + due.idempotency.length;
     expect(await this.run(due)).toEqual({ kind: 'expired', keys });

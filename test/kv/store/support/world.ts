@@ -19,7 +19,7 @@ export type Step =
       readonly kind: 'put';
       readonly key: number;
       readonly value: number;
-      readonly ttl_ms: number;
+      readonly ttlMs: number;
       readonly token: number;
     }
   | { readonly kind: 'delete'; readonly key: number; readonly token: number }
@@ -49,7 +49,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
       kind: fc.constant('put' as const),
       key: keyAt,
       value: fc.nat(99),
-      ttl_ms: fc.constantFrom(0, 0, 40, 900_000),
+      ttlMs: fc.constantFrom(0, 0, 40, 900_000),
       token: fc.nat(4),
     }),
   },
@@ -93,7 +93,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
 export class World {
   readonly shards: Machine[] = [];
   readonly clients = new ClientModel();
-  now_ms = 1_000_000;
+  nowMs = 1_000_000;
   owner = 0;
   move = 1;
   round = 1;
@@ -110,7 +110,7 @@ export class World {
 
   async run(shard: number, command: KvCommand): Promise<KvResult> {
     const machine = this.shards[shard]!;
-    machine.now_ms = this.now_ms;
+    machine.nowMs = this.nowMs;
     return machine.run(command);
   }
 
@@ -124,12 +124,12 @@ export class World {
     const idempotency = step.token === 0 ? null : token(`t${step.token}`, fingerprint);
     const options = idempotency === null ? {} : { idempotency };
     const command =
-      step.kind === 'put' ? put(key, `v${step.value}`, { ...options, ttl_ms: step.ttl_ms }) : del(key, options);
+      step.kind === 'put' ? put(key, `v${step.value}`, { ...options, ttlMs: step.ttlMs }) : del(key, options);
     const [shard] = this.serving(key);
     const results = await Promise.all([0, 1].map((each) => this.run(each, command)));
     for (const each of [0, 1]) if (each !== shard) expect(results[each]!.kind).toBe('not_serving');
     if (shard === undefined) return;
-    this.clients.judge(command, results[shard]!, this.now_ms);
+    this.clients.judge(command, results[shard]!, this.nowMs);
   }
 
   async drive(step: MoveStep): Promise<void> {
