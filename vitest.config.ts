@@ -3,7 +3,7 @@ import { defineConfig } from 'vitest/config';
 export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
-    globalSetup: ['test/house/fresh-build.ts'],
+    globalSetup: ['test/architecture/fresh-build.ts'],
     testTimeout: 30_000,
     hookTimeout: 30_000,
     // Two cores: more workers than that only make timing-sensitive end-to-end tests wait for the scheduler.

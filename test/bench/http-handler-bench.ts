@@ -11,8 +11,8 @@ import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { metrics } from '@opentelemetry/api';
+import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
 import { createHttpApi, createOtelApiMetrics } from '../../src/kv/http/index.js';
-import type { KvOutcome, KvService } from '../../src/kv/server/api.js';
 import { FakeAdmin } from '../kv/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');

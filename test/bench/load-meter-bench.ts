@@ -2,8 +2,8 @@
  * What counting a request costs, by hand: `node --import tsx test/bench/load-meter-bench.ts`. Slots and keys are drawn
  * beforehand; `nothing` is the loop alone. In CPU time, so that what else the machine does counts for little.
  */
-import { LoadMeter } from '../../src/kv/server/load-meter.js';
-import { systemClock, systemRandom } from '../../src/kv/server/system-ports.js';
+import { LoadMeter } from '../../src/kv/load/load-meter.js';
+import { systemClock, systemRandom } from '../../src/kv/node/system-ports.js';
 import { slotOfKey } from '../../src/shardctrl/index.js';
 
 const KEYS = 100_000;

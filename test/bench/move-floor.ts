@@ -11,7 +11,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
-import { after, keyOfSlotIndex, recordKey, slotIndexKey } from '../../src/kv/store/key-layout.js';
+import { after, keyOfSlotIndex, recordKey, slotIndexKey } from '../../src/kv/store/format/key-layout.js';
 import type { EngineOp, StateEngine } from '../../src/raft/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../src/shardctrl/index.js';
 import { readFlags, whole } from '../command-line.js';

@@ -5,7 +5,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
-import { SimRandom } from '../sim/fakes/random.js';
+import { SimRandom } from '../support/random.js';
 import { type ChaosOptions, commandOf } from './arguments.js';
 import type { Feasible } from './feasible.js';
 import { Journal } from './journal.js';

@@ -8,9 +8,9 @@ import { openInProcessLog } from '../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
 import { realTimeClock } from '../raft/log/real-time-clock.js';
 
-import { SimDisk } from '../sim/fakes/disk.js';
-import { SimRandom } from '../sim/fakes/random.js';
-import { SimLog } from '../sim/fakes/sim-log.js';
+import { SimDisk } from '../support/disk.js';
+import { SimRandom } from '../support/random.js';
+import { SimLog } from '../support/sim-log.js';
 import { describeLogStorage, type LogFixture } from './log-storage.contract.js';
 
 const SEGMENT_BYTES = 16 * 1024;

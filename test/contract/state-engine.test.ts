@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
 import { spoilBlock } from '../kv/store/engine/level-image.js';
-import { SimRandom } from '../sim/fakes/random.js';
-import { SimEngines } from '../sim/fakes/sim-engine.js';
+import { SimRandom } from '../support/random.js';
+import { SimEngines } from '../support/sim-engine.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
 
 stateEngineContract('LevelDB', async () => {

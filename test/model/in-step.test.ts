@@ -1,21 +1,21 @@
 /**
  * Model, code and table are kept in step: the guards of move.pml are read out of the file and compared with the judges of
- * src/kv/store/move-guards.ts, and both with the table that the simulator's traces are checked against, in every shape of a
+ * src/kv/store/migration/move-guards.ts, and both with the table that the simulator's traces are checked against, in every shape of a
  * slot. Runs without spin.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import * as guards from '../../src/kv/store/move-guards.js';
-import { SlotControl } from '../../src/kv/store/slot-control.js';
+import * as guards from '../../src/kv/store/migration/move-guards.js';
+import { SlotControl } from '../../src/kv/store/state/slot-control.js';
 import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
 import { cell, type GuardedKind, type Place } from '../sim/invariants/guards-table.js';
 import { MODEL, read, violations } from './spin.js';
 import { VARIANTS } from './variants.js';
 
 const model = readFileSync(MODEL, 'utf8');
-const code = readFileSync(join(import.meta.dirname, '../../src/kv/store/move-guards.ts'), 'utf8');
+const code = readFileSync(join(import.meta.dirname, '../../src/kv/store/migration/move-guards.ts'), 'utf8');
 
 // ------------------------------------------------------------------------------------------- the model's guards, callable
 

@@ -2,10 +2,10 @@
  * One slot that moves between two shards: A -> B, and back, and again, with attempts given up between.
  *
  * A shard is its replicated state machine (src/kv/store): an entry is applied atomically and never lost. The controller
- * is its log (src/shardctrl/batch-commands.ts). A leader's crash loses only what was not in a log. The network is a set of
+ * is its log (src/shardctrl/state/batch-commands.ts). A leader's crash loses only what was not in a log. The network is a set of
  * messages that only grows: every message can be delivered late, twice, out of order or never; a crash may also lose all of
  * them for good. An old driver that still acts is the same thing as its messages coming late, since no command waits for
- * the driver's present state, only for an answer it once got (src/shardctrl/batch-run.ts).
+ * the driver's present state, only for an answer it once got (src/shardctrl/migration/batch-run.ts).
  *
  * Every guard is a flag, 1 = kept; `npm run model` drops one at a time. A step is enabled only if it changes something, so
  * that "nothing enabled" is a true end, and `timeout` judges it. What is left out: README.md beside this file.
@@ -207,7 +207,7 @@
 #define BAD_SHAPE   111   /* fields of a slot that do not go together */
 #define MUST(what, holds) assert((holds) || what == 0)
 
-/* ---- states and outcomes, as src/shardctrl/shard-port.ts numbers them ---- */
+/* ---- states and outcomes, as src/shardctrl/model/shard-port.ts numbers them ---- */
 #define NONE 0         /* nothing here, or left-overs of an aborted import */
 #define OWN  1         /* serves */
 #define EXP  2         /* serves, notes changes */
@@ -311,7 +311,7 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 /*
  * ---- the guards table: may this step be taken here and now (`do`), or what is it answered (`says`)? ----
  * in-step.test.ts reads the lines from here to the end mark, one definition each, and compares them with the judges of
- * src/kv/store/move-guards.ts, in every shape of a slot. s: shard; m: move; r: round.
+ * src/kv/store/migration/move-guards.ts, in every shape of a slot. s: shard; m: move; r: round.
  */
 #define was(s, m, o)        (SAME(fl[s], m) && out[s] == o)
 #define doBegin(s, m)       ((st[s] == OWN || !G_BE_OWN) && (NEWER(m, fl[s]) || !G_BE_FLOOR))

@@ -4,8 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import type { EngineRange } from '../../src/raft/index.js';
-import { assess } from '../../src/shardctrl/balance.js';
-import { DRIVER_DEFAULTS } from '../../src/shardctrl/driver-settings.js';
+import { assess } from '../../src/shardctrl/balance/balance.js';
 import {
   ControllerStateMachine,
   countSlots,
@@ -15,13 +14,14 @@ import {
   SLOT_COUNT,
   type SlotRanges,
 } from '../../src/shardctrl/index.js';
-import { nextMemberWish } from '../../src/shardctrl/member-repair.js';
-import { PlanDriver, type PlanDriverOptions } from '../../src/shardctrl/plan-driver.js';
-import { planShares } from '../../src/shardctrl/planner.js';
-import { nextRebuild } from '../../src/shardctrl/rebuild.js';
-import { ReceiptAudit } from '../../src/shardctrl/receipt-audit.js';
-import { planSizes } from '../../src/shardctrl/size-planner.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { nextRebuild } from '../../src/shardctrl/membership/rebuild.js';
+import { PlanDriver, type PlanDriverOptions } from '../../src/shardctrl/migration/plan-driver.js';
+import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
+import { nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
+import { planShares } from '../../src/shardctrl/planner/planner.js';
+import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
+import { planSizes } from '../../src/shardctrl/planner/size-planner.js';
+import { SimRandom } from '../support/random.js';
 import { MemoryController, nodeOf, receiptOf } from './memory-controller.js';
 
 /**

@@ -1,9 +1,9 @@
 /** A short burst is not an overload that lasts; a wall clock that is hours off does not stop the watch. */
 import { afterEach, expect, it } from 'vitest';
-import { LoadMeter } from '../../src/kv/server/load-meter.js';
+import { LoadMeter } from '../../src/kv/load/load-meter.js';
 import { BalanceDriver, type ControllerProposed, SLOT_COUNT } from '../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../sim/fakes/clock.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { SimClock, SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import { carryOut, MemoryController } from './memory-controller.js';
 
 const SLOTS = [0, 6_000, 12_000].flatMap((first) => Array.from({ length: 30 }, (_, i) => first + i));

@@ -10,7 +10,7 @@ import {
   ShardUnavailable,
   SLOT_COUNT,
 } from '../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../sim/fakes/clock.js';
+import { SimClock, SimScheduler } from '../support/clock.js';
 import { carryOut, MemoryController, nodeOf } from './memory-controller.js';
 
 /** Slots of s1 and of s2. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { CatchUp } from '../../src/shardctrl/catch-up.js';
+import { CatchUp } from '../../src/shardctrl/membership/catch-up.js';
 
 const PATIENCE_MS = 10_000;
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { StateRows } from '../../src/raft/index.js';
-import { DigestedRows, RowKind, rowKey } from '../../src/shardctrl/controller-rows.js';
 import { ControllerStateMachine } from '../../src/shardctrl/index.js';
+import { DigestedRows, RowKind, rowKey } from '../../src/shardctrl/state/controller-rows.js';
 
 class MapRows implements StateRows {
   readonly rows = new Map<string, Buffer>();

@@ -8,7 +8,7 @@ import {
   formatSlots,
   isMoved,
 } from '../../src/shardctrl/index.js';
-import { completedSettings } from '../../src/shardctrl/settings.js';
+import { completedSettings } from '../../src/shardctrl/model/settings.js';
 import { carryOut, expectWhole, MemoryController, nodeOf, nodesOf, receiptOf } from './memory-controller.js';
 
 const shares = (controller: MemoryController): number[] =>

@@ -25,8 +25,8 @@ import {
   SlotState,
   type SlotStats,
 } from '../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../sim/fakes/clock.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { SimClock, SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import { type FakePage, FakeShards } from './fake-shards.js';
 import { expectWhole, MemoryController } from './memory-controller.js';
 

@@ -1,8 +1,8 @@
 /** What the controller's state keeps for ever: a summary of old plans, not what each shard had then. */
 import { expect, it } from 'vitest';
-import { RowKind } from '../../src/shardctrl/controller-rows.js';
-import { PLANS_KEPT } from '../../src/shardctrl/controller-state.js';
 import type { ControllerCommand } from '../../src/shardctrl/index.js';
+import { RowKind } from '../../src/shardctrl/state/controller-rows.js';
+import { PLANS_KEPT } from '../../src/shardctrl/state/controller-state.js';
 import { carryOut, MemoryController, receiptOf } from './memory-controller.js';
 
 /** As builds wrote it to which each plan was one for itself. */

@@ -1,5 +1,5 @@
 /** How the controller's leader goes while its driver makes a call. Its successor is there 200 ms later. */
-import type { SimScheduler } from '../sim/fakes/clock.js';
+import type { SimScheduler } from '../support/clock.js';
 import type { Fate } from './driver-world.js';
 
 /** A controller with a driver at work. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
-import { drainProblem, emptied, nextLeaderWish, nextMemberWish } from '../../src/shardctrl/member-repair.js';
+import { drainProblem, emptied, nextLeaderWish, nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
 import { mapOf } from './map-of.js';
 
 const wish = (map: ShardMap, more: { away?: string[]; busy?: number[]; calm?: boolean } = {}) =>

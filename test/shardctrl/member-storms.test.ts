@@ -4,9 +4,9 @@
  */
 import { expect, it } from 'vitest';
 import type { ControllerCommand, ShardEntry } from '../../src/shardctrl/index.js';
-import { emptied, nextMemberWish } from '../../src/shardctrl/member-repair.js';
-import { nextRebuild, rebuildView } from '../../src/shardctrl/rebuild.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
+import { emptied, nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
+import { SimRandom } from '../support/random.js';
 import { carryOut, MemoryController, nodeOf } from './memory-controller.js';
 
 const SEEDS = 400;

@@ -32,8 +32,8 @@ import {
   ShardUnavailable,
   type StepAnswer,
 } from '../../src/shardctrl/index.js';
-import { SimClock, SimScheduler } from '../sim/fakes/clock.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { SimClock, SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import type { Fate } from './driver-world.js';
 import { MemoryController, nodesOf } from './memory-controller.js';
 

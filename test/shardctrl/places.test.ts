@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { Places } from '../../src/shardctrl/places.js';
+import { Places } from '../../src/shardctrl/migration/concurrency-limiter.js';
 import { MemoryController } from './memory-controller.js';
 
 describe('places for batches', () => {

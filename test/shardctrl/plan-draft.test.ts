@@ -9,7 +9,7 @@ import {
   draftReshard,
   figuresOf,
   type PlanDraft,
-  type ReshardWish,
+  type ReshardSpec,
   SHARDS_MAX,
   type ShardEntry,
   type ShardMap,
@@ -115,7 +115,7 @@ const holding = (...held: readonly (readonly [first: number, last: number, bytes
     ),
     [],
   );
-const wish = (map: ShardMap, shards: number, more: Partial<ReshardWish>): Drafted =>
+const wish = (map: ShardMap, shards: number, more: Partial<ReshardSpec>): Drafted =>
   draftReshard(map, 20, { shards, replicas: null, ...more });
 const two = mapOf([shard(1, [[0, 8_191]], 3), shard(2, [[8_192, 16_383]], 3)]);
 

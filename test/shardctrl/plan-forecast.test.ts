@@ -1,7 +1,6 @@
 /** How long a plan will take: by what the last one took, or by what this build takes on a small machine. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { countBatches, packBatch } from '../../src/shardctrl/batch-packing.js';
 import {
   DRIVER_DEFAULTS,
   figuresOf,
@@ -14,6 +13,7 @@ import {
   slotsOf,
   subtractSlots,
 } from '../../src/shardctrl/index.js';
+import { countBatches, packBatch } from '../../src/shardctrl/planner/batch-packing.js';
 import { receiptOf } from './memory-controller.js';
 
 /** Whatever the defaults become. */

@@ -1,7 +1,6 @@
 /** What the controller keeps of a reshard beside its moves: figures, weights, exclusions, how it was ended; and older rows. */
 import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it } from 'vitest';
-import { RowKind } from '../../src/shardctrl/controller-rows.js';
 import {
   type ControllerCommand,
   countSlots,
@@ -9,6 +8,7 @@ import {
   type SlotFigures,
   unionSlots,
 } from '../../src/shardctrl/index.js';
+import { RowKind } from '../../src/shardctrl/state/controller-rows.js';
 import { carryOut, expectWhole, MemoryController, MemoryRows, receiptOf } from './memory-controller.js';
 
 /** A hundred slots of the first shard hold something. */

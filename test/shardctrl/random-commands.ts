@@ -11,8 +11,8 @@ import {
   type SlotRanges,
   slotsOf,
 } from '../../src/shardctrl/index.js';
-import { slotsToStart } from '../../src/shardctrl/plan.js';
-import type { SimRandom } from '../sim/fakes/random.js';
+import { slotsToStart } from '../../src/shardctrl/model/plan.js';
+import type { SimRandom } from '../support/random.js';
 import { type MemoryController, nodeOf, receiptOf } from './memory-controller.js';
 
 const NODES = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8'];

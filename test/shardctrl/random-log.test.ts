@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ControllerCommand, ControllerResult } from '../../src/shardctrl/index.js';
-import { SimRandom } from '../sim/fakes/random.js';
+import { SimRandom } from '../support/random.js';
 import { expectWhole, MemoryController } from './memory-controller.js';
 import { RandomCommands } from './random-commands.js';
 

@@ -1,7 +1,7 @@
 /** Many shards with which all is well are left alone (F46), and what gets out of order among them is mended all the same. */
 import { describe, expect, it } from 'vitest';
-import { DRIVER_DEFAULTS } from '../../src/shardctrl/driver-settings.js';
 import { groupOf } from '../../src/shardctrl/index.js';
+import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
 import { MemberWorld } from './member-world.js';
 
 /** With the time that its questions take. */

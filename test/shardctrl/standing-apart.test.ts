@@ -1,8 +1,8 @@
 /** Replicas of a group stand on as many hosts, and in as many zones, as there are: one that is lost takes no majority along. */
 import { expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
-import { nextMemberWish } from '../../src/shardctrl/member-repair.js';
-import { nextRebuild, rebuildView } from '../../src/shardctrl/rebuild.js';
+import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
+import { nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
 import { MemoryController, nodeOf } from './memory-controller.js';
 
 /** Carries out what is due by itself, until nothing is. */

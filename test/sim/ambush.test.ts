@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { pack } from '../../src/kv/server/json-rpc.js';
-import { Method } from '../../src/kv/server/rpc.js';
+import { Method } from '../../src/kv/rpc/rpc.js';
+import { pack } from '../../src/kv/rpc/typed-rpc.js';
 import { encodeCommand, type KvCommand } from '../../src/kv/store/index.js';
+import { SimScheduler } from '../support/clock.js';
+import { SimNetwork } from '../support/network.js';
+import { SimRandom } from '../support/random.js';
 import { Ambush } from './ambush.js';
-import { SimScheduler } from './fakes/clock.js';
-import { SimNetwork } from './fakes/network.js';
-import { SimRandom } from './fakes/random.js';
 import type { Fault } from './faults.js';
 import { HEADER_BYTES } from './rpc-frames.js';
 import { Trace } from './trace.js';

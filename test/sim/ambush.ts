@@ -10,9 +10,9 @@
  */
 import type { KvCommand, KvResult } from '../../src/kv/store/index.js';
 import type { SlotRanges } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { Fault } from './faults.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
 import { isInstallOf } from './rpc-frames.js';

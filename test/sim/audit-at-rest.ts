@@ -2,8 +2,8 @@
 import { IDEMPOTENCY_LIFE_MS, type KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRow } from '../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../src/shardctrl/index.js';
-import { SIM_EPOCH_MS } from './fakes/clock.js';
-import type { SimEngine } from './fakes/sim-engine-handle.js';
+import { SIM_EPOCH_MS } from '../support/clock.js';
+import type { SimEngine } from '../support/sim-engine-handle.js';
 import { FinalVerification } from './final-verification.js';
 import { handOver } from './hand-overs.js';
 import type { BoundedQueues } from './invariants/bounded-queues.js';
@@ -69,7 +69,7 @@ export async function auditAtRest(run: AuditedRun): Promise<void> {
 
 /** None forgotten: at the end every slot is served, by the shard that the map names. */
 function allOwned({ cluster, fail }: Run): void {
-  const leaders = cluster.replicas().filter((view) => view.replica.leads);
+  const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
   for (const shard of controller.map()?.shards ?? []) {
     const leader = leaders.find((view) => view.group === shard.id);
@@ -82,7 +82,7 @@ function allOwned({ cluster, fail }: Run): void {
 
 /** Each group's configuration is what the map says, and nothing is left of a change. */
 function membersAgree({ cluster, fail }: Run): void {
-  const leaders = cluster.replicas().filter((view) => view.replica.leads);
+  const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
   for (const [group, { members, joining }] of groupsOf(controller.map()!)) {
     if (joining.length > 0)
@@ -107,7 +107,7 @@ function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
     const now = cluster
       .replicas()
       .flatMap(({ group, replica }) =>
-        group !== 0 && replica.leads ? [`s${group} ${replica.term}:${replica.lastIndex}`] : [],
+        group !== 0 && replica.isReadyLeader ? [`s${group} ${replica.term}:${replica.lastIndex}`] : [],
       );
     if (now.join() !== ends) sinceMs = scheduler.nowMs;
     ends = now.join();

@@ -2,10 +2,10 @@
  * Somebody has replicas compared while clients work and things go wrong, and writes come just as each log is marked for it: they must not be
  * disturbed by that, nor may replicas be found to differ that do not.
  */
-import type { AdminService, VerifyRequest, VerifyView } from '../../src/kv/server/api.js';
+import type { AdminService, VerifyRequest, VerifyView } from '../../src/kv/api/index.js';
 import { SLOT_COUNT, type SlotRanges } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 

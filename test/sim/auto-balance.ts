@@ -3,10 +3,10 @@
  * that stay away made anew; who changes his mind about both; and who balances by hand, or looks what that would do. And load that
  * there is something to balance: reads of keys that one shard has. They may be stale, so that they cost next to nothing.
  */
-import type { AdminService, Answer } from '../../src/kv/server/index.js';
+import type { AdminService, Result } from '../../src/kv/node/index.js';
 import { containsSlot, slotOfKey } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { SHOWN_ONLY_PAUSE_MS } from './invariants/books.js';
 import type { OpenCalls } from './open-calls.js';
 import { EXPECTED_OF_DRY_RUNS, EXPECTED_OF_PLANS } from './plan-answers.js';
@@ -100,7 +100,7 @@ export class AutoBalance {
 
   #ask<T>(
     what: string,
-    call: (admin: AdminService) => Promise<Answer<T>>,
+    call: (admin: AdminService) => Promise<Result<T>>,
     done: (value: T) => void = () => {},
     expected: ReadonlySet<string> = EXPECTED_OF_PLANS,
   ): void {

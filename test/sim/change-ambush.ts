@@ -8,9 +8,9 @@
  * controller's is, nothing else brings that about.
  */
 import { MessageType } from '../../src/raft/core/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { without } from './raft-frames.js';
 

@@ -1,6 +1,6 @@
 /** What a seed makes of a cluster before anything happens to it: how many nodes, shards and replicas, and with which limits. */
 import type { RaftSettings } from '../../src/raft/index.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimRandom } from '../support/random.js';
 import type { Fault } from './faults.js';
 import { addressOf, type SimNodeOptions } from './sim-node.js';
 

@@ -7,7 +7,7 @@ import {
   type ShardMap,
   SlotState,
 } from '../../src/shardctrl/index.js';
-import type { SimNetwork } from './fakes/network.js';
+import type { SimNetwork } from '../support/network.js';
 import { leaderOf, nameOf, type ReplicaView } from './invariants/invariant.js';
 import type { Watch } from './invariants/watch.js';
 import { newestMap } from './newest-map.js';
@@ -52,7 +52,7 @@ export class ClusterView {
   untidy(): readonly string[] {
     const left: string[] = [];
     for (const { node, group, replica } of this.replicas()) {
-      if (group === 0 || !replica.leads) continue;
+      if (group === 0 || !replica.isReadyLeader) continue;
       const machine = replica.machine as KvStateMachine;
       const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
       if (count > 0) left.push(`s${group} on ${node} has ${count} slots to purge`);
@@ -87,7 +87,7 @@ export class ClusterView {
     // One whose disk has lost something need not serve again: nobody replaces it here.
     const sound = this.nodes.filter((node) => this.isSound(node, gone));
     if (!sound.every(({ node }) => node?.admin.readiness().ready === true)) return false;
-    const led = new Set(this.replicas().flatMap((view) => (view.replica.leads ? [view.group] : [])));
+    const led = new Set(this.replicas().flatMap((view) => (view.replica.isReadyLeader ? [view.group] : [])));
     const shards = sound[0]!.node!.maps.map?.shards ?? [];
     return led.has(0) && shards.length > 0 && shards.every((shard) => led.has(shard.id));
   }

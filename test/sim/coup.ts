@@ -3,9 +3,9 @@
  * leaders in a term (a vote that was not durable, F1) and behind figure 8 of the Raft paper (F2). Chance alone meets them
  * once in a lifetime; watching roles, which every operator can do, brings them about every few seconds.
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

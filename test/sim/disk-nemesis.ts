@@ -2,10 +2,10 @@
  * Disks that stall, fill up, fail a sync, rot, come back empty or as they once were. What is lost for good hits one node of a run at most, and
  * none where groups have two members: never a majority of a group, since of a majority's loss no store recovers.
  */
-import { keyOfRecord, Table } from '../../src/kv/store/key-layout.js';
+import { keyOfRecord, Table } from '../../src/kv/store/format/key-layout.js';
 import type { GroupId } from '../../src/raft/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { OldCopy } from './old-copy.js';
 import type { Rot, SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import { Doubt } from './doubt.js';
-import { SimScheduler } from './fakes/clock.js';
-import { SimRandom } from './fakes/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { Trace } from './trace.js';
 

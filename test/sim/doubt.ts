@@ -8,9 +8,9 @@
  * In half of all cases a node without a replica of the shard, where there is one, is cut off along with it: that one is asked, and passes
  * the question on to the leader that it knows.
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

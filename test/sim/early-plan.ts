@@ -3,7 +3,7 @@
  * start (F51). An operator's script does that, a person hardly ever.
  */
 import { formatSlots, shardName } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
+import type { SimScheduler } from '../support/clock.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from './fakes/random.js';
+import { SimRandom } from '../support/random.js';
 import { drawFaults, type Fault } from './faults.js';
 
 const drawn = Array.from({ length: 2_000 }, (_, seed) => drawFaults(new SimRandom(seed).fork('faults')));

@@ -3,7 +3,7 @@
  * has proved, whatever has moved since. After all that has happened it must find nothing, but on a disk that was made to rot,
  * and it must have compared every replica whose node need not be excused.
  */
-import type { VerifyDifference, VerifyRequest, VerifyView } from '../../src/kv/server/api.js';
+import type { VerifyDifference, VerifyRequest, VerifyView } from '../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../src/shardctrl/index.js';
 import { hostsOf, newestMap } from './newest-map.js';
 import type { SimNode } from './sim-node.js';

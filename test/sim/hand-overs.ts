@@ -1,9 +1,9 @@
 /** In calm an office changes hands without an election: where a leader is asked to, and where its node stops. */
 import { MessageType } from '../../src/raft/core/index.js';
 import type { Message } from '../../src/raft/index.js';
+import type { SimNetwork } from '../support/network.js';
 import type { ClusterView } from './cluster-view.js';
 import { areConnected } from './connections.js';
-import type { SimNetwork } from './fakes/network.js';
 import { nameOf, type ReplicaView } from './invariants/invariant.js';
 import { without } from './raft-frames.js';
 import { CALM_LIMIT_MS, type Run } from './run.js';
@@ -25,7 +25,7 @@ function votesGetThrough(cluster: ClusterView, network: SimNetwork): boolean {
   const sound = soundReplicas(cluster);
   const hostsOf = (group: number): readonly string[] =>
     sound.flatMap((view) => (view.group === group ? [view.node] : []));
-  return sound.every(({ group, replica }) => !replica.leads || areConnected(network, hostsOf(group)));
+  return sound.every(({ group, replica }) => !replica.isReadyLeader || areConnected(network, hostsOf(group)));
 }
 
 /** To a member that has all there is a leader hands over at once: nobody waits for an election (F15). */
@@ -35,7 +35,7 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
   const sound = soundReplicas(cluster);
   const pairs = sound.flatMap((leader) => {
     const { voters, outgoing } = leader.replica.conf;
-    if (!leader.replica.leads || outgoing.length > 0) return [];
+    if (!leader.replica.isReadyLeader || outgoing.length > 0) return [];
     return sound.flatMap((heir) =>
       heir.group === leader.group && heir !== leader && voters.some(({ id }) => id === heir.replica.id)
         ? [{ leader, heir }]
@@ -69,7 +69,9 @@ export async function handOver({ cluster, scheduler, network, random, until, fai
   // Not whether the heir leads: where it has more than its share, the controller has it hand on what it got at once; and where
   // it is being replaced, it hands on to any member.
   const done = () =>
-    cluster.replicas().some(({ group, replica }) => group === leader.group && replica.leads && replica.term > term);
+    cluster
+      .replicas()
+      .some(({ group, replica }) => group === leader.group && replica.isReadyLeader && replica.term > term);
   if (asked && !(await until(done, HAND_OVER_MS)))
     fail(`${leader.node} was to hand ${nameOf(leader.group)} over to ${heir.node}: not done in ${HAND_OVER_MS} ms`);
 }
@@ -81,7 +83,7 @@ export async function stopInOrder({ cluster, random, until, fail }: Run): Promis
     replica.damage === null && cluster.isSound(cluster.node(node));
   const heirsOf = (leader: ReplicaView): readonly ReplicaView[] =>
     views.filter((view) => view.group === leader.group && view !== leader && mayLead(view));
-  const leaders = views.filter((view) => view.replica.leads && mayLead(view));
+  const leaders = views.filter((view) => view.replica.isReadyLeader && mayLead(view));
   // Where somebody is missing, who is left may not be able to elect anybody.
   const isWhole = (leader: ReplicaView): boolean => heirsOf(leader).length === leader.replica.members.length - 1;
   if (leaders.length === 0 || !leaders.every(isWhole)) return null;

@@ -8,9 +8,9 @@
  */
 import type { KvCommand, KvResult, KvStateMachine } from '../../src/kv/store/index.js';
 import { type ControllerStateMachine, SlotState } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import { newestLeaderOf, type ReplicaView } from './invariants/invariant.js';
 import { without } from './raft-frames.js';
 import { isStepOf } from './rpc-frames.js';

@@ -4,8 +4,8 @@
  * (F54), and nothing that a round has promised may be forgotten.
  */
 import type { KvCommand, KvResult } from '../../src/kv/store/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
 import type { Trace } from './trace.js';
 

@@ -1,11 +1,11 @@
 /** At the end of every run: what cannot be, or would leave data on one disk, is asked for. None of it may be taken. */
-import type { AdminService, Answer } from '../../src/kv/server/index.js';
+import type { AdminService, Result } from '../../src/kv/node/index.js';
 import { type ShardMap, shardName } from '../../src/shardctrl/index.js';
 import { answersOf, TIMEOUT_MS } from './ask-the-controller.js';
 import { newestMap } from './newest-map.js';
 import type { Run } from './run.js';
 
-type Orders = Readonly<Record<string, (admin: AdminService) => Promise<Answer<unknown>>>>;
+type Orders = Readonly<Record<string, (admin: AdminService) => Promise<Result<unknown>>>>;
 
 export async function giveImpossibleOrders(run: Run): Promise<void> {
   const orders = Object.entries(impossibleOrders(newestMap(run.cluster.nodes)!));

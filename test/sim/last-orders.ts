@@ -3,8 +3,8 @@
  * the next crash or the next map: here nothing else happens.
  */
 import { formatSlots, normalizeSlots, type ShardMap, shardName } from '../../src/shardctrl/index.js';
+import type { SimRandom } from '../support/random.js';
 import { ask, TIMEOUT_MS } from './ask-the-controller.js';
-import type { SimRandom } from './fakes/random.js';
 import { newestMap } from './newest-map.js';
 import { CALM_LIMIT_MS, type Run } from './run.js';
 

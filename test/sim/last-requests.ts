@@ -2,10 +2,10 @@
  * When all is calm again every node does what it is asked, and each replica answers by itself what may be stale. The last that anybody
  * writes to a shard has a time to live: nothing but the passing of time makes it go, on each disk (F64).
  */
-import type { KvOutcome } from '../../src/kv/server/api.js';
+import type { KvOutcome } from '../../src/kv/api/index.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { hostsOf, newestMap } from './newest-map.js';
 import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { decodeCommand, type KvCommand, type KvResult } from '../../src/kv/store/index.js';
-import { SimScheduler } from './fakes/clock.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import type { Fault } from './faults.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { LateSteps } from './late-steps.js';

@@ -14,8 +14,8 @@ import {
   type KvStateMachine,
 } from '../../src/kv/store/index.js';
 import { containsSlot, type FreezeReceipt, slotOfKey } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { Fault } from './faults.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';

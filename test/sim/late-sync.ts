@@ -3,9 +3,9 @@
  * next leader's entries then take the same places, and the old sync, when it ends, must not count for them (F9, the ABA race).
  * The power may fail before they are synced, too.
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

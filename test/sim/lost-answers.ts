@@ -5,9 +5,9 @@
  */
 import type { KvCommand, KvResult } from '../../src/kv/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
 import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';

@@ -5,8 +5,8 @@
  * on (a timer, a frame, an answer of disk or engine), before it or so many `await`s into it; or at the n-th change that it asks
  * its disk for. Often it does so while it starts, and again when it starts anew.
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { Death, SimNode } from './sim-node.js';
 
 export interface MidStepOptions {

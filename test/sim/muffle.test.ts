@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { EntryKind, type Message, MessageType, NO_ENTRIES } from '../../src/raft/core/index.js';
 import { decodeMessages, encodeMessages } from '../../src/raft/transport/index.js';
-import { SimScheduler } from './fakes/clock.js';
-import type { RaftFilter } from './fakes/network.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import type { RaftFilter } from '../support/network.js';
+import { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { Muffle } from './muffle.js';
 import { without } from './raft-frames.js';

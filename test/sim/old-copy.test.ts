@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { SimScheduler } from './fakes/clock.js';
-import type { Promised } from './fakes/durable-log.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import type { Promised } from '../support/durable-log.js';
+import { SimRandom } from '../support/random.js';
 import { OldCopy } from './old-copy.js';
 import type { SimNode } from './sim-node.js';
 import { Trace } from './trace.js';

@@ -17,9 +17,9 @@
  * and only while no other replica knows of another one.
  */
 import type { ConfState, GroupId, Replica } from '../../src/raft/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { Promised } from './fakes/durable-log.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { Promised } from '../support/durable-log.js';
+import type { SimRandom } from '../support/random.js';
 import type { NodeCopy, SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 

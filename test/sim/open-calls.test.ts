@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimScheduler } from './fakes/clock.js';
+import { SimScheduler } from '../support/clock.js';
 import { OpenCalls } from './open-calls.js';
 
 describe('calls of operators', () => {

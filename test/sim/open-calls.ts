@@ -1,5 +1,5 @@
 /** Calls of operators that may still have an effect: a plan must not begin when all has been found to be at rest. */
-import type { SimScheduler } from './fakes/clock.js';
+import type { SimScheduler } from '../support/clock.js';
 
 interface Call {
   /** Whoever was asked has given it up by then; or has died, and never says so. */

@@ -2,9 +2,9 @@
  * Somebody who pauses, resumes and cancels the plan that runs, at whatever step it is. Whoever pauses also resumes, at the
  * latest in the calm: else the plan would never end.
  */
-import type { AdminService, PlanAction } from '../../src/kv/server/api.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { AdminService, PlanAction } from '../../src/kv/api/index.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 

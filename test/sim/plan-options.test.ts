@@ -1,20 +1,20 @@
 import { describe, expect, it } from 'vitest';
-import type { PlanView, ReshardRequest } from '../../src/kv/server/api.js';
-import type { Answer } from '../../src/kv/server/index.js';
+import type { PlanView, ReshardRequest } from '../../src/kv/api/index.js';
+import type { Result } from '../../src/kv/node/index.js';
 import { MemoryController } from '../shardctrl/memory-controller.js';
-import { SimScheduler } from './fakes/clock.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import { SHOWN_ONLY_PAUSE_MS } from './invariants/books.js';
 import { OpenCalls } from './open-calls.js';
 import { PlanOptions } from './plan-options.js';
 import type { SimNode } from './sim-node.js';
 import { Trace } from './trace.js';
 
-const RUNNING: Answer<PlanView> = { ok: true, value: { id: 'p1', state: 'running', created: '', moves: [] } };
-const refusal = (code: 'conflict' | 'internal'): Answer<PlanView> => ({ ok: false, error: { code, detail: 'd' } });
+const RUNNING: Result<PlanView> = { ok: true, value: { id: 'p1', state: 'running', created: '', moves: [] } };
+const refusal = (code: 'conflict' | 'internal'): Result<PlanView> => ({ ok: false, error: { code, detail: 'd' } });
 
 /** What is asked in a hundred goes of a cluster that answers in this way. */
-async function asked(answer: (request: ReshardRequest) => Answer<PlanView>, slowDisks = false) {
+async function asked(answer: (request: ReshardRequest) => Result<PlanView>, slowDisks = false) {
   const { map } = await MemoryController.cluster(4, 3);
   const scheduler = new SimScheduler();
   const requests: ReshardRequest[] = [];

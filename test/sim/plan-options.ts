@@ -3,10 +3,10 @@
  * slowly, or with pauses so short that imports are given up. And dry runs of the same, which must show what they are asked for
  * and change nothing: they ask for a pause that nobody else asks for, so that a plan with it gives them away (books.ts).
  */
-import type { PlanView, ReshardRequest } from '../../src/kv/server/api.js';
+import type { PlanView, ReshardRequest } from '../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { SHOWN_ONLY_PAUSE_MS } from './invariants/books.js';
 import { shownFault } from './invariants/shares.js';
 import type { OpenCalls } from './open-calls.js';

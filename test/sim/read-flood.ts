@@ -1,5 +1,5 @@
 /** More reads at once than a replica lets wait (F42), as from many nodes whose clients do not stop asking a group. */
-import type { SimRandom } from './fakes/random.js';
+import type { SimRandom } from '../support/random.js';
 import { READS_MAX } from './invariants/bounded-queues.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

@@ -8,9 +8,9 @@
  * takes itself for one then, and all whom it reaches agree.
  */
 import type { ConfState } from '../../src/raft/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryController } from '../shardctrl/memory-controller.js';
-import { SimScheduler } from './fakes/clock.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import { RosterNemesis } from './roster-nemesis.js';
 import type { DiskHarm, SimNode } from './sim-node.js';
 import { Trace } from './trace.js';

@@ -8,11 +8,11 @@
  * anything in its place, and of two configurations on the way from one to the other each has its majority. And only the
  * node that has lost its disk is drained: for what leaves another one there might be no place but on a disk that is gone.
  */
-import type { AdminService, Answer } from '../../src/kv/server/index.js';
+import type { AdminService, Result } from '../../src/kv/node/index.js';
 import type { GroupId } from '../../src/raft/index.js';
 import { groupsOf, type ShardEntry } from '../../src/shardctrl/index.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { newestMap } from './newest-map.js';
 import type { SimNode } from './sim-node.js';
@@ -226,7 +226,7 @@ export class RosterNemesis {
 
   #ask<T>(
     what: string,
-    call: (admin: AdminService) => Promise<Answer<T>>,
+    call: (admin: AdminService) => Promise<Result<T>>,
     done: () => void = () => {},
     random = this.#random,
   ): void {

@@ -1,8 +1,9 @@
 /** What those have of a simulation who look at its cluster once the faults are over. */
+
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ClusterView } from './cluster-view.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
 
 /** Whatever is to come about in calm has so long. */
 export const CALM_LIMIT_MS = 60_000;

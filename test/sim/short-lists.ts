@@ -5,8 +5,8 @@
  */
 import { KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRange } from '../../src/raft/index.js';
-import type { SimRandom } from './fakes/random.js';
-import { SimEngine } from './fakes/sim-engine-handle.js';
+import type { SimRandom } from '../support/random.js';
+import { SimEngine } from '../support/sim-engine-handle.js';
 import { type StandIn, standIn, withStandIns } from './stand-in.js';
 
 const LIKELIHOOD = 0.3;

@@ -10,9 +10,9 @@ import {
   QuorateClient,
 } from '../../src/kv/client/index.js';
 import { handleApi } from '../../src/kv/http/index.js';
-import type { ClusterNode } from '../../src/kv/server/index.js';
-import type { SimClock, SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { ClusterNode } from '../../src/kv/node/index.js';
+import type { SimClock, SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 
 /** A machine as its clients meet it. */
 export interface HttpHost {

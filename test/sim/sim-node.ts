@@ -2,18 +2,18 @@
  * One simulated machine: what survives a crash (disk, state files, identity) and the process that runs on it, life after
  * life. The process is the production `ClusterNode`; only its ports are simulated.
  */
-import { ClusterNode, type NodeSetup } from '../../src/kv/server/index.js';
+import { ClusterNode, type NodeSetup } from '../../src/kv/node/index.js';
 import type { JournalSize } from '../../src/kv/store/index.js';
 import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../src/raft/index.js';
 import { LogFullError } from '../../src/raft/log/index.js';
-import { SimClock, type SimScheduler } from './fakes/clock.js';
-import { type DiskCopy, SimDisk } from './fakes/disk.js';
-import { DurableLog, type Promised } from './fakes/durable-log.js';
-import type { SimNetwork, SimTransport } from './fakes/network.js';
-import { ProcessGone } from './fakes/process-gone.js';
-import type { SimRandom } from './fakes/random.js';
-import { type EnginesCopy, NO_ROOM, SimEngines } from './fakes/sim-engine.js';
-import { foundAfterPowerCut, SimLog, type SimLogOptions } from './fakes/sim-log.js';
+import { SimClock, type SimScheduler } from '../support/clock.js';
+import { type DiskCopy, SimDisk } from '../support/disk.js';
+import { DurableLog, type Promised } from '../support/durable-log.js';
+import type { SimNetwork, SimTransport } from '../support/network.js';
+import { ProcessGone } from '../support/process-gone.js';
+import type { SimRandom } from '../support/random.js';
+import { type EnginesCopy, NO_ROOM, SimEngines } from '../support/sim-engine.js';
+import { foundAfterPowerCut, SimLog, type SimLogOptions } from '../support/sim-log.js';
 import { strangeDisk } from './invariants/known-disks.js';
 import { BIRTH_SYNCS, powerCutFault, WATCHED_BIRTHS } from './invariants/survives-power-cuts.js';
 import { syncedFault } from './invariants/synced-as-said.js';

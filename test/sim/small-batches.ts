@@ -2,8 +2,8 @@
  * A slot that is larger than a batch may be goes alone. It takes a megabyte to be that, or thousands of keys, which no slot has here: so in
  * some runs batches are small.
  */
-import { DRIVER_DEFAULTS, type DriverSettings } from '../../src/shardctrl/driver-settings.js';
-import type { SimRandom } from './fakes/random.js';
+import { DRIVER_DEFAULTS, type DriverSettings } from '../../src/shardctrl/model/driver-settings.js';
+import type { SimRandom } from '../support/random.js';
 
 const LIKELIHOOD = 0.2;
 /** Of a slot that clients contend for it is less; of others some fit. */

@@ -4,9 +4,9 @@
  * ignores what is of an earlier term, the others grant nobody a vote as long as they hear from a leader. Unless the leader
  * learns that there is a later term, the node that was cut off never takes part again (F17; section 9.6 of Ongaro's dissertation).
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimNetwork } from './fakes/network.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimNetwork } from '../support/network.js';
+import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';

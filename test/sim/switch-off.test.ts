@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { SimScheduler } from './fakes/clock.js';
-import { SimRandom } from './fakes/random.js';
+import { SimScheduler } from '../support/clock.js';
+import { SimRandom } from '../support/random.js';
 import type { SimNode } from './sim-node.js';
 import { SwitchOff } from './switch-off.js';
 import { Trace } from './trace.js';

@@ -5,8 +5,8 @@
  * What was set before may be under way still, or come from a process that slept: so this is said again for as long as such a
  * request may take, and it is over when it was last confirmed after that.
  */
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 

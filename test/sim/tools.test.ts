@@ -59,9 +59,9 @@ describe('the ledger', () => {
       expect.arrayContaining([
         'src/raft/core/election.ts',
         'src/raft/log/recovery.ts',
-        'src/shardctrl/planner.ts',
-        'src/kv/store/moves.ts',
-        'src/kv/server/router.ts',
+        'src/shardctrl/planner/planner.ts',
+        'src/kv/store/migration/moves.ts',
+        'src/kv/routing/router.ts',
         'src/kv/client/basic-client.ts',
       ]),
     );

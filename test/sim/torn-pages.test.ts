@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { pack, unpack } from '../../src/kv/server/json-rpc.js';
-import { Method } from '../../src/kv/server/rpc.js';
+import { Method } from '../../src/kv/rpc/rpc.js';
+import { pack, unpack } from '../../src/kv/rpc/typed-rpc.js';
 import { COMMAND_HEAD_BYTES, decodeCommand, encodeCommand, type PageCommand } from '../../src/kv/store/index.js';
-import { SimRandom } from './fakes/random.js';
+import { SimRandom } from '../support/random.js';
 import { HEADER_BYTES } from './rpc-frames.js';
 import { tornPage } from './torn-pages.js';
 

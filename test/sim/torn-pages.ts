@@ -2,10 +2,11 @@
  * A page that is not what the source sent: a record is missing, though every checksum is right, as after a fault of the
  * sender's own or of whatever stands between two nodes. Nobody can tell from the page; only the digest of the slots (F52).
  */
-import { pack, unpack } from '../../src/kv/server/json-rpc.js';
-import { Method } from '../../src/kv/server/rpc.js';
+
+import { Method } from '../../src/kv/rpc/rpc.js';
+import { pack, unpack } from '../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../src/kv/store/index.js';
-import type { SimRandom } from './fakes/random.js';
+import type { SimRandom } from '../support/random.js';
 import { HEADER_BYTES, requestedMethod } from './rpc-frames.js';
 
 interface PageRequest {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimScheduler } from './fakes/clock.js';
+import { SimScheduler } from '../support/clock.js';
 import { Trace } from './trace.js';
 
 describe('a trace', () => {

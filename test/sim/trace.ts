@@ -1,6 +1,6 @@
 /** What happened, line by line: the same seed gives the same lines, byte for byte. Kept as a digest, and whole if asked. */
 import { createHash } from 'node:crypto';
-import type { SimScheduler } from './fakes/clock.js';
+import type { SimScheduler } from '../support/clock.js';
 
 const TAIL_LINES = 200;
 export const CHECKOUT = process.cwd();

@@ -5,10 +5,10 @@
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../src/shardctrl/index.js';
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../checker/history.js';
+import type { SimScheduler } from '../support/clock.js';
+import type { SimRandom } from '../support/random.js';
 import { Acknowledged } from './acknowledged.js';
 import type { Haste } from './ambush.js';
-import type { SimScheduler } from './fakes/clock.js';
-import type { SimRandom } from './fakes/random.js';
 import type { SimHttp } from './sim-http.js';
 import type { Trace } from './trace.js';
 
@@ -245,7 +245,7 @@ export class Workload {
     const maxMs = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
     const due = this.#acknowledged.by(key, scheduler.nowMs - maxMs - lateMs);
     try {
-      const bound = maxMs === STALE_MAX_MS ? { maxStaleness_ms: maxMs } : {};
+      const bound = maxMs === STALE_MAX_MS ? { maxStalenessMs: maxMs } : {};
       const found = await client.get(key, { consistency: 'stale', ...bound });
       this.stats.stale++;
       if (found !== null && Number(found.revision) < due)

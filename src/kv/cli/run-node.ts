@@ -2,8 +2,8 @@
  * The life of a node's process: up to a signal, the end of its supervisor, or a reason why it cannot go on.
  */
 
-import type { NodeConfig } from '../server/config.js';
-import { startNode } from '../server/index.js';
+import type { NodeConfig } from '../config/config.js';
+import { startNode } from '../node/index.js';
 import { explain } from './cli-error.js';
 import { DEV_CHILD_VARIABLE } from './dev-child.js';
 import { makeDirectory } from './make-directory.js';

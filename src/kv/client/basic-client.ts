@@ -18,7 +18,7 @@ import type {
   SettingsView,
   VerifyRunsView,
   VerifyView,
-} from '../server/api.js';
+} from '../api/index.js';
 import { readDeleted, readFound, readPage, readStored, readView } from './answers.js';
 import { type AxiosSend, createAxiosSend } from './axios-send.js';
 import { QuorateError } from './errors.js';

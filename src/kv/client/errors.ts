@@ -2,7 +2,7 @@
  * What a call of the client throws. `QuorateError`: refused or failed, and whatever was asked has not happened.
  * `OutcomeUnknown`: it may or may not have happened, now or later.
  */
-import type { ErrorCode } from '../server/api.js';
+import type { ErrorCode } from '../api/index.js';
 import type { HttpResponse } from './http-send.js';
 
 export interface Problem {

@@ -24,7 +24,7 @@ export type {
   VerifyShardView,
   VerifySummary,
   VerifyView,
-} from '../server/api.js';
+} from '../api/index.js';
 export { type AxiosSend, createAxiosSend } from './axios-send.js';
 export { BasicClient, type PlanHistory } from './basic-client.js';
 export { OutcomeUnknown, type Problem, QuorateError } from './errors.js';

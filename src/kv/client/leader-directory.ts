@@ -2,7 +2,7 @@
  * What the client knows of the cluster: which shard has which slot, who leads it, and which nodes answer. All of it is a
  * hint. A wrong hint costs a hop (nodes pass requests on), never a wrong answer.
  */
-import type { ClusterView } from '../server/api.js';
+import type { ClusterView } from '../api/index.js';
 
 /** How long a node that did not answer is left alone, doubling with each failure in a row. */
 const PENALTY_MS = { first: 250, max: 10_000 } as const;

@@ -6,7 +6,7 @@
  * what may be retried depends on what all attempts so far may have done, not on the last one alone.
  */
 import { clocksApartMs, type Random } from '../../raft/index.js';
-import type { ClusterView, ErrorCode } from '../server/api.js';
+import type { ClusterView, ErrorCode } from '../api/index.js';
 import { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 import type { HttpRequest, HttpResponse, HttpSend } from './http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';

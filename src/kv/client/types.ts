@@ -1,6 +1,6 @@
 /** What callers of the client give and get. */
 import type { Clock, Random } from '../../raft/index.js';
-import type { Consistency } from '../server/api.js';
+import type { Consistency } from '../api/index.js';
 import type { HttpSend } from './http-send.js';
 import type { KeyInput } from './key-path.js';
 

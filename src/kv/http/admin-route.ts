@@ -2,7 +2,7 @@
  * What a line of the table of routes is, and how its function answers. `admin-routes.ts`, `member-routes.ts`,
  * `settings-routes.ts` and `verify-routes.ts` hold the lines.
  */
-import type { AdminService, Answer, KvService } from '../server/api.js';
+import type { AdminService, KvService, Result } from '../api/index.js';
 import { type HttpResponse, jsonResponse, problemResponse, type Refusal, refusalResponse } from './http-response.js';
 import type { Query } from './query.js';
 
@@ -31,7 +31,7 @@ export interface AdminRoute {
   handle(services: AdminServices, request: AdminRequest): Promise<HttpResponse>;
 }
 
-export function respond<T>(services: AdminServices, answer: Answer<T>, status: number): HttpResponse {
+export function respond<T>(services: AdminServices, answer: Result<T>, status: number): HttpResponse {
   const epoch = services.kv.epoch();
   if (!answer.ok) return problemResponse(answer.error, epoch);
   return jsonResponse(status, JSON.stringify(answer.value), epoch);
@@ -40,7 +40,7 @@ export function respond<T>(services: AdminServices, answer: Answer<T>, status: n
 const texts = new WeakMap<object, Buffer>();
 
 /** Of an answer that many get at once, as soon as there is something new: it is put into words for the first of them. */
-export function respondAlike<T extends object>(services: AdminServices, answer: Answer<T>): HttpResponse {
+export function respondAlike<T extends object>(services: AdminServices, answer: Result<T>): HttpResponse {
   if (!answer.ok) return respond(services, answer, 200);
   let text = texts.get(answer.value);
   if (text === undefined) {

@@ -2,9 +2,10 @@
  * Everything beside `/v1/kv`, as a table: path, method, the query parameters it knows, and a function from request to
  * answer that has no socket in sight. `express-app.ts` hangs the table into Express.
  */
-import type { Answer, PlanAction } from '../server/api.js';
+
+import { parseMove, parseNothing, parseReshard } from '../api/admin-schemas.js';
+import type { PlanAction, Result } from '../api/index.js';
 import { type AdminRoute, type AdminServices, refused, respond, respondAlike } from './admin-route.js';
-import { parseMove, parseNothing, parseReshard } from './admin-schemas.js';
 import { BALANCE_ROUTES } from './balance-routes.js';
 import { type HttpResponse, jsonResponse, problemResponse, refuse } from './http-response.js';
 import { KEY_BYTES_MAX, keyMembers } from './key-text.js';
@@ -65,7 +66,7 @@ const move: AdminRoute['handle'] = async (services, request) => {
   return planStarted(services, await services.admin.move(body.value, timeout.value), body.value.dry_run);
 };
 
-function planStarted(services: AdminServices, answer: Answer<{ id: string }>, dryRun: boolean): HttpResponse {
+function planStarted(services: AdminServices, answer: Result<{ id: string }>, dryRun: boolean): HttpResponse {
   const response = respond(services, answer, dryRun ? 200 : 202);
   if (answer.ok && !dryRun) {
     response.headers.push('Location', `/v1/admin/reshard/${encodeURIComponent(answer.value.id)}`);

@@ -1,7 +1,8 @@
 /** What slots, keys and shards carry, and what is to be done where some shard carries too much. */
-import type { HotReport, HotView } from '../server/api.js';
+
+import { parseBalance, parseBalanceSettings } from '../api/admin-schemas.js';
+import type { HotReport, HotView } from '../api/index.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { parseBalance, parseBalanceSettings } from './admin-schemas.js';
 import { encodedKey } from './key-text.js';
 import { integerParameter, timeoutParameter } from './query.js';
 

@@ -1,7 +1,7 @@
 /**
  * The total map from error codes to what HTTP says about them: a code without a status does not compile.
  */
-import type { ErrorCode } from '../server/api.js';
+import type { ErrorCode } from '../api/index.js';
 
 export interface ErrorMeaning {
   readonly status: number;

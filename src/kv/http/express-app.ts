@@ -10,7 +10,7 @@ import express, {
   type RequestHandler,
   type Response,
 } from 'express';
-import type { AdminService, KvService } from '../server/api.js';
+import type { AdminService, KvService } from '../api/index.js';
 import type { AdminRoute } from './admin-route.js';
 import { ADMIN_ROUTES } from './admin-routes.js';
 import { BodyBudget, declaredLength, expectsContinue, takeBody } from './body-intake.js';

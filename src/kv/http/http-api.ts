@@ -2,7 +2,7 @@
  * The server: `/v1/kv` goes to the hot path, all else to Express. Not listening yet; the composition root decides where.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AdminService, KvService } from '../server/api.js';
+import type { AdminService, KvService } from '../api/index.js';
 import { answerGarbage, refuseConnect } from './client-error.js';
 import { Connections } from './connections.js';
 import { CorsPolicy } from './cors.js';

@@ -2,7 +2,7 @@
  * An answer before any socket: status, headers as one flat array (what `writeHead` takes without a copy) and the body whole.
  * The listener sends it, the simulator's clients read it, so both see the same bytes.
  */
-import type { ApiError } from '../server/api.js';
+import type { ApiError } from '../api/index.js';
 import { ERROR_MEANINGS } from './error-map.js';
 
 export interface HttpResponse {

@@ -2,7 +2,7 @@
  * The data part of the API without a socket: the same parsing and rendering as the listener's, for the simulator's clients
  * and for tests.
  */
-import type { KvOutcome, KvService } from '../server/api.js';
+import type { KvOutcome, KvService } from '../api/index.js';
 import { type HttpResponse, headersRecord, problemResponse, type Refusal, refusalResponse } from './http-response.js';
 import { EMPTY_BODY, KV_PATH, type KvHead, kvRequestOf, parseKvHead, valueTooLarge } from './kv-request.js';
 import { renderKvOutcome } from './kv-response.js';

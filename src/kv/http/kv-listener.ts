@@ -3,7 +3,7 @@
  * (architecture.md, decision 5). Per request: one parsed head, one callback, one array of headers, one write.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { KvService } from '../server/api.js';
+import type { KvService } from '../api/index.js';
 import { BodyBudget, declaredLength, expectsContinue, type IntakeResult, type Shard, takeBody } from './body-intake.js';
 import { type HttpResponse, problemResponse, type Refusal, refusalResponse, refuse } from './http-response.js';
 import { runKv, runList } from './kv-exchange.js';

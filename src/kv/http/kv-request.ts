@@ -3,7 +3,7 @@
  * come (so that a bad request is refused before a byte of it is read), then the body.
  */
 import { createHash } from 'node:crypto';
-import type { Consistency, KvRequest, RequestContext } from '../server/api.js';
+import type { Consistency, KvRequest, RequestContext } from '../api/index.js';
 import type { Condition, Idempotency } from '../store/index.js';
 import { type Refusal, refuse, refuseMethod } from './http-response.js';
 import { decodeKey, KEY_BYTES_MAX } from './key-text.js';

@@ -1,7 +1,7 @@
 /**
  * From a `KvOutcome` to the answer that http-api.md promises.
  */
-import type { KvOutcome } from '../server/api.js';
+import type { KvOutcome } from '../api/index.js';
 import { epochText, type HttpResponse, jsonResponse, problemResponse } from './http-response.js';
 import { keyMembers } from './key-text.js';
 import { EMPTY_BODY, type KvHead } from './kv-request.js';

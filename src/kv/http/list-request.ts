@@ -1,7 +1,7 @@
 /**
  * `GET /v1/kv?prefix=&start=&end=&limit=&cursor=&keys_only=`: prefix, start and end are one range of bytes, their intersection.
  */
-import type { ListRangeRequest, RequestContext } from '../server/api.js';
+import type { ListRangeRequest, RequestContext } from '../api/index.js';
 import { type Refusal, refuse, refuseMethod } from './http-response.js';
 import { BOUND_BYTES_MAX } from './key-text.js';
 import { parseContext, parseReadMode } from './kv-request.js';

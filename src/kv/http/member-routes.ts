@@ -2,7 +2,7 @@
  * Who belongs to the cluster and to its shards: nodes come and go, members of a shard change, its leadership goes to another
  * member. What takes long is answered 202 as soon as it has begun; where it is then is asked by GET.
  */
-import { type AdminRoute, refused, respond } from './admin-route.js';
+
 import {
   parseAddNode,
   parseMembers,
@@ -10,7 +10,8 @@ import {
   parseNothing,
   parseShardId,
   parseTransferLeader,
-} from './admin-schemas.js';
+} from '../api/admin-schemas.js';
+import { type AdminRoute, refused, respond } from './admin-route.js';
 import { timeoutParameter } from './query.js';
 
 type Handle = AdminRoute['handle'];

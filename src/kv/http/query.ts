@@ -2,7 +2,7 @@
  * Query strings, strictly: a parameter that the call does not know, or one given twice, is 400 `invalid_argument`. A
  * misspelt `tll=5s` that were passed over would store a key that never expires.
  */
-import { parseDuration } from './duration.js';
+import { parseDuration } from '../api/duration.js';
 import { type Refusal, refuse } from './http-response.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 import { decodePercent } from './percent.js';

@@ -1,6 +1,7 @@
 /** What is set for the whole cluster. */
+
+import { parseSettings } from '../api/admin-schemas.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { parseSettings } from './admin-schemas.js';
 import { timeoutParameter } from './query.js';
 
 type Handle = AdminRoute['handle'];

@@ -2,8 +2,9 @@
  * Whether replicas still hold the same, and plans have kept what they promised. It takes as long as it takes to read the disks,
  * so it is answered 202 once it has begun; where it is then, and what it has found, is asked by GET, of any node.
  */
+
+import { parseNothing, parseVerify } from '../api/admin-schemas.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { parseNothing, parseVerify } from './admin-schemas.js';
 import { timeoutParameter } from './query.js';
 
 type Handle = AdminRoute['handle'];

@@ -1,3 +1,4 @@
+export { IDEMPOTENCY_LIFE_MS } from './commands/idempotency.js';
 export {
   addsData,
   COMMAND_HEAD_BYTES,
@@ -8,18 +9,17 @@ export {
   needsTime,
   stampCommand,
   writeTarget,
-} from './command-codec.js';
-export { KEY_MAX_BYTES } from './command-format.js';
-export * from './commands.js';
-export { DamagedState } from './damaged-state.js';
-export { PURGE_RECORDS } from './exported-records.js';
-export type { ExportCursor, ExportPage } from './exports.js';
-export { IDEMPOTENCY_LIFE_MS } from './idempotency.js';
-export { FINGERPRINT_BYTES, isIdempotencyKey } from './idempotency-codec.js';
+} from './format/command-codec.js';
+export { KEY_MAX_BYTES } from './format/command-format.js';
+export * from './format/commands.js';
+export { CorruptStateError } from './format/corrupt-state-error.js';
+export { FINGERPRINT_BYTES, isIdempotencyKey } from './format/idempotency-codec.js';
+export { decodeLookup, decodeResult, encodeLookup, encodeResult, type Undecodable } from './format/result-codec.js';
 export { KvStateMachine, type MarkTaker } from './kv-state-machine.js';
-export { decodeLookup, decodeResult, encodeLookup, encodeResult, type Undecodable } from './result-codec.js';
-export type { JournalSize } from './sums-table.js';
-export type { Finding, FindingKind } from './view/findings.js';
-export type { MarkedView, ViewReport, ViewRequest } from './view/marked-view.js';
-export type { ListedRecord, RecordListing } from './view/record-listing.js';
-export type { Pace } from './view/view-rows.js';
+export type { ExportCursor, ExportPage } from './migration/exports.js';
+export { PURGE_RECORDS } from './state/exported-records.js';
+export type { JournalSize } from './state/totals-table.js';
+export type { Finding, FindingKind } from './verify/findings.js';
+export type { MarkedView, ViewReport, ViewRequest } from './verify/marked-view.js';
+export type { ListedRecord, RecordListing } from './verify/record-listing.js';
+export type { Pace } from './verify/view-rows.js';

@@ -17,7 +17,10 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
-import { decodeCommand, isWrite } from './command-codec.js';
+import { applyExpire, dueKeys, mayBeDue } from './commands/expiry.js';
+import { listPage } from './commands/lists.js';
+import { applyWrite } from './commands/writes.js';
+import { decodeCommand, isWrite } from './format/command-codec.js';
 import type {
   ExpireCommand,
   ForgetCommand,
@@ -27,25 +30,22 @@ import type {
   ListRequest,
   LookupResult,
   MarkCommand,
-} from './commands.js';
-import { DamagedState } from './damaged-state.js';
-import { applyExpire, dueKeys, mayBeDue } from './expiry.js';
-import { type ExportCursor, type ExportPage, exportRecords } from './exports.js';
-import { recordKey } from './key-layout.js';
-import { listPage } from './lists.js';
-import { applyInit, applySlotCommand } from './moves.js';
-import { applyForget, hasNotes, notesLeft } from './notes.js';
-import { applyPage } from './pages.js';
-import { PurgePass } from './purge-pass.js';
-import { applyPurge } from './purges.js';
-import { decodeRecord, expiresOf, recordFault } from './record-codec.js';
+} from './format/commands.js';
+import { CorruptStateError } from './format/corrupt-state-error.js';
+import { recordKey } from './format/key-layout.js';
+import { decodeRecord, expiresOf, recordFault } from './format/record-codec.js';
+import { applyForget, hasNotes, notesLeft } from './migration/change-tracking.js';
+import { type ExportCursor, type ExportPage, exportRecords } from './migration/exports.js';
+import { applyInit, applySlotCommand } from './migration/moves.js';
+import { applyPage } from './migration/pages.js';
+import { PurgePass } from './migration/purge-pass.js';
+import { applyPurge } from './migration/purges.js';
 import { rowFault } from './row-faults.js';
-import { slotsWhere } from './slot-sets.js';
-import { StoreState } from './store-state.js';
-import type { JournalSize } from './sums-table.js';
-import { keptState } from './view/kept-state.js';
-import { MarkedView } from './view/marked-view.js';
-import { applyWrite } from './writes.js';
+import { slotsWhere } from './state/slot-sets.js';
+import { StoreState } from './state/store-state.js';
+import type { JournalSize } from './state/totals-table.js';
+import { keptState } from './verify/kept-state.js';
+import { MarkedView } from './verify/marked-view.js';
 
 const MISSING: LookupResult = { kind: 'missing' };
 
@@ -134,7 +134,7 @@ export class KvStateMachine implements StateMachine {
     const row = state.rows.get(recordKey(key));
     if (row === undefined) return MISSING;
     const fault = recordFault(key, row);
-    if (fault !== null) throw new DamagedState(fault);
+    if (fault !== null) throw new CorruptStateError(fault);
     const expiresMs = expiresOf(row);
     if (expiresMs !== 0 && expiresMs <= state.clock_ms) return MISSING;
     return { kind: 'found', record: decodeRecord(row) };

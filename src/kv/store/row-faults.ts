@@ -3,16 +3,16 @@
  * another replica, by the one that has it. Rows of indexes (slots, times of expiry) have none: what they say is compared
  * with the record when it is used.
  */
-import { DamagedState } from './damaged-state.js';
+import { CorruptStateError } from './format/corrupt-state-error.js';
 
-import { idempotencyFault } from './idempotency-codec.js';
-import { keyOfRecord, placeOfIdempotency, Table } from './key-layout.js';
-import { decodeReceipt } from './receipts.js';
-import { recordFault } from './record-codec.js';
-import { sideFault } from './side-table.js';
-import { servedInBlock } from './slot-control.js';
-import { decodeMeta } from './store-state.js';
-import { sumsFault } from './sums-table.js';
+import { idempotencyFault } from './format/idempotency-codec.js';
+import { keyOfRecord, placeOfIdempotency, Table } from './format/key-layout.js';
+import { recordFault } from './format/record-codec.js';
+import { decodeReceipt } from './state/receipts.js';
+import { sideFault } from './state/side-table.js';
+import { servedInBlock } from './state/slot-control.js';
+import { decodeMeta } from './state/store-state.js';
+import { sumsFault } from './state/totals-table.js';
 
 /** Why the row is not what was written, or null. */
 export function rowFault(key: Buffer, value: Buffer): string | null {
@@ -43,7 +43,7 @@ function thrown(decode: () => unknown): string | null {
     decode();
     return null;
   } catch (error) {
-    if (error instanceof DamagedState) return error.message;
+    if (error instanceof CorruptStateError) return error.message;
     throw error;
   }
 }

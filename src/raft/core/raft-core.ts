@@ -8,7 +8,6 @@ import { campaignForTransfer, ownVotePersisted, startElection } from './election
 import type { Leadership } from './leadership.js';
 import { ENTRY_OVERHEAD_BYTES } from './log-view.js';
 import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership.js';
-import { tickOwnDisk } from './own-disk.js';
 import { hasReadsDue, repeatQuestion, requestRead, startReads } from './reads.js';
 import {
   hasAppends,
@@ -19,6 +18,7 @@ import {
   sendHeartbeats,
   takeSnapshotsDue,
 } from './replication.js';
+import { tickOwnDisk } from './slow-disk.js';
 import { step } from './step.js';
 import { tickTransfer, transferLeader } from './transfer.js';
 import {

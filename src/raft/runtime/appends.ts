@@ -7,7 +7,7 @@
  */
 import type { Message, Ready } from '../core/index.js';
 import type { SnapshotRecord } from '../ports.js';
-import { asError } from './damage.js';
+import { asError } from './corruption.js';
 import type { Peers } from './peers.js';
 import type { ReplicaContext } from './replica-context.js';
 

@@ -1,11 +1,11 @@
 /** What a replica is given by its host: the ports, the host's outgoing queues, and whom to tell. */
 import type { GroupId, Message, NodeId } from '../core/index.js';
 import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../ports.js';
-import type { LogReserve } from './log-reserve.js';
-import type { Pulse } from './pulse.js';
-import type { ReadTime } from './read-time.js';
+import type { RowCache } from './apply/row-cache.js';
+import type { Pulse } from './read/pause-detector.js';
+import type { ReadTime } from './read/read-budget.js';
 import type { Replica } from './replica.js';
-import type { RowCache } from './row-cache.js';
+import type { LogReserve } from './snapshot/log-reserve.js';
 
 export interface RaftSettings {
   readonly heartbeatMs: number;

@@ -14,9 +14,9 @@ import {
   type RaftCore,
   type ReplicaId,
 } from '../core/index.js';
-import type { LeaderContact } from './leader-contact.js';
+import { Stamps } from './read/heartbeat-echoes.js';
+import type { LeaderContact } from './read/leader-contact.js';
 import type { ReplicaContext } from './replica-context.js';
-import { Stamps } from './stamps.js';
 
 /**
  * Of a leader that no quorum has confirmed for an election timeout: others may have committed since what it knows nothing of. Its

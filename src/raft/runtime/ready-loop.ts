@@ -7,15 +7,15 @@
  */
 import { index, type Ready, type ReplicaId } from '../core/index.js';
 import type { Appends } from './appends.js';
-import type { Applier } from './applier.js';
-import type { IncomingState } from './incoming-state.js';
-import type { LogCompaction } from './log-compaction.js';
+import type { Applier } from './apply/applier.js';
 import type { Peers } from './peers.js';
 import type { PendingProposals } from './pending-proposals.js';
-import type { PendingReads } from './pending-reads.js';
 import type { ProposalInbox } from './proposal-inbox.js';
+import type { PendingReads } from './read/pending-reads.js';
 import type { ReplicaContext } from './replica-context.js';
-import type { SnapshotSenders } from './snapshot-senders.js';
+import type { LogCompaction } from './snapshot/log-compaction.js';
+import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
+import type { IncomingState } from './snapshot/staged-snapshot.js';
 
 export interface ReadyLoopParts {
   readonly inbox: ProposalInbox;

@@ -1,7 +1,7 @@
 /** What the parts of one replica have in common. */
 import type { GroupId, RaftCore, ReplicaId } from '../core/index.js';
 import type { EventLevel, ReplicaEnvironment } from './environment.js';
-import type { Life } from './life.js';
+import type { Life } from './replica-lifecycle.js';
 
 export interface ReplicaContext {
   readonly environment: ReplicaEnvironment;

@@ -26,14 +26,14 @@ import {
   type Transport,
 } from '../ports.js';
 import { decodeMessages, encodeMessages } from '../transport/index.js';
-import { isDamage } from './damage.js';
+import { RowCache } from './apply/row-cache.js';
+import { isDamage } from './corruption.js';
 import { type EventSink, type RaftSettings, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
-import { LogReserve } from './log-reserve.js';
-import { Pulse } from './pulse.js';
-import { ReadTime } from './read-time.js';
+import { Pulse } from './read/pause-detector.js';
+import { ReadTime } from './read/read-budget.js';
 import { Replica } from './replica.js';
-import { RowCache } from './row-cache.js';
-import { decodeSnapshotFrame } from './snapshot-codec.js';
+import { LogReserve } from './snapshot/log-reserve.js';
+import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
 
 export interface ReplicaHostOptions {
   readonly clock: Clock;

@@ -23,25 +23,25 @@ import {
 } from '../core/index.js';
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
 import { Appends } from './appends.js';
-import { isRuntimeRow } from './applied-state.js';
-import { Applier } from './applier.js';
-import { asDamage, asError } from './damage.js';
+import { isRuntimeRow } from './apply/applied-state.js';
+import { Applier } from './apply/applier.js';
+import { type OpenState, stateOn } from './apply/open-state.js';
+import { asDamage, asError } from './corruption.js';
 import { EntryBlocks } from './entry-blocks.js';
 import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
-import { IncomingState } from './incoming-state.js';
-import { LeaderContact } from './leader-contact.js';
-import { Life } from './life.js';
-import { LogCompaction } from './log-compaction.js';
-import { type OpenState, stateOn } from './open-state.js';
 import { Peers } from './peers.js';
 import { PendingProposals, type ProposalWaiter } from './pending-proposals.js';
-import { PendingReads, type ReadWaiter } from './pending-reads.js';
 import { ProposalInbox } from './proposal-inbox.js';
+import { LeaderContact } from './read/leader-contact.js';
+import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
 import { ReadyLoop } from './ready-loop.js';
 import type { ReplicaContext } from './replica-context.js';
+import { Life } from './replica-lifecycle.js';
 import { resumedCore, resumedMeta } from './resume.js';
-import type { SnapshotFrame } from './snapshot-codec.js';
-import { SnapshotSenders } from './snapshot-senders.js';
+import { LogCompaction } from './snapshot/log-compaction.js';
+import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
+import { SnapshotSenders } from './snapshot/snapshot-senders.js';
+import { IncomingState } from './snapshot/staged-snapshot.js';
 
 /** Below the shortest election timeout: nobody else campaigns meanwhile. */
 const FIRST_CHOICE_TICKS = 8 * TICKS_PER_HEARTBEAT;
@@ -194,7 +194,7 @@ export class Replica {
   }
 
   /** Leader that has applied an entry of its own term, and so all that was committed before it: its state is up to date. */
-  get leads(): boolean {
+  get isReadyLeader(): boolean {
     return this.isLeader && this.#core.termAt(this.#core.appliedIndex) === this.#core.term;
   }
 
@@ -435,7 +435,7 @@ export class Replica {
     const known = this.#known;
     const sameOffice = known !== null && known.role === role && known.term === term && known.leader === leader;
     const committed = role === 'leader' && core.hasCommittedInTerm();
-    const leads = committed && this.leads;
+    const leads = committed && this.isReadyLeader;
     if (sameOffice && known.committed === committed && known.leads === leads) return;
     // A quorum has just elected it; its first tick may come after its first heartbeat.
     if (role === 'leader' && !sameOffice) this.#leaderContact.noteConfirmed();

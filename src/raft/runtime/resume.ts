@@ -4,8 +4,8 @@
  */
 import { index, RaftCore, type ReplicaId, term } from '../core/index.js';
 import type { RecoveredGroup, StateEngine } from '../ports.js';
-import { type AppliedMeta, AppliedState } from './applied-state.js';
-import { ReplicaDamaged } from './damage.js';
+import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
+import { ReplicaDamaged } from './corruption.js';
 import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
 
 /** Of which index the rows of `engine` are. Throws `ReplicaDamaged` where the log can't go on from there. */

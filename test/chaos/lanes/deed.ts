@@ -1,5 +1,5 @@
 /** What all that the lane of members does has in common: somebody is asked, and answers that cannot be are findings. */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { ClusterWatch } from '../watch/cluster-watch.js';
 import { type AdminCall, ask, type Outcome } from './admin-call.js';

@@ -2,7 +2,7 @@
  * One fault after the other: a nemesis drawn from the seed strikes, holds, heals; then every shard must be served within
  * the limit, and after a little calm the next one comes.
  */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { Nemesis } from '../nemeses/nemesis.js';
 import { pause } from '../pause.js';

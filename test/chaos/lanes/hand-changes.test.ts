@@ -1,6 +1,6 @@
 /** Changes by hand: never below what every shard should have, never to nobody; and how their end is told. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { type ChangeBounds, drawChange, endOf } from './hand-changes.js';
 
 const bounds = (able: string, first: string | null = null): ChangeBounds => ({

@@ -4,7 +4,7 @@
  * shard.
  */
 import type { MembersView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan } from '../journal.js';
 import { askAnyone, type DeedPorts } from './deed.js';
 

@@ -1,6 +1,6 @@
 /** The leadership of a shard goes to another of its members, by hand. The API knows none of the controller's. */
 import type { ClusterView, LeaderView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { askAnyone, type DeedPorts, endingOf } from './deed.js';
 import { votersOf } from './roster.js';
 

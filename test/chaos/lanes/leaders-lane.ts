@@ -1,5 +1,5 @@
 /** What remains of the lane of members where the cluster is not ours: leaders change, nodes and members stay as they are. */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import type { Finding } from '../workloads/workload.js';
 import type { DeedPorts } from './deed.js';

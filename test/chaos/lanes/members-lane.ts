@@ -7,7 +7,7 @@
  * the members that they should have.
  */
 import type { ClusterView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan, Journal } from '../journal.js';
 import { pause } from '../pause.js';
 import type { LocalSite } from '../site/local-site.js';

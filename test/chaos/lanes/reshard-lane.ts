@@ -3,7 +3,7 @@
  * is waited for in the calm at the end, since under faults it may rightly take as long as they last.
  */
 import { OutcomeUnknown, type PlanView, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan, Journal } from '../journal.js';
 import { pause } from '../pause.js';
 import type { ClusterWatch } from '../watch/cluster-watch.js';

@@ -1,6 +1,6 @@
 /** Nodes come and go in the one order in which there are never too few, whatever is known at the moment. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { drawTransfer } from './leader-transfer.js';
 import { hasSettled, type Known, nextStep } from './roster.js';
 import { viewOf } from './views.js';

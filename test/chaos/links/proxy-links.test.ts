@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { encodeHello } from '../../../src/raft/transport/handshake.js';
 import { freePorts } from '../../e2e/ports.js';
 import { until } from '../../e2e/until.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import { bothWays } from './links.js';
 import { ProxyLinks } from './proxy-links.js';

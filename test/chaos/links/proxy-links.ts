@@ -3,7 +3,7 @@
  * advertises as its own. At a place where nobody is, nobody is reached.
  */
 import { createServer, type Server } from 'node:net';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { type Direction, directionName, directionOf, FAIR, type Links, touches, type Weather } from './links.js';
 import { ProxiedConnection } from './proxied-connection.js';
 

@@ -1,5 +1,5 @@
 /** kill -9 of one node, of several (a majority of the cluster: nothing can be served), of all at once; then they start again. */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { drawVictims, type Site } from '../site/site.js';
 import { type Fault, type Nemesis, names } from './nemesis.js';
 

@@ -2,7 +2,7 @@
  * A nemesis does one kind of harm to a running cluster, to victims drawn from the seed, and undoes it again. Each stands in
  * a small file of its own; `catalogue.ts` knows all.
  */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { Site } from '../site/site.js';
 
 /** What a nemesis needs of the place where it works, beyond processes and links. */

@@ -1,6 +1,6 @@
 /** The shapes of partitions are what their names say. */
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { type Direction, directionName } from '../links/links.js';
 import { SHAPES } from './partition.js';
 

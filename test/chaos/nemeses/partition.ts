@@ -1,5 +1,5 @@
 /** Links that are cut, silently: packets go out and nobody gets them, in one direction or in both. */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { bothWays, type Direction, directionName } from '../links/links.js';
 import { drawVictims } from '../site/site.js';
 import { type Nemesis, names } from './nemesis.js';

@@ -1,5 +1,5 @@
 /** Links that are slow (delay and jitter) or lossy (pieces come late, connections break). */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { bothWays, type Weather } from '../links/links.js';
 import type { Nemesis } from './nemesis.js';
 

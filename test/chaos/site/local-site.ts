@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Ended, LocalCluster, type LocalNode, type NodeLaunch, type NodePlace } from '../../e2e/local-cluster.js';
 import { freePorts } from '../../e2e/ports.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { Links } from '../links/links.js';
 import { NamespaceLinks } from '../links/namespace-links.js';

@@ -1,5 +1,5 @@
 /** What nemeses may do to a cluster, and what they must know of it. */
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import type { Links } from '../links/links.js';
 import type { FakeClocks } from './fake-clocks.js';
 import type { SmallDisks } from './small-disks.js';

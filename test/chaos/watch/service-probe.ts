@@ -4,7 +4,7 @@
  */
 import { parseSlots } from '../../../src/shardctrl/index.js';
 import { codeOf, keyPath, plain } from '../../e2e/plain-http.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import type { ClusterWatch, WatchedShard } from './cluster-watch.js';
 import { keysOfSlots } from './slot-keys.js';

@@ -4,7 +4,7 @@
  */
 import { appendModel, elementsIn } from '../../checker/append-model.js';
 import { checkLinearizable } from '../../checker/wgl.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { Clients } from './clients.js';
 import type { Attempt, RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';

@@ -4,7 +4,7 @@
  * same of the store within one slot, but only of a single key.
  */
 import { judgeHistory } from '../../checker/judge-history.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { ACCOUNTS, balancesIn, judgeBank, OPENING_BALANCE } from '../oracles/bank-oracle.js';
 import { Clients } from './clients.js';
 import type { RecordingClient } from './recording-client.js';

@@ -1,6 +1,6 @@
 /** What the clients of all workloads have in common: how many, how busy, how they end. */
 import { HistoryRecorder } from '../../checker/history.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import { RecordingClient } from './recording-client.js';
 import type { Finding, WorkloadContext } from './workload.js';

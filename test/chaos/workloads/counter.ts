@@ -6,7 +6,7 @@
  */
 import { counterModel, numberIn } from '../../checker/append-model.js';
 import { checkLinearizable } from '../../checker/wgl.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { judgeCounter, type RepeatedWrite } from '../oracles/counter-oracle.js';
 import { pause } from '../pause.js';
 import { Clients } from './clients.js';

@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../../src/kv/client/index.js';
 import { judgeHistory } from '../../checker/judge-history.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { judgeScans, type Scan } from '../oracles/list-oracle.js';
 import { judgePassing } from '../oracles/passing-oracle.js';
 import { Clients } from './clients.js';

@@ -1,6 +1,6 @@
 /** Registers: puts, gets and deletes, with and without conditions, some of them without an idempotency key. */
 import { judgeHistory } from '../../checker/judge-history.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 import { Clients } from './clients.js';
 import type { Guard, RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';

@@ -3,7 +3,7 @@
  * what in it cannot be. The cluster is never asked to judge itself.
  */
 import type { HistoryRecorder } from '../../checker/history.js';
-import type { SimRandom } from '../../sim/fakes/random.js';
+import type { SimRandom } from '../../support/random.js';
 
 export interface WorkloadContext {
   readonly endpoints: readonly string[];

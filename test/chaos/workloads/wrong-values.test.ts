@@ -2,7 +2,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { WORKLOADS } from './catalogue.js';
 
 let writes = 0;

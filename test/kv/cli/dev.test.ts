@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { loadNodeConfig } from '../../../src/kv/server/config.js';
+import { loadNodeConfig } from '../../../src/kv/config/config.js';
 import { cleanEnvironment } from './run-cli.js';
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));

@@ -5,7 +5,6 @@
 import type {
   AddNodeRequest,
   AdminService,
-  Answer,
   BalanceSettingsRequest,
   BalanceView,
   HotReport,
@@ -28,10 +27,11 @@ import type {
   ReceiptsView,
   RequestContext,
   ReshardRequest,
+  Result,
   SettingsRequest,
   VerifyRequest,
   VerifyView,
-} from '../../../src/kv/server/api.js';
+} from '../../../src/kv/api/index.js';
 import type { Condition } from '../../../src/kv/store/index.js';
 
 interface Stored {
@@ -225,14 +225,14 @@ export const VERIFICATION: VerifyView = {
 
 export class FakeAdmin implements AdminService {
   readonly calls: unknown[][] = [];
-  failure: Answer<never> | null = null;
+  failure: Result<never> | null = null;
   shownPlan: PlanView = PLAN;
   throws: Error | null = null;
   /** What a balance that is asked for comes to. */
   balanced: PlanView['state'] = 'running';
   view: ReadinessView = { ready: true, checks: [{ name: 'map', ok: true, detail: 'epoch 7' }] };
 
-  #answer<T>(call: unknown[], value: T): Answer<T> {
+  #answer<T>(call: unknown[], value: T): Result<T> {
     this.calls.push(call);
     if (this.throws !== null) throw this.throws;
     return this.failure ?? { ok: true, value };
@@ -256,7 +256,7 @@ export class FakeAdmin implements AdminService {
     return this.#answer(['map', epoch, waitEpoch, timeoutMs], MAP);
   }
 
-  locate(key: Buffer): Answer<LocateView> {
+  locate(key: Buffer): Result<LocateView> {
     const value = { slot: 12_182, shard: 's1', leader: 'n1', members: ['n1'], epoch: 7 };
     return this.#answer(['locate', key.toString('hex')], value);
   }

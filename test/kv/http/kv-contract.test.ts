@@ -1,7 +1,7 @@
 /** `/v1/kv/{key}` over a real server: the rows of http-api.md's table, conditions, errors. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { ApiError, ErrorCode, KvRequest } from '../../../src/kv/api/index.js';
 import { ERROR_MEANINGS } from '../../../src/kv/http/index.js';
-import type { ApiError, ErrorCode, KvRequest } from '../../../src/kv/server/api.js';
 import { ApiFixture } from './api-fixture.js';
 
 let api: ApiFixture;

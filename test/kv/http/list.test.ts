@@ -1,8 +1,8 @@
 /** `GET /v1/kv`: bounds in bytes, cursors that belong to their bounds, the shape of items. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { ListedItem } from '../../../src/kv/api/index.js';
 import { encodePercent, handleApi } from '../../../src/kv/http/index.js';
-import type { ListedItem } from '../../../src/kv/server/api.js';
 import { FakeKv } from './fake-services.js';
 
 interface Page {

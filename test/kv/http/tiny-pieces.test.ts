@@ -1,8 +1,8 @@
 /** What bodies take is counted by their bytes (F42); how they are cut into pieces is up to the client. */
 
 import { afterEach, expect, it } from 'vitest';
-import { collectGarbage } from '../../collect-garbage.js';
 import { until } from '../../e2e/until.js';
+import { collectGarbage } from '../../support/collect-garbage.js';
 import { ApiFixture } from './api-fixture.js';
 
 const BURST = 16_384;

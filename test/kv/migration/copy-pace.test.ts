@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { CopyPace } from '../../../src/kv/migration/index.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 
 interface Course {
   readonly maxRate?: number;

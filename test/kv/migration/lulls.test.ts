@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { CopyPace, Lulls } from '../../../src/kv/migration/index.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 
 /** A node that is at work for so much of its time as `utilization` says, and has so many requests in a tenth of a second. */
 class Node {

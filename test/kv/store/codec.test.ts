@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
 import {
   decodeCommand,
   decodeLookup,
@@ -12,7 +13,6 @@ import {
   type LookupResult,
   stampCommand,
 } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
 import { normalizeSlots, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from './support/commands.js';
 import { Machine } from './support/machine.js';

@@ -1,5 +1,6 @@
 /** What the node tells from the bytes of a command before it proposes it, and purges and notes that no replica may apply. */
 import { expect, it } from 'vitest';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
 import {
   addsData,
   decodeCommand,
@@ -9,7 +10,6 @@ import {
   needsTime,
   type SlotPurge,
 } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
 import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 

@@ -2,13 +2,13 @@
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { crc32cOf } from '../../../src/kv/store/checksum.js';
-import { DueHint } from '../../../src/kv/store/due-hint.js';
-import { receiptKey } from '../../../src/kv/store/key-layout.js';
-import { decodeReceipt, Receipts } from '../../../src/kv/store/receipts.js';
-import { BLOCK_SLOTS, SlotControl, servedInBlock } from '../../../src/kv/store/slot-control.js';
-import { slotsWhere } from '../../../src/kv/store/slot-sets.js';
-import { decodeMeta } from '../../../src/kv/store/store-state.js';
+import { crc32cOf } from '../../../src/kv/store/format/checksum.js';
+import { receiptKey } from '../../../src/kv/store/format/key-layout.js';
+import { DueHint } from '../../../src/kv/store/state/due-hint.js';
+import { decodeReceipt, Receipts } from '../../../src/kv/store/state/receipts.js';
+import { BLOCK_SLOTS, SlotControl, servedInBlock } from '../../../src/kv/store/state/slot-control.js';
+import { slotsWhere } from '../../../src/kv/store/state/slot-sets.js';
+import { decodeMeta } from '../../../src/kv/store/state/store-state.js';
 import type { StateRows } from '../../../src/raft/index.js';
 import { MoveOutcome, SLOT_COUNT, SlotState, slotsOf } from '../../../src/shardctrl/index.js';
 

@@ -1,6 +1,6 @@
 import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it } from 'vitest';
-import { DamagedState, KvStateMachine } from '../../../src/kv/store/index.js';
+import { CorruptStateError, KvStateMachine } from '../../../src/kv/store/index.js';
 import type { ViewableRows } from '../../../src/raft/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 import { Machine } from './support/machine.js';
@@ -44,7 +44,8 @@ describe('F38: a bit flips in a row at rest', () => {
   it('of a record: a read finds damage, never a wrong value', async () => {
     const shard = await filled();
     const key = Buffer.from('a');
-    for await (const flip of flips(shard, 0x10)) expect(() => shard.machine.lookup(key), flip).toThrow(DamagedState);
+    for await (const flip of flips(shard, 0x10))
+      expect(() => shard.machine.lookup(key), flip).toThrow(CorruptStateError);
     expect(shard.machine.lookup(key)).toMatchObject({ kind: 'found', record: { contentType: 'x/y', revision: 2 } });
   });
 
@@ -52,11 +53,11 @@ describe('F38: a bit flips in a row at rest', () => {
     const shard = await filled();
     const request = { start: Buffer.alloc(0), end: null, limit: 9, maxBytes: 999, keysOnly: false };
     for await (const flip of flips(shard, 0x10)) {
-      await expect(shard.machine.listPage(request), flip).rejects.toThrow(DamagedState);
-      await expect(shard.machine.exportRecords(EVERYTHING, null, null, 999), flip).rejects.toThrow(DamagedState);
+      await expect(shard.machine.listPage(request), flip).rejects.toThrow(CorruptStateError);
+      await expect(shard.machine.exportRecords(EVERYTHING, null, null, 999), flip).rejects.toThrow(CorruptStateError);
       const bit = Number(/\d+/.exec(flip)![0]);
       // Replacing a record needs its head only; damage in the old value goes with the old value.
-      if (bit < 45 * 8) expect(() => shard.apply(put('a', 'x')), flip).toThrow(DamagedState);
+      if (bit < 45 * 8) expect(() => shard.apply(put('a', 'x')), flip).toThrow(CorruptStateError);
     }
   });
 
@@ -65,14 +66,14 @@ describe('F38: a bit flips in a row at rest', () => {
     await shard.run(put('b', 'the value of b'));
     const rows = await shard.engine.range({ gte: Buffer.from([0x10]), lt: Buffer.from([0x11]) });
     await shard.engine.write([{ key: rows[0]!.key, value: rows[1]!.value }]);
-    expect(() => shard.machine.lookup(Buffer.from('a'))).toThrow(DamagedState);
-    expect(() => shard.apply(del('a'))).toThrow(DamagedState);
+    expect(() => shard.machine.lookup(Buffer.from('a'))).toThrow(CorruptStateError);
+    expect(() => shard.apply(del('a'))).toThrow(CorruptStateError);
   });
 
   it('of an idempotency record: the retry is not answered at all', async () => {
     const shard = await filled();
     for await (const flip of flips(shard, 0x12)) {
-      expect(() => shard.apply(put('a', 'the value', { idempotency: token('t', 1) })), flip).toThrow(DamagedState);
+      expect(() => shard.apply(put('a', 'the value', { idempotency: token('t', 1) })), flip).toThrow(CorruptStateError);
     }
   });
 

@@ -10,10 +10,10 @@ import {
   hashWords,
   subtractHash,
   subtractSum,
-} from '../../../src/kv/store/digest.js';
-import { encodeIdempotency, hashIdempotency } from '../../../src/kv/store/idempotency-codec.js';
-import { placeOf } from '../../../src/kv/store/key-layout.js';
-import { encodeRecord, hashRecord } from '../../../src/kv/store/record-codec.js';
+} from '../../../src/kv/store/format/digest.js';
+import { encodeIdempotency, hashIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
+import { placeOf } from '../../../src/kv/store/format/key-layout.js';
+import { encodeRecord, hashRecord } from '../../../src/kv/store/format/record-codec.js';
 
 const bytes = (length: number): Buffer => Buffer.from(Array.from({ length }, (_, i) => (i * 37 + 11) & 0xff));
 const ofPair = (seed: number, a: Uint8Array, b: Uint8Array, from?: number, to?: number): string => {

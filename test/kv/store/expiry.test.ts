@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { type Condition, DamagedState, IDEMPOTENCY_LIFE_MS, type KvResult } from '../../../src/kv/store/index.js';
-import { keyExpiryKey, Table, timeOfExpiry } from '../../../src/kv/store/key-layout.js';
+import { keyExpiryKey, Table, timeOfExpiry } from '../../../src/kv/store/format/key-layout.js';
+import { type Condition, CorruptStateError, IDEMPOTENCY_LIFE_MS, type KvResult } from '../../../src/kv/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 import { A } from './support/few-slots.js';
@@ -268,6 +268,6 @@ describe('what is due', () => {
 
   it('F38: is damage where its row cannot be read', async () => {
     await shard.engine.write([{ key: keyExpiryKey(1, Buffer.from('a')), value: Buffer.alloc(1) }]);
-    await expect(due()).rejects.toThrow(DamagedState);
+    await expect(due()).rejects.toThrow(CorruptStateError);
   });
 });

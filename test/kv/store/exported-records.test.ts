@@ -1,10 +1,10 @@
 /** A purge goes by what the copy has read, where that is what the slot holds; and comes to the same rows either way. */
 import { describe, expect, it, vi } from 'vitest';
-import { ExportedRecords } from '../../../src/kv/store/exported-records.js';
-import { addKey, noRecords } from '../../../src/kv/store/found-records.js';
+import { slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
+import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import { type KvCommand, PURGE_RECORDS } from '../../../src/kv/store/index.js';
-import { slotIndexKey } from '../../../src/kv/store/key-layout.js';
-import { encodeRecord } from '../../../src/kv/store/record-codec.js';
+import { ExportedRecords } from '../../../src/kv/store/state/exported-records.js';
+import { addKey, noRecords } from '../../../src/kv/store/state/found-records.js';
 import { del, put, token } from './support/commands.js';
 import { A, BOTH, shardAfter, times } from './support/few-slots.js';
 import type { Machine } from './support/machine.js';

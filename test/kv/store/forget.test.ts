@@ -1,8 +1,8 @@
 /** Which notes of moves go, and which stay. How very many of them go: notes.test.ts. */
 import { describe, expect, it } from 'vitest';
-import { DamagedState, type KvCommand } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
-import { tableRows } from '../../../src/kv/store/slot-table.js';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
+import { CorruptStateError, type KvCommand } from '../../../src/kv/store/index.js';
+import { tableRows } from '../../../src/kv/store/state/slot-table.js';
 import { del, put, token } from './support/commands.js';
 import { A, B, BOTH, rot, shardAfter, times } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
@@ -80,7 +80,7 @@ describe('a source that restarts', () => {
   it('F38: does not open with a note that has rotted or is cut short', async () => {
     const shard = await exporting();
     await rot(shard, Table.Noted);
-    await expect(shard.reopen()).rejects.toThrow(DamagedState);
+    await expect(shard.reopen()).rejects.toThrow(CorruptStateError);
     expect(shard.machine.rowFault((await notes(shard))[0]!, Buffer.alloc(3))).toContain('checksum');
   });
 });

@@ -10,7 +10,7 @@ import {
   isIdempotencyKey,
   recordedResult,
   sameFingerprint,
-} from '../../../src/kv/store/idempotency-codec.js';
+} from '../../../src/kv/store/format/idempotency-codec.js';
 import {
   after,
   controlKey,
@@ -35,7 +35,7 @@ import {
   sumsKey,
   tableStart,
   timeOfExpiry,
-} from '../../../src/kv/store/key-layout.js';
+} from '../../../src/kv/store/format/key-layout.js';
 import {
   contentFault,
   decodeRecord,
@@ -46,7 +46,7 @@ import {
   revisionOf,
   slotOf,
   versionOf,
-} from '../../../src/kv/store/record-codec.js';
+} from '../../../src/kv/store/format/record-codec.js';
 
 /** One after the other, as they stand in a row. */
 const bytesOf = (...parts: readonly string[]): string => parts.join('');

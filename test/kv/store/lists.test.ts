@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { DamagedState, type ListPage, type ListRequest } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
+import { CorruptStateError, type ListPage, type ListRequest } from '../../../src/kv/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put } from './support/commands.js';
 import { rot } from './support/few-slots.js';
@@ -143,7 +143,7 @@ describe('a page of a list', () => {
     await shard.run(put('a', 'value'));
     await ask();
     await rot(shard, table, at);
-    await expect(ask({ keysOnly })).rejects.toThrow(DamagedState);
+    await expect(ask({ keysOnly })).rejects.toThrow(CorruptStateError);
     expect(shard.engines.openSnapshots('shard')).toBe(0);
   });
 });

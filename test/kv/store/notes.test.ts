@@ -1,8 +1,8 @@
 /** What moves have noted of busy slots: hundreds of thousands of rows, which no replica may remove in one go, nor read for each page again. */
 import { describe, expect, it } from 'vitest';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
 import type { KvCommand } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
-import { SideTable } from '../../../src/kv/store/side-table.js';
+import { SideTable } from '../../../src/kv/store/state/side-table.js';
 import type { StateEngine } from '../../../src/raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';

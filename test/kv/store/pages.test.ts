@@ -1,7 +1,7 @@
 /** Pages of a copy, record by record: what the source puts into them, and which one wins at the destination. */
 import { describe, expect, it, vi } from 'vitest';
-import { DamagedState, IDEMPOTENCY_LIFE_MS, type KvCommand } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
+import { CorruptStateError, IDEMPOTENCY_LIFE_MS, type KvCommand } from '../../../src/kv/store/index.js';
 import { del, put, token } from './support/commands.js';
 import { A, B, BOTH, rot, shardAfter, times } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
@@ -35,7 +35,7 @@ describe.each([
   it.each([Table.Record, Table.Idempotency])('F38: sends no row of table %i that has rotted', async (table) => {
     const from = await shardAfter(BEGIN, remembered('{a}'));
     await rot(from, table);
-    await expect(exportSince(from, BOTH, since)).rejects.toThrow(DamagedState);
+    await expect(exportSince(from, BOTH, since)).rejects.toThrow(CorruptStateError);
   });
 });
 

@@ -1,8 +1,8 @@
 /** The commands of a purge: how large they are, and what becomes of them when another leader has been at the same slots. */
 import { describe, expect, it, vi } from 'vitest';
-import { DamagedState, type KvCommand } from '../../../src/kv/store/index.js';
-import { Table } from '../../../src/kv/store/key-layout.js';
-import { tableRows } from '../../../src/kv/store/slot-table.js';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
+import { CorruptStateError, type KvCommand } from '../../../src/kv/store/index.js';
+import { tableRows } from '../../../src/kv/store/state/slot-table.js';
 import { put, token } from './support/commands.js';
 import { A, BOTH, rot, shardAfter, times } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
@@ -105,7 +105,7 @@ describe('a pass', () => {
   it('F38: finds damage in a sound record that is not the one that was counted', async () => {
     const [shard, other] = [await given(put('{a}', 'new')), await given(put('{a}', 'old'))];
     await shard.engine.write(await tableRows(other.engine, Table.Record));
-    await expect(purge(shard, 7, A)).rejects.toThrow(DamagedState);
+    await expect(purge(shard, 7, A)).rejects.toThrow(CorruptStateError);
   });
 
   it.each([Table.Record, Table.Idempotency])('F38: says that a row of table %i has rotted', async (table) => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { DamagedState } from '../../../src/kv/store/index.js';
-import { recordKey, slotIndexKey } from '../../../src/kv/store/key-layout.js';
+import { recordKey, slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
+import { CorruptStateError } from '../../../src/kv/store/index.js';
 import type { SlotRanges } from '../../../src/shardctrl/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put, token } from './support/commands.js';
@@ -95,7 +95,7 @@ describe('a purge', () => {
       const { from } = await given();
       const row = (await from.engine.getMany([recordKey(key)]))[0]!;
       await from.engine.write([harm(row)]);
-      await expect(purge(from, MOVE, SLOTS), what).rejects.toThrow(DamagedState);
+      await expect(purge(from, MOVE, SLOTS), what).rejects.toThrow(CorruptStateError);
     }
     const { from } = await given();
     const stray = keysIn([[9_000, 9_000]], 4, 'one-').at(-1)!;

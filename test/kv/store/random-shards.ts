@@ -5,7 +5,7 @@
 import { expect } from 'vitest';
 import type { Condition, WriteCommand } from '../../../src/kv/store/index.js';
 import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../src/shardctrl/index.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimRandom } from '../../support/random.js';
 import { ClientModel } from './support/client-model.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 import { RandomMove } from './support/random-move.js';

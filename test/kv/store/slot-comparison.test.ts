@@ -1,7 +1,7 @@
 /** F30: whatever differs in a slot shows where replicas are compared with each other, and a view with what was kept at its mark. */
 import { expect, it } from 'vitest';
-import { SlotControl } from '../../../src/kv/store/slot-control.js';
-import { SlotTable } from '../../../src/kv/store/slot-table.js';
+import { SlotControl } from '../../../src/kv/store/state/slot-control.js';
+import { SlotTable } from '../../../src/kv/store/state/slot-table.js';
 import { SLOT_COUNT, SlotState } from '../../../src/shardctrl/index.js';
 
 it.each(['state', 'outcome', 'move', 'floor', 'freezeRound', 'barredRound'] as const)(

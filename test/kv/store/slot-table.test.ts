@@ -1,7 +1,7 @@
 /** What a shard knows of its slots: leftovers, floors that receipts hang on, and a hash that replicas are compared by. */
 import { describe, expect, it } from 'vitest';
-import { hashPair } from '../../../src/kv/store/digest.js';
-import { type SlotStep, SlotTable } from '../../../src/kv/store/slot-table.js';
+import { hashPair } from '../../../src/kv/store/format/digest.js';
+import { type SlotStep, SlotTable } from '../../../src/kv/store/state/slot-table.js';
 import type { StateEngine } from '../../../src/raft/index.js';
 import { MoveOutcome, SlotState, slotsOf } from '../../../src/shardctrl/index.js';
 import { MemoryRows } from './memory-rows.js';

@@ -1,8 +1,8 @@
 /** Sums of slots as rows: whatever comes in whatever rounds, what is read at open is what was in memory. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Table } from '../../../src/kv/store/key-layout.js';
-import { SumsTable, sumsFault } from '../../../src/kv/store/sums-table.js';
+import { Table } from '../../../src/kv/store/format/key-layout.js';
+import { SumsTable, sumsFault } from '../../../src/kv/store/state/totals-table.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { MemoryRows } from './memory-rows.js';

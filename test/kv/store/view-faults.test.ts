@@ -1,9 +1,9 @@
 /** Views of a small shard: the rarer kinds of damage, and readings that are broken off. */
 import { describe, expect, it, vi } from 'vitest';
+import { recordKey, slotIndexKey, Table } from '../../../src/kv/store/format/key-layout.js';
+import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import type { MarkedView, Pace, ViewRequest } from '../../../src/kv/store/index.js';
-import { recordKey, slotIndexKey, Table } from '../../../src/kv/store/key-layout.js';
-import { encodeRecord } from '../../../src/kv/store/record-codec.js';
-import { tableRows } from '../../../src/kv/store/slot-table.js';
+import { tableRows } from '../../../src/kv/store/state/slot-table.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, token } from './support/commands.js';
 import { A, BOTH, rot, shardAfter, times } from './support/few-slots.js';

@@ -1,12 +1,12 @@
 /** Marks, and the views of a replica's rows that they fix: what is on disk is held to what the state keeps, and told by name. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { idempotencyKey, placeOf, recordKey, slotIndexKey, Table } from '../../../src/kv/store/format/key-layout.js';
+import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import type { Finding, RecordListing } from '../../../src/kv/store/index.js';
-import { idempotencyKey, placeOf, recordKey, slotIndexKey, Table } from '../../../src/kv/store/key-layout.js';
-import { encodeRecord } from '../../../src/kv/store/record-codec.js';
-import { SlotControl } from '../../../src/kv/store/slot-control.js';
-import { SumsTable } from '../../../src/kv/store/sums-table.js';
-import { MarkedView as View } from '../../../src/kv/store/view/marked-view.js';
+import { SlotControl } from '../../../src/kv/store/state/slot-control.js';
+import { SumsTable } from '../../../src/kv/store/state/totals-table.js';
+import { MarkedView as View } from '../../../src/kv/store/verify/marked-view.js';
 import type { EngineOp, EngineSnapshot } from '../../../src/raft/index.js';
 import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { MemoryRows } from './memory-rows.js';

@@ -3,9 +3,17 @@
  * next one, the same on every replica; whatever does not stand in the grammar is refused by what is wrong with it.
  */
 import { describe, expect, it } from 'vitest';
-import { needsTime, writeTarget } from '../../../src/kv/store/command-codec.js';
-import { contentTypeCode, contentTypeOfCode } from '../../../src/kv/store/content-type.js';
-import { encodeIdempotency } from '../../../src/kv/store/idempotency-codec.js';
+import { needsTime, writeTarget } from '../../../src/kv/store/format/command-codec.js';
+import { contentTypeCode, contentTypeOfCode } from '../../../src/kv/store/format/content-type.js';
+import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
+import { placeOf } from '../../../src/kv/store/format/key-layout.js';
+import {
+  decodePageRecord,
+  encodePageRecord,
+  encodeRemoval,
+  PageKind,
+} from '../../../src/kv/store/format/page-codec.js';
+import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import {
   decodeCommand,
   decodeLookup,
@@ -15,9 +23,6 @@ import {
   encodeResult,
   type KvCommand,
 } from '../../../src/kv/store/index.js';
-import { placeOf } from '../../../src/kv/store/key-layout.js';
-import { decodePageRecord, encodePageRecord, encodeRemoval, PageKind } from '../../../src/kv/store/page-codec.js';
-import { encodeRecord } from '../../../src/kv/store/record-codec.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, put, token } from './support/commands.js';
 

@@ -13,8 +13,8 @@ import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { SEGMENT_HEADER_BYTES } from '../../../src/raft/log/record-codec.js';
 import { scanSegment } from '../../../src/raft/log/segment-scan.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimDisk } from '../../support/disk.js';
+import { SimRandom } from '../../support/random.js';
 import { DrivenLog, damagedOf, differences, groupText, type LogImage, type LogOp } from './log-model.js';
 
 const ONE_SEGMENT = { segmentBytes: 1024 * 1024, zeroAheadBytes: 256 };

@@ -9,10 +9,10 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
 import { openInProcessLog } from '../../../src/raft/log/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { ProcessGone } from '../../sim/fakes/process-gone.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimLog } from '../../sim/fakes/sim-log.js';
+import { SimDisk } from '../../support/disk.js';
+import { ProcessGone } from '../../support/process-gone.js';
+import { SimRandom } from '../../support/random.js';
+import { SimLog } from '../../support/sim-log.js';
 import { realTimeClock } from './real-time-clock.js';
 
 const workerUrl = new URL('./worker-from-source.mjs', import.meta.url);

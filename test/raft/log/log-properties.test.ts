@@ -7,9 +7,9 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { ProcessGone } from '../../sim/fakes/process-gone.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimDisk } from '../../support/disk.js';
+import { ProcessGone } from '../../support/process-gone.js';
+import { SimRandom } from '../../support/random.js';
 import { applyOp, DrivenLog, damagedOf, differences, groupText, type LogImage, type LogOp } from './log-model.js';
 
 const GROUPS = [0, 1, 2, 5];

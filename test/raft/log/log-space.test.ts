@@ -6,9 +6,9 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 import { SegmentedLog } from '../../../src/raft/log/segmented-log.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimLog } from '../../sim/fakes/sim-log.js';
+import { SimDisk } from '../../support/disk.js';
+import { SimRandom } from '../../support/random.js';
+import { SimLog } from '../../support/sim-log.js';
 import { DrivenLog, damagedOf, differences, type LogOp } from './log-model.js';
 import { realTimeClock } from './real-time-clock.js';
 

@@ -4,10 +4,10 @@ import { index, term } from '../../../src/raft/index.js';
 import { GroupTable } from '../../../src/raft/log/group-table.js';
 import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/record-codec.js';
 import { encodeOpening } from '../../../src/raft/log/segment-opening.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimLog } from '../../sim/fakes/sim-log.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimDisk } from '../../support/disk.js';
+import { SimRandom } from '../../support/random.js';
+import { SimLog } from '../../support/sim-log.js';
 
 const CONF = { voters: [{ id: 1, node: 'n1' }], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 const ENTRIES = 300;

@@ -2,11 +2,11 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../src/raft/index.js';
-import { type AppliedMeta, AppliedState } from '../../../src/raft/runtime/applied-state.js';
-import { RowCache } from '../../../src/raft/runtime/row-cache.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimEngines } from '../../sim/fakes/sim-engine.js';
+import { type AppliedMeta, AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
+import { RowCache } from '../../../src/raft/runtime/apply/row-cache.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimRandom } from '../../support/random.js';
+import { SimEngines } from '../../support/sim-engine.js';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],

@@ -1,7 +1,7 @@
 /** What is kept of a log for followers that are sent a snapshot. */
 import { describe, expect, it } from 'vitest';
 import { index, type Progress } from '../../../src/raft/core/index.js';
-import { CatchUps } from '../../../src/raft/runtime/catch-ups.js';
+import { CatchUps } from '../../../src/raft/runtime/snapshot/catch-up-tracker.js';
 
 const follower = (id: number, match: number): Progress => ({
   id,

@@ -8,9 +8,9 @@ import {
   type Transport,
   term,
 } from '../../../src/raft/index.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimEngines } from '../../sim/fakes/sim-engine.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimRandom } from '../../support/random.js';
+import { SimEngines } from '../../support/sim-engine.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 
@@ -68,7 +68,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     };
     await world.run(n1.start());
     (await world.elected()).replica.transferLeader('n1');
-    await world.until(() => n1.replica.leads);
+    await world.until(() => n1.replica.isReadyLeader);
     const waiting = [n1.propose('a=1'), n1.propose('boom=1'), n1.propose('b=1')];
     const read = n1.read(() => 0);
     await world.until(() => n1.replica.damage !== null);
@@ -298,7 +298,7 @@ describe('one replica`s failing', () => {
     const made = world.nodes.map((node, i) => node.host.create(other, i + 1, members, i === 0));
     await world.run(Promise.all(made));
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];
-    await world.until(() => n1.replica.leads && n1.host.get(other)!.leads);
+    await world.until(() => n1.replica.isReadyLeader && n1.host.get(other)!.isReadyLeader);
     // A commit index beyond all that was ever acknowledged: what a log says that has lost entries.
     const { id, term: now } = n1.replica;
     n2.replica.step('n1', {

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { systemClock, systemRandom } from '../../../src/kv/server/system-ports.js';
+import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
 import {
   type GroupId,
   index,
@@ -14,8 +14,8 @@ import {
   ReplicaHost,
 } from '../../../src/raft/index.js';
 import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
-import { collectGarbage } from '../../collect-garbage.js';
-import { SimEngines } from '../../sim/fakes/sim-engine.js';
+import { collectGarbage } from '../../support/collect-garbage.js';
+import { SimEngines } from '../../support/sim-engine.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';
 
@@ -67,7 +67,7 @@ const put = (replica: Replica, data: Buffer): Promise<void> =>
   });
 
 const leads = (host: ReplicaHost, group: GroupId): Promise<unknown> =>
-  vi.waitFor(() => expect(host.get(group)!.leads).toBe(true), BUSY);
+  vi.waitFor(() => expect(host.get(group)!.isReadyLeader).toBe(true), BUSY);
 
 it('entries of a quiet group keep little more than themselves, whatever came in with them', async () => {
   const [one, other] = [await open('a'), await open('b')];

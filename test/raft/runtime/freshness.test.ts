@@ -2,12 +2,12 @@
 import { describe, expect, it } from 'vitest';
 import { index, type Message, MessageType } from '../../../src/raft/core/index.js';
 import { Channel } from '../../../src/raft/index.js';
-import { Freshness } from '../../../src/raft/runtime/freshness.js';
-import { Pulse } from '../../../src/raft/runtime/pulse.js';
-import { Stamps } from '../../../src/raft/runtime/stamps.js';
+import { Freshness } from '../../../src/raft/runtime/read/freshness.js';
+import { Stamps } from '../../../src/raft/runtime/read/heartbeat-echoes.js';
+import { Pulse } from '../../../src/raft/runtime/read/pause-detector.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimRandom } from '../../support/random.js';
 import { SETTINGS, World, type WorldNode } from './world.js';
 
 const BIG = 'x'.repeat(10_000);
@@ -89,9 +89,9 @@ describe('F12 a process that was paused, or whose machine slept', () => {
     if (how === 'asleep') clock.suspend();
     else clock.pause();
     const others = world.nodes.filter((node) => node !== paused);
-    await world.until(() => others.some((node) => node.replica.leads));
+    await world.until(() => others.some((node) => node.replica.isReadyLeader));
     await world.scheduler.runFor(3_000);
-    const pending = others.find((node) => node.replica.leads)!.propose('k=new');
+    const pending = others.find((node) => node.replica.isReadyLeader)!.propose('k=new');
     await world.until(() => pending.outcome !== null);
     await world.scheduler.runFor(30_000);
     clock.resume();
@@ -109,8 +109,8 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
     world.network.split(['n1', 'n2'], ['n3', 'n4', 'n5']);
     n1.life!.clock.pause();
     const others = [n3, n4, n5];
-    await world.until(() => others.some((node) => node.replica.leads));
-    const pending = others.find((node) => node.replica.leads)!.propose('k=new');
+    await world.until(() => others.some((node) => node.replica.isReadyLeader));
+    const pending = others.find((node) => node.replica.isReadyLeader)!.propose('k=new');
     await world.until(() => pending.outcome !== null);
     await world.scheduler.runFor(30_000);
     expect(n2.replica.term).toBe(n1.replica.term);
@@ -143,8 +143,8 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
     }
     await world.until(() => answered.size === 2);
     n1.life!.clock.pause();
-    await world.until(() => n2.replica.leads || n3.replica.leads);
-    const successor = n2.replica.leads ? n2 : n3;
+    await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
+    const successor = n2.replica.isReadyLeader ? n2 : n3;
     const pending = successor.propose('k=new');
     await world.until(() => pending.outcome !== null);
     // Who is left tells of another term only where it is asked, and the line to it has to be made anew.
@@ -259,7 +259,7 @@ describe('where all is well', () => {
       await world.scheduler.runFor(7);
       expect(n2.replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
     }
-    expect(n1.replica.leads).toBe(true);
+    expect(n1.replica.isReadyLeader).toBe(true);
     await world.end();
   });
 
@@ -276,7 +276,7 @@ describe('where all is well', () => {
         });
       }
       n1.crash();
-      await world.until(() => n2.replica.leads || n3.replica.leads);
+      await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
       // A read asks at once for a quorum's answer, by heartbeats.
       const read = world.leader!.read((chain) => chain.register('k'));
       await world.until(() => read.value === '1');
@@ -311,9 +311,9 @@ describe('a replica that nobody asks how old it is', () => {
       }
     };
     await writeFor(1_100);
-    expect(n1.replica.leads).toBe(true);
+    expect(n1.replica.isReadyLeader).toBe(true);
     n1.replica.transferLeader('n2');
-    await world.until(() => n2.replica.leads);
+    await world.until(() => n2.replica.isReadyLeader);
     await writeFor(1_100);
     n2.crash();
     for (const { replica } of [n1, n3]) expect(replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);

@@ -9,7 +9,8 @@ describe('F36 F37 a leader whose disk is full', () => {
     const world = await World.ready('two groups, one full disk');
     const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
     await world.run(Promise.all(members.map(({ id }, i) => world.nodes[i]!.host.create(OTHER, id, members, id === 1))));
-    const ledOther = () => world.nodes.map(({ host }) => host.get(OTHER)).find((replica) => replica?.leads === true);
+    const ledOther = () =>
+      world.nodes.map(({ host }) => host.get(OTHER)).find((replica) => replica?.isReadyLeader === true);
     await world.until(() => ledOther() !== undefined);
     const n1 = world.nodes[0]!;
     expect([world.leader, ledOther()]).toEqual([n1, n1.host.get(OTHER)]);
@@ -37,7 +38,7 @@ async function besideABusyGroup(world: World): Promise<void> {
   const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
   await world.run(Promise.all(members.map(({ id }, i) => world.nodes[i]!.host.create(OTHER, id, members, id === 1))));
   const n1 = world.nodes[0]!;
-  await world.until(() => n1.host.get(OTHER)!.leads);
+  await world.until(() => n1.host.get(OTHER)!.isReadyLeader);
   const propose = (): void => {
     if (n1.life === null) return;
     const waiter = { applied: () => undefined, refused: () => undefined, unknown: () => undefined };

@@ -18,7 +18,7 @@ describe('a group that has grown from two to three', () => {
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     const members = [n1, n2].map((node, i) => ({ id: i + 1, node: node.id }));
     await world.run(Promise.all([n1, n2].map((node, i) => node.host.create(GROUP, i + 1, members, i === 0))));
-    await world.until(() => n1.replica.leads);
+    await world.until(() => n1.replica.isReadyLeader);
     await world.put(['a=1', 'b=2']);
     const change = (...steps: ConfChangeStep[]): void => {
       const { replica } = n1;

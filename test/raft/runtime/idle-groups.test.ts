@@ -29,7 +29,7 @@ async function idleWork(): Promise<IdleWork> {
     const create = world.nodes.map(({ host }, i) => host.create(group, i + 1, MEMBERS, group % 3 === i));
     await world.run(Promise.all(create));
   }
-  const led = (group: number): boolean => world.nodes.some(({ host }) => host.get(group)?.leads === true);
+  const led = (group: number): boolean => world.nodes.some(({ host }) => host.get(group)?.isReadyLeader === true);
   await world.until(() => GROUPS.every(led));
   await world.scheduler.runFor(2_000);
 

@@ -1,7 +1,7 @@
 /** Replicas that join a group that is at work: blank, as learners, filled by a snapshot. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
-import { slowLine } from '../../sim/fakes/slow-line.js';
+import { slowLine } from '../../support/slow-line.js';
 import { chainOf } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 
@@ -19,7 +19,7 @@ async function withFourth(
   await world.run(
     Promise.all(world.nodes.slice(0, 3).map((node, i) => node.host.create(GROUP, i + 1, members, i === 0))),
   );
-  await world.until(() => world.nodes[0]!.replica.leads);
+  await world.until(() => world.nodes[0]!.replica.isReadyLeader);
   await world.put(WRITES);
   const change = (...steps: ConfChangeStep[]): void => {
     const { replica } = world.nodes[0]!;
@@ -163,7 +163,7 @@ describe('a leader that is removed', () => {
     slowLine(n1.life!.transport, n1.life!.clock, MIB);
     n1.life!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
     const fromMs = world.scheduler.nowMs;
-    await world.until(() => n2.replica.leads);
+    await world.until(() => n2.replica.isReadyLeader);
     expect(world.scheduler.nowMs - fromMs).toBeLessThan(world.settings.electionTimeoutMs);
     await world.end();
   });

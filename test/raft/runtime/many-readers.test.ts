@@ -10,7 +10,7 @@ it('answers of large values leave time for heartbeats however many groups are re
   for (const [i, node] of world.nodes.entries()) {
     await world.run(Promise.all(groups.map((group) => node.host.create(group, i + 1, members, i === 0))));
   }
-  await world.until(() => groups.every((group) => host.get(group)!.leads));
+  await world.until(() => groups.every((group) => host.get(group)!.isReadyLeader));
 
   // A turn takes the time of the answers that it gives.
   const { clock } = life!;

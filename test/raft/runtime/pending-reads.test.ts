@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { index } from '../../../src/raft/core/index.js';
-import { PendingReads } from '../../../src/raft/runtime/pending-reads.js';
-import { ReadTime } from '../../../src/raft/runtime/read-time.js';
+import { PendingReads } from '../../../src/raft/runtime/read/pending-reads.js';
+import { ReadTime } from '../../../src/raft/runtime/read/read-budget.js';
 
 it('answers of large values leave time for heartbeats, and all come in their order (F44)', () => {
   const ANSWER_MS = 3;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ProposalInbox } from '../../../src/raft/runtime/proposal-inbox.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const WAITER = { applied: () => {}, refused: () => {}, unknown: () => {} };
 

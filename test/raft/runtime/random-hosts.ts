@@ -6,11 +6,11 @@
 import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.js';
 import { LogClosedError, LogFullError } from '../../../src/raft/log/index.js';
 import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
-import { DurableLog } from '../../sim/fakes/durable-log.js';
-import { ProcessGone } from '../../sim/fakes/process-gone.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import type { CrashKind } from '../../sim/fakes/sim-engine.js';
-import { foundAfterPowerCut } from '../../sim/fakes/sim-log.js';
+import { DurableLog } from '../../support/durable-log.js';
+import { ProcessGone } from '../../support/process-gone.js';
+import { SimRandom } from '../../support/random.js';
+import type { CrashKind } from '../../support/sim-engine.js';
+import { foundAfterPowerCut } from '../../support/sim-log.js';
 import { type Applied, ChainMachine } from './chain-machine.js';
 import { GroupBook } from './group-book.js';
 import { World, type WorldNode } from './world.js';
@@ -382,9 +382,9 @@ export class RandomHosts {
     if (change === null || book.retired) return;
     for (const { host } of this.world.running) {
       const replica = host.get(book.id);
-      if (replica?.leads !== true) continue;
+      if (replica?.isReadyLeader !== true) continue;
       const ready = (): void => {
-        if (book.change === change && replica.leads) this.#takeStep(book, replica);
+        if (book.change === change && replica.isReadyLeader) this.#takeStep(book, replica);
       };
       replica.read({ ready, refused: () => undefined });
     }
@@ -446,7 +446,7 @@ export class RandomHosts {
     const replicas = hosts.map(({ host }) => host.get(book.id));
     if (hosts.length !== book.hosting.length) return false;
     if (book.retired) return true;
-    const leader = replicas.find((replica) => replica?.leads === true);
+    const leader = replicas.find((replica) => replica?.isReadyLeader === true);
     if (leader === undefined || leader.conf.voters.length !== hosts.length) return false;
     if (!written.has(book)) {
       written.set(book, false);

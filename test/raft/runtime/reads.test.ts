@@ -72,8 +72,8 @@ describe('a read', () => {
     await world.put(['x=1']);
     world.network.split(['n1'], ['n2', 'n3']);
     const early = register(n1, 'x');
-    await world.until(() => n2.replica.leads || n3.replica.leads);
-    const leader = n2.replica.leads ? n2 : n3;
+    await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
+    const leader = n2.replica.isReadyLeader ? n2 : n3;
     const pending = leader.propose('x=2');
     await world.until(() => pending.outcome !== null);
     const late = register(n1, 'x');
@@ -97,8 +97,8 @@ describe('a read', () => {
       let left = step;
       await world.scheduler.runWhile(() => left-- > 0);
       n1.life!.clock.pause();
-      await world.until(() => n2.replica.leads || n3.replica.leads);
-      const pending = (n2.replica.leads ? n2 : n3).propose('x=2');
+      await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
+      const pending = (n2.replica.isReadyLeader ? n2 : n3).propose('x=2');
       await world.until(() => pending.outcome !== null);
       n1.life!.clock.resume();
       const after = register(n1, 'x');

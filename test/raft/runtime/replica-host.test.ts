@@ -55,7 +55,7 @@ describe('three replicas', () => {
       lost.push(n1!.propose(`lost=${i}`));
       await world.scheduler.runFor(5);
     }
-    await world.until(() => n2!.replica.leads || n3!.replica.leads);
+    await world.until(() => n2!.replica.isReadyLeader || n3!.replica.isReadyLeader);
     expect(lost.every(({ outcome }) => outcome === null)).toBe(true);
     world.network.heal();
     await world.agreed();
@@ -169,13 +169,13 @@ describe('a leader', () => {
       let last = old.replica.commit;
       await world.until(() => {
         for (const node of world.nodes) {
-          if (node.replica.leads && node.replica.applied < last)
+          if (node.replica.isReadyLeader && node.replica.applied < last)
             seen.push(`${node.id} at ${node.replica.applied} of ${last}`);
-          if (node.replica.leads && node.replica.termAt(node.replica.applied) !== node.replica.term)
+          if (node.replica.isReadyLeader && node.replica.termAt(node.replica.applied) !== node.replica.term)
             seen.push(`${node.id} leads early`);
         }
         last = old.replica.commit;
-        return next.replica.leads;
+        return next.replica.isReadyLeader;
       });
     }
     expect(seen).toEqual([]);
@@ -212,7 +212,7 @@ describe('F40 while frames pass in one direction only', () => {
     for (const [from, to] of blocked) world.network.partition(from, to, true);
     for (let minute = 0; minute < 4; minute++) {
       await world.scheduler.runFor(15_000);
-      const leading = world.nodes.filter((node) => node.replica.leads);
+      const leading = world.nodes.filter((node) => node.replica.isReadyLeader);
       expect(leading).toHaveLength(1);
       const pending = leading[0]!.propose(`m${minute}=1`);
       await world.until(() => pending.outcome !== null);

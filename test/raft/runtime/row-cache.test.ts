@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { RowCache } from '../../../src/raft/runtime/row-cache.js';
+import { RowCache } from '../../../src/raft/runtime/apply/row-cache.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
 

@@ -1,7 +1,7 @@
 /** One group has more to send than the line carries at once; the others keep their leader and their latency. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
-import { slowLine } from '../../sim/fakes/slow-line.js';
+import { slowLine } from '../../support/slow-line.js';
 import { World } from './world.js';
 
 const MIB = 1024 * 1024;
@@ -25,7 +25,7 @@ async function worldWith(seed: string, busy: number) {
     await world.run(Promise.all(made));
   }
   const leader = world.nodes[0]!;
-  await world.until(() => groups.every((group) => leader.host.get(group)!.leads));
+  await world.until(() => groups.every((group) => leader.host.get(group)!.isReadyLeader));
   return { world, leader, busy: groups.slice(1) };
 }
 

@@ -1,7 +1,7 @@
 /** Snapshots where a step takes longer than the sender's fixed patience: over a slow line, and onto a slow disk. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
-import { slowLine } from '../../sim/fakes/slow-line.js';
+import { slowLine } from '../../support/slow-line.js';
 import { World } from './world.js';
 
 const MIB = 1024 * 1024;

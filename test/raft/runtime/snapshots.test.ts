@@ -1,8 +1,8 @@
 /** Log compaction and the way back for replicas that have missed too much: state streams, and the switch to them. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type EngineRange, type RaftSettings } from '../../../src/raft/index.js';
-import { LogReserve } from '../../../src/raft/runtime/log-reserve.js';
-import type { SnapshotFrame } from '../../../src/raft/runtime/snapshot-codec.js';
+import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
+import type { SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { chainOf, registerKey } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 
@@ -208,7 +208,7 @@ describe('a replica that needs a snapshot', () => {
     const heir = world.nodes.find((node) => node !== sender && node !== n3)!;
     heard = false;
     expect(sender.replica.transferLeader(heir.id)).toMatchObject({ ok: true });
-    await world.until(() => n3.replica.term === heir.replica.term && heir.replica.leads);
+    await world.until(() => n3.replica.term === heir.replica.term && heir.replica.isReadyLeader);
     await world.scheduler.runFor(1_000);
     // Far sooner than it would be for silence.
     expect(n3.replica.snapshotIncoming).toBe(false);

@@ -12,14 +12,14 @@ import {
   type Replica,
   ReplicaHost,
 } from '../../../src/raft/index.js';
-import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot-codec.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimDisk } from '../../sim/fakes/disk.js';
-import { SimNetwork, type SimTransport } from '../../sim/fakes/network.js';
-import { SimRandom } from '../../sim/fakes/random.js';
-import { SimEngines } from '../../sim/fakes/sim-engine.js';
-import type { SimEngineOperation } from '../../sim/fakes/sim-engine-handle.js';
-import { SimLog, type SimLogOptions } from '../../sim/fakes/sim-log.js';
+import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimDisk } from '../../support/disk.js';
+import { SimNetwork, type SimTransport } from '../../support/network.js';
+import { SimRandom } from '../../support/random.js';
+import { SimEngines } from '../../support/sim-engine.js';
+import type { SimEngineOperation } from '../../support/sim-engine-handle.js';
+import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
 
 export const GROUP = 7;
@@ -224,7 +224,7 @@ export class World {
     const world = new World(seed, settings, size);
     for (const node of world.nodes) await world.run(node.start());
     await world.create(world.nodes);
-    await world.until(() => world.nodes[0]!.replica.leads);
+    await world.until(() => world.nodes[0]!.replica.isReadyLeader);
     return world;
   }
 
@@ -259,7 +259,7 @@ export class World {
   }
 
   get leader(): WorldNode | null {
-    return this.running.find((node) => node.host.get(GROUP)?.leads === true) ?? null;
+    return this.running.find((node) => node.host.get(GROUP)?.isReadyLeader === true) ?? null;
   }
 
   async elected(): Promise<WorldNode> {

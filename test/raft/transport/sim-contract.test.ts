@@ -1,8 +1,8 @@
 import type { Transport } from '../../../src/raft/index.js';
 import { type TransportIdentity, type TransportWorld, transportContract } from '../../contract/transport.contract.js';
-import { SimClock, SimScheduler } from '../../sim/fakes/clock.js';
-import { SimNetwork } from '../../sim/fakes/network.js';
-import { SimRandom } from '../../sim/fakes/random.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimNetwork } from '../../support/network.js';
+import { SimRandom } from '../../support/random.js';
 
 class SimWorld implements TransportWorld {
   readonly #scheduler = new SimScheduler();

@@ -1,9 +1,10 @@
 /** All invariants of one run, and what each is shown of the simulated world. A new one is entered here. */
+
+import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
+import { CALM, type SimNetwork } from '../../support/network.js';
+import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { ClusterView } from '../cluster-view.js';
-import { SIM_EPOCH_MS, type SimScheduler } from '../fakes/clock.js';
-import { CALM, type SimNetwork } from '../fakes/network.js';
-import type { SimEngine } from '../fakes/sim-engine-handle.js';
 import type { Fault } from '../faults.js';
 import { newestMap } from '../newest-map.js';
 import type { SimNode } from '../sim-node.js';

@@ -2,7 +2,7 @@
  * What somebody asks of the controller stands in its log at most once, and not at all where the answer was that it has certainly not been
  * carried out: asked for again after that it is done once. Listens to all who ask while a simulation runs.
  */
-import { ControllerCaller } from '../../../src/kv/server/controller-caller.js';
+import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
 import { type Entry, EntryKind } from '../../../src/raft/index.js';
 import {
   type ControllerCommand,
@@ -38,10 +38,10 @@ export class AskedOnce {
     const self = this;
     return withStandIns(run, [
       standIn(
-        ControllerCaller.prototype,
+        ControllerClient.prototype,
         'propose',
         (propose) =>
-          async function (this: ControllerCaller, command: ControllerCommand, timeoutMs) {
+          async function (this: ControllerClient, command: ControllerCommand, timeoutMs) {
             const what = textOf(encodeControllerCommand(command, 0));
             self.#count(what, 1);
             const answer = await propose.call(this, command, timeoutMs);

@@ -10,7 +10,7 @@ export class ChangesGoOn implements Invariant {
 
   check({ replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      if (!replica.leads || replica.applied < replica.lastIndex) continue;
+      if (!replica.isReadyLeader || replica.applied < replica.lastIndex) continue;
       const joint = replica.conf.outgoing.length > 0;
       // Whoever waits for an heir takes no further step: that is for the heir to do.
       if ((!joint && replica.confSettled) || replica.status().transferTo !== 0) continue;

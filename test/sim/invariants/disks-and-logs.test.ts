@@ -1,9 +1,9 @@
 /** Invariants about disks and what is kept on them: each must hear what is wrong. */
 import { describe, expect, it } from 'vitest';
-import { LogReserve } from '../../../src/raft/runtime/log-reserve.js';
-import { SimDisk } from '../fakes/disk.js';
-import { DurableLog } from '../fakes/durable-log.js';
-import { SimRandom } from '../fakes/random.js';
+import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
+import { SimDisk } from '../../support/disk.js';
+import { DurableLog } from '../../support/durable-log.js';
+import { SimRandom } from '../../support/random.js';
 import { strangeDisk } from './known-disks.js';
 import { ReserveIsUsed } from './reserve-is-used.js';
 import { powerCutFault } from './survives-power-cuts.js';

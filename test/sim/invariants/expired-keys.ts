@@ -1,9 +1,10 @@
 /** Keys whose time has come are not listed, and go from the disk (F64). By the rows themselves: what the product takes for due is what is judged. */
+
+import { keyExpiryKey, META_KEY, subjectOfExpiry, Table, tableStart } from '../../../src/kv/store/format/key-layout.js';
 import { KvStateMachine } from '../../../src/kv/store/index.js';
-import { keyExpiryKey, META_KEY, subjectOfExpiry, Table, tableStart } from '../../../src/kv/store/key-layout.js';
-import { decodeMeta } from '../../../src/kv/store/store-state.js';
+import { decodeMeta } from '../../../src/kv/store/state/store-state.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimEngine } from '../fakes/sim-engine-handle.js';
+import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { standIn, withStandIns } from '../stand-in.js';
 
 type Rows = Pick<SimEngine, 'first'>;

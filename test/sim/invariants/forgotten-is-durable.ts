@@ -3,8 +3,8 @@
  * could bring them again.
  */
 import type { Replica } from '../../../src/raft/index.js';
-import { decodeMeta, META_KEY } from '../../../src/raft/runtime/applied-state.js';
-import { isDamage } from '../../../src/raft/runtime/damage.js';
+import { decodeMeta, META_KEY } from '../../../src/raft/runtime/apply/applied-state.js';
+import { isDamage } from '../../../src/raft/runtime/corruption.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from './invariant.js';
 
 /** Of the replica's engine: what a power cut leaves of this row at least. */

@@ -1,5 +1,5 @@
 /**
- * The guards table of resharding.md as data, written from that page and not from src/kv/store/move-guards.ts: what a shard
+ * The guards table of resharding.md as data, written from that page and not from src/kv/store/migration/move-guards.ts: what a shard
  * must answer to a step of move `m` for one slot, and what becomes of the slot. Where the page names no answer, what
  * move-guards.ts says of itself in its head is taken as the rule.
  */

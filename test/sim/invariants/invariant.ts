@@ -9,12 +9,12 @@ export interface ReplicaView {
 
 /** Of this group, in office by its own account; there may be a newer one. */
 export const leaderOf = (views: readonly ReplicaView[], group: number): ReplicaView | undefined =>
-  views.find((view) => view.group === group && view.replica.leads);
+  views.find((view) => view.group === group && view.replica.isReadyLeader);
 
 /** The others have been deposed and do not know it yet, such as one whose process is paused. */
 export const newestLeaderOf = (views: readonly ReplicaView[], group: number): ReplicaView | undefined =>
   views
-    .filter((view) => view.group === group && view.replica.leads)
+    .filter((view) => view.group === group && view.replica.isReadyLeader)
     .reduce<ReplicaView | undefined>((a, b) => (a === undefined || b.replica.term > a.replica.term ? b : a), undefined);
 
 /**

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type LogWrite, type RecoveredGroup, type Replica } from '../../../src/raft/index.js';
 import type { ShardMap, SlotRanges } from '../../../src/shardctrl/index.js';
-import { DurableLog } from '../fakes/durable-log.js';
+import { DurableLog } from '../../support/durable-log.js';
 import { AgreedTime } from './agreed-time.js';
 import { AppliedIsDurable } from './applied-is-durable.js';
 import { BoundedQueues } from './bounded-queues.js';

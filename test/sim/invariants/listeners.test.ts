@@ -1,6 +1,6 @@
 /** Invariants that listen to what nodes do while a simulation runs: each must hear what is wrong. */
 import { describe, expect, it } from 'vitest';
-import { ControllerCaller } from '../../../src/kv/server/controller-caller.js';
+import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
 import { type Entry, EntryKind, type ProposalWaiter } from '../../../src/raft/index.js';
 import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
@@ -16,16 +16,16 @@ import { SettingsKept } from './settings-kept.js';
 describe('what is asked of the controller', () => {
   const command: ControllerCommand = { kind: 'change_settings', rebuildAfter_ms: 1_000 };
   const { apply } = ControllerStateMachine.prototype;
-  const { propose } = ControllerCaller.prototype;
+  const { propose } = ControllerClient.prototype;
 
   /** By what was answered to each who asked, and how often the log has it. */
   async function heard(answers: readonly string[], times: number): Promise<string[]> {
     const failed: string[] = [];
-    ControllerCaller.prototype.propose = () => Promise.resolve({ kind: answers.at(-1) } as never);
+    ControllerClient.prototype.propose = () => Promise.resolve({ kind: answers.at(-1) } as never);
     ControllerStateMachine.prototype.apply = () => null as never;
     try {
       await new AskedOnce((what) => failed.push(what)).during(async () => {
-        for (const _ of answers) await ControllerCaller.prototype.propose(command, 1_000);
+        for (const _ of answers) await ControllerClient.prototype.propose(command, 1_000);
         for (let index = 1; index <= times; index++) {
           const data = encodeControllerCommand(command, index);
           ControllerStateMachine.prototype.apply({ index, kind: EntryKind.Command, data } as unknown as Entry);
@@ -33,7 +33,7 @@ describe('what is asked of the controller', () => {
       });
     } finally {
       ControllerStateMachine.prototype.apply = apply;
-      ControllerCaller.prototype.propose = propose;
+      ControllerClient.prototype.propose = propose;
     }
     return failed;
   }

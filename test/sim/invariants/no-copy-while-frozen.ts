@@ -2,7 +2,7 @@
  * From asking for a cut-over until asking for its thaw, slots may be frozen, answered or not: no driver has them copied then, nor the next
  * driver (F62). Clients would wait for as long as that takes, which with the few keys of a simulation is hardly any time.
  */
-import { ShardPortAdapter } from '../../../src/kv/server/shard-port-adapter.js';
+import { ShardPortAdapter } from '../../../src/kv/migration/shard-port-adapter.js';
 import type { MoveId } from '../../../src/shardctrl/index.js';
 import { before, withStandIns } from '../stand-in.js';
 

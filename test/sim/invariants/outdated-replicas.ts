@@ -29,7 +29,8 @@ export class OutdatedReplicas implements Invariant {
     const { reaches, isGone } = this.#options;
     for (const { node, group, replica } of replicas.filter((view) => this.#isOutdated(view) && !isGone(view.node))) {
       const canAsk = replicas.some(
-        (other) => other.group === 0 && other.replica.leads && reaches(node, other.node) && reaches(other.node, node),
+        (other) =>
+          other.group === 0 && other.replica.isReadyLeader && reaches(node, other.node) && reaches(other.node, node),
       );
       const sinceMs = canAsk ? (this.#sinceMs.get(replica) ?? nowMs) : nowMs;
       this.#sinceMs.set(replica, sinceMs);

@@ -2,7 +2,7 @@
  * What a node's leaders keep of their logs for followers on their way back is bounded, all together (F42); and none is refused its part, which
  * costs a follower another snapshot, while there is room for it. By what each has last said that it needs, not by the reserve's own sum.
  */
-import { LogReserve } from '../../../src/raft/runtime/log-reserve.js';
+import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
 import { before, standIn, withStandIns } from '../stand-in.js';
 
 export class ReserveIsUsed {

@@ -5,9 +5,9 @@
 import type { GroupId, RecoveredGroup } from '../../../src/raft/index.js';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { BATCH_HEADER_BYTES } from '../../../src/raft/log/record-codec.js';
-import type { DiskCopy } from '../fakes/disk.js';
-import type { SimRandom } from '../fakes/random.js';
-import { foundIn } from '../fakes/sim-log.js';
+import type { DiskCopy } from '../../support/disk.js';
+import type { SimRandom } from '../../support/random.js';
+import { foundIn } from '../../support/sim-log.js';
 import { nameOf } from './invariant.js';
 
 type Found = ReadonlyMap<GroupId, RecoveredGroup>;

@@ -7,7 +7,7 @@ import {
   recordKey,
   slotIndexKey,
   Table,
-} from '../../../src/kv/store/key-layout.js';
+} from '../../../src/kv/store/format/key-layout.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../../kv/store/support/commands.js';

@@ -3,8 +3,12 @@
  * where it has a time to live, its expiry row; idempotency records likewise; no other such rows; nothing is left of moves but
  * what the guards table says of each slot; and the sums of a slot are those of its records. All of it is added up anew here.
  */
-import { addHash, digestText } from '../../../src/kv/store/digest.js';
-import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../../../src/kv/store/idempotency-codec.js';
+import { addHash, digestText } from '../../../src/kv/store/format/digest.js';
+import {
+  hashIdempotency,
+  idempotencyExpires,
+  idempotencyFault,
+} from '../../../src/kv/store/format/idempotency-codec.js';
 import {
   decodeKeyExpiry,
   keyOfRecord,
@@ -14,9 +18,9 @@ import {
   subjectOfExpiry,
   Table,
   timeOfExpiry,
-} from '../../../src/kv/store/key-layout.js';
-import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../src/kv/store/record-codec.js';
-import { SlotControl } from '../../../src/kv/store/slot-control.js';
+} from '../../../src/kv/store/format/key-layout.js';
+import { expiresOf, hashRecord, recordFault, revisionOf } from '../../../src/kv/store/format/record-codec.js';
+import { SlotControl } from '../../../src/kv/store/state/slot-control.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import {
   MoveOutcome,

@@ -1,11 +1,11 @@
 /** What a plan has to come to, itself tested: quiet about what the product plans, and not about what is less than was asked for. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { PlanView, ReshardRequest } from '../../../src/kv/server/api.js';
+import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
 import {
   draftReshard,
   figuresOf,
-  type ReshardWish,
+  type ReshardSpec,
   type ShardMap,
   SLOT_COUNT,
   type SlotMove,
@@ -241,7 +241,7 @@ describe('what the product plans', () => {
       fc.property(wishes, ({ sizes, cuts: [a, b], ...wish }) => {
         const before = mapOf({ 1: [[0, a]], 2: [[a + 1, b]], 3: [[b + 1, SLOT_COUNT - 1]] });
         const stats = [...new Map(sizes)].map(([slot, bytes]) => ({ slot, bytes, keys: 1 + (bytes % 7) }));
-        const asked: ReshardWish = { ...wish, replicas: null, figures: figuresOf(1, stats, []) };
+        const asked: ReshardSpec = { ...wish, replicas: null, figures: figuresOf(1, stats, []) };
         const drafted = draftReshard(before, 4, asked);
         if (!drafted.ok) return;
         planned++;

@@ -14,7 +14,7 @@
  *
  * A dry run says what would come of it: the same, as far as it can be seen in its answer.
  */
-import type { PlanView, ReshardRequest } from '../../../src/kv/server/api.js';
+import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
 import type { GroupId } from '../../../src/raft/index.js';
 import {
   type CheckedCommand,

@@ -2,7 +2,7 @@
  * Keys live for as long as they were asked to (F64). So a leader's stamps go on at half the pace of time at least, whatever is done to wall
  * clocks; and where these are true, a write with a time to live is not stamped with a time that is past. `agreed-time.ts` has the other bound.
  */
-import { StampClock } from '../../../src/kv/server/stamp-clock.js';
+import { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
 import { decodeCommand, needsTime } from '../../../src/kv/store/index.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
@@ -39,10 +39,10 @@ export class StampsKeepTime {
     const self = this;
     return withStandIns(run, [
       standIn(
-        StampClock.prototype,
+        ProposalClock.prototype,
         'next',
         (next) =>
-          function (this: StampClock, appliedMs) {
+          function (this: ProposalClock, appliedMs) {
             const stampMs = next.call(this, appliedMs);
             self.given(this, stampMs);
             return stampMs;

@@ -3,10 +3,10 @@
  * are too few for real power cuts to meet, such as the first syncs of a new log: there nothing older tells a torn tail from a loss.
  */
 import { LogCorruptError } from '../../../src/raft/log/index.js';
-import type { SimDisk } from '../fakes/disk.js';
-import type { DurableLog } from '../fakes/durable-log.js';
-import type { SimRandom } from '../fakes/random.js';
-import { foundIn } from '../fakes/sim-log.js';
+import type { SimDisk } from '../../support/disk.js';
+import type { DurableLog } from '../../support/durable-log.js';
+import type { SimRandom } from '../../support/random.js';
+import { foundIn } from '../../support/sim-log.js';
 import { nameOf } from './invariant.js';
 
 /** The share of new logs that are tried before each of their first syncs. */

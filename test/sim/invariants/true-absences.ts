@@ -1,9 +1,9 @@
 /** Nobody is called down for longer than it is since he was last taken to be there: by that time replicas are rebuilt elsewhere. */
-import { HelloService } from '../../../src/kv/server/hello.js';
+import { NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { before, withStandIns } from '../stand-in.js';
 
-type Observer = Pick<HelloService, 'downForMs'>;
+type Observer = Pick<NodeLiveness, 'downForMs'>;
 
 /** Absences grow by a second at a time. */
 const TOLERANCE_MS = 1_000;
@@ -21,7 +21,7 @@ export class TrueAbsences {
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     return withStandIns(run, [
-      before(HelloService.prototype, 'sayTo', function (peer) {
+      before(NodeLiveness.prototype, 'sayTo', function (peer) {
         self.greets(this, peer);
       }),
     ]);

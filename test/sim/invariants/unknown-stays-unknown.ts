@@ -3,8 +3,8 @@
  * node sends it again, or tells its client that it has certainly not been carried out. A history shows that only where the entry survives its
  * leader and no idempotency key hides the second effect.
  */
-import { decodeForwardReply } from '../../../src/kv/server/forward-codec.js';
-import { type Handler, Method, Rpc } from '../../../src/kv/server/rpc.js';
+import { decodeForwardReply } from '../../../src/kv/routing/forward-codec.js';
+import { type Handler, Method, Rpc } from '../../../src/kv/rpc/rpc.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { standIn, withStandIns } from '../stand-in.js';
 

@@ -87,7 +87,7 @@ export const balanceCommand = (yargs: Argv<Globals>) =>
       const settings = {
         ...(auto === undefined ? {} : { auto: auto === 'on' }),
         ...(limit === undefined ? {} : { limitPercent: limitPercent(limit) }),
-        ...(hold === undefined ? {} : { hold_s: seconds(hold) }),
+        ...(hold === undefined ? {} : { holdSeconds: seconds(hold) }),
       };
       if (dryRun && Object.keys(settings).length > 0) {
         throw new UsageError('--dry-run: does not go with --auto, --limit or --hold, which change settings at once');

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { ConfigValue } from '../../server/config.js';
+import type { ConfigValue } from '../../config/config.js';
 import { CliError } from '../cli-error.js';
 import type { Globals } from '../flags.js';
 import { type Colors, print, renderTable } from '../output.js';
@@ -25,7 +25,7 @@ export const configCommand = (yargs: Argv<Globals>) =>
         async (sub) => (await import('../node-settings.js')).withNodeSettings(sub),
         async (args) => {
           const { nodeConfigSources } = await import('../node-settings.js');
-          const { loadNodeConfig } = await import('../../server/config.js');
+          const { loadNodeConfig } = await import('../../config/config.js');
           const loaded = loadNodeConfig(nodeConfigSources(args, process.env));
           if (!loaded.ok) throw new CliError(loaded.error);
           await print(args.output, loaded.provenance, (colors) => render(colors, loaded.provenance));

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../server/api.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
 import { type Globals, wholeNumber } from '../flags.js';
 import { NODE_FLAGS } from '../node-flags.js';
 

@@ -9,7 +9,7 @@ export const nodeCommand = (yargs: Argv<Globals>) =>
     async (command) => (await import('../node-settings.js')).withNodeSettings(command),
     async (args) => {
       const { nodeConfigSources } = await import('../node-settings.js');
-      const { loadNodeConfig } = await import('../../server/config.js');
+      const { loadNodeConfig } = await import('../../config/config.js');
       const loaded = loadNodeConfig(nodeConfigSources(args, process.env));
       if (!loaded.ok) throw new CliError(loaded.error);
       const { runNode } = await import('../run-node.js');

@@ -59,7 +59,7 @@ export const nodesAddCommand = (yargs: Argv<Globals>) =>
         .option('wait', { type: 'boolean', default: true, describe: '--no-wait: only add it' })
         .example('$0 nodes add 10.0.0.4:7101', 'a node whose join cannot reach the cluster, or to wait for one'),
     async (args) => {
-      const { parseAddress } = await import('../../server/config.js');
+      const { parseAddress } = await import('../../config/config.js');
       if (parseAddress(args.peer) === null) {
         throw new UsageError(`peer: must be host:port, not ${JSON.stringify(args.peer)}`);
       }

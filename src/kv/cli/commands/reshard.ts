@@ -1,6 +1,6 @@
 import type { Argv } from 'yargs';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
 import type { PlanAction } from '../../client/index.js';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../server/api.js';
 import { CliError, UsageError } from '../cli-error.js';
 import {
   type Globals,

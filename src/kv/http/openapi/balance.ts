@@ -1,6 +1,6 @@
 /** What slots, keys and shards carry, and what is to be done where some shard carries too much. */
 import * as z from 'zod';
-import { balanceSchema, balanceSettingsSchema } from '../admin-schemas.js';
+import { balanceSchema, balanceSettingsSchema } from '../../api/admin-schemas.js';
 import { HOT_MAX } from '../balance-routes.js';
 import { integer, type Json, keyEncoding, list, number, object, optionalInteger, ref, text } from './json-schema.js';
 import { body, get, json, post, query, timeout } from './operations.js';

@@ -1,5 +1,5 @@
 /** Nodes that come and go, the members of shards and who leads them. */
-import { addNodeSchema, membersSchema, transferLeaderSchema } from '../admin-schemas.js';
+import { addNodeSchema, membersSchema, transferLeaderSchema } from '../../api/admin-schemas.js';
 import { integer, type Json, list, object, ref, text } from './json-schema.js';
 import { nodeInMap } from './map.js';
 import { get, id, json, post, timeout } from './operations.js';

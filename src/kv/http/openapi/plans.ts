@@ -1,7 +1,7 @@
 /** Plans: how they are asked for and steered, where they are, what their batches have proved. */
 import * as z from 'zod';
 import { SHARE_BY } from '../../../shardctrl/index.js';
-import { moveSchema, reshardSchema } from '../admin-schemas.js';
+import { moveSchema, reshardSchema } from '../../api/admin-schemas.js';
 import { integer, type Json, list, number, object, optionalInteger, optionalText, ref, text } from './json-schema.js';
 import { body, get, id, json, query, timeout } from './operations.js';
 import { problem } from './problem.js';

@@ -1,5 +1,5 @@
 /** What is set for the whole cluster. */
-import { settingsSchema } from '../admin-schemas.js';
+import { settingsSchema } from '../../api/admin-schemas.js';
 import { type Json, object, ref } from './json-schema.js';
 import { get, json, post, timeout } from './operations.js';
 

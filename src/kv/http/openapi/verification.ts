@@ -1,6 +1,6 @@
 /** Whether replicas still hold the same, and plans have kept what they promised. */
 import * as z from 'zod';
-import { verifySchema } from '../admin-schemas.js';
+import { verifySchema } from '../../api/admin-schemas.js';
 import { integer, type Json, list, object, optionalInteger, optionalText, ref, text } from './json-schema.js';
 import { body, get, id, json, timeout } from './operations.js';
 import { problem } from './problem.js';

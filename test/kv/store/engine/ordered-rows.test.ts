@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { OrderedRows } from '../../../sim/fakes/ordered-rows.js';
+import { OrderedRows } from '../../../support/ordered-rows.js';
 
 type Model = Map<string, string>;
 

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/store/engine/index.js';
 import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
-import { SimRandom } from '../../../sim/fakes/random.js';
+import { SimRandom } from '../../../support/random.js';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);
 const KEYS = 300;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Clock, Random, StateEngine } from '../../../../src/raft/index.js';
-import { SimEngines } from '../../../sim/fakes/sim-engine.js';
+import { SimEngines } from '../../../support/sim-engine.js';
 import { batchesIn, batchOf, Lehmer } from './level-image.js';
 
 const randomOf = (seed: number): Random => {

@@ -1,6 +1,6 @@
 /** A shard of two slots, those of the keys `{a}…` and `{b}…`: made in a moment. */
 import type { KvCommand } from '../../../../src/kv/store/index.js';
-import { tableRows } from '../../../../src/kv/store/slot-table.js';
+import { tableRows } from '../../../../src/kv/store/state/slot-table.js';
 import { type SlotRanges, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
 import { Machine } from './machine.js';
 

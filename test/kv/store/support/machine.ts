@@ -2,9 +2,9 @@
  * One replica's state machine on a simulated engine, driven by hand: entries in, results out, rounds where the test says.
  */
 
+import { Table } from '../../../../src/kv/store/format/key-layout.js';
 import { encodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../../src/kv/store/index.js';
-import { Table } from '../../../../src/kv/store/key-layout.js';
-import { SumsTable } from '../../../../src/kv/store/sums-table.js';
+import { SumsTable } from '../../../../src/kv/store/state/totals-table.js';
 import {
   type EngineOp,
   type EngineSnapshot,
@@ -15,7 +15,7 @@ import {
   type ViewableRows,
 } from '../../../../src/raft/index.js';
 import { SLOT_COUNT } from '../../../../src/shardctrl/index.js';
-import { SimEngines } from '../../../sim/fakes/sim-engine.js';
+import { SimEngines } from '../../../support/sim-engine.js';
 
 /** Rows of the open round over an engine, as the runtime keeps them. */
 class RoundRows implements ViewableRows {

@@ -5,7 +5,7 @@
 import { expect } from 'vitest';
 import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../../src/kv/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../sim/fakes/random.js';
+import type { SimRandom } from '../../../support/random.js';
 import { exportSince, freeze, importPages, install } from './moves.js';
 import type { ReplicatedShard } from './replicated-shard.js';
 

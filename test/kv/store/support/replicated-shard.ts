@@ -9,7 +9,7 @@ import {
   stampCommand,
 } from '../../../../src/kv/store/index.js';
 import { eachSlot, type SlotRanges, SlotState, unionSlots } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../sim/fakes/random.js';
+import type { SimRandom } from '../../../support/random.js';
 import { Machine } from './machine.js';
 import { reported } from './views.js';
 

@@ -1,0 +1,44 @@
+/**
+ * Slots that have arrived at another shard: the leader of the one that gave them tells all nodes at once, so that requests
+ * which wait for these slots need not wait for the next map, too. Told once, and no answer is waited for: the map will say it anyway.
+ */
+
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { type Arrived, arrivedSchema } from '../replica/shard-schemas.js';
+import { Method, type Rpc } from '../rpc/rpc.js';
+import { handleJson, pack } from '../rpc/typed-rpc.js';
+
+const TIMEOUT_MS = 1_000;
+
+export interface SlotNewsOptions {
+  readonly rpc: Rpc;
+  readonly maps: ShardMapCache;
+  /** What waits for slots may go on. */
+  readonly wake: () => void;
+  readonly failed: (error: unknown) => void;
+}
+
+export class SlotNews {
+  readonly #options: SlotNewsOptions;
+
+  constructor(options: SlotNewsOptions) {
+    this.#options = options;
+    const { rpc, failed } = options;
+    handleJson(rpc, Method.Arrived, arrivedSchema, async (news) => this.#learn(news), failed);
+  }
+
+  tell(news: Arrived): void {
+    const { rpc, maps } = this.#options;
+    this.#learn(news);
+    const body = pack(news);
+    for (const { id } of maps.map?.nodes ?? []) {
+      if (id !== rpc.self) rpc.call(id, Method.Arrived, body, TIMEOUT_MS, () => {});
+    }
+  }
+
+  #learn({ slots, shard, epoch }: Arrived): true {
+    this.#options.maps.arrived(slots, shard, epoch);
+    this.#options.wake();
+    return true;
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * The way to a node that this one does not reach although others do: one of them passes the question on, and brings the answer back. A line
+ * may be broken for hours, in one direction or in both, while all groups are healthy: their leaders stay where they are, and whoever cannot
+ * ask them would wait for as long. Who reaches whom nodes tell each other every second, so that nobody is asked in vain where a node is down.
+ */
+import * as z from 'zod';
+import type { NodeId, ReplicaHost } from '../../raft/index.js';
+import { OVERSLEPT_MS } from '../routing/operation.js';
+import { type CallResult, Method, type Rpc } from '../rpc/rpc.js';
+import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import type { NodeLiveness } from './node-liveness.js';
+
+/** Hellos find out which lines work. */
+const NOT_PASSED_ON: readonly Method[] = [Method.Hello, Method.PassOn];
+
+interface Question {
+  readonly to: NodeId;
+  readonly method: Method;
+  readonly body: Uint8Array;
+  readonly timeout_ms: number;
+}
+
+const requestSchema: z.ZodType<Question> = z.object({
+  to: z.string(),
+  method: z.literal(Object.values(Method).filter((method) => !NOT_PASSED_ON.includes(method))),
+  body: z.instanceof(Uint8Array),
+  timeout_ms: z.number().positive(),
+});
+/** What became of the question between whoever was to pass it on and the one it is for. */
+const answerSchema = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('reply'), body: z.instanceof(Uint8Array) }),
+  z.object({ kind: z.literal('unsent') }),
+  z.object({ kind: z.literal('lost') }),
+]);
+
+export interface DetourOptions {
+  readonly host: Pick<ReplicaHost, 'unreadMs'>;
+  readonly rpc: Rpc;
+  readonly hello: Pick<NodeLiveness, 'waysTo'>;
+  readonly failed: (error: unknown) => void;
+}
+
+/** From now on what is asked of a node behind a broken line goes by way of another one, another one each time. */
+export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
+  let turn = 0;
+  const passOn = async (by: NodeId, question: Question): Promise<CallResult> => {
+    const called = await callJson(rpc, by, Method.PassOn, question, answerSchema, question.timeout_ms);
+    if (called.kind !== 'answer') return called;
+    const { value } = called;
+    return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
+  };
+  rpc.detourBy((to, method, body, timeoutMs) => {
+    if (NOT_PASSED_ON.includes(method)) return null;
+    const ways = hello.waysTo(to);
+    return ways.length === 0 ? null : passOn(ways[turn++ % ways.length]!, { to, method, body, timeout_ms: timeoutMs });
+  });
+  handleJson(
+    rpc,
+    Method.PassOn,
+    requestSchema,
+    // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
+    // this: two nodes might each take the other for the way.
+    async ({ to, method, body, timeout_ms: timeoutMs }) =>
+      host.unreadMs() > OVERSLEPT_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
+    failed,
+  );
+}

@@ -1,0 +1,191 @@
+/**
+ * The source's half of a copy: walks the records of slots through the slot index.
+ * The rows of all applied entries must be in the engine.
+ */
+import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
+import type { PageRecord } from '../format/commands.js';
+import { CorruptStateError } from '../format/corrupt-state-error.js';
+import { idempotencyFault } from '../format/idempotency-codec.js';
+import {
+  after,
+  idempotencyKey,
+  idempotencyStart,
+  keyOfSlotIndex,
+  parsePlace,
+  placeOf,
+  placeOfIdempotency,
+  recordKey,
+  slotIndexKey,
+  slotOfIndex,
+} from '../format/key-layout.js';
+import { encodePageRecord, encodeRemoval, PageKind } from '../format/page-codec.js';
+import { recordFault } from '../format/record-codec.js';
+import { recordsAtOnce } from '../state/record-table.js';
+import { type Noted, SubjectKind } from '../state/side-table.js';
+import type { StoreState } from '../state/store-state.js';
+
+/** Keys, then idempotency records. */
+export type ExportPass = 'keys' | 'idempotency';
+
+/** Where an export goes on. Means something only with the same slots. */
+export type ExportCursor = RecordsCursor | ChangesCursor;
+
+/** In which range of the slots, in which pass, at which row. */
+interface RecordsCursor {
+  readonly range: number;
+  readonly pass: ExportPass;
+  /** First row; empty: the first of the range. */
+  readonly from: Buffer;
+}
+
+/** What had changed when the copy began, and which of it comes next. */
+interface ChangesCursor {
+  readonly changes: readonly Noted[];
+  readonly next: number;
+}
+
+export interface ExportPage {
+  readonly records: PageRecord[];
+  /** null: that was all. */
+  readonly next: ExportCursor | null;
+}
+
+interface PassPage {
+  readonly records: PageRecord[];
+  /** Where the pass goes on, or null at its end. */
+  readonly from: Buffer | null;
+}
+
+const ROWS_PER_READ = 256;
+const EMPTY = Buffer.alloc(0);
+const FOLLOWING = { keys: 'idempotency', idempotency: null } as const;
+
+/**
+ * The next records of the slots, up to the one that reaches `maxBytes`, of all ranges as far as that goes.
+ *
+ * `since` null: every record that is there throughout is in some page; what changes meanwhile (EXPORTING) is noted. Else what
+ * had been noted with a number above `since` when the first page was asked for: the record as it is now, or its removal. Rejects with `DamagedState` for a record
+ * that is not what was written.
+ */
+export async function exportRecords(
+  state: StoreState,
+  slots: SlotRanges,
+  since: number | null,
+  cursor: ExportCursor | null,
+  maxBytes: number,
+): Promise<ExportPage> {
+  if (cursor !== null && 'changes' in cursor) return exportChanges(state, cursor, maxBytes);
+  if (since !== null) return exportChanges(state, { changes: state.noted.after(slots, since), next: 0 }, maxBytes);
+  if (cursor === null) for (const slot of eachSlot(slots)) state.exported.forget(slot);
+  const at: RecordsCursor = cursor ?? { range: 0, pass: 'keys', from: EMPTY };
+  const records: PageRecord[] = [];
+  let left = maxBytes;
+  for (let next: RecordsCursor | null = at; next !== null; ) {
+    const current: RecordsCursor = next;
+    const page = await runPass(state, slots[current.range]!, current, left);
+    for (const record of page.records) left -= record.length;
+    records.push(...page.records);
+    next = page.from === null ? passAfter(slots, current) : { ...current, from: page.from };
+    if (left <= 0) return { records, next };
+  }
+  return { records, next: null };
+}
+
+function passAfter(slots: SlotRanges, { range, pass }: RecordsCursor): RecordsCursor | null {
+  const following = FOLLOWING[pass];
+  if (following !== null) return { range, pass: following, from: EMPTY };
+  return range + 1 < slots.length ? { range: range + 1, pass: 'keys', from: EMPTY } : null;
+}
+
+function runPass(state: StoreState, [first, last]: SlotRange, at: RecordsCursor, maxBytes: number): Promise<PassPage> {
+  const begun = at.from.length > 0;
+  if (at.pass === 'keys') {
+    const rows = rowsPerRead(state, [first, last], maxBytes);
+    return exportKeys(state, begun ? at.from : slotIndexKey(first), slotIndexKey(last + 1), maxBytes, rows);
+  }
+  return exportIdempotency(state, begun ? at.from : idempotencyStart(first), idempotencyStart(last + 1), maxBytes);
+}
+
+/** What does not go with a page is read again for the next: of large values no more than it has room for. */
+function rowsPerRead(state: StoreState, range: SlotRange, maxBytes: number): number {
+  const { keys, bytes, idempotencyRecords } = state.slots.sums([range]);
+  const room = Math.ceil((maxBytes * (keys + idempotencyRecords)) / Math.max(1, bytes));
+  return Math.max(1, Math.min(ROWS_PER_READ, recordsAtOnce(bytes), room));
+}
+
+/** Of all slots as far as one page goes: each page is a commit, and clients may be waiting for the last one. */
+function exportChanges(state: StoreState, { changes, next }: ChangesCursor, maxBytes: number): ExportPage {
+  const records: PageRecord[] = [];
+  let bytes = 0;
+  for (let i = next; i < changes.length; i++) {
+    const record = presentRecord(state, changes[i]!);
+    records.push(record);
+    bytes += record.length;
+    if (bytes >= maxBytes) return { records, next: i + 1 < changes.length ? { changes, next: i + 1 } : null };
+  }
+  return { records, next: null };
+}
+
+async function exportKeys(
+  state: StoreState,
+  from: Buffer,
+  to: Buffer,
+  maxBytes: number,
+  limit: number,
+): Promise<PassPage> {
+  const records: PageRecord[] = [];
+  let bytes = 0;
+  for (let gte = from; ; ) {
+    const index = await state.engine.range({ gte, lt: to, limit });
+    const keys = index.map((row) => keyOfSlotIndex(row.key));
+    const rows = await state.engine.getMany(keys.map(recordKey));
+    for (let i = 0; i < keys.length; i++) {
+      const row = rows[i];
+      const slot = slotOfIndex(index[i]!.key);
+      if (row === undefined) {
+        if (state.exporting(slot)) state.exported.missing(slot);
+        continue;
+      }
+      const fault = recordFault(keys[i]!, row);
+      if (fault !== null) throw new CorruptStateError(fault);
+      if (state.exporting(slot)) state.exported.key(slot, keys[i]!, row);
+      const record = encodePageRecord(PageKind.Key, keys[i]!, '', row);
+      records.push(record);
+      bytes += record.length;
+      if (bytes >= maxBytes) return { records, from: after(index[i]!.key) };
+    }
+    if (index.length < limit) return { records, from: null };
+    gte = after(index[index.length - 1]!.key);
+  }
+}
+
+async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, maxBytes: number): Promise<PassPage> {
+  const records: PageRecord[] = [];
+  let bytes = 0;
+  for (let gte = from; ; ) {
+    const rows = await state.engine.range({ gte, lt: to, limit: ROWS_PER_READ });
+    for (const { key: rowKey, value } of rows) {
+      const place = placeOfIdempotency(rowKey);
+      const fault = idempotencyFault(place, value);
+      if (fault !== null) throw new CorruptStateError(fault);
+      const parsed = parsePlace(place);
+      if (state.exporting(parsed.slot)) state.exported.idempotency(place, parsed, value);
+      const record = encodePageRecord(PageKind.Idempotency, parsed.key, parsed.token, value);
+      records.push(record);
+      bytes += record.length;
+      if (bytes >= maxBytes) return { records, from: after(rowKey) };
+    }
+    if (rows.length < ROWS_PER_READ) return { records, from: null };
+    gte = after(rows[rows.length - 1]!.key);
+  }
+}
+
+/** What has become of a noted key or idempotency record: as it is now, or that it is gone. */
+function presentRecord(state: StoreState, { kind, key, token, revision }: Noted): PageRecord {
+  const place = kind === SubjectKind.Key ? null : placeOf(slotOfKey(key), key, token);
+  const row = state.rows.get(place === null ? recordKey(key) : idempotencyKey(place));
+  if (row === undefined) return encodeRemoval(key, token, revision);
+  const fault = place === null ? recordFault(key, row) : idempotencyFault(place, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return encodePageRecord(place === null ? PageKind.Key : PageKind.Idempotency, key, token, row);
+}

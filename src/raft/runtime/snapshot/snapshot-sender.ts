@@ -1,0 +1,207 @@
+/**
+ * Streams one consistent state to one follower: pages out of an engine snapshot, never more than a window of them in
+ * memory. Frames may be lost; what is not acknowledged in time is sent again (go-back-N).
+ *
+ * What "in time" is the line and the follower's disk say: twice what the last acknowledgement took. Repetitions that come too soon
+ * stand in the queue in front of what is new, and where a page takes longer than a fixed patience nothing else would ever get
+ * through. So a second one is of the oldest frame only, and each waits twice as long. The stream's last frame, which is small, goes
+ * along: nothing new comes after it from which the receiver could tell what else is missing. Whoever answers a repetition is at work,
+ * however long a page or the last flush takes: only one who is silent is given up.
+ */
+import { crc32c } from '@node-rs/crc32';
+import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
+import type { Clock, EngineRow, EngineSnapshot, Timer } from '../../ports.js';
+import { ROWS_END } from '../apply/applied-state.js';
+import { asError, ReplicaDamaged } from '../corruption.js';
+import { encodeSnapshotFrame, type SnapshotFrame, type SnapshotRow, WINDOW_FRAMES } from './snapshot-codec.js';
+
+const PAGE_BYTES = 256 * 1024;
+const PAGE_ROWS = 4096;
+const RESEND_MS = 500;
+/** Well below the silence after which a receiver gives up (snapshot-receiver.ts). */
+const RESEND_MS_MAX = 7_500;
+const GIVE_UP_MS = 15_000;
+
+export interface SnapshotSenderOptions {
+  readonly group: GroupId;
+  readonly from: ReplicaId;
+  readonly to: { readonly node: NodeId; readonly replica: ReplicaId };
+  readonly stream: number;
+  readonly meta: { readonly index: Index; readonly term: Term; readonly conf: ConfState };
+  readonly leaderTerm: Term;
+  readonly snapshot: EngineSnapshot;
+  readonly clock: Clock;
+  readonly send: (to: NodeId, frame: Buffer) => boolean;
+  /** Why a row must not be sent on, or null. */
+  readonly fault: (row: EngineRow) => string | null;
+  /** A row is not what was written, or the rows can't be read; told after `done`. */
+  readonly failed: (error: Error) => void;
+  readonly done: (ok: boolean, why: string) => void;
+}
+
+type Body = SnapshotFrame extends infer F ? (F extends SnapshotFrame ? Omit<F, keyof HeaderOnly> : never) : never;
+interface HeaderOnly {
+  group: unknown;
+  from: unknown;
+  to: unknown;
+  stream: unknown;
+  seq: unknown;
+}
+
+export class SnapshotSender {
+  readonly #options: SnapshotSenderOptions;
+  readonly #unacked: { readonly seq: number; readonly frame: Buffer }[] = [];
+  #nextSeq = 0;
+  #cursor: Buffer = Buffer.from([0x00]);
+  #rowCount = 0;
+  #crc = 0;
+  #readAll = false;
+  #reading = false;
+  #finished = false;
+  #timer: Timer;
+  #progressAtMs: number;
+  #heardAtMs: number;
+  #repeatedAtMs = Number.NEGATIVE_INFINITY;
+  /** Frames before this one have been sent again because they were missing. */
+  #missingTo = 0;
+  /** Without progress for so long, frames are sent again. */
+  #patienceMs = RESEND_MS;
+
+  constructor(options: SnapshotSenderOptions) {
+    this.#options = options;
+    this.#progressAtMs = this.#heardAtMs = options.clock.monotonicMs();
+    this.#timer = options.clock.after(RESEND_MS, () => this.#tick());
+    const { index, term, conf } = options.meta;
+    this.#push({ kind: 'begin', index, term, conf, leaderTerm: options.leaderTerm });
+    this.#fill();
+  }
+
+  get stream(): number {
+    return this.#options.stream;
+  }
+
+  /** Frames that have arrived. */
+  get acknowledged(): number {
+    return this.#nextSeq - this.#unacked.length;
+  }
+
+  #push(body: Body): void {
+    const { group, from, to, stream } = this.#options;
+    const seq = this.#nextSeq++;
+    const frame = encodeSnapshotFrame({ group, from, to: to.replica, stream, seq, ...body } as SnapshotFrame);
+    this.#unacked.push({ seq, frame });
+    this.#send(frame);
+  }
+
+  /** The transport owns what it is given, and a lost frame is sent again: so it gets a copy. */
+  #send(frame: Buffer): void {
+    this.#options.send(this.#options.to.node, Buffer.from(frame));
+  }
+
+  #fill(): void {
+    if (this.#reading || this.#readAll || this.#finished || this.#unacked.length >= WINDOW_FRAMES) return;
+    this.#reading = true;
+    this.#options.snapshot
+      .range({ gte: this.#cursor, lt: ROWS_END, maxBytes: PAGE_BYTES, limit: PAGE_ROWS })
+      .then((rows) => {
+        this.#reading = false;
+        if (!this.#finished) this.#page(rows);
+      })
+      .catch((error: unknown) => {
+        // Whoever has ended it has closed the snapshot, perhaps under this read.
+        if (this.#finished) return;
+        this.#fail(`reading the snapshot failed: ${String(error)}`, asError(error));
+      });
+  }
+
+  #page(rows: readonly EngineRow[]): void {
+    const last = rows.at(-1);
+    if (last === undefined) {
+      this.#readAll = true;
+      this.#push({ kind: 'end', rowCount: this.#rowCount, crc: this.#crc });
+      return;
+    }
+    this.#cursor = Buffer.concat([last.key, Buffer.from([0])]);
+    const page: SnapshotRow[] = [];
+    for (const row of rows) {
+      const fault = this.#options.fault(row);
+      if (fault !== null) return this.#fail(`a row of this replica is damaged: ${fault}`, new ReplicaDamaged(fault));
+      this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
+      page.push([row.key, row.value]);
+    }
+    this.#rowCount += page.length;
+    this.#push({ kind: 'rows', rows: page });
+    this.#fill();
+  }
+
+  onFrame(frame: SnapshotFrame): void {
+    if (this.#finished || frame.stream !== this.#options.stream) return;
+    if (frame.kind === 'refuse') {
+      this.#finish(false, frame.reason);
+      return;
+    }
+    if (frame.kind !== 'ack') return;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#heardAtMs = nowMs;
+    let moved = false;
+    while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
+      this.#unacked.shift();
+      moved = true;
+    }
+    if (frame.early !== undefined) this.#sendMissing(frame.early);
+    if (!moved) return;
+    this.#patienceMs = Math.min(RESEND_MS_MAX, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
+    this.#progressAtMs = nowMs;
+    if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'received whole');
+    else this.#fill();
+  }
+
+  /** Those before `early` were lost; once, since every frame after them says so. */
+  #sendMissing(early: number): void {
+    for (const { seq, frame } of this.#unacked) {
+      if (seq >= early) return;
+      if (seq < this.#missingTo) continue;
+      this.#missingTo = seq + 1;
+      this.#send(frame);
+    }
+  }
+
+  #tick(): void {
+    if (this.#finished) return;
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#heardAtMs >= GIVE_UP_MS) {
+      this.#finish(false, `no acknowledgement for ${GIVE_UP_MS} ms`);
+      return;
+    }
+    if (nowMs - Math.max(this.#progressAtMs, this.#repeatedAtMs) >= this.#patienceMs) this.#repeat(nowMs);
+    this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
+  }
+
+  #repeat(nowMs: number): void {
+    const all = this.#patienceMs === RESEND_MS;
+    const last = this.#readAll ? this.#unacked.length - 1 : 0;
+    for (const [i, { frame }] of this.#unacked.entries()) if (all || i === 0 || i === last) this.#send(frame);
+    // What was sent again before may have been lost again.
+    this.#missingTo = 0;
+    this.#repeatedAtMs = nowMs;
+    this.#patienceMs = Math.min(RESEND_MS_MAX, 2 * this.#patienceMs);
+  }
+
+  #fail(why: string, error: Error): void {
+    this.#finish(false, why);
+    this.#options.failed(error);
+  }
+
+  abort(): void {
+    this.#finish(false, 'aborted');
+  }
+
+  #finish(ok: boolean, why: string): void {
+    if (this.#finished) return;
+    this.#finished = true;
+    this.#timer.cancel();
+    this.#unacked.length = 0;
+    void this.#options.snapshot.close().catch(() => undefined);
+    this.#options.done(ok, why);
+  }
+}

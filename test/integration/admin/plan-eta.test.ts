@@ -1,0 +1,73 @@
+/** What a plan still takes is told alike by all nodes, whatever their wall clocks say, and whatever has held it up. */
+import { expect, it } from 'vitest';
+import { planView } from '../../../src/kv/admin/plan-view.js';
+import { MemoryController, receiptOf } from '../../shardctrl/memory-controller.js';
+import { granted, SimCluster } from '../../support/sim-cluster.js';
+
+/** Moves s1 to s2, some ten seconds' work, until two batches are there. */
+async function underWay(cluster: SimCluster): Promise<string> {
+  for (const id of cluster.machines.keys()) await cluster.start(id);
+  await cluster.untilHealthy();
+  for (let i = 0; i < 60; i++) await cluster.put('n1', `key-${i}`, 'v'.repeat(100_000));
+  const slots = cluster
+    .node('n1')
+    .maps.shard(1)!
+    .slots.map(([a, b]) => `${a}-${b}`)
+    .join();
+  const order = { slots, to: 's2', dry_run: false, max_rate_bytes: 500_000 };
+  const { id } = granted(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+  await batches(cluster, id, 2);
+  return id;
+}
+
+const batches = (cluster: SimCluster, id: string, count: number): Promise<unknown> =>
+  cluster.until(() => (cluster.controller().plan(id)?.receipts ?? 0) >= count, `${count} batches`);
+
+const etaAt = async (cluster: SimCluster, node: string, id: string): Promise<number | null> =>
+  granted(await cluster.settle(cluster.node(node).admin.plan(id, 5_000))).moves[0]!.eta_ms;
+
+it('is told alike by a node whose wall clock is three hours ahead', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 2 });
+  cluster.machine('n3').wallOffsetMs = 3 * 3_600_000;
+  const id = await underWay(cluster);
+  for (const node of ['n1', 'n3']) expect(await etaAt(cluster, node, id)).toBeLessThan(60_000);
+});
+
+it('does not count how long the plan was paused', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 2 });
+  const id = await underWay(cluster);
+  const control = async (action: 'pause' | 'resume'): Promise<void> => {
+    granted(await cluster.settle(cluster.node('n1').admin.steerPlan(id, action, 5_000)));
+  };
+  await control('pause');
+  await cluster.scheduler.runFor(600_000);
+  await control('resume');
+  await batches(cluster, id, (cluster.controller().plan(id)?.receipts ?? 0) + 1);
+  expect(await etaAt(cluster, 'n1', id)).toBeLessThan(60_000);
+});
+
+it('tells pauses in whole milliseconds, as the API describes them', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 2 });
+  const id = await underWay(cluster);
+  const { pause_ms: pauseMs } = granted(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
+  expect(pauseMs).toBeGreaterThan(0);
+  expect(pauseMs).toBe(Math.round(pauseMs!));
+});
+
+it('is told of no slots that a cancelled plan will not move', async () => {
+  const controller = await MemoryController.cluster(3, 2);
+  controller.apply({ kind: 'move', slots: [[0, 99]], to: 2 }, 10_000);
+  for (const [slots, atMs] of [
+    [[[0, 9]], 10_000],
+    [[[10, 19]], 12_000],
+  ] as const) {
+    const started = controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots }, atMs);
+    if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
+    if (atMs === 10_000) controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
+  }
+  const etaMs = () =>
+    planView({ plan: controller.latest, batches: controller.machine.batches(), history: [] }, 12_000).moves[0]!.eta_ms;
+  expect(etaMs()).toBe(18_000);
+  controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, 12_000);
+  expect(etaMs()).toBeNull();
+});

@@ -1,0 +1,114 @@
+import { describe, expect, it, vi } from 'vitest';
+import { ControllerStateMachine, formatSlots } from '../../../src/shardctrl/index.js';
+import { SimCluster } from '../../support/sim-cluster.js';
+
+const CONTROLLER = 0;
+
+async function started(options: ConstructorParameters<typeof SimCluster>[0]): Promise<SimCluster> {
+  const cluster = new SimCluster(options);
+  for (const id of cluster.machines.keys()) await cluster.start(id);
+  return cluster;
+}
+
+it.each([
+  { shards: 1025, replicas: 3, reason: 'a cluster has 1 to 1024 shards, asked for 1025' },
+  { shards: 1, replicas: 8, reason: '8 replicas a shard are more than the 7 that are supported' },
+])('a cluster that cannot be is refused once, as an error: $reason', async ({ shards, replicas, reason }) => {
+  const cluster = await started({ nodes: 3, shards, replicas });
+  await cluster.until(() => cluster.errors.length > 0, 'the refusal');
+  const leader = cluster.leaderOf(CONTROLLER)!;
+  const refusal = { reason, shards, replicas };
+  expect(cluster.errors).toEqual([`${leader}: no cluster can be made as bootstrap says ${JSON.stringify(refusal)}`]);
+
+  const { lastIndex } = cluster.replica(leader, CONTROLLER);
+  const fromMs = cluster.scheduler.nowMs;
+  await cluster.until(() => cluster.scheduler.nowMs >= fromMs + 5_000, 'five seconds');
+  expect(cluster.errors).toHaveLength(1);
+  const replica = cluster.replica(leader, CONTROLLER);
+  expect(replica.lastIndex).toBe(lastIndex);
+  expect((replica.machine as ControllerStateMachine).map()).toBeNull();
+});
+
+it('F51: slots keep an owner that serves them, also where a plan gives it others before it has taken its first ones', async () => {
+  const idle: string[] = [];
+  for (let seed = 1; seed <= 20; seed++) {
+    const cluster = await started({ nodes: 3, shards: 4, seed });
+    await cluster.until(() => cluster.node('n1').maps.map !== null, 'a map');
+    const slots = formatSlots(cluster.node('n1').maps.map!.shards[3]!.slots);
+    const ask = () => cluster.settle(cluster.node('n1').admin.move({ slots, to: 's1', dry_run: false }, 5_000));
+    let asked = await ask();
+    while (!asked.ok) {
+      await cluster.scheduler.runFor(5);
+      asked = await ask();
+    }
+    await cluster.planOver();
+    await cluster.scheduler.runFor(1_000);
+    for (const shard of cluster.controller().map()!.shards)
+      for (const [first, last] of shard.slots)
+        if (!cluster.shard(shard.id).serves(first)) idle.push(`seed ${seed}: ${first}-${last} of s${shard.id}`);
+  }
+  expect(idle).toEqual([]);
+});
+
+it('shards that have their slots do not ask the controller for the first ones at each start', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 4 });
+  const { shards } = cluster.controller().map()!;
+  const served = (): boolean => shards.every(({ id, slots }) => cluster.shard(id).serves(slots[0]![0]));
+  await cluster.until(served, 'all slots to be served');
+  for (const id of cluster.machines.keys()) cluster.kill(id);
+  const mapAt = vi.spyOn(ControllerStateMachine.prototype, 'mapAt');
+  for (const id of cluster.machines.keys()) await cluster.start(id);
+  await cluster.untilHealthy();
+  await cluster.scheduler.runFor(2_000);
+  expect(mapAt.mock.calls).toEqual([]);
+  mapAt.mockRestore();
+});
+
+describe('nodes that were started with different bootstrap.nodes', () => {
+  const addressesOf = (...ids: string[]) => ids.map((id) => [id, `${id}:7101`] as const);
+
+  /** Starts these nodes with a configuration of their own. */
+  async function startWith(cluster: SimCluster, nodes: readonly (readonly [string, string])[], ids: readonly string[]) {
+    cluster.bootstrap.nodes = new Map(nodes);
+    for (const id of ids) await cluster.start(id);
+  }
+
+  it('make no cluster: each of two majorities could have a leader of its own', async () => {
+    const cluster = new SimCluster({ nodes: 5, shards: 2 });
+    await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
+    await startWith(cluster, addressesOf('n1', 'n2', 'n3', 'n4', 'n5'), ['n3', 'n4', 'n5']);
+    await cluster.scheduler.runFor(10_000);
+    expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0, 0, 0]);
+    expect(cluster.errors.join('\n')).toContain('nodes were started with different bootstrap.nodes');
+    expect(cluster.errors.join('\n')).toContain('would be n1, n2, n3, but n3 has n1, n2, n3, n4, n5');
+  });
+
+  it('make one once the data_dir of those is emptied that began with a name that was wrong', async () => {
+    const cluster = new SimCluster({ nodes: 3, shards: 2 });
+    await startWith(cluster, [...addressesOf('n1', 'n2'), ['n33', 'n3:7101']], ['n1', 'n2']);
+    await cluster.scheduler.runFor(5_000);
+    for (const id of ['n1', 'n2']) cluster.kill(id);
+    await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2', 'n3']);
+    await cluster.scheduler.runFor(10_000);
+    expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
+    expect(cluster.errors).toEqual([
+      expect.stringContaining('would be n1, n2, n3, but n1 has n1, n2, n33; n2 has n1, n2, n33'),
+    ]);
+
+    for (const id of ['n1', 'n2']) {
+      cluster.kill(id);
+      cluster.wipe(id, 'everything');
+      await cluster.start(id);
+    }
+    await cluster.untilHealthy();
+  });
+
+  it('make none where one of them joins instead: it would never begin its replica of the controller', async () => {
+    const cluster = new SimCluster({ nodes: 2, shards: 2 });
+    await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
+    await cluster.join('n3', ['n1', 'n2']);
+    await cluster.scheduler.runFor(10_000);
+    expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
+    expect(cluster.errors.join('\n')).toContain('would be n1, n2, n3, but n3 has none');
+  });
+});

@@ -1,0 +1,109 @@
+/** The line between two nodes breaks, and stays so. All groups are healthy: other nodes reach both. */
+import { describe, expect, it } from 'vitest';
+import type { GroupId, NodeId } from '../../../src/raft/index.js';
+import { SlotState } from '../../../src/shardctrl/index.js';
+import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { keyIn } from '../migration/move-beside-controller.js';
+
+// Between the leaders of a move's two shards.
+it.each([
+  ['frozen for it', 3, SlotState.Frozen],
+  ['copied, and nobody has a replica of both', 9, SlotState.Exporting],
+])(
+  'slots that are %s are served, and arrive',
+  async (_, nodes, phase) => {
+    const cluster = await SimCluster.healthy({ nodes, shards: 3, seed: 1 });
+    await cluster.scheduler.runFor(15_000);
+    const lead = (id: GroupId): NodeId => cluster.leaderOf(id)!;
+    const [from, to] = cluster.node('n1').maps.map!.shards;
+    const other = [...cluster.machines.keys()].find((id) => id !== lead(from!.id) && id !== lead(to!.id))!;
+    const slot = from!.slots[0]![0];
+    const key = keyIn(slot);
+    expect(await cluster.put(other, key, 'v')).toMatchObject({ kind: 'stored' });
+    const order = { slots: `${slot}`, to: `s${to!.id}`, dry_run: false };
+    granted(await cluster.settle(cluster.node(other).admin.move(order, 5_000)));
+    await cluster.until(() => cluster.shard(from!.id).stateOf(slot) === phase, 'the line to be needed');
+    cluster.network.partition(lead(from!.id), lead(to!.id));
+    // So long nobody knows that it is broken.
+    await cluster.scheduler.runFor(15_000);
+    expect(await cluster.value(other, key)).toBe('v');
+    await cluster.planOver();
+    expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
+    expect(cluster.shard(to!.id).stateOf(slot)).toBe(SlotState.Own);
+    expect(await cluster.value(other, key)).toBe('v');
+  },
+  120_000,
+);
+
+const HOURS_MS = 5 * 3_600_000;
+type Line = (cluster: SimCluster, from: NodeId, to: NodeId) => void;
+/** Each direction has a connection of its own: a firewall, or a name that is resolved wrongly, may break one of them. */
+const lines: [string, Line][] = [
+  ['in both directions', ({ network }, from, to) => network.partition(from, to)],
+  ['on the way there', ({ network }, from, to) => network.sever(from, to, HOURS_MS)],
+  ['on the way back', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
+];
+
+describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine) => {
+  const broken = async (group: GroupId) => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 1 });
+    await cluster.scheduler.runFor(15_000);
+    const leader = cluster.leaderOf(group)!;
+    const asked = [...cluster.machines.keys()].find((id) => id !== leader)!;
+    breakLine(cluster, asked, leader);
+    // So long nobody knows that it is broken.
+    await cluster.scheduler.runFor(15_000);
+    expect(cluster.leaderOf(group)).toBe(leader);
+    return { cluster, leader, asked, key: keyIn(cluster.node('n1').maps.shard(1)!.slots[0]![0]) };
+  };
+
+  it('takes writes for it', async () => {
+    const { cluster, leader, asked, key } = await broken(1);
+    for (const value of ['a', 'b', 'c']) expect(await cluster.put(asked, key, value)).toMatchObject({ kind: 'stored' });
+    expect(await cluster.value(leader, key)).toBe('c');
+  }, 60_000);
+
+  it('takes commands for the controller', async () => {
+    const { cluster, asked } = await broken(0);
+    const { admin } = cluster.node(asked);
+    const changed = await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 600_000 }, 5_000));
+    expect(granted(changed)).toEqual({ rebuild_after: '10m' });
+  }, 60_000);
+
+  it('reads and lists at once', async () => {
+    const { cluster, leader, asked, key } = await broken(1);
+    await cluster.put(leader, key, 'v');
+    const fromMs = cluster.scheduler.nowMs;
+    expect(await cluster.value(asked, key)).toBe('v');
+    const range = { start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, maxStaleness_ms: null };
+    const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+    const listing = cluster.node(asked).kv.list({ ...range, kind: 'list', consistency: 'linearizable' }, context);
+    expect(await cluster.settle(listing)).toMatchObject({ kind: 'page', items: [{ key: Buffer.from(key) }] });
+    expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(200);
+  }, 60_000);
+
+  it('says that all is served', async () => {
+    const { cluster, leader, asked } = await broken(0);
+    const view = granted(await cluster.settle(cluster.node(asked).admin.cluster(5_000)));
+    expect(view.health).toBe(`${leader} is out of reach for ${asked}, not for others`);
+    expect([view.controller.leader, view.missing_replicas]).toEqual([leader, []]);
+    expect(view.shards.map(({ state }) => state)).toEqual(['ok', 'ok', 'ok']);
+  }, 60_000);
+});
+
+it('a node that only the leader of the controller does not reach keeps its replicas, and is drained on demand', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 5, shards: 4, seed: 1 });
+  await cluster.scheduler.runFor(15_000);
+  const leader = cluster.leaderOf(0)!;
+  const { admin, maps } = cluster.node(leader);
+  granted(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 300_000 }, 5_000)));
+  const members = () => maps.map!.shards.map((shard) => shard.members);
+  const before = members();
+  const other = [...cluster.machines.keys()].find((id) => id !== leader)!;
+  cluster.network.partition(leader, other);
+  await cluster.scheduler.runFor(600_000);
+  expect(members()).toEqual(before);
+  granted(await cluster.settle(admin.removeNode(other, 5_000)));
+  await cluster.until(() => maps.map!.gone.includes(other), 'the node to leave', 300_000);
+  expect(cluster.node(other).host.groups()).toEqual([]);
+}, 120_000);

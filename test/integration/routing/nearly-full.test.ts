@@ -1,0 +1,69 @@
+/** On disks that are full to the last byte no leader can be elected: so data is refused before. */
+import { expect, it } from 'vitest';
+import type { KvRequest } from '../../../src/kv/node/index.js';
+import { get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+
+const remove = (key: string): KvRequest => ({
+  kind: 'delete',
+  key: Buffer.from(key),
+  condition: { kind: 'none' },
+  idempotency: null,
+});
+
+/** Until the others have heard of it. */
+async function crowd(cluster: SimCluster, ids: readonly string[], nearlyFull = true): Promise<void> {
+  for (const id of ids) cluster.machine(id).disk.nearlyFull = nearlyFull;
+  await cluster.scheduler.runFor(2_000);
+}
+
+it('F36: where most disks are nearly full a shard takes no data, but deletions, and elects leaders who are read from', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 36 });
+  for (const key of ['a', 'b']) expect((await cluster.put('n1', key, 'v')).kind).toBe('stored');
+  await crowd(cluster, ['n1', 'n2']);
+  for (const id of ['n1', 'n2', 'n3']) {
+    const detail = expect.stringContaining('nearly');
+    const error = { code: 'unavailable', shard: 's1', detail };
+    expect(await cluster.execute(id, put('c', 'v'), { timeoutMs: 500 })).toMatchObject({ kind: 'failed', error });
+  }
+  const { health } = granted(await cluster.settle(cluster.node('n3').admin.cluster(1_000)));
+  expect(health).toBe('n1 is short of disk space; n2 is short of disk space');
+  expect((await cluster.execute('n1', remove('a'))).kind).toBe('deleted');
+  const leader = cluster.leaderOf(1)!;
+  cluster.kill(leader);
+  const other = ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
+  expect(await cluster.execute(other, get('b'))).toMatchObject({ kind: 'found' });
+  expect(await cluster.execute(other, get('a'))).toMatchObject({ kind: 'missing' });
+  await cluster.start(leader);
+  await crowd(cluster, ['n1'], false);
+  expect((await cluster.put('n3', 'c', 'v')).kind).toBe('stored');
+  expect(cluster.errors).toEqual([]);
+});
+
+it('F36: one disk that is nearly full keeps nobody from writing', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 37 });
+  await crowd(cluster, [cluster.leaderOf(1)!]);
+  expect((await cluster.put('n1', 'a', 'v')).kind).toBe('stored');
+});
+
+it('F36: a plan waits for a destination whose disks are nearly full, and has nothing frozen meanwhile', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 38 });
+  const { maps, admin } = cluster.node('n1');
+  const [from, to] = [maps.shard(1)!, maps.shard(2)!];
+  await crowd(
+    cluster,
+    to.members.map(({ node }) => node),
+  );
+  const slot = from.slots[0]![0];
+  granted(await cluster.settle(admin.move({ slots: `${slot}`, to: 's2', dry_run: false }, 5_000)));
+  await cluster.scheduler.runFor(30_000);
+  expect(cluster.controller().latestPlan()).toMatchObject({ status: 'running' });
+  expect(maps.ownerOf(slot)).toBe(1);
+  await crowd(
+    cluster,
+    to.members.map(({ node }) => node),
+    false,
+  );
+  await cluster.planOver();
+  expect(maps.ownerOf(slot)).toBe(2);
+  expect(cluster.errors).toEqual([]);
+});

@@ -1,0 +1,99 @@
+/** Lines that carry less at once than clients would have them: what nodes need of each other goes first. */
+import { expect, it } from 'vitest';
+import type { KvOutcome } from '../../../src/kv/node/index.js';
+import { get, put, SimCluster } from '../../support/sim-cluster.js';
+import { slowLine } from '../../support/slow-line.js';
+
+const VALUE_BYTES = 1_000_000;
+
+it('F44: followers acknowledge in time, though their nodes pass on more than the line carries at once', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  for (const { id, transport, clock } of cluster.machines.values()) {
+    if (id === leader) continue;
+    slowLine(transport!, clock!, 1_250_000, [leader]);
+    for (let i = 0; i < 100; i++) void cluster.send(id, put(`${id}-${i}`, 'x'.repeat(100_000)), { timeoutMs: 30_000 });
+  }
+  await cluster.scheduler.runFor(5_000);
+  const fromMs = cluster.scheduler.nowMs;
+  expect(await cluster.put(leader, 'small', 'v')).toMatchObject({ kind: 'stored' });
+  expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(500);
+});
+
+it('F44: a leader knows what time it is also while others pass on big writes to it for half a minute', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  const others = ['n1', 'n2', 'n3'].filter((id) => id !== leader);
+  let over = false;
+  const outcomes = new Set<string>();
+  const write = async (by: string, key: string): Promise<void> => {
+    while (!over) {
+      outcomes.add((await cluster.send(by, put(key, 'x'.repeat(100_000)), { timeoutMs: 30_000 })).kind);
+    }
+  };
+  for (const id of others) {
+    const { transport, clock } = cluster.machine(id);
+    slowLine(transport!, clock!, 1_250_000, [leader]);
+    for (let i = 0; i < 100; i++) void write(id, `${id}-${i}`);
+  }
+  await cluster.scheduler.runFor(35_000);
+  expect([...outcomes]).toEqual(['stored']);
+  const lasts = await cluster.put(leader, 'lasts', 'v');
+  expect(lasts, JSON.stringify([lasts, leader, cluster.leaderOf(1), cluster.describe()])).toMatchObject({
+    kind: 'stored',
+  });
+  const brief = await cluster.put(leader, 'brief', 'v', { ttlMs: 60_000 });
+  expect(brief, JSON.stringify(brief)).toMatchObject({ kind: 'stored' });
+  over = true;
+});
+
+it('F44: a line that carries 1 MB in 2 s serves a read of that size every 2.5 s', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
+  const members = cluster.node('n1').maps.membersOf(1);
+  const asked = ['n1', 'n2', 'n3'].find((id) => !members.includes(id))!;
+  const leader = cluster.leaderOf(1)!;
+  expect(await cluster.execute(leader, put('k', 'x'.repeat(VALUE_BYTES)))).toMatchObject({ kind: 'stored' });
+  const lines = members.map((id) => {
+    const { transport, clock } = cluster.machine(id);
+    return slowLine(transport!, clock!, VALUE_BYTES / 2, [asked]);
+  });
+  const reads: Promise<KvOutcome>[] = [];
+  const took: number[] = [];
+  for (let i = 0; i < 16; i++) {
+    const fromMs = cluster.scheduler.nowMs;
+    const read = cluster.send(asked, get('k'), { timeoutMs: 10_000 });
+    read.then(() => took.push(Math.round(cluster.scheduler.nowMs - fromMs)));
+    reads.push(read);
+    await cluster.scheduler.runFor(2_500);
+  }
+  const outcomes = await cluster.settle(Promise.all(reads));
+  const sent = lines.reduce((sum, { sentBytes }) => sum + sentBytes[1]!, 0) / VALUE_BYTES;
+  expect(
+    outcomes.map(({ kind }) => kind),
+    `${sent} values sent; ${took} ms`,
+  ).toEqual(reads.map(() => 'found'));
+  expect(sent).toBeLessThan(1.5 * reads.length);
+});
+
+it('F15: a node that stops gives its shard to a member that has the whole log', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  const [behind, heir] = cluster
+    .replica(leader, 1)
+    .members.map(({ node }) => node)
+    .filter((node) => node !== leader) as [string, string];
+  const { transport, clock } = cluster.machine(leader);
+  slowLine(transport!, clock!, 500_000, [behind]);
+  for (let i = 0; i < 8; i++) await cluster.put(heir, `k${i}`, 'x'.repeat(500_000));
+  let over = false;
+  const handedOver = cluster.node(leader).handOver();
+  handedOver.then(() => {
+    over = true;
+  });
+  const fromMs = cluster.scheduler.nowMs;
+  const write = cluster.send(heir, put('during', 'v'));
+  await cluster.until(() => ![leader, null].includes(cluster.leaderOf(1)) || over, 'a new leader');
+  expect([cluster.leaderOf(1), over]).toEqual([heir, false]);
+  expect(await cluster.settle(write)).toMatchObject({ kind: 'stored' });
+  expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(300);
+});

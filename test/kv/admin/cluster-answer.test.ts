@@ -1,0 +1,70 @@
+/**
+ * `GET /v1/cluster`, which every client asks for every few seconds, has the controller say whether a plan runs. What goes
+ * over the wire for it must not grow with all the plans that there have ever been, nor with the shards of the last one.
+ */
+import { expect, it } from 'vitest';
+import { ClusterReporter, type ClusterReporterOptions } from '../../../src/kv/admin/cluster-reporter.js';
+import { type ControllerCallerOptions, ControllerClient } from '../../../src/kv/cluster/controller-client.js';
+import { Method } from '../../../src/kv/rpc/rpc.js';
+import { MemoryController } from '../../shardctrl/memory-controller.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+
+type Handler = (from: string, body: Buffer, reply: (body: Buffer) => void) => void;
+
+/** Bytes that the controller's leader n1 sends to n2, which is asked for the state of the cluster. */
+async function bytesFor(controller: MemoryController): Promise<number> {
+  let bytes = 0;
+  const handlers = new Map<Method, Handler>();
+  const rpc = {
+    handle: (method: Method, handler: Handler) => handlers.set(method, handler),
+    ask: (to: string, method: Method, body: Buffer) =>
+      new Promise((resolve) => {
+        if (method !== Method.Controller) return resolve({ kind: 'lost' });
+        expect(to).toBe('n1');
+        handlers.get(method)!('n2', body, (reply) => {
+          bytes += reply.length;
+          resolve({ kind: 'reply', body: reply });
+        });
+      }),
+  };
+  const replica = {
+    damage: null,
+    leads: true,
+    machine: controller.machine,
+    read: ({ ready }: { ready: () => void }) => ready(),
+  };
+  const common = {
+    self: 'n2',
+    clock: new SimClock(new SimScheduler()),
+    rpc,
+    failed: (error: unknown) => expect.fail(String(error)),
+  };
+  const caller = new ControllerClient({
+    ...common,
+    host: { get: () => replica },
+    leaders: { candidate: () => 'n1', wrong: () => undefined, hint: () => undefined },
+    members: () => ['n1'],
+  } as unknown as ControllerCallerOptions);
+  const reporter = new ClusterReporter({
+    ...common,
+    controller: caller,
+    host: { groups: () => [], unopened: () => [] },
+    hello: { state: () => 'healthy', sinceMs: () => 0, waysTo: () => [] },
+    room: { isNearlyFull: () => false },
+    controllerNodes: () => ['n1'],
+  } as unknown as ClusterReporterOptions);
+  const view = await reporter.report(controller.map, 1_000);
+  expect(view.shards).toHaveLength(controller.map.shards.length);
+  return bytes;
+}
+
+it('what the controller sends for the state of the cluster does not grow with the plans of the past', async () => {
+  const controller = await MemoryController.cluster(3, 64);
+  // A script that asks for "64 shards" every few minutes, for some days.
+  for (let i = 0; i < 2; i++) controller.apply({ kind: 'reshard', shards: 64 });
+  const before = await bytesFor(controller);
+  for (let i = 0; i < 1_000; i++) controller.apply({ kind: 'reshard', shards: 64 });
+  const after = await bytesFor(controller);
+  expect(after).toBeLessThan(2 * before);
+  expect(after).toBeLessThan(1_000);
+});

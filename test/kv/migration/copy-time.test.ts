@@ -1,0 +1,32 @@
+import { expect, it } from 'vitest';
+import { ShardPortAdapter, type ShardPortOptions } from '../../../src/kv/migration/shard-port-adapter.js';
+import { type ShardCallerOptions, ShardClient } from '../../../src/kv/replica/shard-client.js';
+import type { CopyRequest } from '../../../src/kv/replica/shard-schemas.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+
+it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const electedMs = clock.monotonicMs() + 3_000;
+  const givenMs: number[] = [];
+  const copy = async ({ timeout_ms: timeoutMs }: CopyRequest) => {
+    if (clock.monotonicMs() < electedMs) return { ok: false, leader: null };
+    givenMs.push(timeoutMs);
+    return { ok: true, value: { kind: 'copied' } };
+  };
+  const caller = new ShardClient({
+    self: 'n1',
+    clock,
+    maps: { replicasOf: () => ['n1'] },
+    leaders: { candidate: () => 'n1' },
+    local: () => ({ copy }),
+  } as unknown as ShardCallerOptions);
+  const port = new ShardPortAdapter({ clock, caller, rpc: { handle: () => {} } } as unknown as ShardPortOptions);
+  const copied = port.copy(
+    { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },
+    10_000,
+  );
+  await scheduler.runFor(4_000);
+  await copied;
+  expect(givenMs).toEqual([7_000]);
+});

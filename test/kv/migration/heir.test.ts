@@ -1,0 +1,70 @@
+/** A shard's leader finds slots of moves that leaders before it have begun, and whose driver is gone: it goes on with each of them. */
+import { expect, it } from 'vitest';
+import { OrphanedMoves } from '../../../src/kv/migration/orphaned-moves.js';
+import type { ShardClient } from '../../../src/kv/replica/shard-client.js';
+import { decodeCommand, type KvStateMachine } from '../../../src/kv/store/index.js';
+import { ShardUnavailable, type SlotAnswer, type SlotCommand, SlotState } from '../../../src/shardctrl/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+
+const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
+
+/** Slot 1 is frozen by move 7 for s2, slot 2 by move 8 for s3, whose commits take so long. */
+function world(s2: SlotAnswer | null, commitMs = 0) {
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const states = new Map([1, 2].map((slot) => [slot, SlotState.Frozen as SlotState]));
+  const commandOf = (data: Buffer): SlotCommand => (decodeCommand(data) as { command: SlotCommand }).command;
+  const machine = {
+    stateOf: (slot: number) => states.get(slot),
+    moveOf: (slot: number) => slot + 6,
+    freezeRoundOf: () => 1,
+    slotsInState: (state: SlotState) =>
+      [...states].filter(([, other]) => other === state).map(([slot]) => [slot, slot]),
+  };
+  const caller = {
+    othersThan: () => [2, 3],
+    page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotAnswer> => {
+      if (timeoutMs < commitMs) throw new ShardUnavailable('not in time');
+      if (commandOf(data!).move !== shard + 5) return { kind: 'stale' };
+      if (shard === 3) return { kind: 'ok' };
+      if (s2 === null) throw new ShardUnavailable('s2 is away');
+      return s2;
+    },
+  };
+  const moves = new OrphanedMoves({
+    clock,
+    caller: caller as unknown as ShardClient,
+    led: () => machine as unknown as KvStateMachine,
+    slotCommand: async (_shard, { slots }) => states.set(slots[0]![0], SlotState.Exporting),
+    arrived: () => undefined,
+    epoch: () => 3,
+    failed: (error) => {
+      throw error;
+    },
+  });
+  /** As the keeper does. */
+  const keep = async (): Promise<void> => {
+    for (;;) {
+      await moves.goOnAsHeir(1);
+      await new Promise<void>((resolve) => clock.after(100, resolve));
+    }
+  };
+  return { scheduler, states, keep };
+}
+
+it.each([
+  ['has installed', { kind: 'installed', index: 4, sums } as SlotAnswer],
+  ['does not answer', null],
+])('thaws slots although the destination of others that are frozen %s', async (_, s2) => {
+  const { scheduler, states, keep } = world(s2);
+  void keep();
+  await scheduler.runFor(20_000);
+  expect([...states.values()]).toEqual([SlotState.Frozen, SlotState.Exporting]);
+});
+
+it('thaws slots also where the destination needs seconds for a commit', async () => {
+  const { scheduler, states, keep } = world({ kind: 'ok' }, 3_000);
+  void keep();
+  await scheduler.runFor(20_000);
+  expect([...states.values()]).toEqual([SlotState.Exporting, SlotState.Exporting]);
+});

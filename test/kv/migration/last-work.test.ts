@@ -1,0 +1,25 @@
+import { expect, it } from 'vitest';
+import { LastWork } from '../../../src/kv/migration/single-flight.js';
+import type { LeaderAnswer } from '../../../src/kv/replica/shard-schemas.js';
+
+it('is done once for all who ask for it by name, and anew where it was not done here', async () => {
+  const work = new LastWork<number>();
+  const begun: string[] = [];
+  const ask = (name: string, answer: () => Promise<LeaderAnswer<number>>): Promise<unknown> =>
+    work.ask(1, name, () => {
+      begun.push(name);
+      return answer();
+    });
+  const elsewhere = { ok: false, leader: null } as unknown as LeaderAnswer<number>;
+  const done: LeaderAnswer<number> = { ok: true, value: 7 };
+
+  // Asked before it was elected: its no is not its last word.
+  expect(await ask('m1/1', async () => elsewhere)).toBe(elsewhere);
+  expect(await Promise.all([ask('m1/1', async () => done), ask('m1/1', async () => done)])).toEqual([done, done]);
+  expect(await ask('m1/1', async () => done)).toEqual(done);
+  expect(begun).toEqual(['m1/1', 'm1/1']);
+
+  await expect(ask('m1/2', () => Promise.reject(new Error('closed')))).rejects.toThrow('closed');
+  expect(await ask('m1/2', async () => done)).toEqual(done);
+  expect(begun).toHaveLength(4);
+});

@@ -1,0 +1,37 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { MAY_MOUNT } from '../../e2e/own-mounts.js';
+
+it.skipIf(!MAY_MOUNT)('a disk with one page left does not cost a node its identity', { timeout: 60_000 }, () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
+  const script = join(directory, 'script.mts');
+  writeFileSync(
+    script,
+    `
+import { openSync, writeSync, rmSync, truncateSync } from 'node:fs';
+import { openIdentity, rememberPeers } from '${join(import.meta.dirname, '../../../src/kv/node/identity.ts')}';
+const dir = process.argv[2];
+const identity = openIdentity(dir, 'n1');
+const fd = openSync(dir + '/ballast', 'a');
+let size = 0;
+try { for (;;) size += writeSync(fd, Buffer.alloc(4096)); } catch {}
+truncateSync(dir + '/ballast', size - 4096);
+const peer = (i) => ['quorate-' + i, { address: 'quorate-' + i + '.quorate.production.svc.cluster.local:7101', incarnation: 'ab'.repeat(16) }];
+try { rememberPeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i)))); console.log('saved'); } catch (error) { console.log('refused', error.code); }
+rmSync(dir + '/ballast');
+console.log(openIdentity(dir, 'n1').incarnation === identity.incarnation ? 'same' : 'another');
+`,
+  );
+  const mount = `mount -t tmpfs -o size=1m review ${directory}/disk && exec node --import tsx ${script} ${directory}/disk`;
+  try {
+    const said = execFileSync('unshare', ['-m', 'sh', '-c', `mkdir ${directory}/disk && ${mount}`], {
+      encoding: 'utf8',
+    });
+    expect(said.trim().split('\n').at(-1)).toBe('same');
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+});

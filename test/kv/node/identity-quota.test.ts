@@ -1,0 +1,40 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, vi } from 'vitest';
+
+const disk = vi.hoisted(() => ({ refuses: null as string | null }));
+
+vi.mock('node:fs', async (original) => {
+  const fs = await original<typeof import('node:fs')>();
+  const fsyncSync = (fd: number): void => {
+    if (disk.refuses !== null) throw Object.assign(new Error(disk.refuses), { code: disk.refuses });
+    fs.fsyncSync(fd);
+  };
+  return { ...fs, fsyncSync };
+});
+
+it('a disk that is full, or a quota that is used up, costs no node that hears of other addresses (F36)', async () => {
+  // Test files share their modules: another one may have loaded this one without the fault.
+  vi.resetModules();
+  const { openIdentity, rememberIfRoom } = await import('../../../src/kv/node/identity.js');
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
+  try {
+    const identity = openIdentity(directory, 'n1');
+    const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);
+    const told: unknown[] = [];
+    const remember = () => rememberIfRoom(directory, identity, peers, (error) => told.push(String(error)));
+    for (const code of ['ENOSPC', 'EDQUOT']) {
+      disk.refuses = code;
+      expect(remember()).toBe(identity);
+    }
+    expect(told).toEqual(['Error: ENOSPC', 'Error: EDQUOT']);
+    disk.refuses = 'EIO';
+    expect(remember).toThrow('EIO');
+    disk.refuses = null;
+    expect(remember().peers).toEqual(peers);
+    expect(openIdentity(directory, 'n1').peers).toEqual(peers);
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+});

@@ -1,0 +1,38 @@
+import { expect, it } from 'vitest';
+import { DuplicateNodeDetector } from '../../../src/kv/peers/duplicate-node-detector.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+
+function watched() {
+  const scheduler = new SimScheduler();
+  const told: string[] = [];
+  const twins = new DuplicateNodeDetector(new SimClock(scheduler), (level, text) => told.push(`${level} ${text}`));
+  /** Processes by when they began, in the order in which they are heard, one a second. */
+  const hear = async (...began: number[]): Promise<boolean> => {
+    for (const beganMs of began) {
+      twins.heard('n3', beganMs);
+      await scheduler.runFor(1_000);
+    }
+    return twins.includes('n3');
+  };
+  return { scheduler, twins, told, hear };
+}
+
+it('a node that starts again and again is one, also where a word of the process before comes late', async () => {
+  const { hear, told } = watched();
+  expect(await hear(1, 1, 2, 1, 2, 2, 3, 4, 3, 4, 5)).toBe(false);
+  expect(told).toEqual([]);
+});
+
+it('two processes that go on talking as one node are told of once, until one of them has ended', async () => {
+  const { scheduler, twins, hear, told } = watched();
+  expect(await hear(1, 2, 1, 2, 1, 2, 1, 2, 2, 1)).toBe(true);
+  expect(told).toEqual([expect.stringContaining('error two processes run as n3')]);
+  expect(twins.includes('n2')).toBe(false);
+  expect([1, 2, 1, 2].map((beganMs) => twins.heard('n3', beganMs))).toEqual([true, false, true, false]);
+  await hear(1, 1, 1);
+  await scheduler.runFor(8_000);
+  expect(twins.includes('n3')).toBe(false);
+  expect(await hear(2, 1, 2)).toBe(false);
+  expect(await hear(1, 2)).toBe(true);
+  expect(told).toHaveLength(2);
+});

@@ -1,0 +1,21 @@
+import { expect, it } from 'vitest';
+import { ReadinessWatch } from '../../../src/kv/telemetry/readiness-logger.js';
+
+it('the log hears of leaders and of their absence, once each, and not of elections', () => {
+  const said: string[] = [];
+  const watch = new ReadinessWatch((level, text) => said.push(`${level} ${text}`));
+  const after = (seconds: number, map: string | null, leader: string | null): string[] => {
+    const checks = [
+      { name: 'map', ok: map !== null, detail: map ?? 'no shard map yet' },
+      { name: 's1', ok: leader !== null, detail: leader === null ? 'no leader known' : `led by ${leader}` },
+    ];
+    for (let i = 0; i < seconds; i++) watch.look({ ready: false, checks });
+    return said.splice(0);
+  };
+  expect(after(2, null, null)).toEqual([]);
+  expect(after(9, null, null)).toEqual(['warn map: no shard map yet', 'warn s1: no leader known']);
+  expect(after(3, 'epoch 1', 'n2')).toEqual(['info map: known', 'info s1: led by n2']);
+  expect(after(2, 'epoch 2', null)).toEqual([]);
+  expect(after(5, 'epoch 3', 'n2')).toEqual([]);
+  expect(after(5, 'epoch 4', 'n3')).toEqual(['info s1: led by n3']);
+});

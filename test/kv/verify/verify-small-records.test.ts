@@ -1,0 +1,43 @@
+/**
+ * A shard of many small records with a TTL, read at the slowest rate that can be asked for. One in a thousand: 1,000 keys of
+ * 100 bytes at 1 KiB/s are a million at 1 MiB/s.
+ */
+import { expect, it } from 'vitest';
+import { ShardVerification } from '../../../src/kv/verify/shard-verification.js';
+import { ViewJob } from '../../../src/kv/verify/view-job.js';
+import type { Replica } from '../../../src/raft/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { EVERYTHING, put } from '../store/support/commands.js';
+import { Machine } from '../store/support/machine.js';
+
+it('is read to its end', async () => {
+  const shard = await Machine.create();
+  await shard.run({ kind: 'init', slots: EVERYTHING });
+  for (let i = 0; i < 1_000; i++)
+    await shard.run(put(`session:${i}:`.padEnd(100, 'x'), 'value', { ttlMs: 86_400_000 }));
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;
+  const host = { get: () => replica, damaged: () => undefined };
+  let job: ViewJob | null = null;
+  const task = { shard: 1, nodes: ['n1'], token: 't', records: true, gone: [], bytesPerS: 1_024, giveUp_ms: 1e9 };
+  const run = new ShardVerification(task, {
+    clock,
+    down: () => false,
+    mark: async () => {
+      await shard.run({ kind: 'mark', token: 't' });
+      return 1_500;
+    },
+    ask: async (_node, call) => {
+      if (call.op === 'prepare') job ??= new ViewJob({ clock, host, undisturbed: async () => {}, request: call });
+      if (call.op === 'release') job?.release();
+      return call.op === 'prepare' ? { kind: 'ready' } : job!.look(null);
+    },
+  });
+  let over = false;
+  void run.run().then(() => {
+    over = true;
+  });
+  await scheduler.runWhile(() => !over, 3_600_000);
+  expect(run.view().replicas[0]).toMatchObject({ state: 'read', detail: null });
+});

@@ -1,0 +1,52 @@
+/** What a simulated node sends goes through production's own queue, one for each peer, and from there at so many bytes a second. */
+import type { Channel } from '../../src/raft/index.js';
+import { DEFAULT_LIMITS } from '../../src/raft/transport/index.js';
+import { SendQueue } from '../../src/raft/transport/send-queue.js';
+import { FRAGMENT_BYTES, FrameParser } from '../../src/raft/transport/wire-frame.js';
+import type { SimClock } from './clock.js';
+import type { SimTransport } from './network.js';
+
+const MIB = 1024 * 1024;
+
+export interface Line {
+  readonly sentBytes: number[];
+  refused: number;
+}
+
+export function slowLine(transport: SimTransport, clock: SimClock, bytesPerS: number, peers?: readonly string[]): Line {
+  const line: Line = { sentBytes: [0, 0, 0], refused: 0 };
+  const send = transport.send.bind(transport);
+  const links = new Map<string, SendQueue['push']>();
+  const linkTo = (to: string): SendQueue['push'] => {
+    const queue = new SendQueue(DEFAULT_LIMITS.queue);
+    const buffer = Buffer.alloc(2 * FRAGMENT_BYTES);
+    const parser = new FrameParser(DEFAULT_LIMITS.frameBytes, (channel, frame) => {
+      line.sentBytes[channel]! += frame.length;
+      send(to, channel, Buffer.from(frame));
+    });
+    let busy = false;
+    const pump = (): void => {
+      const bytes = queue.fill(buffer, 1, MIB);
+      busy = bytes > 0;
+      if (!busy) return;
+      const chunk = Buffer.from(buffer.subarray(0, bytes));
+      clock.after((bytes * 1000) / bytesPerS, () => {
+        parser.push(chunk);
+        pump();
+      });
+    };
+    return (channel, frame, lane) => {
+      const taken = queue.push(channel, frame, lane);
+      if (!taken) line.refused++;
+      if (!busy) pump();
+      return taken;
+    };
+  };
+  transport.send = (to: string, channel: Channel, frame: Uint8Array, lane?: number): boolean => {
+    if (peers !== undefined && !peers.includes(to)) return send(to, channel, frame);
+    const link = links.get(to) ?? linkTo(to);
+    links.set(to, link);
+    return link(channel, frame, lane);
+  };
+  return line;
+}
