@@ -8,7 +8,7 @@ import type { PlanAction, Result } from '../api/index.js';
 import { type AdminRoute, type AdminServices, refused, respond, respondAlike } from './admin-route.js';
 import { BALANCE_ROUTES } from './balance-routes.js';
 import { type HttpResponse, jsonResponse, problemResponse, refuse } from './http-response.js';
-import { KEY_BYTES_MAX, keyMembers } from './key-text.js';
+import { KEY_BYTES_MAX, keyMembers } from './keys/key-text.js';
 import { MEMBER_ROUTES } from './member-routes.js';
 import { OPENAPI_DOCUMENT } from './openapi.js';
 import { encodingParameter, flagParameter, integerParameter, keyParameter, timeoutParameter } from './query.js';

@@ -3,7 +3,7 @@
 import { parseBalance, parseBalanceSettings } from '../api/admin-schemas.js';
 import type { HotReport, HotView } from '../api/index.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { encodedKey } from './key-text.js';
+import { encodedKey } from './keys/key-text.js';
 import { integerParameter, timeoutParameter } from './query.js';
 
 type Handle = AdminRoute['handle'];

@@ -6,7 +6,7 @@
  * Once `Content-Length` bytes are here the body is whole, a turn of the event loop before the stream says so.
  */
 import type { IncomingMessage } from 'node:http';
-import { EMPTY_BODY } from './kv-request.js';
+import { EMPTY_BODY } from './keys/request.js';
 
 /**
  * A body that has brought less than `STEP_BYTES` for so long gives way to others where there is no room: a few dozen clients that have gone

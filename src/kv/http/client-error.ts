@@ -11,7 +11,7 @@ import {
   refusalResponse,
   refuseMethod,
 } from './http-response.js';
-import { KEY_BYTES_MAX } from './key-text.js';
+import { KEY_BYTES_MAX } from './keys/key-text.js';
 import { isHeldUp } from './pipeline.js';
 
 /** What node keeps on a parser's error, and does not declare. */

@@ -15,7 +15,7 @@ import type { AdminRoute } from './admin-route.js';
 import { ADMIN_ROUTES } from './admin-routes.js';
 import { BodyBudget, declaredLength, expectsContinue, takeBody } from './body-intake.js';
 import { type HttpResponse, problemResponse, refusalResponse, refuse, refuseMethod } from './http-response.js';
-import { noSuchPath } from './kv-exchange.js';
+import { noSuchPath } from './keys/exchange.js';
 import type { ApiOperation } from './ports.js';
 import { parseQuery, pathEnd } from './query.js';
 import { requestIdOf } from './request-headers.js';

@@ -5,15 +5,15 @@ export { createOtelApiMetrics } from '../telemetry/otel-api-metrics.js';
 export { ERROR_MEANINGS, type ErrorMeaning } from './error-map.js';
 export { createHttpApi, type HttpApi, type HttpApiOptions } from './http-api.js';
 export type { HttpResponse, Refusal } from './http-response.js';
-export { decodeBase64url, KEY_BYTES_MAX } from './key-text.js';
 export {
   type Exchange,
   type ExchangeOptions,
   type ExchangeResponse,
   handleApi,
   handleKv,
-} from './kv-exchange.js';
-export { type KvHead, kvRequestOf, parseKvHead } from './kv-request.js';
-export { renderKvOutcome } from './kv-response.js';
+} from './keys/exchange.js';
+export { decodeBase64url, KEY_BYTES_MAX } from './keys/key-text.js';
+export { type KvHead, kvRequestOf, parseKvHead } from './keys/request.js';
+export { renderKvOutcome } from './keys/response.js';
 export { decodePercent, encodePercent } from './percent.js';
 export type { ApiMetrics, ApiOperation, RequestLog } from './ports.js';

@@ -4,7 +4,7 @@
  */
 import { parseDuration } from '../api/duration.js';
 import { type Refusal, refuse } from './http-response.js';
-import { decodeKey, type KeyDecoding } from './key-text.js';
+import { decodeKey, type KeyDecoding } from './keys/key-text.js';
 import { decodePercent } from './percent.js';
 
 /** A hundred years; a time of expiry stays far below 2^53. */

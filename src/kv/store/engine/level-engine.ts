@@ -14,9 +14,9 @@ import { ClassicLevel } from 'classic-level';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../raft/index.js';
 import { asDamage, EngineDamagedError } from './engine-damaged-error.js';
 import { thenCatchUp } from './level-backlog.js';
-import { logNumber } from './level-log-repair.js';
 import { cutsOf } from './level-pieces.js';
 import { type Db, LAST_ROW, LevelView, readRange } from './level-range.js';
+import { logNumber } from './recovery/log-repair.js';
 import type { SerialQueue } from './serial-queue.js';
 
 type NativeBatch = ReturnType<typeof newBatch>;

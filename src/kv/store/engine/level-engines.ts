@@ -8,14 +8,14 @@
 import { mkdir, readdir, rename, rm, unlink, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
 import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
-import { syncDirectory } from './directory-sync.js';
 import { asDamage, EngineDamagedError, LevelFileError } from './engine-damaged-error.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
-import { type LogRepair, repairLevelLogs } from './level-log-repair.js';
-import { readManifest } from './level-manifest.js';
-import { renewLongManifest } from './level-manifest-renewal.js';
-import { checkTables } from './level-table-check.js';
 import { WriteBuffers } from './level-write-buffers.js';
+import { syncDirectory } from './recovery/directory-sync.js';
+import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
+import { readManifest } from './recovery/manifest.js';
+import { renewLongManifest } from './recovery/manifest-rewrite.js';
+import { checkTables } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
 
 const NAME = /^[a-z0-9-]+$/;

@@ -3,7 +3,7 @@
  * counts only them. What it replaces goes when all is done, so that the whole state would be on the disk twice.
  */
 import { readdir } from 'node:fs/promises';
-import { readManifest } from './level-manifest.js';
+import { readManifest } from './recovery/manifest.js';
 
 const PIECE_BYTES = 16 * 1024 * 1024;
 

@@ -1,11 +1,11 @@
 /** An engine whose directory can't be synced once LevelDB is open: clients may have taken the last handle by then. */
 import { afterEach, expect, it, vi } from 'vitest';
-import type * as DirectorySync from '../../../../src/kv/store/engine/directory-sync.js';
+import type * as DirectorySync from '../../../../src/kv/store/engine/recovery/directory-sync.js';
 import { EngineSandbox } from './level-image.js';
 
 const handles = vi.hoisted(() => ({ gone: false }));
 
-vi.mock('../../../../src/kv/store/engine/directory-sync.js', async (original) => {
+vi.mock('../../../../src/kv/store/engine/recovery/directory-sync.js', async (original) => {
   const { syncDirectory } = await original<typeof DirectorySync>();
   return {
     syncDirectory: (path: string) =>

@@ -2,7 +2,7 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { EngineDamagedError, openLevelEngines } from '../../../../src/kv/store/engine/index.js';
-import { checkTable } from '../../../../src/kv/store/engine/level-table-check.js';
+import { checkTable } from '../../../../src/kv/store/engine/recovery/table-check.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import {
   batchesIn,

@@ -2,8 +2,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { repairLevelLogs } from '../../../../src/kv/store/engine/level-log-repair.js';
-import { readManifest } from '../../../../src/kv/store/engine/level-manifest.js';
+import { repairLevelLogs } from '../../../../src/kv/store/engine/recovery/log-repair.js';
+import { readManifest } from '../../../../src/kv/store/engine/recovery/manifest.js';
 import {
   batchOf,
   EngineSandbox,

@@ -1,9 +1,9 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { readManifest } from '../../../../src/kv/store/engine/level-manifest.js';
-import { renewLongManifest } from '../../../../src/kv/store/engine/level-manifest-renewal.js';
-import { maskedCrc } from '../../../../src/kv/store/engine/level-record-format.js';
+import { readManifest } from '../../../../src/kv/store/engine/recovery/manifest.js';
+import { renewLongManifest } from '../../../../src/kv/store/engine/recovery/manifest-rewrite.js';
+import { maskedCrc } from '../../../../src/kv/store/engine/recovery/record-format.js';
 import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } from './level-image.js';
 
 /** Node reads no file of 2 GiB as a whole. Here that is one of 16 MiB. */

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { decodeSnappy } from '../../../../src/kv/store/engine/snappy-decoder.js';
+import { decodeSnappy } from '../../../../src/kv/store/engine/recovery/snappy-decoder.js';
 
 const text = (s: string): number[] => [...Buffer.from(s)];
 

@@ -1,11 +1,8 @@
 /**
  * `GET /v1/kv?prefix=&start=&end=&limit=&cursor=&keys_only=`: prefix, start and end are one range of bytes, their intersection.
  */
-import type { ListRangeRequest, RequestContext } from '../api/index.js';
-import { type Refusal, refuse, refuseMethod } from './http-response.js';
-import { BOUND_BYTES_MAX } from './key-text.js';
-import { parseContext, parseReadMode } from './kv-request.js';
-import { type Bounds, decodeCursor } from './list-cursor.js';
+import type { ListRangeRequest, RequestContext } from '../../api/index.js';
+import { type Refusal, refuse, refuseMethod } from '../http-response.js';
 import {
   encodingParameter,
   flagParameter,
@@ -17,8 +14,11 @@ import {
   type Query,
   textParameter,
   withoutEmpty,
-} from './query.js';
-import type { RequestHeaders } from './request-headers.js';
+} from '../query.js';
+import type { RequestHeaders } from '../request-headers.js';
+import { BOUND_BYTES_MAX } from './key-text.js';
+import { type Bounds, decodeCursor } from './list-cursor.js';
+import { parseContext, parseReadMode } from './request.js';
 
 export const LIST_ALLOW = 'GET, HEAD';
 const LIMIT_DEFAULT = 100;

@@ -2,12 +2,12 @@
  * The data part of the API without a socket: the same parsing and rendering as the listener's, for the simulator's clients
  * and for tests.
  */
-import type { KvOutcome, KvService } from '../api/index.js';
-import { type HttpResponse, headersRecord, problemResponse, type Refusal, refusalResponse } from './http-response.js';
-import { EMPTY_BODY, KV_PATH, type KvHead, kvRequestOf, parseKvHead, valueTooLarge } from './kv-request.js';
-import { renderKvOutcome } from './kv-response.js';
+import type { KvOutcome, KvService } from '../../api/index.js';
+import { type HttpResponse, headersRecord, problemResponse, type Refusal, refusalResponse } from '../http-response.js';
 import { type ListHead, parseListHead } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
+import { EMPTY_BODY, KV_PATH, type KvHead, kvRequestOf, parseKvHead, valueTooLarge } from './request.js';
+import { renderKvOutcome } from './response.js';
 
 export interface Exchange {
   readonly method: string;

@@ -3,10 +3,9 @@
  * come (so that a bad request is refused before a byte of it is read), then the body.
  */
 import { createHash } from 'node:crypto';
-import type { Consistency, KvRequest, RequestContext } from '../api/index.js';
-import type { Condition, Idempotency } from '../store/index.js';
-import { type Refusal, refuse, refuseMethod } from './http-response.js';
-import { decodeKey, KEY_BYTES_MAX } from './key-text.js';
+import type { Consistency, KvRequest, RequestContext } from '../../api/index.js';
+import type { Condition, Idempotency } from '../../store/index.js';
+import { type Refusal, refuse, refuseMethod } from '../http-response.js';
 import {
   durationParameter,
   encodingParameter,
@@ -18,7 +17,7 @@ import {
   TTL_MS_MAX,
   textParameter,
   timeoutParameter,
-} from './query.js';
+} from '../query.js';
 import {
   CONTENT_TYPE_DEFAULT,
   headerText,
@@ -29,7 +28,8 @@ import {
   type RequestHeaders,
   refuseOtherThanValue,
   requestIdOf,
-} from './request-headers.js';
+} from '../request-headers.js';
+import { decodeKey, KEY_BYTES_MAX } from './key-text.js';
 
 export const KV_PATH = '/v1/kv/';
 export const KV_ALLOW = 'GET, HEAD, PUT, DELETE';

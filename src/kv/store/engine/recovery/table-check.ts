@@ -13,9 +13,9 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LevelFileError } from './engine-damaged-error.js';
-import type { LevelManifest } from './level-manifest.js';
-import { maskedCrc } from './level-record-format.js';
+import { LevelFileError } from '../engine-damaged-error.js';
+import type { LevelManifest } from './manifest.js';
+import { maskedCrc } from './record-format.js';
 import { decodeSnappy } from './snappy-decoder.js';
 import { VarintReader } from './varint-reader.js';
 

@@ -3,15 +3,22 @@
  * (architecture.md, decision 5). Per request: one parsed head, one callback, one array of headers, one write.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { KvService } from '../api/index.js';
-import { BodyBudget, declaredLength, expectsContinue, type IntakeResult, type Shard, takeBody } from './body-intake.js';
-import { type HttpResponse, problemResponse, type Refusal, refusalResponse, refuse } from './http-response.js';
-import { runKv, runList } from './kv-exchange.js';
-import { EMPTY_BODY, type KvHead, parseKvHead, valueTooLarge } from './kv-request.js';
+import type { KvService } from '../../api/index.js';
+import {
+  BodyBudget,
+  declaredLength,
+  expectsContinue,
+  type IntakeResult,
+  type Shard,
+  takeBody,
+} from '../body-intake.js';
+import { type HttpResponse, problemResponse, type Refusal, refusalResponse, refuse } from '../http-response.js';
+import type { ApiOperation } from '../ports.js';
+import { requestIdOf } from '../request-headers.js';
+import type { Call, Responder } from '../responder.js';
+import { runKv, runList } from './exchange.js';
 import { parseListHead } from './list-request.js';
-import type { ApiOperation } from './ports.js';
-import { requestIdOf } from './request-headers.js';
-import type { Call, Responder } from './responder.js';
+import { EMPTY_BODY, type KvHead, parseKvHead, valueTooLarge } from './request.js';
 
 const OPERATIONS: Readonly<Record<KvHead['method'], ApiOperation>> = {
   GET: 'get',

@@ -1,11 +1,11 @@
 /**
  * From a `KvOutcome` to the answer that http-api.md promises.
  */
-import type { KvOutcome } from '../api/index.js';
-import { epochText, type HttpResponse, jsonResponse, problemResponse } from './http-response.js';
+import type { KvOutcome } from '../../api/index.js';
+import { epochText, type HttpResponse, jsonResponse, problemResponse } from '../http-response.js';
+import { CONTENT_TYPE_DEFAULT, noneMatchHolds } from '../request-headers.js';
 import { keyMembers } from './key-text.js';
-import { EMPTY_BODY, type KvHead } from './kv-request.js';
-import { CONTENT_TYPE_DEFAULT, noneMatchHolds } from './request-headers.js';
+import { EMPTY_BODY, type KvHead } from './request.js';
 
 /** Types that a browser would run or render with scripts: the API shares its origin with the administration. */
 const ACTIVE_CONTENT = /html|xml|svg/i;

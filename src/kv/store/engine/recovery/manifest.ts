@@ -21,8 +21,8 @@
  */
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LevelFileError } from './engine-damaged-error.js';
-import { BLOCK_BYTES, RecordWalker, recordBeginsBehind } from './level-record-format.js';
+import { LevelFileError } from '../engine-damaged-error.js';
+import { BLOCK_BYTES, RecordWalker, recordBeginsBehind } from './record-format.js';
 import { VarintReader } from './varint-reader.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';

@@ -2,8 +2,8 @@
  * Keys on their way in (percent-encoded or base64url) and out (JSON text with its encoding).
  */
 import { isUtf8 } from 'node:buffer';
-import { type Refusal, refuse } from './http-response.js';
-import { decodePercent } from './percent.js';
+import { type Refusal, refuse } from '../http-response.js';
+import { decodePercent } from '../percent.js';
 
 export const KEY_BYTES_MAX = 1_024;
 /** The successor of the longest key is one byte longer and a legal bound of a range. */

@@ -8,8 +8,8 @@
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncDirectory } from './directory-sync.js';
-import { COMPARATOR, type LevelManifest } from './level-manifest.js';
-import { encodeRecord } from './level-record-format.js';
+import { COMPARATOR, type LevelManifest } from './manifest.js';
+import { encodeRecord } from './record-format.js';
 
 /** What 200,000 tables take, that is 400 GiB. */
 const LONG_BYTES = 16 * 1024 * 1024;

@@ -16,8 +16,8 @@
 import { open, readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncDirectory } from './directory-sync.js';
-import type { LevelManifest } from './level-manifest.js';
-import { walkRecords } from './level-record-format.js';
+import type { LevelManifest } from './manifest.js';
+import { walkRecords } from './record-format.js';
 
 const BATCH_HEADER_BYTES = 12;
 
