@@ -62,7 +62,7 @@ describe('the ledger', () => {
         'src/shardctrl/planner/planner.ts',
         'src/kv/store/migration/moves.ts',
         'src/kv/routing/router.ts',
-        'src/kv/client/basic-client.ts',
+        'src/kv/client/quorate-client.ts',
       ]),
     );
     // Engines and connections are the simulator's own.

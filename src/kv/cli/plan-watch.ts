@@ -2,7 +2,7 @@
  * Follows a plan to its end: a bar per move on a terminal, a line per change of phase elsewhere. Watching changes nothing:
  * the plan goes on whether anybody looks or not.
  */
-import type { BasicClient, PlanView } from '../client/index.js';
+import type { PlanView, QuorateClient } from '../client/index.js';
 import { CliError } from './cli-error.js';
 import { follow } from './follow.js';
 import { say } from './output.js';
@@ -29,7 +29,7 @@ function lines(): PlanProgress {
 }
 
 /** Resolves with the plan when it is over, whichever way. */
-export async function watchPlan(client: BasicClient, started: PlanView): Promise<PlanView> {
+export async function watchPlan(client: QuorateClient, started: PlanView): Promise<PlanView> {
   if (process.stderr.isTTY && !isOver(started)) {
     say("Ctrl-C ends the watching, not the plan; 'quorate reshard status --watch' looks on again");
   }

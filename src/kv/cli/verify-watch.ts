@@ -1,5 +1,5 @@
 /** Follows a verification to its end: one line on a terminal, a line for each change elsewhere. Looking changes nothing. */
-import type { BasicClient, VerifyShardView, VerifyView } from '../client/index.js';
+import type { QuorateClient, VerifyShardView, VerifyView } from '../client/index.js';
 import { CliError } from './cli-error.js';
 import { follow } from './follow.js';
 import { say } from './output.js';
@@ -49,7 +49,7 @@ class Lines {
 }
 
 /** Resolves with the verification when it is over, whichever way. */
-export async function watchVerification(client: BasicClient, begun: VerifyView): Promise<VerifyView> {
+export async function watchVerification(client: QuorateClient, begun: VerifyView): Promise<VerifyView> {
   const line = await progressLine(PERCENT);
   const lines = process.stderr.isTTY === true ? null : new Lines();
   const begunMs = performance.now();

@@ -26,9 +26,9 @@ export type {
   VerifyView,
 } from '../api/index.js';
 export { type AxiosSend, createAxiosSend } from './axios-send.js';
-export { BasicClient, type PlanHistory } from './basic-client.js';
 export { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './http-send.js';
 export { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
-export { QuorateClient } from './quorate-client.js';
+export { type PlanHistory, QuorateClient } from './quorate-client.js';
+export type { ClientClock, ClientRandom } from './system-ports.js';
 export type * from './types.js';

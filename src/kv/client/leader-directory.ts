@@ -2,6 +2,8 @@
  * What the client knows of the cluster: which shard has which slot, who leads it, and which nodes answer. All of it is a
  * hint. A wrong hint costs a hop (nodes pass requests on), never a wrong answer.
  */
+import { parseSlots, SLOT_COUNT } from '../../shardctrl/model/slot-ranges.js';
+import { slotOfKey } from '../../shardctrl/model/slots.js';
 import type { ClusterView } from '../api/index.js';
 
 /** How long a node that did not answer is left alone, doubling with each failure in a row. */
@@ -26,14 +28,6 @@ interface Penalty {
   untilMs: number;
 }
 
-/** The arithmetic of slots, as `shardctrl` has it. */
-export interface SlotMath {
-  readonly count: number;
-  slotOf(key: Uint8Array): number;
-  /** Inclusive ranges of `0-99,200`; null for what is no such text. */
-  parse(text: string): readonly (readonly [first: number, last: number])[] | null;
-}
-
 export interface DirectoryOptions {
   /** Base URLs without a trailing slash; at least one. */
   readonly endpoints: readonly string[];
@@ -41,7 +35,7 @@ export interface DirectoryOptions {
   /** Uniform in [0, 1). */
   readonly chance: () => number;
   /** null: nothing is learnt of the map; every call goes to the endpoints in turn. */
-  readonly slots: SlotMath | null;
+  readonly direct: boolean;
 }
 
 const NOBODY = 0xffff;
@@ -74,7 +68,7 @@ export class LeaderDirectory {
 
   /** null: it makes no difference where a request for this key goes first. */
   slotOf(key: Uint8Array): number | null {
-    return this.#options.slots?.slotOf(key) ?? null;
+    return this.#options.direct ? slotOfKey(key) : null;
   }
 
   /** Where to send next: the slot's leader if known and not failing, else any node in turn. `avoid` was tried last. */
@@ -145,7 +139,7 @@ export class LeaderDirectory {
 
   /** True, at most twice a second, when what is known is missing, outdated or was found wrong. The caller then fetches. */
   takeRefresh(): boolean {
-    if (this.#options.slots === null) return false;
+    if (!this.#options.direct) return false;
     const nowMs = this.#options.nowMs();
     if (nowMs - this.#refreshedMs < REFRESH_GAP_MS) return false;
     const known = this.#known;
@@ -159,14 +153,14 @@ export class LeaderDirectory {
 
   /** Takes in `/v1/cluster`, unless it is older than what is known. Where another cluster has taken the place of the one that was here, epochs begin anew. */
   learn(view: ClusterView): void {
-    const { slots } = this.#options;
-    if (slots === null) return;
+    if (!this.#options.direct) return;
     if (this.#known !== null && view.cluster_id !== this.#known.cluster) this.#newestEpoch = view.epoch;
     else if (this.#known !== null && view.epoch < this.#known.epoch) return;
-    const owners = new Uint16Array(slots.count).fill(NOBODY);
+    const owners = new Uint16Array(SLOT_COUNT).fill(NOBODY);
     this.#leaders.clear();
     view.shards.forEach((shard, index) => {
-      for (const [first, last] of slots.parse(shard.slots) ?? []) owners.fill(index, first, last + 1);
+      const parsed = parseSlots(shard.slots);
+      for (const [first, last] of parsed.ok ? parsed.slots : []) owners.fill(index, first, last + 1);
       if (shard.leader !== null) this.#leaders.set(shard.id, shard.leader);
     });
     const nodes = new Map(view.nodes.map((node) => [node.id, `${this.#scheme}${node.http}`] as const));

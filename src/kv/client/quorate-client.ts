@@ -19,18 +19,17 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../api/index.js';
-import { readDeleted, readFound, readPage, readStored, readView } from './answers.js';
 import { type AxiosSend, createAxiosSend } from './axios-send.js';
 import { QuorateError } from './errors.js';
 import { checkHeaderValues } from './header-values.js';
 import { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
-import { LeaderDirectory, type SlotMath } from './leader-directory.js';
+import { LeaderDirectory } from './leader-directory.js';
+import { readDeleted, readFound, readPage, readStored, readView } from './responses.js';
 import { type Call, RetryingCaller, type Safety } from './retrying-caller.js';
 import { drawIdempotencyKey, systemClock, systemRandom } from './system-ports.js';
 import type {
   BalanceOptions,
   BalanceSettingsOptions,
-  BasicClientOptions,
   CallOptions,
   ChangeMembersOptions,
   GetResult,
@@ -41,6 +40,7 @@ import type {
   PlanAction,
   PutOptions,
   PutResult,
+  QuorateClientOptions,
   ReadOptions,
   ReshardOptions,
   SettingsOptions,
@@ -68,15 +68,15 @@ function readQuery({ consistency, maxStalenessMs }: ReadOptions): string[] {
 }
 
 /** Goes to the endpoints given, in turn; nodes pass its requests on. Has the same methods and retries as `QuorateClient`. */
-export class BasicClient {
-  readonly #options: BasicClientOptions;
+export class QuorateClient {
+  readonly #options: QuorateClientOptions;
   readonly #timeoutMs: number;
   readonly #directory: LeaderDirectory;
   readonly #caller: RetryingCaller;
   readonly #ownSend: AxiosSend | null;
 
   /** @throws RangeError for endpoints that are no URLs, or a timeout out of range */
-  constructor(options: BasicClientOptions, slots: SlotMath | null = null) {
+  constructor(options: QuorateClientOptions) {
     if (options.endpoints.length === 0) throw new RangeError('endpoints: at least one is needed');
     const clock = options.clock ?? systemClock;
     const random = options.random ?? systemRandom;
@@ -86,7 +86,7 @@ export class BasicClient {
       endpoints: [...new Set(options.endpoints.map(checkEndpoint))],
       nowMs: () => clock.monotonicMs(),
       chance: () => random.next(),
-      slots,
+      direct: options.direct ?? true,
     });
     this.#ownSend = options.send === undefined ? createAxiosSend() : null;
     const send = options.send ?? this.#ownSend?.send;

@@ -5,13 +5,12 @@
  * here the deadline, the pauses and their jitter come from injected ports, so that a simulated run repeats exactly; and
  * what may be retried depends on what all attempts so far may have done, not on the last one alone.
  */
-import { clocksApartMs, type Random } from '../../raft/index.js';
 import type { ClusterView, ErrorCode } from '../api/index.js';
+import { type Attempt, judge } from './attempt-outcome.js';
 import { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 import type { HttpRequest, HttpResponse, HttpSend } from './http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';
-import type { ClientClock } from './types.js';
-import { type Attempt, judge } from './verdict.js';
+import type { ClientClock, ClientRandom } from './system-ports.js';
 
 /**
  * What protects a call from a second effect when it is sent again after an attempt that may have been carried out.
@@ -41,7 +40,7 @@ export interface Call {
 export interface CallerPorts {
   readonly send: HttpSend;
   readonly clock: ClientClock;
-  readonly random: Random;
+  readonly random: ClientRandom;
   readonly directory: LeaderDirectory;
   /** Give up once every node has refused the connection twice in a row. */
   readonly failFast: boolean;
@@ -100,6 +99,9 @@ type Times = Pick<HttpRequest, 'timeoutMs' | 'connectMs'>;
  */
 const RECORDED: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_found', 'precondition_failed']);
 
+/** Wall time minus monotonic time. Grows when the host is suspended. */
+const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();
+
 export class RetryingCaller {
   readonly #ports: CallerPorts;
   #refreshing = false;
@@ -120,7 +122,7 @@ export class RetryingCaller {
     const attemptMs = call.safety === 'once' ? call.timeoutMs : shareMs;
     const course: Course = {
       endMs,
-      apartMs: clocksApartMs(clock),
+      apartMs: wallOffsetMs(clock),
       attemptMs,
       avoid: null,
       uncertain: null,
@@ -169,7 +171,7 @@ export class RetryingCaller {
   /** So long that an idempotency key may protect the call no more from a second effect, nor the caller who would repeat it. */
   #stoodStill({ apartMs: beforeMs, endMs }: Course): boolean {
     const { clock } = this.#ports;
-    const sleptMs = clocksApartMs(clock) - beforeMs;
+    const sleptMs = wallOffsetMs(clock) - beforeMs;
     return Math.max(sleptMs, clock.monotonicMs() - endMs) > STOOD_STILL_MS_MAX;
   }
 
@@ -222,7 +224,7 @@ export class RetryingCaller {
         if (shard !== undefined && leader !== undefined) this.#ports.directory.hint(shard, leader);
         if (shard !== undefined && call.slot !== null) this.#ports.directory.owner(call.slot, shard);
         if (this.#nobodyThere(course, attempt)) throw this.#end(call, course, verdict.problem);
-        return this.#pause(call, course, verdict.problem, verdict.pause_ms);
+        return this.#pause(call, course, verdict.problem, verdict.retryAfterMs);
       }
       case 'uncertain':
         course.avoid = attempt.base;

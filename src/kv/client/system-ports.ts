@@ -1,22 +1,30 @@
 /** The real world behind the client's ports: the process's clock, timers and randomness. */
 import { randomBytes } from 'node:crypto';
-import type { Random, Timer } from '../../raft/index.js';
-import type { ClientClock } from './types.js';
+
+export interface ClientClock {
+  /** Used for deadlines. */
+  monotonicMs(): number;
+  /** Used only to detect that the host was suspended. */
+  wallMs(): number;
+  after(delayMs: number, run: () => void): void;
+}
+
+export interface ClientRandom {
+  /** Returns a uniform number in [0, 1). */
+  next(): number;
+}
 
 export const systemClock: ClientClock = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
-  after(delayMs: number, run: () => void): Timer {
-    const timer = setTimeout(run, delayMs);
-    return { cancel: () => clearTimeout(timer) };
-  },
+  after: (delayMs, run) => setTimeout(run, delayMs),
 };
 
 /** For jitter. */
-export const systemRandom: Random = { next: () => Math.random() };
+export const systemRandom: ClientRandom = { next: () => Math.random() };
 
 /** 128 bits as 32 hexadecimal digits. Without `random` from the system's secure source. */
-export function drawIdempotencyKey(random: Random | undefined): string {
+export function drawIdempotencyKey(random: ClientRandom | undefined): string {
   if (random === undefined) return randomBytes(16).toString('hex');
   let key = '';
   for (let word = 0; word < 4; word++) {

@@ -1,13 +1,10 @@
 /** What callers of the client give and get. */
-import type { Clock, Random } from '../../raft/index.js';
 import type { Consistency } from '../api/index.js';
 import type { HttpSend } from './http-send.js';
 import type { KeyInput } from './key-path.js';
+import type { ClientClock, ClientRandom } from './system-ports.js';
 
-/** By the wall clock the client knows that its machine has slept. */
-export type ClientClock = Pick<Clock, 'monotonicMs' | 'wallMs' | 'after'>;
-
-export interface BasicClientOptions {
+export interface QuorateClientOptions {
   /** Base URLs of one or more nodes: `http://127.0.0.1:7001`. The others are found through them. */
   readonly endpoints: readonly string[];
   /** For each call with all its retries. Default 10 s, at most 300 s: idempotency records live ten minutes. */
@@ -22,10 +19,7 @@ export interface BasicClientOptions {
   /** Default: the process's own clock and timers. */
   readonly clock?: ClientClock;
   /** Jitter, and idempotency keys. Default: `Math.random`, and `node:crypto` for the keys. */
-  readonly random?: Random;
-}
-
-export interface QuorateClientOptions extends BasicClientOptions {
+  readonly random?: ClientRandom;
   /** Fetch the shard map in the background and go straight to leaders. Default true. */
   readonly direct?: boolean;
 }

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { BalanceSettingsView, BalanceView, BasicClient, PlanView } from '../../client/index.js';
+import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../client/index.js';
 import { CliError, UsageError } from '../cli-error.js';
 import { duration, type Globals, PLAN_LIMIT_OPTIONS, type PlanLimits, planLimits, wholeNumber } from '../flags.js';
 import { type Colors, type Column, print, renderTable } from '../output.js';
@@ -52,7 +52,7 @@ function seconds(text: string): number {
 }
 
 /** What it shows is what is known now; between that and the start the load may have changed. */
-async function started(client: BasicClient, limits: PlanLimits): Promise<PlanView> {
+async function started(client: QuorateClient, limits: PlanLimits): Promise<PlanView> {
   const plan = await client.balance(limits);
   if (plan.state === 'planned')
     throw new CliError('the load has changed meanwhile, and there is nothing to move any more');

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { BasicClient, ClusterView, NodeView } from '../../client/index.js';
+import type { ClusterView, NodeView, QuorateClient } from '../../client/index.js';
 import { CliError, UsageError, withHints } from '../cli-error.js';
 import type { Globals } from '../flags.js';
 import { follow } from '../follow.js';
@@ -21,7 +21,7 @@ interface Added {
 }
 
 /** The cluster as it is once it shows the node as healthy. */
-async function untilHealthy(client: BasicClient, { id, http }: NodeView): Promise<Added> {
+async function untilHealthy(client: QuorateClient, { id, http }: NodeView): Promise<Added> {
   const find = (view: ClusterView) => view.nodes.find((node) => node.id === id);
   const state = (view: ClusterView) => find(view)?.state ?? 'not known to all nodes yet';
   const line = await progressLine(null);

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { BasicClient, ClusterView, NodeView } from '../../client/index.js';
+import type { ClusterView, NodeView, QuorateClient } from '../../client/index.js';
 import { withHints } from '../cli-error.js';
 import type { Globals } from '../flags.js';
 import { follow } from '../follow.js';
@@ -29,7 +29,7 @@ function leftText(id: string, left: readonly string[]): string {
   return `${id}: ${left.length} ${left.length === 1 ? 'replica' : 'replicas'} left (${shards})`;
 }
 
-async function reasonOf(client: BasicClient, shard: string): Promise<string | null> {
+async function reasonOf(client: QuorateClient, shard: string): Promise<string | null> {
   try {
     return (await client.members(shard)).waits_for;
   } catch {
@@ -39,7 +39,7 @@ async function reasonOf(client: BasicClient, shard: string): Promise<string | nu
 }
 
 /** Why nothing moves, as far as the cluster says. */
-async function stuckText(client: BasicClient, id: string, left: readonly string[]): Promise<string> {
+async function stuckText(client: QuorateClient, id: string, left: readonly string[]): Promise<string> {
   const shard = left.find((name) => name !== 'controller');
   if (left.length === 0) {
     return `${leftText(id, left)}; if the answers come from ${id} itself, name other nodes with --endpoints`;
@@ -53,7 +53,7 @@ async function stuckText(client: BasicClient, id: string, left: readonly string[
  * It is not in the map: it has left, or the node that was asked has a map of before it joined. The controller knows; to ask it for the same
  * again changes nothing.
  */
-async function hasLeft(client: BasicClient, id: string): Promise<boolean> {
+async function hasLeft(client: QuorateClient, id: string): Promise<boolean> {
   try {
     await client.removeNode(id);
     return false;
@@ -64,7 +64,7 @@ async function hasLeft(client: BasicClient, id: string): Promise<boolean> {
   }
 }
 
-async function untilGone(client: BasicClient, id: string): Promise<void> {
+async function untilGone(client: QuorateClient, id: string): Promise<void> {
   const before = await client.cluster();
   const total = leftOn(id, before).length;
   const line = await progressLine(total);

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { BasicClient, MembersView } from '../../client/index.js';
+import type { MembersView, QuorateClient } from '../../client/index.js';
 import { CliError, withHints } from '../cli-error.js';
 import { type Globals, nameLists } from '../flags.js';
 import { follow } from '../follow.js';
@@ -41,7 +41,12 @@ function whereText(view: MembersView): string {
 /** A node that is away is known as such by then, and a change that is under way has been heard of by all. */
 const PATIENCE_MS = 10_000;
 
-async function untilDone(client: BasicClient, shard: string, begun: MembersView, change: Change): Promise<MembersView> {
+async function untilDone(
+  client: QuorateClient,
+  shard: string,
+  begun: MembersView,
+  change: Change,
+): Promise<MembersView> {
   const line = await progressLine(null);
   let waitedFor = begun.waits_for;
   try {

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { BasicClient, VerifyRunsView, VerifyView } from '../../client/index.js';
+import type { QuorateClient, VerifyRunsView, VerifyView } from '../../client/index.js';
 import { CliError, withHints } from '../cli-error.js';
 import { duration, type Globals, nameLists, ownOptions, wholeNumber } from '../flags.js';
 import { type Colors, print, printAndFail, renderTable, say, warn } from '../output.js';
@@ -29,7 +29,7 @@ function complaintOf(view: VerifyView): CliError | null {
   return complaint === null ? null : new CliError(complaint);
 }
 
-async function latest(client: BasicClient): Promise<string> {
+async function latest(client: QuorateClient): Promise<string> {
   const { runs, silent } = await client.verifications();
   if (silent.length > 0) warn(`${silent.join(', ')} did not say which verifications they know`);
   const [newest] = runs;

@@ -1,6 +1,5 @@
 /** Whether a whole development cluster can take requests: every node ready, every shard and the controller led. */
-import { BasicClient, type HttpResponse, type HttpSend } from '../../client/basic/index.js';
-import type { ClusterView } from '../../client/index.js';
+import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } from '../../client/index.js';
 
 const PROBE_MS = 1_000;
 
@@ -34,7 +33,7 @@ export async function probeCluster(bases: readonly string[], send: HttpSend): Pr
     try {
       const answer = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
       if (answer.status !== 200) return waitingFor(`${base} is not ready${whyNot(answer)}`);
-      const client = new BasicClient({ endpoints: [base], send, timeoutMs: PROBE_MS });
+      const client = new QuorateClient({ endpoints: [base], send, timeoutMs: PROBE_MS, direct: false });
       last = judge(await client.cluster());
       if (!last.ready) return last;
     } catch {

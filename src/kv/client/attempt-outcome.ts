@@ -16,8 +16,8 @@ export type Attempt =
 export type Verdict =
   | { readonly kind: 'done'; readonly response: HttpResponse }
   | { readonly kind: 'refused'; readonly problem: Problem }
-  /** `pause_ms`: what the server asked for (Retry-After), or null. */
-  | { readonly kind: 'definite'; readonly problem: Problem; readonly pause_ms: number | null }
+  /** `retryAfterMs`: what the server asked for (Retry-After), or null. */
+  | { readonly kind: 'definite'; readonly problem: Problem; readonly retryAfterMs: number | null }
   /** `lasting`: sending it again promises little (500). */
   | { readonly kind: 'uncertain'; readonly problem: Problem; readonly lasting: boolean };
 
@@ -32,11 +32,11 @@ function judgeProblem(problem: Problem, response: HttpResponse): Verdict {
     case 'slot_moving':
     case 'unavailable':
       // Another node may know more, and the server has waited already: only 429 asks to be left alone.
-      return { kind: 'definite', problem, pause_ms: null };
+      return { kind: 'definite', problem, retryAfterMs: null };
     case 'overloaded':
-      return { kind: 'definite', problem, pause_ms: retryAfterMs(response) };
+      return { kind: 'definite', problem, retryAfterMs: retryAfterMs(response) };
     case 'wrong_shard':
-      return { kind: 'definite', problem, pause_ms: null };
+      return { kind: 'definite', problem, retryAfterMs: null };
     case 'outcome_unknown':
       return { kind: 'uncertain', problem, lasting: false };
     case 'internal':
@@ -58,7 +58,7 @@ export function judge(attempt: Attempt): Verdict {
       retryable: true,
     };
     return error instanceof NotSent
-      ? { kind: 'definite', problem, pause_ms: null }
+      ? { kind: 'definite', problem, retryAfterMs: null }
       : { kind: 'uncertain', problem, lasting: false };
   }
   const { response } = attempt;
