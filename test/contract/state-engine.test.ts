@@ -22,7 +22,7 @@ const simulated = (engines: SimEngines): StateEnginesHarness => ({
   engines,
   restart: async () => engines,
   spoil: async (name) => {
-    engines.spoil(name, new SimRandom('spoil'));
+    engines.corruptBlock(name, new SimRandom('spoil'));
   },
   cleanup: async () => undefined,
 });

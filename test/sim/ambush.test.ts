@@ -5,9 +5,9 @@ import { encodeCommand, type KvCommand } from '../../src/kv/store/index.js';
 import { SimScheduler } from '../support/clock.js';
 import { SimNetwork } from '../support/network.js';
 import { SimRandom } from '../support/random.js';
+import { HEADER_BYTES } from '../support/rpc-frames.js';
 import { Ambush } from './ambush.js';
 import type { Fault } from './faults.js';
-import { HEADER_BYTES } from './rpc-frames.js';
 import { Trace } from './trace.js';
 
 const MOVE = 7;
@@ -99,12 +99,12 @@ describe('an Install that comes late', () => {
   it('is of the move that has frozen, is late each time it is sent, and not for ever', async () => {
     const { ambush, network, scheduler } = ambushed(['late_install']);
     ambush.applied(begun, { kind: 'ok' }, 1);
-    expect(network.heldUpMs(install(MOVE))).toBeNull();
+    expect(network.rpcDelayMs(install(MOVE))).toBeNull();
     for (let i = 0; i < 20; i++) ambush.applied(freeze, { kind: 'frozen', receipt }, 1);
-    expect(network.heldUpMs(install(MOVE))).toBeGreaterThan(0);
-    expect(network.heldUpMs(install(MOVE))).toBeGreaterThan(0);
-    expect(network.heldUpMs(install(MOVE + 1))).toBeNull();
+    expect(network.rpcDelayMs(install(MOVE))).toBeGreaterThan(0);
+    expect(network.rpcDelayMs(install(MOVE))).toBeGreaterThan(0);
+    expect(network.rpcDelayMs(install(MOVE + 1))).toBeNull();
     await scheduler.runFor(7_000);
-    expect(network.heldUpMs(install(MOVE))).toBeNull();
+    expect(network.rpcDelayMs(install(MOVE))).toBeNull();
   });
 });

@@ -13,9 +13,9 @@ import type { SlotRanges } from '../../src/shardctrl/index.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimNetwork } from '../support/network.js';
 import type { SimRandom } from '../support/random.js';
+import { isInstallOf } from '../support/rpc-frames.js';
 import type { Fault } from './faults.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
-import { isInstallOf } from './rpc-frames.js';
 import type { Trace } from './trace.js';
 
 export type Haste = 'remove' | 'renew' | 'list' | 'lend';
@@ -121,7 +121,7 @@ export class Ambush {
     victim.lateInstalls--;
     const { least, most } = this.#random.pick(PAUSES_MS);
     this.#options.trace.add('nemesis', `Installs of move ${move} come late`);
-    this.#options.network.holdUp((frame) => isInstallOf(frame, move), this.#random.between(least, most));
+    this.#options.network.delayRpc((frame) => isInstallOf(frame, move), this.#random.between(least, most));
   }
 
   #copied(move: number, slots: SlotRanges): void {
@@ -160,6 +160,6 @@ export class Ambush {
     const source = this.#leaderOf(from)?.node;
     if (driver === undefined || source === undefined || driver === source) return;
     trace.add('nemesis', `the connection from ${driver} to ${source} breaks amid a copy of move ${move}`);
-    network.hangUp(driver, source);
+    network.resetConnection(driver, source);
   }
 }

@@ -10,9 +10,9 @@
 import { MessageType } from '../../src/raft/core/index.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimNetwork } from '../support/network.js';
+import { without } from '../support/raft-frames.js';
 import type { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
-import { without } from './raft-frames.js';
 
 export interface ChangeAmbushOptions {
   readonly scheduler: SimScheduler;

@@ -5,7 +5,7 @@
 import { Method } from '../../src/kv/rpc/rpc.js';
 import type { NetworkFaults } from '../support/network.js';
 import type { SimRandom } from '../support/random.js';
-import { requestedMethod } from './rpc-frames.js';
+import { requestedMethod } from '../support/rpc-frames.js';
 import { tornPage } from './torn-pages.js';
 
 export const FAULTS = [
@@ -253,7 +253,7 @@ export function networkFaults(faults: ReadonlySet<Fault>, r: SimRandom): Partial
     tear: tornPage,
     repeatable: (frame) => isOneOf(REPEATED, requestedMethod(frame)),
     // Close behind a command an old one does most harm; and close behind a page an older page of the same slots.
-    recalled: (frame) => {
+    replayKind: (frame) => {
       const method = requestedMethod(frame);
       return isOneOf(RECALLED, method) ? method : null;
     },

@@ -2,10 +2,10 @@
 import { MessageType } from '../../src/raft/core/index.js';
 import type { Message } from '../../src/raft/index.js';
 import type { SimNetwork } from '../support/network.js';
+import { without } from '../support/raft-frames.js';
 import type { ClusterView } from './cluster-view.js';
 import { areConnected } from './connections.js';
 import { nameOf, type ReplicaView } from './invariants/invariant.js';
-import { without } from './raft-frames.js';
 import { CALM_LIMIT_MS, type Run } from './run.js';
 import type { SimNode } from './sim-node.js';
 

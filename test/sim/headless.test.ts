@@ -31,7 +31,7 @@ function world(destination = 'n2') {
       filterRaft: (filter) => {
         muted = filter !== null;
       },
-      holdUp: () => {},
+      delayRpc: () => {},
     },
     leaders: () => [
       view('n3', 0, { batches: () => [{ move: 7, to: 2 }] }),

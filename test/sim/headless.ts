@@ -10,15 +10,15 @@ import type { KvCommand, KvResult, KvStateMachine } from '../../src/kv/store/ind
 import { type ControllerStateMachine, SlotState } from '../../src/shardctrl/index.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimNetwork } from '../support/network.js';
+import { without } from '../support/raft-frames.js';
 import type { SimRandom } from '../support/random.js';
+import { isStepOf } from '../support/rpc-frames.js';
 import { newestLeaderOf, type ReplicaView } from './invariants/invariant.js';
-import { without } from './raft-frames.js';
-import { isStepOf } from './rpc-frames.js';
 import type { Trace } from './trace.js';
 
 export interface HeadlessOptions {
   readonly scheduler: SimScheduler;
-  readonly network: Pick<SimNetwork, 'filterRaft' | 'holdUp'>;
+  readonly network: Pick<SimNetwork, 'filterRaft' | 'delayRpc'>;
   readonly random: SimRandom;
   readonly trace: Trace;
   /** Of processes that run. */
@@ -78,7 +78,7 @@ export class Headless {
       `the controller has no majority any more; of move ${freeze.move} come late: ${late.join(', ')}`,
     );
     network.filterRaft((frame) => without(frame, 0, () => true));
-    network.holdUp((frame) => isStepOf(frame, freeze.move, late), THAWED_MS);
+    network.delayRpc((frame) => isStepOf(frame, freeze.move, late), THAWED_MS);
     // Without a leader of either that can write nobody could.
     let stayed = !late.includes('bar');
     const logs: (readonly number[])[] = [];

@@ -6,8 +6,8 @@ import type { KvOutcome } from '../../src/kv/api/index.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../src/shardctrl/index.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimRandom } from '../support/random.js';
+import type { SimHttp } from '../support/sim-http.js';
 import { hostsOf, newestMap } from './newest-map.js';
-import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';
 
 export interface LastRequestsOptions {

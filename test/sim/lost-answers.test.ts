@@ -27,7 +27,7 @@ it('nobody hears that a write without an idempotency key was carried out, and it
     trace: new Trace(scheduler, false),
     nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })),
     leaders: () => [{ node: 'n2', group: 1, replica: { leads: true } } as unknown as ReplicaView],
-    network: { hangUp: (a, b) => log.push(`${a} to ${b}`) },
+    network: { resetConnection: (a, b) => log.push(`${a} to ${b}`) },
     http: { breakOff: () => log.push('clients') },
     remove: (slots) => log.push(`remove ${JSON.stringify(slots)}`),
   });

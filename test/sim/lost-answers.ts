@@ -8,14 +8,14 @@ import { type SlotRanges, slotOfKey } from '../../src/shardctrl/index.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimNetwork } from '../support/network.js';
 import type { SimRandom } from '../support/random.js';
+import type { SimHttp } from '../support/sim-http.js';
 import { leaderOf, type ReplicaView } from './invariants/invariant.js';
-import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 
 export interface LostAnswersOptions {
   readonly scheduler: SimScheduler;
-  readonly network: Pick<SimNetwork, 'hangUp'>;
+  readonly network: Pick<SimNetwork, 'resetConnection'>;
   readonly http: Pick<SimHttp, 'breakOff'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
   readonly random: SimRandom;
@@ -52,7 +52,7 @@ export class LostAnswers {
     scheduler.after(0, () => {
       trace.add('nemesis', `the answer to a write in slot ${slot} is lost on its way from ${leader}`);
       if (byClient) http.breakOff(BROKEN_MS);
-      else for (const { id } of nodes) if (id !== leader) network.hangUp(id, leader);
+      else for (const { id } of nodes) if (id !== leader) network.resetConnection(id, leader);
     });
     scheduler.after(random.between(0, random.pick([5, 100])), () => remove([[slot, slot]]));
   }

@@ -3,10 +3,10 @@ import { EntryKind, type Message, MessageType, NO_ENTRIES } from '../../src/raft
 import { decodeMessages, encodeMessages } from '../../src/raft/transport/index.js';
 import { SimScheduler } from '../support/clock.js';
 import type { RaftFilter } from '../support/network.js';
+import { without } from '../support/raft-frames.js';
 import { SimRandom } from '../support/random.js';
 import type { ReplicaView } from './invariants/invariant.js';
 import { Muffle } from './muffle.js';
-import { without } from './raft-frames.js';
 import { Trace } from './trace.js';
 
 const BARE = {

@@ -6,6 +6,7 @@ import { SLOT_COUNT, type SlotRanges, slotOfKey } from '../../src/shardctrl/inde
 import type { SimScheduler } from '../support/clock.js';
 import type { SimNetwork } from '../support/network.js';
 import type { SimRandom } from '../support/random.js';
+import type { SimHttp } from '../support/sim-http.js';
 import { Ambush, type Haste } from './ambush.js';
 import { Auditor } from './auditor.js';
 import { AutoBalance } from './auto-balance.js';
@@ -30,7 +31,6 @@ import { PlanOptions } from './plan-options.js';
 import { floodWithReads } from './read-flood.js';
 import { Rift } from './rift.js';
 import { RosterNemesis } from './roster-nemesis.js';
-import type { SimHttp } from './sim-http.js';
 import type { SimNode } from './sim-node.js';
 import { SnapshotRace } from './snapshot-race.js';
 import { Stillborn } from './stillborn.js';
@@ -613,7 +613,7 @@ export class Nemesis {
       delayMaxMs: 1,
     });
     network.heal();
-    network.letGo();
+    network.clearRpcDelays();
     http.faults.loss = 0;
     http.faults.late = 0;
     http.faults.delayMaxMs = 1;

@@ -1,16 +1,16 @@
 import { describe, expect, it } from 'vitest';
 import { SimScheduler } from '../support/clock.js';
-import type { Promised } from '../support/durable-log.js';
+import type { PersistedState } from '../support/durable-log.js';
 import { SimRandom } from '../support/random.js';
 import { OldCopy } from './old-copy.js';
 import type { SimNode } from './sim-node.js';
 import { Trace } from './trace.js';
 
 const GROUP = 1;
-const PROMISED: Promised = { term: 4, vote: 2, last: 20, lastTerm: 4 };
+const PROMISED: PersistedState = { term: 4, vote: 2, last: 20, lastTerm: 4 };
 
 interface Other {
-  promised: Promised;
+  promised: PersistedState;
   role: string;
   holds: number;
   up: boolean;

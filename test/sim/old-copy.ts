@@ -18,7 +18,7 @@
  */
 import type { ConfState, GroupId, Replica } from '../../src/raft/index.js';
 import type { SimScheduler } from '../support/clock.js';
-import type { Promised } from '../support/durable-log.js';
+import type { PersistedState } from '../support/durable-log.js';
 import type { SimRandom } from '../support/random.js';
 import type { NodeCopy, SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
@@ -118,7 +118,7 @@ export class OldCopy {
     return true;
   }
 
-  #holdsAll(other: SimNode, group: GroupId, forgotten: Promised, isOver: boolean): boolean {
+  #holdsAll(other: SimNode, group: GroupId, forgotten: PersistedState, isOver: boolean): boolean {
     const replica = other.node?.host.get(group);
     const own = other.promised().get(group);
     if (replica === undefined || replica.damage !== null || own === undefined) return false;
@@ -168,4 +168,4 @@ function hasGroupsOf(node: SimNode, bonds: Bonds | null): boolean {
  * In its term this one neither campaigns any more, nor does it vote again: the forgotten vote can't be given anew, by this
  * node or to it, so as to make a second leader.
  */
-const isDecided = (replica: Replica, own: Promised): boolean => own.vote !== 0 && replica.role !== 'candidate';
+const isDecided = (replica: Replica, own: PersistedState): boolean => own.vote !== 0 && replica.role !== 'candidate';

@@ -8,12 +8,12 @@ import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../src/raft/i
 import { LogFullError } from '../../src/raft/log/index.js';
 import { SimClock, type SimScheduler } from '../support/clock.js';
 import { type DiskCopy, SimDisk } from '../support/disk.js';
-import { DurableLog, type Promised } from '../support/durable-log.js';
+import { DurableLog, type PersistedState } from '../support/durable-log.js';
 import type { SimNetwork, SimTransport } from '../support/network.js';
 import { ProcessGone } from '../support/process-gone.js';
 import type { SimRandom } from '../support/random.js';
-import { type EnginesCopy, NO_ROOM, SimEngines } from '../support/sim-engine.js';
-import { foundAfterPowerCut, SimLog, type SimLogOptions } from '../support/sim-log.js';
+import { type EnginesCopy, NO_SPACE, SimEngines } from '../support/sim-engine.js';
+import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../support/sim-log.js';
 import { strangeDisk } from './invariants/known-disks.js';
 import { BIRTH_SYNCS, powerCutFault, WATCHED_BIRTHS } from './invariants/survives-power-cuts.js';
 import { syncedFault } from './invariants/synced-as-said.js';
@@ -166,7 +166,7 @@ export class SimNode {
     const refusals = random.fork('engines refused');
     return new SimEngines({
       clock: now,
-      refused: () => refusals.chance(this.engineFailures),
+      failsToCreate: () => refusals.chance(this.engineFailures),
       delayMs: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
     });
   }
@@ -209,7 +209,7 @@ export class SimNode {
 
   /** Whether its disk says, or said until it was lost, that this entry was committed. */
   knows(group: GroupId, index: number): boolean {
-    return this.#durable.some((durable) => durable.knows(group, index));
+    return this.#durable.some((durable) => durable.hasCommitted(group, index));
   }
 
   /** What its disk holds of states, in use or not. */
@@ -312,7 +312,7 @@ export class SimNode {
         random: stream.fork('node'),
         log,
         transport,
-        engines: this.#engines.ofOneLife(),
+        engines: this.#engines.forCurrentProcess(),
         busyMs: () => this.#busyShare * clock.monotonicMs(),
         nearlyFull: () => this.#disk.nearlyFull,
       },
@@ -418,7 +418,7 @@ export class SimNode {
 
   /** From now on its log takes this long from one step to the next. */
   slowLogDown(pauseMs: number): void {
-    if (this.#life !== null) this.#life.log.pause_ms = pauseMs;
+    if (this.#life !== null) this.#life.log.stepDelayMs = pauseMs;
   }
 
   /** The run fails where a power cut, with this luck, would do its log any harm now. Nothing else comes of it. */
@@ -440,7 +440,9 @@ export class SimNode {
     } else {
       for (const name of random.shuffle(this.#engines.names())) {
         const row =
-          where === 'row' ? this.#engines.flipBit(name, random, eligible) : this.#engines.spoil(name, random, eligible);
+          where === 'row'
+            ? this.#engines.flipBit(name, random, eligible)
+            : this.#engines.corruptBlock(name, random, eligible);
         if (row !== null) return { what: `${where} ${row.toString('hex')} of ${name}`, row };
       }
     }
@@ -474,8 +476,8 @@ export class SimNode {
   putBack(copy: NodeCopy): void {
     if (this.#life !== null) throw new Error('a disk is exchanged under a process that runs');
     this.#harm = 'old';
-    this.#disk.putBack(copy.disk);
-    this.#engines.putBack(copy.engines);
+    this.#disk.restore(copy.disk);
+    this.#engines.restore(copy.engines);
     this.#clusterId = copy.clusterId;
     // Nothing that only the later disk held may be counted on any more (old-copy.ts).
     this.#durable.pop();
@@ -483,8 +485,8 @@ export class SimNode {
   }
 
   /** What others may count on, of each group. */
-  promised(): ReadonlyMap<GroupId, Promised> {
-    return this.#durable.at(-1)!.promised();
+  promised(): ReadonlyMap<GroupId, PersistedState> {
+    return this.#durable.at(-1)!.persisted();
   }
 
   #newDisk(name: string): SimDisk {
@@ -513,7 +515,7 @@ export class SimNode {
   #segmentGone(): void {
     const { failed, random } = this.#options;
     if (this.unreliable) return;
-    const missing = this.#durable.at(-1)!.missingIn(foundAfterPowerCut(this.#disk, random.fork('audit')));
+    const missing = this.#durable.at(-1)!.missingIn(recoverAfterPowerCut(this.#disk, random.fork('audit')));
     if (missing !== null) failed(`${this.id} would have lost by a power cut what is durable: ${missing}`);
   }
 
@@ -539,7 +541,7 @@ export class SimNode {
 
   /** A process whose disk is to blame may refuse to start, for good. */
   #refusedToStart(error: Error): null {
-    const passing = error.message.includes(NO_ROOM);
+    const passing = error.message.includes(NO_SPACE);
     if (!this.unreliable && !passing) throw error;
     this.#options.trace.add(this.id, `refuses to start: ${error.message}`);
     this.crash('kill');
@@ -562,7 +564,7 @@ export class SimNode {
 
   /** An error that the log of a node may show because of what was done to its disk, or was asked of it. */
   #excused(text: string, fields: Readonly<Record<string, unknown>>): boolean {
-    if (String(fields.error).includes(NO_ROOM)) return true;
+    if (String(fields.error).includes(NO_SPACE)) return true;
     // Whoever waited for the log when its sync failed says so, before the process ends or as it does.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
     if (this.#options.tornPages && /^digests .*differ/.test(`${fields['reason'] ?? text}`)) return true;
@@ -574,7 +576,7 @@ export class SimNode {
     if (/not_admitted: .* has left/.test(text)) return true;
     // It has to be removed again (cluster-view.ts).
     if (/^replica is damaged and does not serve: the state is at index 0,/.test(text))
-      if (this.#durable.at(-1)!.goesFromFullDisk(fields['group'] as GroupId)) return true;
+      if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
     switch (this.#harm) {
       case 'rotten':
         return /damage|corrupt/.test(text);

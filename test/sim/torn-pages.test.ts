@@ -3,7 +3,7 @@ import { Method } from '../../src/kv/rpc/rpc.js';
 import { pack, unpack } from '../../src/kv/rpc/typed-rpc.js';
 import { COMMAND_HEAD_BYTES, decodeCommand, encodeCommand, type PageCommand } from '../../src/kv/store/index.js';
 import { SimRandom } from '../support/random.js';
-import { HEADER_BYTES } from './rpc-frames.js';
+import { HEADER_BYTES } from '../support/rpc-frames.js';
 import { tornPage } from './torn-pages.js';
 
 const RECORDS = ['a', 'b', 'c'].map((text) => Buffer.from(text));

@@ -7,9 +7,9 @@ import { containsSlot, type SlotRanges, slotOfKey } from '../../src/shardctrl/in
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../checker/history.js';
 import type { SimScheduler } from '../support/clock.js';
 import type { SimRandom } from '../support/random.js';
+import type { SimHttp } from '../support/sim-http.js';
 import { Acknowledged } from './acknowledged.js';
 import type { Haste } from './ambush.js';
-import type { SimHttp } from './sim-http.js';
 import type { Trace } from './trace.js';
 
 export interface WorkloadOptions {

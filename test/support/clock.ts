@@ -30,7 +30,7 @@ class SimEvent implements Timer {
 
 const BATCH = 32;
 /** Far more than all nodes ever do in one moment: somebody asks again and again without any time going by. */
-const STEPS_IN_A_MOMENT_MAX = 300_000;
+const MAX_STEPS_PER_INSTANT = 300_000;
 
 export class SimScheduler {
   /** What was asked for a later time. */
@@ -42,7 +42,7 @@ export class SimScheduler {
   #seq = 0;
   #running = false;
   /** What `steps` was when time went on last. */
-  #moment = 0;
+  #stepsAtLastAdvance = 0;
   /** Events run so far. */
   steps = 0;
 
@@ -129,8 +129,8 @@ export class SimScheduler {
 
   #step(event: SimEvent): void {
     if (event === this.#heap.top) this.#heap.pop();
-    if (event.atMs > this.#nowMs) this.#moment = this.steps;
-    else if (this.steps - this.#moment > STEPS_IN_A_MOMENT_MAX)
+    if (event.atMs > this.#nowMs) this.#stepsAtLastAdvance = this.steps;
+    else if (this.steps - this.#stepsAtLastAdvance > MAX_STEPS_PER_INSTANT)
       throw new Error('time stands still: a loop without an end');
     this.#nowMs = event.atMs;
     this.steps++;

@@ -40,7 +40,7 @@ function firstChanged(change: Change): number {
   return first < 0 ? Number.POSITIVE_INFINITY : change.offset + first;
 }
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 /** What a file system writes as a whole: the least that ext4 can have. */
 const BLOCK_BYTES = 1024;
 
@@ -49,7 +49,7 @@ const BLOCK_BYTES = 1024;
  * handful of crashes: so only the process's view is kept, and the synced one is made of it when somebody asks.
  */
 class SimFile {
-  #content: Buffer = NOTHING;
+  #content: Buffer = EMPTY;
   /** Somebody else has the same bytes: they are copied before they change. */
   #shared = false;
   length = 0;
@@ -87,7 +87,7 @@ class SimFile {
   /** A copy of what there is of these. */
   read(from: number, end: number): Buffer {
     const length = Math.min(end, this.length) - from;
-    if (length <= 0) return NOTHING;
+    if (length <= 0) return EMPTY;
     const bytes = Buffer.allocUnsafe(length);
     this.#content.copy(bytes, 0, from, from + length);
     return bytes;
@@ -260,12 +260,12 @@ export class SimDisk implements LogFiles {
   }
 
   /** The least that a power cut would leave of it now: what is synced, and no name of what was removed. */
-  leastLeft(): DiskCopy {
+  syncedCopy(): DiskCopy {
     return new Map([...this.#files].map(([name, file]) => [name, file.durableToRead()]));
   }
 
   /** The copy, and nothing else, is what is there, durably (F26). No process may run. */
-  putBack(copy: DiskCopy): void {
+  restore(copy: DiskCopy): void {
     this.#generation++;
     this.#files = new Map();
     this.#names = new Map();
@@ -298,19 +298,19 @@ export class SimDisk implements LogFiles {
   /** A power cut. */
   crash(): void {
     this.#newGeneration();
-    const after = this.#namesLeft(this);
+    const after = this.#survivingNames(this);
     for (const file of new Set(after.values())) file.reset(this.#survivors(file));
     this.#files = after;
     this.#names = new Map(after);
   }
 
   /** What a power cut would leave of it now, by the luck of `random`. Changes nothing. */
-  leftByLuck(random: Random): DiskCopy {
-    const twin = new SimDisk({ random, sectorBytes: this.#sectorBytes });
-    return new Map([...twin.#namesLeft(this)].map(([name, file]) => [name, twin.#survivors(file)]));
+  randomCrashCopy(random: Random): DiskCopy {
+    const scratch = new SimDisk({ random, sectorBytes: this.#sectorBytes });
+    return new Map([...scratch.#survivingNames(this)].map(([name, file]) => [name, scratch.#survivors(file)]));
   }
 
-  #namesLeft(of: SimDisk): Map<string, SimFile> {
+  #survivingNames(of: SimDisk): Map<string, SimFile> {
     const after = new Map<string, SimFile>();
     for (const name of new Set([...of.#names.keys(), ...of.#files.keys()])) {
       const before = of.#names.get(name);
@@ -378,7 +378,7 @@ export class SimDisk implements LogFiles {
   }
 
   /** What else is on the disk leaves little room, as long as this holds. */
-  shortWhile(isShort: () => boolean): void {
+  lowOnSpaceWhile(isShort: () => boolean): void {
     this.#isShort = isShort;
   }
 
@@ -433,12 +433,12 @@ export class SimDisk implements LogFiles {
   #write(file: SimFile, bytes: Uint8Array, offset: number): void {
     this.#writing?.(bytes, offset, file.unsyncedFrom);
     const growth = Math.max(0, offset + bytes.length - file.length);
-    const room = Math.max(0, this.#capacityBytes - this.usedBytes());
-    if (growth <= room) {
+    const freeBytes = Math.max(0, this.#capacityBytes - this.usedBytes());
+    if (growth <= freeBytes) {
       file.write(bytes, offset);
       return;
     }
-    file.write(bytes.subarray(0, Math.max(0, bytes.length - growth + room)), offset);
+    file.write(bytes.subarray(0, Math.max(0, bytes.length - growth + freeBytes)), offset);
     throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
   }
 
@@ -459,14 +459,14 @@ export class SimDisk implements LogFiles {
   /** The file after a power cut: the synced image, and of each later change what luck makes of it. */
   #survivors(file: SimFile): Buffer {
     let image = file.durable();
-    const luck = this.#chance(0.2) ? 1 : this.#random.next();
+    const survivalRate = this.#chance(0.2) ? 1 : this.#random.next();
     // A sector goes to the disk as it is: none has a later write and lacks an earlier one.
     const left = new Set<number>();
     for (const change of file.changes) {
       if (change.kind === 'truncate') {
-        if (this.#chance(luck)) image = sized(image, change.length);
+        if (this.#chance(survivalRate)) image = sized(image, change.length);
       } else {
-        image = this.#writeSome(image, change, luck, left);
+        image = this.#writeSome(image, change, survivalRate, left);
       }
     }
     return image;
@@ -476,7 +476,7 @@ export class SimDisk implements LogFiles {
   #writeSome(
     image: Buffer,
     { offset, bytes }: { readonly offset: number; readonly bytes: Buffer },
-    luck: number,
+    survivalRate: number,
     left: Set<number>,
   ): Buffer {
     let result = image;
@@ -485,7 +485,7 @@ export class SimDisk implements LogFiles {
       const end = Math.min(bytes.length, at + this.#sectorBytes - ((offset + at) % this.#sectorBytes));
       const cut = torn >= at && torn < end ? torn : end;
       const sector = Math.floor((offset + at) / this.#sectorBytes);
-      const written = this.#chance(luck) && !left.has(sector);
+      const written = this.#chance(survivalRate) && !left.has(sector);
       if (written) {
         if (offset + cut > result.length) result = sized(result, offset + cut);
         bytes.copy(result, offset + at, at, cut);

@@ -5,7 +5,7 @@
 import type { GroupId, LogWrite, RecoveredGroup } from '../../src/raft/index.js';
 
 /** What a replica may have told others, for all of this was durable: they may count on it. */
-export interface Promised {
+export interface PersistedState {
   readonly term: number;
   /** 0: nobody has it. */
   readonly vote: number;
@@ -31,27 +31,27 @@ export class DurableLog {
   readonly #former: { readonly id: GroupId; readonly group: DurableGroup }[] = [];
   readonly #pending = new Set<LogWrite>();
   /** Asked for before their group was removed: they begin no other one, although they may be acknowledged only after that. */
-  readonly #outlived = new WeakSet<LogWrite>();
+  readonly #submittedBeforeRemoval = new WeakSet<LogWrite>();
   /** They may go any time now, and were durable when others counted on them. */
   readonly #removed = new Set<GroupId>();
   /** Of those, the ones that the log has not said it has forgotten; true: it was full meanwhile. */
-  readonly #going = new Map<GroupId, boolean>();
+  readonly #removing = new Map<GroupId, boolean>();
 
   /** A write is on its way: it may reach the disk, whether or not anybody hears of it. */
-  asked(write: LogWrite): void {
+  submitted(write: LogWrite): void {
     this.#pending.add(write);
   }
 
   /** A write was acknowledged. */
-  wrote(write: LogWrite): void {
+  acknowledged(write: LogWrite): void {
     const { group: id, hardState, snapshot, entries } = write;
     this.#pending.delete(write);
     let group = this.#groups.get(id);
     if (snapshot !== null || group === undefined) {
-      const promised = { term: group?.term ?? 0, vote: group?.vote ?? 0, commit: group?.commit ?? 0 };
-      if (!this.#outlived.has(write) && this.#removed.delete(id)) this.#retire(id);
+      const persisted = { term: group?.term ?? 0, vote: group?.vote ?? 0, commit: group?.commit ?? 0 };
+      if (!this.#submittedBeforeRemoval.has(write) && this.#removed.delete(id)) this.#retire(id);
       const base = snapshot?.index ?? (entries[0]?.index ?? 1) - 1;
-      group = { ...promised, base, baseTerm: snapshot?.term ?? 0, terms: [] };
+      group = { ...persisted, base, baseTerm: snapshot?.term ?? 0, terms: [] };
       this.#groups.set(id, group);
     }
     if (hardState !== null) {
@@ -68,23 +68,23 @@ export class DurableLog {
 
   removed(group: GroupId): void {
     this.#removed.add(group);
-    this.#going.set(group, this.goesFromFullDisk(group));
-    for (const write of this.#pending) if (write.group === group) this.#outlived.add(write);
+    this.#removing.set(group, this.isRemovingOnFullDisk(group));
+    for (const write of this.#pending) if (write.group === group) this.#submittedBeforeRemoval.add(write);
   }
 
   /** The removal was acknowledged. */
-  forgotten(group: GroupId): void {
-    this.#going.delete(group);
+  removalAcknowledged(group: GroupId): void {
+    this.#removing.delete(group);
   }
 
   /** What is being removed waits for room. */
   full(): void {
-    for (const group of this.#going.keys()) this.#going.set(group, true);
+    for (const group of this.#removing.keys()) this.#removing.set(group, true);
   }
 
   /** Then its state goes first, to make room, and the log may be found to name a replica without one (F36). */
-  goesFromFullDisk(group: GroupId): boolean {
-    return this.#going.get(group) === true;
+  isRemovingOnFullDisk(group: GroupId): boolean {
+    return this.#removing.get(group) === true;
   }
 
   /** A member that has left may remove what was rightly counted on as long as it was one. */
@@ -118,7 +118,7 @@ export class DurableLog {
     const losses = this.#losses(recovered);
     for (const id of new Set([...this.#groups.keys(), ...recovered.keys()])) {
       const found = recovered.get(id);
-      if (found === undefined) this.#going.delete(id);
+      if (found === undefined) this.#removing.delete(id);
       if (losses.has(id)) continue;
       if (found === undefined) this.#retire(id);
       else this.#groups.set(id, asDurable(found));
@@ -147,17 +147,17 @@ export class DurableLog {
   }
 
   /** Of each group that was not removed. */
-  promised(): ReadonlyMap<GroupId, Promised> {
-    const promised = new Map<GroupId, Promised>();
+  persisted(): ReadonlyMap<GroupId, PersistedState> {
+    const persisted = new Map<GroupId, PersistedState>();
     for (const [id, { term, vote, base, baseTerm, terms }] of this.#groups) {
       if (!this.#removed.has(id))
-        promised.set(id, { term, vote, last: base + terms.length, lastTerm: terms.at(-1) ?? baseTerm });
+        persisted.set(id, { term, vote, last: base + terms.length, lastTerm: terms.at(-1) ?? baseTerm });
     }
-    return promised;
+    return persisted;
   }
 
   /** The disk says that this entry was committed, or covered by a snapshot. */
-  knows(id: GroupId, index: number): boolean {
+  hasCommitted(id: GroupId, index: number): boolean {
     const group = this.#groups.get(id);
     return group !== undefined && Math.max(group.commit, group.base) >= index;
   }

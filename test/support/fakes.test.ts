@@ -113,12 +113,12 @@ describe('SimClock', () => {
   it('runs fast or slow, jumps, and never goes back on the monotonic side', async () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler, { wallMs: 1000, rate: 2 });
-    let fired_at = 0;
+    let firedAtMs = 0;
     clock.after(100, () => {
-      fired_at = scheduler.nowMs;
+      firedAtMs = scheduler.nowMs;
     });
     await scheduler.runUntil(60);
-    expect([fired_at, clock.monotonicMs(), clock.wallMs()]).toEqual([50, 120, 1120]);
+    expect([firedAtMs, clock.monotonicMs(), clock.wallMs()]).toEqual([50, 120, 1120]);
     clock.setRate(0.5);
     await scheduler.runUntil(80);
     expect([clock.monotonicMs(), clock.wallMs()]).toEqual([130, 1130]);
@@ -406,11 +406,11 @@ describe('SimNetwork', () => {
   it('lets nodes discover each other as it lets them dial: late, not through a partition, and the same each time', async () => {
     const run = async (seed: number): Promise<string[]> => {
       const trio = await Trio.up(seed, { delayMinMs: 10, delayMaxMs: 100 });
-      const heard: string[] = [];
+      const results: string[] = [];
       const ask = async (to: string): Promise<void> => {
         const fromMs = trio.scheduler.nowMs;
         const found = trio.nodes.get('n1')!.discover(to);
-        void found.then((who) => heard.push(`${who?.node ?? 'nobody'} ${trio.scheduler.nowMs - fromMs}`));
+        void found.then((who) => results.push(`${who?.node ?? 'nobody'} ${trio.scheduler.nowMs - fromMs}`));
         await trio.scheduler.runFor(4_000);
       };
       await ask('n2');
@@ -426,26 +426,26 @@ describe('SimNetwork', () => {
       }
       trio.network.crash('n2', 'host');
       await ask('n2');
-      return heard;
+      return results;
     };
-    const heard = await run(10);
-    expect(heard.map((line) => line.split(' ')[0])).toEqual(['n2', 'nobody', 'nobody', 'nobody', 'nobody']);
-    expect(Number(heard[0]!.split(' ')[1])).toBeGreaterThan(10);
-    expect(heard.slice(2)).toEqual(['nobody 3000', 'nobody 3000', 'nobody 3000']);
-    expect(await run(10)).toEqual(heard);
-    expect(await run(11)).not.toEqual(heard);
+    const results = await run(10);
+    expect(results.map((line) => line.split(' ')[0])).toEqual(['n2', 'nobody', 'nobody', 'nobody', 'nobody']);
+    expect(Number(results[0]!.split(' ')[1])).toBeGreaterThan(10);
+    expect(results.slice(2)).toEqual(['nobody 3000', 'nobody 3000', 'nobody 3000']);
+    expect(await run(10)).toEqual(results);
+    expect(await run(11)).not.toEqual(results);
   });
 
   it('tells a process that has died nothing of what it asked', async () => {
     const trio = await Trio.up(11);
-    let heard = 0;
+    let results = 0;
     void trio.nodes
       .get('n1')!
       .discover('n2')
-      .then(() => heard++);
+      .then(() => results++);
     trio.network.crash('n1');
     await trio.scheduler.runFor(5_000);
-    expect(heard).toBe(0);
+    expect(results).toBe(0);
   });
 
   it('breaks one connection with all that is on its way, and lets it come back when it may', async () => {
@@ -491,7 +491,7 @@ describe('SimNetwork', () => {
   it('breaks one connection where it is told to, and has it back at once', async () => {
     const trio = await Trio.up(12);
     await trio.scheduler.runFor(2_000);
-    trio.network.hangUp('n1', 'n2');
+    trio.network.resetConnection('n1', 'n2');
     await trio.scheduler.runFor(100);
     expect(trio.log).toEqual(['n1: n2 lost', 'n1: n2 up']);
   });

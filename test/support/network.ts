@@ -31,7 +31,7 @@ export interface NetworkFaults {
   /** Requests on the Rpc channel that may come again: those that their senders repeat by themselves. */
   readonly repeatable: (frame: Uint8Array) => boolean;
   /** Those of them that come again long after: of which kind, or null. No kind crowds out another one. */
-  readonly recalled: (frame: Uint8Array) => number | null;
+  readonly replayKind: (frame: Uint8Array) => number | null;
   /** Probability that such a request is held up for a second at most. */
   readonly held: number;
   /**
@@ -46,7 +46,7 @@ export interface NetworkFaults {
   readonly tear: (frame: Uint8Array, random: SimRandom) => Uint8Array | null;
 }
 
-export const CALM: NetworkFaults = {
+export const NO_NETWORK_FAULTS: NetworkFaults = {
   delayMinMs: 0.1,
   delayMaxMs: 1,
   loss: 0,
@@ -56,7 +56,7 @@ export const CALM: NetworkFaults = {
   reset: 0,
   unordered: [Channel.Raft],
   repeatable: () => false,
-  recalled: () => null,
+  replayKind: () => null,
   held: 0,
   late: 0,
   lateMs: 20_000,
@@ -74,8 +74,8 @@ export interface NetworkStats {
 }
 
 /** Frames that arrive no sooner than this. */
-interface HoldUp {
-  readonly meant: (frame: Uint8Array) => boolean;
+interface RpcDelay {
+  readonly matches: (frame: Uint8Array) => boolean;
   readonly untilMs: number;
 }
 
@@ -83,14 +83,14 @@ interface HoldUp {
 export type RaftFilter = (frame: Uint8Array, from: NodeId, to: NodeId) => Uint8Array | null;
 
 /** A request that may come again. */
-interface Kept {
+interface Replayable {
   readonly deliver: () => void;
   readonly untilMs: number;
 }
 
-const KEPT_MAX = 64;
+const MAX_REPLAYABLE = 64;
 /** That may follow one request. */
-const RECALLED_MAX = 6;
+const MAX_REPLAYS_PER_REQUEST = 6;
 /** Half of those that come again are among so many of the last: they are the most likely to be of the same move. */
 const RECENT = 4;
 
@@ -116,10 +116,10 @@ export class SimNetwork {
   readonly #deadHosts = new Set<NodeId>();
   readonly #connections = new Set<SimConnection>();
   /** By receiver and kind. */
-  readonly #kept = new Map<NodeId, Map<number, Kept[]>>();
-  #holdUps: HoldUp[] = [];
+  readonly #replayable = new Map<NodeId, Map<number, Replayable[]>>();
+  #rpcDelays: RpcDelay[] = [];
   #filter: RaftFilter | null = null;
-  #faults: NetworkFaults = CALM;
+  #faults: NetworkFaults = NO_NETWORK_FAULTS;
   readonly stats: NetworkStats = { delivered: 0, lost: 0, duplicated: 0, reordered: 0, resets: 0 };
 
   constructor(scheduler: SimScheduler, random: SimRandom) {
@@ -180,12 +180,12 @@ export class SimNetwork {
    */
   sever(a: NodeId, b: NodeId, forMs: number): void {
     this.#direction(a, b).dialsMs = this.scheduler.nowMs + forMs;
-    for (const connection of this.#dialled(a, b)) connection.breakOff();
+    for (const connection of this.#dialled(a, b)) connection.abort();
   }
 
   /** Nothing more is held up. */
-  letGo(): void {
-    this.#holdUps = [];
+  clearRpcDelays(): void {
+    this.#rpcDelays = [];
   }
 
   /** Of what arrives on the Raft channel from now on, some is lost. null: nothing more. */
@@ -251,16 +251,16 @@ export class SimNetwork {
   }
 
   /** Frames on the Rpc channel that are meant do not arrive for so long, however often they are sent; others pass them. */
-  holdUp(meant: (frame: Uint8Array) => boolean, forMs: number): void {
+  delayRpc(matches: (frame: Uint8Array) => boolean, forMs: number): void {
     const nowMs = this.scheduler.nowMs;
-    this.#holdUps = this.#holdUps.filter(({ untilMs }) => untilMs > nowMs);
-    this.#holdUps.push({ meant, untilMs: nowMs + forMs });
+    this.#rpcDelays = this.#rpcDelays.filter(({ untilMs }) => untilMs > nowMs);
+    this.#rpcDelays.push({ matches, untilMs: nowMs + forMs });
   }
 
   /** How long this frame is held up from now; null: it is not. */
-  heldUpMs(frame: Uint8Array): number | null {
+  rpcDelayMs(frame: Uint8Array): number | null {
     const nowMs = this.scheduler.nowMs;
-    const holdUp = this.#holdUps.find(({ meant, untilMs }) => untilMs > nowMs && meant(frame));
+    const holdUp = this.#rpcDelays.find(({ matches, untilMs }) => untilMs > nowMs && matches(frame));
     return holdUp === undefined ? null : holdUp.untilMs - nowMs;
   }
 
@@ -270,7 +270,7 @@ export class SimNetwork {
   }
 
   /** The connection that `a` has dialled to `b` breaks. */
-  hangUp(a: NodeId, b: NodeId): void {
+  resetConnection(a: NodeId, b: NodeId): void {
     for (const connection of this.#dialled(a, b)) {
       if (!connection.toOpen) continue;
       this.stats.resets++;
@@ -300,23 +300,23 @@ export class SimNetwork {
   }
 
   /** For `recall`. */
-  keep(to: NodeId, kind: number, deliver: () => void): void {
-    const kinds = this.#kept.get(to) ?? new Map<number, Kept[]>();
+  keepForReplay(to: NodeId, kind: number, deliver: () => void): void {
+    const kinds = this.#replayable.get(to) ?? new Map<number, Replayable[]>();
     const kept = kinds.get(kind) ?? [];
-    this.#kept.set(to, kinds.set(kind, kept));
+    this.#replayable.set(to, kinds.set(kind, kept));
     kept.push({ deliver, untilMs: this.scheduler.nowMs + this.#faults.lateMs });
-    if (kept.length > KEPT_MAX) kept.shift();
+    if (kept.length > MAX_REPLAYABLE) kept.shift();
   }
 
   /** A repeatable request has arrived: some that came before it follow on its heels. */
-  recall(to: NodeId): void {
+  replayOldRequests(to: NodeId): void {
     const { late } = this.#faults;
     if (late === 0) return;
-    const kinds = [...(this.#kept.get(to)?.values() ?? [])];
+    const kinds = [...(this.#replayable.get(to)?.values() ?? [])];
     for (const kept of kinds) while (kept.length > 0 && kept[0]!.untilMs < this.scheduler.nowMs) kept.shift();
     const left = kinds.filter((kept) => kept.length > 0);
     const random = this.#direction('', to).random;
-    for (let i = 0; i < RECALLED_MAX && left.length > 0 && random.chance(late); i++) {
+    for (let i = 0; i < MAX_REPLAYS_PER_REQUEST && left.length > 0 && random.chance(late); i++) {
       const kept = random.pick(left);
       const { deliver } = random.pick(random.chance(0.5) ? kept.slice(-RECENT) : kept);
       this.stats.duplicated++;

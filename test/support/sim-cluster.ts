@@ -7,12 +7,12 @@ import { ClusterNode } from '../../src/kv/node/index.js';
 import type { KvStateMachine } from '../../src/kv/store/index.js';
 import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/index.js';
 import type { ControllerStateMachine } from '../../src/shardctrl/index.js';
-import { SimHttp } from '../sim/sim-http.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { SimNetwork, type SimTransport } from './network.js';
 import { SimRandom } from './random.js';
 import { type CrashKind, SimEngines } from './sim-engine.js';
+import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 
 const MIB = 1024 * 1024;
@@ -66,7 +66,7 @@ export class SimCluster {
   readonly errors: string[] = [];
   /** Events of level `warn`, of all nodes. */
   readonly warnings: string[] = [];
-  #lives = 0;
+  #starts = 0;
 
   constructor(options: {
     readonly nodes: number;
@@ -158,7 +158,7 @@ export class SimCluster {
     const clusterId = (): string | null => machine.clusterId;
     const admit = (peer: { readonly node: string }): string | null => machine.node?.admit(peer.node) ?? null;
     const transport = this.network.open({ self: id, address, incarnation, clusterId, admit, clock });
-    const random = this.random.fork(`${id}-life-${++this.#lives}`);
+    const random = this.random.fork(`${id}-life-${++this.#starts}`);
     const log = new SimLog({ disk: machine.disk, clock, random: random.fork('log') });
     machine.clock = clock;
     machine.transport = transport;
@@ -215,7 +215,7 @@ export class SimCluster {
     this.network.crash(id, 'process');
     if (kind === 'kill') machine.disk.kill();
     else machine.disk.crash();
-    machine.engines.crash(this.random.fork(`crash-${this.#lives}`), kind);
+    machine.engines.crash(this.random.fork(`crash-${this.#starts}`), kind);
     machine.node = null;
     const listeners = [...machine.crashListeners];
     machine.crashListeners.clear();
@@ -257,12 +257,12 @@ export class SimCluster {
   async until(condition: () => boolean, what: string, limitMs = WAIT_MS): Promise<number> {
     const fromMs = this.scheduler.nowMs;
     let held = condition();
-    const beat = (): void => {
+    const poll = (): void => {
       held = condition();
-      if (!held) this.scheduler.after(1, beat);
+      if (!held) this.scheduler.after(1, poll);
     };
     if (!held) {
-      this.scheduler.after(1, beat);
+      this.scheduler.after(1, poll);
       await this.scheduler.runWhile(() => !held, fromMs + limitMs);
     }
     if (!held) throw new Error(`waited ${limitMs} ms in vain for ${what}; ${this.describe()}`);
@@ -325,7 +325,7 @@ export class SimCluster {
   }
 
   /** Until no plan runs any more. */
-  planOver(): Promise<number> {
+  untilPlanEnds(): Promise<number> {
     return this.until(
       () => this.leaderOf(0) !== null && this.controller().runningPlan() === null,
       'the plan to end',
@@ -362,9 +362,9 @@ export function errorOf(outcome: KvOutcome | Result<unknown>): ApiError {
   throw new Error(`expected a failure, got ${JSON.stringify(outcome)}`);
 }
 
-export function granted<T>(answer: Result<T>): T {
-  if (!answer.ok) throw new Error(JSON.stringify(answer.error));
-  return answer.value;
+export function unwrap<T>(result: Result<T>): T {
+  if (!result.ok) throw new Error(JSON.stringify(result.error));
+  return result.value;
 }
 
 /** Before the machine starts: its engines take so long for each operation, by a clock that comes with the process. */

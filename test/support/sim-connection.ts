@@ -16,18 +16,18 @@ interface Ends {
   readonly from: SimTransport;
   readonly to: SimTransport;
   /** What each had shown in the handshake. */
-  readonly fromShown: Identity;
-  readonly toShown: Identity;
+  readonly fromIdentity: Identity;
+  readonly toIdentity: Identity;
 }
 
 export class SimConnection {
   readonly #network: SimNetwork;
-  readonly #forth: Readonly<Direction>;
+  readonly #forward: Readonly<Direction>;
   readonly #back: Readonly<Direction>;
   readonly from: SimTransport;
   readonly to: SimTransport;
-  readonly fromShown: Identity;
-  readonly toShown: Identity;
+  readonly fromIdentity: Identity;
+  readonly toIdentity: Identity;
   /** The dialler still sends on it. */
   fromOpen = true;
   /** The acceptor still listens to it. */
@@ -39,14 +39,14 @@ export class SimConnection {
   #draining = false;
   #stall: Timer | null = null;
 
-  constructor({ network, from, to, fromShown, toShown }: Ends) {
+  constructor({ network, from, to, fromIdentity, toIdentity }: Ends) {
     this.#network = network;
-    this.#forth = network.direction(from.self, to.self);
+    this.#forward = network.direction(from.self, to.self);
     this.#back = network.direction(to.self, from.self);
     this.from = from;
     this.to = to;
-    this.fromShown = fromShown;
-    this.toShown = toShown;
+    this.fromIdentity = fromIdentity;
+    this.toIdentity = toIdentity;
     network.register(this);
   }
 
@@ -59,7 +59,7 @@ export class SimConnection {
     this.#watchStall();
     const network = this.#network;
     const { faults, stats } = network;
-    const { random } = this.#forth;
+    const { random } = this.#forward;
     const unordered = faults.unordered.includes(channel);
     if (random.chance(faults.reset)) {
       stats.resets++;
@@ -75,37 +75,37 @@ export class SimConnection {
     if (late) stats.reordered++;
     const repeatable = channel === Channel.Rpc && faults.repeatable(frame);
     const held = repeatable && random.chance(faults.held);
-    const heldUpMs = channel === Channel.Rpc ? network.heldUpMs(frame) : null;
+    const heldUpMs = channel === Channel.Rpc ? network.rpcDelayMs(frame) : null;
     const arrivalMs =
       heldUpMs === null
         ? this.#arrivalMs(channel, held || late, held ? HELD_MS : faults.reorderMs)
-        : network.scheduler.nowMs + heldUpMs + network.delayOfMs(this.#forth);
+        : network.scheduler.nowMs + heldUpMs + network.delayOfMs(this.#forward);
     this.#at(arrivalMs, () => {
       this.#inFlightBytes[channel]! -= bytes;
       if (!lost) this.#deliver(channel, frame);
-      if (repeatable) network.recall(this.to.self);
+      if (repeatable) network.replayOldRequests(this.to.self);
     });
     if (unordered && random.chance(faults.duplicate)) {
       stats.duplicated++;
       this.#at(this.#arrivalMs(channel, true, faults.reorderMs), () => this.#deliver(channel, frame));
     }
-    const kind = repeatable ? faults.recalled(frame) : null;
-    if (kind !== null) network.keep(this.to.self, kind, () => this.#deliver(channel, frame));
+    const kind = repeatable ? faults.replayKind(frame) : null;
+    if (kind !== null) network.keepForReplay(this.to.self, kind, () => this.#deliver(channel, frame));
     return true;
   }
 
   #torn(channel: Channel, frame: Uint8Array): Uint8Array {
     const { faults } = this.#network;
     if (channel !== Channel.Rpc || faults.torn === 0) return frame;
-    const { random } = this.#forth;
+    const { random } = this.#forward;
     return random.chance(faults.torn) ? (faults.tear(frame, random) ?? frame) : frame;
   }
 
   /** In the channel's order, or `late`: past those that follow. */
   #arrivalMs(channel: Channel, late: boolean, lateMs: number): number {
     const network = this.#network;
-    const atMs = network.scheduler.nowMs + network.delayOfMs(this.#forth);
-    if (late) return atMs + this.#forth.random.between(0, lateMs);
+    const atMs = network.scheduler.nowMs + network.delayOfMs(this.#forward);
+    if (late) return atMs + this.#forward.random.between(0, lateMs);
     this.#lastArrivalMs[channel] = Math.max(atMs, this.#lastArrivalMs[channel]!);
     return this.#lastArrivalMs[channel];
   }
@@ -113,7 +113,7 @@ export class SimConnection {
   #at(atMs: number, arrive: () => void): void {
     const network = this.#network;
     network.scheduler.at(atMs, () => {
-      if (this.#stuck.length > 0 || network.isCut(this.#forth)) this.#stuck.push(arrive);
+      if (this.#stuck.length > 0 || network.isCut(this.#forward)) this.#stuck.push(arrive);
       else arrive();
     });
   }
@@ -139,9 +139,9 @@ export class SimConnection {
   unblock(): void {
     if (this.#stuck.length === 0 || this.#draining) return;
     this.#draining = true;
-    this.#network.scheduler.after(this.#network.delayOfMs(this.#forth), () => {
+    this.#network.scheduler.after(this.#network.delayOfMs(this.#forward), () => {
       this.#draining = false;
-      if (this.#network.isCut(this.#forth)) return;
+      if (this.#network.isCut(this.#forward)) return;
       const stuck = this.#stuck;
       this.#stuck = [];
       for (const arrive of stuck) arrive();
@@ -168,7 +168,7 @@ export class SimConnection {
   }
 
   /** Both sides learn at once that it has ended. What is on its way arrives nowhere. */
-  breakOff(): void {
+  abort(): void {
     this.to.clock.run(() => this.to.dropInbound(this));
     this.from.clock.run(() => this.from.outboundEnded(this));
   }
@@ -187,7 +187,7 @@ export class SimConnection {
   }
 
   #silent(): boolean {
-    return this.#network.isCut(this.#forth) || this.#network.isCut(this.#back) || this.to.clock.paused;
+    return this.#network.isCut(this.#forward) || this.#network.isCut(this.#back) || this.to.clock.paused;
   }
 }
 

@@ -26,13 +26,13 @@ interface AppliedBatch {
 }
 
 const BLOCK_ROWS = 16;
-const SPOILED = 'a block of rows cannot be decoded';
+const CORRUPT_BLOCK = 'a block of rows cannot be decoded';
 
 export class SimEngineDisk {
   readonly rows = new OrderedRows();
   /** Why it can't be opened, or null. */
   damage: string | null = null;
-  #spoiled: Block | null = null;
+  #corruptBlock: Block | null = null;
   /** Number of batches applied, ever. */
   #applied = 0;
   /** The batches that a power cut may take back, the oldest first. */
@@ -64,7 +64,7 @@ export class SimEngineDisk {
     this.#applied++;
     this.#unflushed.push({ undo, bytes });
     this.#unflushedBytes += bytes;
-    while (this.#unflushedBytes > this.#unflushedBytesMax) this.#forgetOldest(1);
+    while (this.#unflushedBytes > this.#unflushedBytesMax) this.#makeDurable(1);
   }
 
   /** What a power cut leaves of this row at least: its value when the last flush was done. */
@@ -79,16 +79,16 @@ export class SimEngineDisk {
   /** The first `applied` batches are durable. */
   flushed(applied: number): void {
     const oldest = this.#applied - this.#unflushed.length;
-    if (applied > oldest) this.#forgetOldest(applied - oldest);
+    if (applied > oldest) this.#makeDurable(applied - oldest);
   }
 
   /** `flying`: batches handed over but not yet effective; a prefix of them may have made it. */
-  crash(random: Random, flying: readonly (readonly OwnOp[])[], losesUnflushed: boolean): void {
+  crash(random: Random, inFlight: readonly (readonly OwnOp[])[], losesUnflushed: boolean): void {
     const first = losesUnflushed ? 0 : this.#unflushed.length;
-    const last = this.#unflushed.length + flying.length;
+    const last = this.#unflushed.length + inFlight.length;
     const kept = first + Math.floor(random.next() * (last - first + 1));
-    const survivors = flying.slice(0, Math.max(0, kept - this.#unflushed.length));
-    while (this.#unflushed.length > kept) this.#takeBackLatest();
+    const survivors = inFlight.slice(0, Math.max(0, kept - this.#unflushed.length));
+    while (this.#unflushed.length > kept) this.#undoLatest();
     for (const ops of survivors) this.apply(ops);
     // After a power cut the disk holds what it holds; after a kill the page cache may still be lost later.
     if (losesUnflushed) this.flushed(this.#applied);
@@ -113,8 +113,8 @@ export class SimEngineDisk {
    * Up to `BLOCK_ROWS` rows, one beside the other, can't be read any more, whatever is written over them: a block of a table
    * that LevelDB can't decode. Returns the first row's key; null: there is none that is eligible, or such a block is there already.
    */
-  spoil(random: Random, eligible: (key: Buffer) => boolean): Buffer | null {
-    if (this.#spoiled !== null) return null;
+  corruptBlock(random: Random, eligible: (key: Buffer) => boolean): Buffer | null {
+    if (this.#corruptBlock !== null) return null;
     const keys: Buffer[] = [];
     this.rows.scan(Buffer.alloc(0), null, (key) => {
       if (eligible(key)) keys.push(key);
@@ -128,23 +128,23 @@ export class SimEngineDisk {
       last = key;
       return ++rows < BLOCK_ROWS;
     });
-    this.#spoiled = { first, last };
-    this.damage = `${SPOILED} from ${first.toString('hex')} on`;
+    this.#corruptBlock = { first, last };
+    this.damage = `${CORRUPT_BLOCK} from ${first.toString('hex')} on`;
     return first;
   }
 
   /** What keeps a reader from knowing all rows from `first` to `last`, both included, or null. */
   faultBetween(first: Uint8Array, last: Uint8Array): string | null {
-    const block = this.#spoiled;
+    const block = this.#corruptBlock;
     if (block === null || Buffer.compare(last, block.first) < 0 || Buffer.compare(first, block.last) > 0) return null;
-    return SPOILED;
+    return CORRUPT_BLOCK;
   }
 
-  #forgetOldest(count: number): void {
+  #makeDurable(count: number): void {
     for (const batch of this.#unflushed.splice(0, count)) this.#unflushedBytes -= batch.bytes;
   }
 
-  #takeBackLatest(): void {
+  #undoLatest(): void {
     const batch = this.#unflushed.pop()!;
     for (let i = batch.undo.length - 1; i >= 0; i--) {
       const { key, before } = batch.undo[i]!;

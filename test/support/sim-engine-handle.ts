@@ -9,7 +9,7 @@ export type SimEngineOperation = 'open' | 'write' | 'flush' | 'read' | 'reclaim'
 
 type State = 'open' | 'closing' | 'closed' | 'crashed';
 
-interface FlyingWrite {
+interface InFlightWrite {
   readonly ops: readonly OwnOp[];
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
@@ -49,7 +49,7 @@ export class SimEngine implements StateEngine {
   #state: State = 'open';
   #stalled = false;
   #waitingForResume: (() => void)[] = [];
-  #flying: FlyingWrite[] = [];
+  #inFlight: InFlightWrite[] = [];
   #writing = false;
   #failure: Error | null = null;
   #snapshots = 0;
@@ -83,42 +83,42 @@ export class SimEngine implements StateEngine {
   }
 
   get(key: Uint8Array): Buffer | undefined {
-    this.#mustBeOpen();
-    this.#mustBeReadable(key, key);
+    this.#assertOpen();
+    this.#assertReadable(key, key);
     const value = this.#disk.rows.get(key);
     return value === undefined ? undefined : Buffer.from(value);
   }
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const values = keys.map((key) => this.get(key));
     return this.#after('read', () => values);
   }
 
   async write(ops: readonly EngineOp[]): Promise<void> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     if (this.#failure !== null) throw this.#failure;
     const own = ownOps(ops);
     return new Promise((resolve, reject) => {
-      this.#flying.push({ ops: own, resolve, reject });
+      this.#inFlight.push({ ops: own, resolve, reject });
       this.#writeNext();
     });
   }
 
   async flush(): Promise<void> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const covered = this.#disk.applied;
     await this.#after('flush', () => this.#disk.flushed(covered));
   }
 
   snapshot(): EngineSnapshot {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const rows = this.#disk.rows.fork();
     let open = true;
     this.#snapshots++;
     return {
       range: async (range) => {
-        this.#mustBeOpen();
+        this.#assertOpen();
         if (!open) throw new Error(`a snapshot of engine ${this.#name} is closed`);
         return this.#after('read', () => this.#rowsOf(readRange(rows, range), range));
       },
@@ -130,26 +130,26 @@ export class SimEngine implements StateEngine {
   }
 
   async range(range: EngineRange): Promise<EngineRow[]> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const found = readRange(this.#disk.rows, range);
     return this.#after('read', () => this.#rowsOf(found, range));
   }
 
   async reclaim(_gte: Uint8Array, _lt: Uint8Array): Promise<void> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     await this.#after('reclaim', () => undefined);
   }
 
   async sizeBytes(): Promise<number> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     return this.#after('read', () => this.#disk.rows.bytes);
   }
 
   async close(): Promise<void> {
     if (this.#state === 'closed') return;
-    this.#mustBeOpen();
+    this.#assertOpen();
     this.#state = 'closing';
-    if (this.#flying.length > 0) {
+    if (this.#inFlight.length > 0) {
       await new Promise<void>((resolve) => {
         this.#drained = resolve;
       });
@@ -165,11 +165,11 @@ export class SimEngine implements StateEngine {
 
   /** Returns the writes that were in flight, in order. */
   kill(): readonly (readonly OwnOp[])[] {
-    const flying = this.#failure === null ? this.#flying.map((write) => write.ops) : [];
+    const inFlight = this.#failure === null ? this.#inFlight.map((write) => write.ops) : [];
     this.#state = 'crashed';
-    this.#flying = [];
+    this.#inFlight = [];
     this.#waitingForResume = [];
-    return flying;
+    return inFlight;
   }
 
   fail(error: Error): void {
@@ -188,18 +188,18 @@ export class SimEngine implements StateEngine {
   }
 
   #writeNext(): void {
-    if (this.#writing || this.#flying.length === 0) return;
+    if (this.#writing || this.#inFlight.length === 0) return;
     this.#writing = true;
     this.#schedule('write', () => {
       this.#writing = false;
-      const write = this.#flying.shift()!;
+      const write = this.#inFlight.shift()!;
       if (this.#failure !== null) {
         write.reject(this.#failure);
       } else {
         this.#disk.apply(write.ops);
         write.resolve();
       }
-      if (this.#flying.length === 0) this.#drained?.();
+      if (this.#inFlight.length === 0) this.#drained?.();
       this.#writeNext();
     });
   }
@@ -227,17 +227,17 @@ export class SimEngine implements StateEngine {
   }
 
   #rowsOf({ rows, upTo }: Found, { gte }: EngineRange): EngineRow[] {
-    this.#mustBeReadable(gte, upTo);
+    this.#assertReadable(gte, upTo);
     return rows;
   }
 
   /** What has been written over it since is in LevelDB's memory, but who promises that? */
-  #mustBeReadable(first: Uint8Array, last: Uint8Array): void {
+  #assertReadable(first: Uint8Array, last: Uint8Array): void {
     const fault = this.#disk.faultBetween(first, last);
     if (fault !== null) throw new EngineDamagedError(this.#name, fault);
   }
 
-  #mustBeOpen(): void {
+  #assertOpen(): void {
     if (this.#state === 'crashed') throw new ProcessGone(`engine ${this.#name} is crashed`);
     if (this.#state !== 'open') throw new Error(`engine ${this.#name} is ${this.#state}`);
   }

@@ -21,7 +21,7 @@ export interface SimEnginesOptions {
   /** Writes beyond this many bytes become durable by themselves, the oldest first, as LevelDB's write buffer does. */
   readonly unflushedBytesMax?: number;
   /** Asked for each engine that is to be made: there is no room for it, or there are no handles left. */
-  readonly refused?: () => boolean;
+  readonly failsToCreate?: () => boolean;
 }
 
 /** `kill`: the process is gone, the machine stays: the page cache keeps what was written. */
@@ -40,16 +40,16 @@ export class SimEngines implements StateEngines {
   readonly reclaimed: string[] = [];
   /** Decides when space has been given back; null: as long as any other operation takes. */
   whenReclaimed: ((done: () => void) => void) | null = null;
-  #life = 0;
+  #generation = 0;
 
   constructor(options: SimEnginesOptions = {}) {
     this.#options = options;
   }
 
   /** What one process is given: once that is dead, nothing that it asks for happens. */
-  ofOneLife(): StateEngines {
-    const life = this.#life;
-    const unlessDead = <T>(run: () => Promise<T>): Promise<T> => (life === this.#life ? run() : never());
+  forCurrentProcess(): StateEngines {
+    const generation = this.#generation;
+    const unlessDead = <T>(run: () => Promise<T>): Promise<T> => (generation === this.#generation ? run() : never());
     return {
       open: (name) => unlessDead(() => this.open(name)),
       remove: (name) => unlessDead(() => this.remove(name)),
@@ -58,10 +58,10 @@ export class SimEngines implements StateEngines {
   }
 
   async open(name: string): Promise<StateEngine> {
-    const life = this.#life;
+    const generation = this.#generation;
     if (!/^[a-z0-9-]+$/.test(name)) throw new Error(`invalid engine name ${JSON.stringify(name)}`);
     if (this.#handles.has(name)) throw new Error(`engine ${name} is open already`);
-    if (!this.#disks.has(name) && this.#options.refused?.() === true) throw noRoomFor(name);
+    if (!this.#disks.has(name) && this.#options.failsToCreate?.() === true) throw noSpaceError(name);
     const handle = new SimEngine(
       name,
       this.#disk(name),
@@ -75,7 +75,7 @@ export class SimEngines implements StateEngines {
       },
     );
     this.#handles.set(name, handle);
-    await this.#pause('open', life);
+    await this.#pause('open', generation);
     const damage = this.#disks.get(name)?.damage ?? null;
     if (damage !== null) {
       this.#handles.delete(name);
@@ -86,7 +86,7 @@ export class SimEngines implements StateEngines {
 
   async remove(name: string): Promise<void> {
     if (this.#handles.has(name)) throw new Error(`engine ${name} is open, it cannot be removed`);
-    await this.#pause('remove', this.#life);
+    await this.#pause('remove', this.#generation);
     if (this.#handles.has(name)) throw new Error(`engine ${name} was opened while it was being removed`);
     this.#disks.delete(name);
   }
@@ -100,11 +100,11 @@ export class SimEngines implements StateEngines {
    * completed flush plus a prefix of the later batches, drawn for each engine.
    */
   crash(random: Random, kind: CrashKind = 'power-cut'): void {
-    this.#life++;
+    this.#generation++;
     for (const [name, disk] of this.#disks) {
       const handle = this.#handles.get(name);
-      const flying: readonly (readonly OwnOp[])[] = handle?.kill() ?? [];
-      disk.crash(random, flying, kind === 'power-cut');
+      const inFlight: readonly (readonly OwnOp[])[] = handle?.kill() ?? [];
+      disk.crash(random, inFlight, kind === 'power-cut');
     }
     this.#handles.clear();
   }
@@ -133,7 +133,7 @@ export class SimEngines implements StateEngines {
   }
 
   /** The copy takes the place of everything (F26). No process may run. */
-  putBack(copy: EnginesCopy): void {
+  restore(copy: EnginesCopy): void {
     this.#disks.clear();
     for (const [name, rows] of copy) {
       const disk = this.#disk(name);
@@ -154,8 +154,8 @@ export class SimEngines implements StateEngines {
    * Some rows, one beside the other, can't be read any more, and the engine can't be opened again. Returns the key of the first;
    * null: there is none among those that `eligible` lets through, or a block is spoiled already.
    */
-  spoil(name: string, random: Random, eligible: (key: Buffer) => boolean = () => true): Buffer | null {
-    return this.#existing(name).spoil(random, eligible);
+  corruptBlock(name: string, random: Random, eligible: (key: Buffer) => boolean = () => true): Buffer | null {
+    return this.#existing(name).corruptBlock(random, eligible);
   }
 
   /** The next write fails, and so does every later one until the engine is opened anew. */
@@ -209,10 +209,10 @@ export class SimEngines implements StateEngines {
   }
 
   /** Never resolves when the node crashes meanwhile. */
-  #pause(operation: SimEngineOperation, life: number): Promise<void> {
+  #pause(operation: SimEngineOperation, generation: number): Promise<void> {
     return new Promise((resolve) => {
       this.#later(operation, () => {
-        if (life === this.#life) resolve();
+        if (generation === this.#generation) resolve();
       });
     });
   }
@@ -225,11 +225,11 @@ export class SimEngines implements StateEngines {
 }
 
 /** What `refused` engines fail with. */
-export const NO_ROOM = 'there is no room for engine';
+export const NO_SPACE = 'there is no room for engine';
 
 /** Without a stack, which would name the checkout in traces. */
-function noRoomFor(name: string): Error {
-  const error = new Error(`${NO_ROOM} ${name}`);
+function noSpaceError(name: string): Error {
+  const error = new Error(`${NO_SPACE} ${name}`);
   error.stack = error.message;
   return error;
 }

@@ -4,7 +4,7 @@ import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
 import { SimRandom } from './random.js';
-import { foundAfterPowerCut, SimLog } from './sim-log.js';
+import { recoverAfterPowerCut, SimLog } from './sim-log.js';
 
 const GROUP = 1;
 const entriesOf = (from: number, to: number): LogWrite =>
@@ -32,7 +32,7 @@ describe('what a power cut would leave of a log (F32)', () => {
     const durable = new DurableLog();
     const log = new SimLog({ disk, durable, clock: new SimClock(scheduler, { rate: 1 }), random, segmentBytes: 4096 });
     const lastFound = (): number =>
-      foundAfterPowerCut(disk, random)
+      recoverAfterPowerCut(disk, random)
         .get(GROUP as never)
         ?.entries.at(-1)?.index ?? 0;
     void log.append(birth);
@@ -43,11 +43,11 @@ describe('what a power cut would leave of a log (F32)', () => {
     expect(lastFound()).toBe(8);
     await scheduler.runFor(100);
     expect(lastFound()).toBe(16);
-    expect(durable.missingIn(foundAfterPowerCut(disk, random))).toBeNull();
+    expect(durable.missingIn(recoverAfterPowerCut(disk, random))).toBeNull();
 
     const [oldest] = disk.list().sort();
     disk.remove(oldest!);
-    expect(durable.missingIn(foundAfterPowerCut(disk, random))).toMatch(/was durable; now there is none/);
+    expect(durable.missingIn(recoverAfterPowerCut(disk, random))).toMatch(/was durable; now there is none/);
     // To look changes nothing.
     expect(durable.holds(GROUP as never, 16, 2)).toBe(true);
   });

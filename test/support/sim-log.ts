@@ -41,13 +41,13 @@ const RETRY_FULL_MS = 100;
 export const SEGMENT_BYTES = 64 * 1024;
 
 /** What a process would find in the log if the power went now, with nothing kept that was not synced. Changes nothing. */
-export const foundAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> =>
-  foundIn(disk.leastLeft(), random);
+export const recoverAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> =>
+  recoverFrom(disk.syncedCopy(), random);
 
 /** What a process would find in a log of these files. Changes nothing; throws as `openInProcessLog` does. */
-export function foundIn(copy: DiskCopy, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
+export function recoverFrom(copy: DiskCopy, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
   const left = new SimDisk({ random, name: 'copy' });
-  left.putBack(copy);
+  left.restore(copy);
   return openInProcessLog({
     files: left.view(),
     segmentBytes: SEGMENT_BYTES,
@@ -66,7 +66,7 @@ export class SimLog implements LogStorage {
   #latencyMinMs: number;
   #latencyMaxMs: number;
   /** Between two of its steps, such as those in which it copies an old segment. Mostly no time passes there. */
-  pause_ms = 0;
+  stepDelayMs = 0;
 
   /** Throws as `openInProcessLog` does. */
   constructor(options: SimLogOptions) {
@@ -88,7 +88,7 @@ export class SimLog implements LogStorage {
           if (this.#alive()) run();
         };
         if (step === 'retry') this.#durable.full();
-        if (step === 'write' && this.pause_ms > 0) clock.after(this.pause_ms, unlessCrashed);
+        if (step === 'write' && this.stepDelayMs > 0) clock.after(this.stepDelayMs, unlessCrashed);
         else if (step === 'write') clock.soon(unlessCrashed);
         else clock.after(step === 'retry' ? RETRY_FULL_MS : this.#draw(random), unlessCrashed);
       },
@@ -122,11 +122,11 @@ export class SimLog implements LogStorage {
 
   append(write: LogWrite): Promise<void> {
     if (!this.#alive()) return never();
-    this.#durable.asked(write);
+    this.#durable.submitted(write);
     const promise = this.#log.append(write);
     // Before whoever waits for it hears of it.
     promise.then(
-      () => this.#durable.wrote(write),
+      () => this.#durable.acknowledged(write),
       () => {},
     );
     return promise;
@@ -142,7 +142,7 @@ export class SimLog implements LogStorage {
     if (this.full) this.#durable.full();
     const promise = this.#log.remove(group);
     promise.then(
-      () => this.#durable.forgotten(group),
+      () => this.#durable.removalAcknowledged(group),
       () => {},
     );
     return promise;

@@ -38,10 +38,10 @@ export interface SimTransportOptions {
 }
 
 type FrameHandler = (from: NodeId, frame: Buffer) => void;
-type Answer = { readonly refusal: Refusal } | { readonly connection: SimConnection };
-type Shown = { readonly refusal: Refusal } | { readonly shown: Identity };
+type DialResponse = { readonly refusal: Refusal } | { readonly connection: SimConnection };
+type IdentifyResponse = { readonly refusal: Refusal } | { readonly shown: Identity };
 
-const STABLE_AFTER_ms = 1000;
+const STABLE_AFTER_MS = 1000;
 
 export class SimTransport implements Transport {
   readonly self: NodeId;
@@ -105,7 +105,7 @@ export class SimTransport implements Transport {
     }
     for (const [node, connection] of this.#inbound) {
       const dropped = before.has(node) && !this.#peers.has(node);
-      if (dropped || this.#objection(connection.fromShown) !== null) this.dropInbound(connection);
+      if (dropped || this.#checkPeer(connection.fromIdentity) !== null) this.dropInbound(connection);
     }
     for (const [node, address] of this.#peers) {
       if (node === this.self) continue;
@@ -133,15 +133,20 @@ export class SimTransport implements Transport {
       const timer = this.clock.after(DEFAULT_LIMITS.handshakeMs, giveUp);
       this.#discoveries.add(giveUp);
       // Whoever has never listened has no place in the network yet: the address stands for it.
-      this.greet(
+      this.handshake(
         { address, guess: address },
-        (there, hello) => there.identify(hello),
-        (answer) => end(answer !== null && answer !== 'gone' && 'shown' in answer ? this.#judge(answer.shown) : null),
+        (remote, hello) => remote.identify(hello),
+        (response) =>
+          end(
+            response !== null && response !== 'gone' && 'shown' in response
+              ? this.#checkDiscovered(response.shown)
+              : null,
+          ),
       );
     });
   }
 
-  #judge({ node, incarnation, clusterId }: Identity): Discovered | null {
+  #checkDiscovered({ node, incarnation, clusterId }: Identity): Discovered | null {
     const found = { node, incarnation, clusterId };
     return refuseIdentity(this.identity(), found, null) === null ? found : null;
   }
@@ -166,12 +171,18 @@ export class SimTransport implements Transport {
   // ------------------------------------------------------------------------------------------------ as the one who accepts
 
   /** A peer's hello has arrived. Null: nobody is here any more. */
-  accept(from: SimTransport, hello: Identity, target: NodeId): Answer | null {
+  accept(from: SimTransport, hello: Identity, target: NodeId): DialResponse | null {
     if (this.#closed) return null;
-    const refusal = refuseTarget(this.self, target) ?? this.#objection(hello);
+    const refusal = refuseTarget(this.self, target) ?? this.#checkPeer(hello);
     if (refusal !== null) return { refusal };
     const toShown = this.identity();
-    const connection = new SimConnection({ network: this.network, from, to: this, fromShown: hello, toShown });
+    const connection = new SimConnection({
+      network: this.network,
+      from,
+      to: this,
+      fromIdentity: hello,
+      toIdentity: toShown,
+    });
     const before = this.#inbound.get(hello.node);
     if (before !== undefined) this.dropInbound(before);
     this.#inbound.set(hello.node, connection);
@@ -181,13 +192,13 @@ export class SimTransport implements Transport {
   }
 
   /** Somebody's question who is here has arrived. Null: nobody any more. */
-  identify(hello: Identity): Shown | null {
+  identify(hello: Identity): IdentifyResponse | null {
     if (this.#closed) return null;
-    const refusal = this.#objection(hello);
+    const refusal = this.#checkPeer(hello);
     return refusal === null ? { shown: this.identity() } : { refusal };
   }
 
-  #objection(peer: Identity): Refusal | null {
+  #checkPeer(peer: Identity): Refusal | null {
     const expected = this.#peers.get(peer.node)?.incarnation ?? null;
     const refusal = refuseIdentity(this.identity(), peer, expected);
     if (refusal !== null) return refusal;
@@ -196,12 +207,12 @@ export class SimTransport implements Transport {
   }
 
   receive(connection: SimConnection, channel: Channel, frame: Buffer): void {
-    if (!stillAgrees(connection.toShown.clusterId, connection.fromShown.clusterId, this.#options.clusterId())) {
+    if (!stillAgrees(connection.toIdentity.clusterId, connection.fromIdentity.clusterId, this.#options.clusterId())) {
       this.dropInbound(connection);
       return;
     }
     try {
-      this.#handlers[channel]?.(connection.fromShown.node, frame);
+      this.#handlers[channel]?.(connection.fromIdentity.node, frame);
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
       this.dropInbound(connection);
@@ -210,7 +221,7 @@ export class SimTransport implements Transport {
 
   /** This side hangs up. */
   dropInbound(connection: SimConnection): void {
-    const node = connection.fromShown.node;
+    const node = connection.fromIdentity.node;
     if (this.#inbound.get(node) === connection) this.#inbound.delete(node);
     connection.closeTo();
   }
@@ -226,25 +237,25 @@ export class SimTransport implements Transport {
    * Brings a hello to an address and what `ask` makes of it back, each as late as the network is, or not at all. 'gone':
    * nobody listens there. Where nobody ever has, the machine `guess` stands there.
    */
-  greet<T>(
+  handshake<T>(
     { address, guess }: { readonly address: string; readonly guess: NodeId },
-    ask: (there: SimTransport, hello: Identity) => T,
-    answered: (answer: T | 'gone') => void,
+    handle: (remote: SimTransport, hello: Identity) => T,
+    onResponse: (response: T | 'gone') => void,
   ): void {
     const { network } = this;
     const place = network.locate(address, guess);
     const hello = this.identity();
-    const back = (answer: T | 'gone'): void =>
-      network.carry(place, this.self, () => this.clock.run(() => answered(answer)));
+    const back = (response: T | 'gone'): void =>
+      network.carry(place, this.self, () => this.clock.run(() => onResponse(response)));
     network.carry(this.self, place, () => {
-      const there = network.endpointAt(address);
-      if (there === null) back('gone');
-      else there.clock.run(() => back(ask(there, hello)));
+      const remote = network.endpointAt(address);
+      if (remote === null) back('gone');
+      else remote.clock.run(() => back(handle(remote, hello)));
     });
   }
 
   outboundEnded(connection: SimConnection): void {
-    this.#links.get(connection.toShown.node)?.ended(connection);
+    this.#links.get(connection.toIdentity.node)?.ended(connection);
     // It may be one that no dial of ours waited for any more.
     connection.closeFrom();
   }
@@ -270,7 +281,7 @@ class SimLink {
   #connection: SimConnection | null = null;
   #backoffMs = DEFAULT_LIMITS.backoffMinMs;
   #upSinceMs = 0;
-  #told: string | null = null;
+  #lastEvent: string | null = null;
 
   constructor(owner: SimTransport, peer: NodeId, address: PeerAddress) {
     this.#owner = owner;
@@ -286,7 +297,7 @@ class SimLink {
     const connection = this.#connection;
     if (connection === null || frame.length > DEFAULT_LIMITS.frameBytes) return false;
     const now = this.#owner.identity().clusterId;
-    if (!stillAgrees(connection.fromShown.clusterId, connection.toShown.clusterId, now)) {
+    if (!stillAgrees(connection.fromIdentity.clusterId, connection.toIdentity.clusterId, now)) {
       this.ended(connection);
       return false;
     }
@@ -301,7 +312,7 @@ class SimLink {
     if (moved && connection !== null) {
       this.ended(connection);
     } else if (renamed && connection !== null) {
-      const refusal = refuseIdentity(connection.fromShown, connection.toShown, address.incarnation);
+      const refusal = refuseIdentity(connection.fromIdentity, connection.toIdentity, address.incarnation);
       if (refusal !== null) this.ended(connection, refusal);
     }
     if ((moved && this.#phase === 'dialling') || ((moved || renamed) && this.#phase === 'waiting')) this.dial();
@@ -326,33 +337,33 @@ class SimLink {
     this.#timer?.cancel();
     this.#phase = 'dialling';
     this.#timer = owner.clock.after(DEFAULT_LIMITS.handshakeMs, () => this.#failed(attempt, null));
-    owner.greet(
+    owner.handshake(
       { address: this.#address.address, guess: this.#peer },
-      (there, hello) => there.accept(owner, hello, this.#peer),
-      (answer) => this.#answered(attempt, answer),
+      (remote, hello) => remote.accept(owner, hello, this.#peer),
+      (response) => this.#onResponse(attempt, response),
     );
   }
 
-  #answered(attempt: number, answer: Answer | 'gone' | null): void {
-    if (answer === null || answer === 'gone') {
-      this.#failed(attempt, answer === null ? null : { kind: 'gone' });
+  #onResponse(attempt: number, response: DialResponse | 'gone' | null): void {
+    if (response === null || response === 'gone') {
+      this.#failed(attempt, response === null ? null : { kind: 'gone' });
       return;
     }
     if (attempt !== this.#attempt || this.#phase !== 'dialling') {
-      if ('connection' in answer) answer.connection.closeFrom();
+      if ('connection' in response) response.connection.closeFrom();
       return;
     }
-    if ('refusal' in answer) {
-      this.#failed(attempt, { kind: 'refused', reason: refusalText(answer.refusal) });
+    if ('refusal' in response) {
+      this.#failed(attempt, { kind: 'refused', reason: refusalText(response.refusal) });
       return;
     }
-    const { connection } = answer;
+    const { connection } = response;
     // It broke while the answer was on its way: taken for one that is up, it would hold back for ever what a partition once has.
     if (!connection.fromOpen) {
       this.#failed(attempt, null);
       return;
     }
-    const refusal = refuseIdentity(connection.fromShown, connection.toShown, this.#address.incarnation);
+    const refusal = refuseIdentity(connection.fromIdentity, connection.toIdentity, this.#address.incarnation);
     if (refusal !== null) {
       connection.closeFrom();
       this.#failed(attempt, { kind: 'refused', reason: refusalText(refusal) });
@@ -364,19 +375,19 @@ class SimLink {
     this.#connection = connection;
     this.#upSinceMs = this.#owner.clock.monotonicMs();
     this.#backoffMs = DEFAULT_LIMITS.backoffMinMs;
-    this.#told = null;
-    this.#owner.learn(connection.fromShown, connection.toShown);
-    this.#owner.emit(this.#peer, { kind: 'up', incarnation: connection.toShown.incarnation });
+    this.#lastEvent = null;
+    this.#owner.learn(connection.fromIdentity, connection.toIdentity);
+    this.#owner.emit(this.#peer, { kind: 'up', incarnation: connection.toIdentity.incarnation });
   }
 
   ended(connection: SimConnection, refusal: Refusal | null = null): void {
     if (connection !== this.#connection) return;
-    const stable = this.#owner.clock.monotonicMs() - this.#upSinceMs >= STABLE_AFTER_ms;
+    const stable = this.#owner.clock.monotonicMs() - this.#upSinceMs >= STABLE_AFTER_MS;
     connection.closeFrom();
     this.#connection = null;
     this.#phase = 'waiting';
     this.#owner.emit(this.#peer, { kind: 'lost' });
-    if (refusal !== null) this.#tellOnce({ kind: 'refused', reason: refusalText(refusal) });
+    if (refusal !== null) this.#emitOnce({ kind: 'refused', reason: refusalText(refusal) });
     if (this.#phase !== 'waiting') return;
     if (stable && refusal === null) this.dial();
     else this.#wait();
@@ -388,7 +399,7 @@ class SimLink {
     this.#timer?.cancel();
     this.#timer = null;
     this.#phase = 'waiting';
-    if (event !== null) this.#tellOnce(event);
+    if (event !== null) this.#emitOnce(event);
     if (this.#phase === 'waiting') this.#wait();
   }
 
@@ -401,10 +412,10 @@ class SimLink {
     });
   }
 
-  #tellOnce(event: PeerEvent): void {
+  #emitOnce(event: PeerEvent): void {
     const what = event.kind === 'refused' ? event.reason : event.kind;
-    if (this.#told === what) return;
-    this.#told = what;
+    if (this.#lastEvent === what) return;
+    this.#lastEvent = what;
     this.#owner.emit(this.#peer, event);
   }
 }

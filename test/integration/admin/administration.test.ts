@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { PlanAction } from '../../../src/kv/api/index.js';
-import { errorOf, granted, SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const move = (slots: string, to: string, dry_run = false) => ({ slots, to, dry_run });
 
@@ -25,14 +25,14 @@ describe('plans', () => {
 
   it('take slots in any order, and answer with the plan that was started', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    const started = granted(await cluster.settle(cluster.node('n4').admin.move(move('7,0-3,2', 's2'), 3_000)));
+    const started = unwrap(await cluster.settle(cluster.node('n4').admin.move(move('7,0-3,2', 's2'), 3_000)));
     expect(started.moves).toMatchObject([{ slots: '0-3,7', from: 's1', to: 's2' }]);
     // Where nobody says how long slots may be frozen.
     expect(started.max_pause_ms).toBe(50);
-    const asked = granted(await cluster.settle(cluster.node('n2').admin.plan(started.id, 3_000)));
+    const asked = unwrap(await cluster.settle(cluster.node('n2').admin.plan(started.id, 3_000)));
     expect(asked.id).toBe(started.id);
-    await cluster.planOver();
-    const done = granted(await cluster.settle(cluster.node('n4').admin.plan(null, 3_000)));
+    await cluster.untilPlanEnds();
+    const done = unwrap(await cluster.settle(cluster.node('n4').admin.plan(null, 3_000)));
     expect(done).toMatchObject({ id: started.id, state: 'done', history: [{ id: started.id, state: 'done' }] });
   });
 
@@ -42,7 +42,7 @@ describe('plans', () => {
     const answers = await cluster.settle(Promise.all([ask('n1'), ask('n2'), ask('n3')]));
     expect(answers.filter((answer) => answer.ok)).toHaveLength(1);
     for (const answer of answers) if (!answer.ok) expect(errorOf(answer).code).toBe('conflict');
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
   });
 });
 
@@ -54,12 +54,12 @@ describe('plans of pairs', () => {
       return cluster.settle(cluster.node('n4').admin.reshard(request, 3_000));
     };
     const warning = expect.stringContaining('two replicas take no writes as soon as one of their nodes is away');
-    expect(granted(await ask(2, 2, true)).warnings).toContainEqual(warning);
-    expect(granted(await ask(2, undefined, true)).warnings).not.toContainEqual(warning);
-    expect(granted(await ask(2, 2, false)).warnings).toContainEqual(warning);
-    await cluster.planOver();
+    expect(unwrap(await ask(2, 2, true)).warnings).toContainEqual(warning);
+    expect(unwrap(await ask(2, undefined, true)).warnings).not.toContainEqual(warning);
+    expect(unwrap(await ask(2, 2, false)).warnings).toContainEqual(warning);
+    await cluster.untilPlanEnds();
     // Whoever looks later is told, too; and so are the nodes that host the pair.
-    expect(granted(await cluster.settle(cluster.node('n1').admin.plan(null, 3_000))).warnings).toContainEqual(warning);
+    expect(unwrap(await cluster.settle(cluster.node('n1').admin.plan(null, 3_000))).warnings).toContainEqual(warning);
     const hosts = cluster
       .controller()
       .map()!
@@ -78,9 +78,7 @@ describe('a plan that runs', () => {
       .moves.map(({ moved }) => moved.length > 0);
   const running = async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    const { id } = granted(
-      await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 3_000)),
-    );
+    const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 3_000)));
     const steer = (action: PlanAction, by = 'n4') =>
       cluster.settle(cluster.node(by).admin.steerPlan(id, action, 3_000));
     return { cluster, id, steer };
@@ -88,25 +86,25 @@ describe('a plan that runs', () => {
 
   it('is paused at any node, begins nothing then, and goes on when it is resumed', async () => {
     const { cluster, steer } = await running();
-    expect(granted(await steer('pause')).state).toBe('paused');
+    expect(unwrap(await steer('pause')).state).toBe('paused');
     await cluster.scheduler.runFor(5_000);
     expect(cluster.controller().batches()).toEqual([]);
     const before = states(cluster);
     await cluster.scheduler.runFor(20_000);
     expect(states(cluster)).toEqual(before);
     expect(before).toContain(false);
-    expect(granted(await steer('pause', 'n1')).state).toBe('paused');
-    expect(granted(await steer('resume', 'n2')).state).toBe('running');
-    await cluster.planOver();
+    expect(unwrap(await steer('pause', 'n1')).state).toBe('paused');
+    expect(unwrap(await steer('resume', 'n2')).state).toBe('running');
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
   it('is cancelled for good, also while it is paused; the next one may start', async () => {
     const { cluster, id, steer } = await running();
     await steer('pause');
-    expect(granted(await steer('cancel')).reason).toBe('cancelled by request');
-    await cluster.planOver();
-    const ended = granted(await cluster.settle(cluster.node('n1').admin.plan(id, 3_000)));
+    expect(unwrap(await steer('cancel')).reason).toBe('cancelled by request');
+    await cluster.untilPlanEnds();
+    const ended = unwrap(await cluster.settle(cluster.node('n1').admin.plan(id, 3_000)));
     expect(ended).toMatchObject({ state: 'cancelled', reason: 'cancelled by request' });
     for (const action of ['pause', 'resume', 'cancel'] as const) {
       expect(errorOf(await steer(action))).toMatchObject({
@@ -114,8 +112,8 @@ describe('a plan that runs', () => {
         detail: expect.stringContaining('is over'),
       });
     }
-    granted(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 3, dry_run: false }, 3_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 3, dry_run: false }, 3_000)));
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
@@ -128,7 +126,7 @@ describe('a plan that runs', () => {
     });
     for (const id of ['', 'x'.repeat(300)])
       expect(errorOf(await cluster.settle(admin.steerPlan(id, 'pause', 3_000))).code).toBe('invalid_argument');
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 });
@@ -153,7 +151,7 @@ describe('without a majority of the controller', () => {
       expect(errorOf(await within(admin.move(move('0-9', 's2'), 1_000))).code).toMatch(/^(no_leader|outcome_unknown)$/);
       expect(errorOf(await within(admin.plan(null, 1_000))).code).toBe('unavailable');
       expect(errorOf(await within(admin.map(99, null, 1_000))).code).toBe('unavailable');
-      expect(granted(await within(admin.map(null, 99, 1_000))).epoch).toBe(1);
+      expect(unwrap(await within(admin.map(null, 99, 1_000))).epoch).toBe(1);
       const list = within(
         cluster.node(id).kv.list(
           {
@@ -177,19 +175,19 @@ describe('without a majority of the controller', () => {
 
   it('maps of old epochs are still given where they are known', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    granted(await cluster.settle(cluster.node('n1').admin.move(move('0-3', 's2'), 3_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n1').admin.move(move('0-3', 's2'), 3_000)));
+    await cluster.untilPlanEnds();
     await cluster.until(() => cluster.node('n1').maps.epoch > 1, 'the new map');
     cluster.kill('n2');
     cluster.kill('n3');
     await cluster.scheduler.runFor(3_000);
-    expect(granted(await cluster.settle(cluster.node('n1').admin.map(1, null, 1_000))).epoch).toBe(1);
+    expect(unwrap(await cluster.settle(cluster.node('n1').admin.map(1, null, 1_000))).epoch).toBe(1);
   });
 });
 
 describe('the cluster as it is', () => {
   const view = async (cluster: SimCluster, id: string) =>
-    granted(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
+    unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
 
   it('speaks of one shard as of one', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
@@ -221,7 +219,7 @@ describe('the cluster as it is', () => {
     const early = ask();
     await cluster.put('n1', 'k', 'value');
     const late = ask();
-    const [first, ...others] = (await cluster.settle(Promise.all([...early, ...late]))).map(granted);
+    const [first, ...others] = (await cluster.settle(Promise.all([...early, ...late]))).map(unwrap);
     expect(new Set([first, ...others]).size).toBeLessThanOrEqual(4);
     const keysOf = ({ shards }: (typeof others)[number]) => shards.reduce((keys, shard) => keys + (shard.keys ?? 0), 0);
     expect(others.slice(-late.length).map(keysOf)).toEqual(late.map(() => 1));
@@ -262,7 +260,7 @@ describe('the cluster as it is', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const seen = new Set<string>();
     const watch = async (shards: number): Promise<void> => {
-      granted(await cluster.settle(cluster.node('n4').admin.reshard({ shards, dry_run: false }, 3_000)));
+      unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards, dry_run: false }, 3_000)));
       while (cluster.controller().runningPlan() !== null) {
         for (const { id, state } of (await view(cluster, 'n4')).shards) seen.add(`${id} ${state}`);
         await cluster.scheduler.runFor(2);

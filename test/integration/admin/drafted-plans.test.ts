@@ -2,19 +2,19 @@
 import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
 import { countSlots, slotOfKey } from '../../../src/shardctrl/index.js';
-import { membersOf } from '../../support/members-of.js';
-import { errorOf, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { membersOf } from '../../support/membership.js';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 type Wish = Omit<ReshardRequest, 'dry_run'>;
 
 const ask = (cluster: SimCluster, wish: Wish, dry_run: boolean, at = 'n4') =>
   cluster.settle(cluster.node(at).admin.reshard({ ...wish, dry_run }, 8_000));
 const dryRun = async (cluster: SimCluster, wish: Wish, at?: string): Promise<PlanView> =>
-  granted(await ask(cluster, wish, true, at));
+  unwrap(await ask(cluster, wish, true, at));
 async function carriedOut(cluster: SimCluster, wish: Wish): Promise<PlanView> {
-  const { id } = granted(await ask(cluster, wish, false));
-  await cluster.planOver();
-  return granted(await cluster.settle(cluster.node('n2').admin.plan(id, 3_000)));
+  const { id } = unwrap(await ask(cluster, wish, false));
+  await cluster.untilPlanEnds();
+  return unwrap(await cluster.settle(cluster.node('n2').admin.plan(id, 3_000)));
 }
 
 /** Twenty tags, each of a slot of its own, all of them in the first shard's half; the second has next to nothing. */
@@ -95,7 +95,7 @@ describe('a dry run', () => {
     // By slots all is even already; the figures are shown all the same.
     const still = await dryRun(cluster, { shards: 2 });
     expect([still.moves, still.by, still.balance![0]!.keys_before]).toEqual([[], 'slots', 60]);
-    const byHand = granted(
+    const byHand = unwrap(
       await cluster.settle(cluster.node('n4').admin.move({ slots: '0-8191', to: 's2', dry_run: true }, 3_000)),
     );
     expect(byHand.moves).toMatchObject([{ keys: 60, bytes: bytes[0] }]);
@@ -143,7 +143,7 @@ describe('a reshard while nodes are down', () => {
   /** Of five nodes two have gone for good, one after the other, and what they held was rebuilt. */
   async function twoLost() {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1, seed: 3 });
-    granted(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 2_000 }, 8_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 2_000 }, 8_000)));
     const names = ['n1', 'n2', 'n3', 'n4', 'n5'];
     const lost: string[] = [];
     for (let i = 0; i < 2; i++) {
@@ -166,9 +166,9 @@ describe('a reshard while nodes are down', () => {
     const { cluster, lost, up } = await twoLost();
     const planned = await dryRun(cluster, { shards: 3 }, up[0]);
     for (const { members } of planned.new_shards!) expect([...members].sort()).toEqual(up);
-    const { id } = granted(await ask(cluster, { shards: 3 }, false, up[1]));
-    await cluster.planOver();
-    const done = granted(await cluster.settle(cluster.node(up[2]!).admin.plan(id, 3_000)));
+    const { id } = unwrap(await ask(cluster, { shards: 3 }, false, up[1]));
+    await cluster.untilPlanEnds();
+    const done = unwrap(await cluster.settle(cluster.node(up[2]!).admin.plan(id, 3_000)));
     expect(done.state).toBe('done');
     expect(done.new_shards!.map(({ members }) => members)).toEqual(planned.new_shards!.map(({ members }) => members));
     // Nobody has asked to keep away from them once they are back.
@@ -193,9 +193,9 @@ describe('a reshard while nodes are down', () => {
     const said = `${names.join(', ')} ${names.length === 1 ? 'has' : 'have'} no majority while`;
     const to = names[0]!;
     const move = (dry_run: boolean) => cluster.node(at).admin.move({ slots: '0-16383', to, dry_run }, 8_000);
-    expect(granted(await cluster.settle(move(true))).warnings![0]).toContain(said);
+    expect(unwrap(await cluster.settle(move(true))).warnings![0]).toContain(said);
     expect((await dryRun(cluster, { shards: 4 }, at)).warnings!.join('; ')).toContain(said);
-    expect(granted(await cluster.settle(move(false))).warnings![0]).toContain(said);
+    expect(unwrap(await cluster.settle(move(false))).warnings![0]).toContain(said);
   });
 });
 
@@ -224,7 +224,7 @@ describe('a reshard by bytes', () => {
       });
     }
     const without = await ask(cluster, { shards: 3, by: 'bytes', exclude_shards: names }, true, at);
-    expect(granted(without).excluded_shards).toEqual(names);
+    expect(unwrap(without).excluded_shards).toEqual(names);
   });
 
   it('is refused at once where it cannot be, and says what is missing', async () => {
@@ -253,8 +253,8 @@ describe('weights and exclusions', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await carriedOut(cluster, { shards: 2, weights: { s1: 3 } });
     const weights = async (at: string) => {
-      const map = granted(await cluster.settle(cluster.node(at).admin.map(null, null, 3_000)));
-      const view = granted(await cluster.settle(cluster.node(at).admin.cluster(3_000)));
+      const map = unwrap(await cluster.settle(cluster.node(at).admin.map(null, null, 3_000)));
+      const view = unwrap(await cluster.settle(cluster.node(at).admin.cluster(3_000)));
       return [map.shards.map(({ weight }) => weight), view.shards.map(({ weight }) => weight)];
     };
     const heard = (at: string) => cluster.until(() => cluster.node(at).maps.map?.shards[0]?.weight === 3, 'the weight');
@@ -294,7 +294,7 @@ describe('weights and exclusions', () => {
     // So long replicas would spread over the nodes.
     await cluster.scheduler.runFor(30_000);
     spread();
-    const map = granted(await cluster.settle(cluster.node('n1').admin.map(null, null, 3_000)));
+    const map = unwrap(await cluster.settle(cluster.node('n1').admin.map(null, null, 3_000)));
     expect(map.shards.map(({ avoids }) => avoids)).toEqual([undefined, undefined, ['n4'], ['n4']]);
   });
 });

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { MembersView } from '../../../src/kv/node/index.js';
 import { groupsOf } from '../../../src/shardctrl/index.js';
-import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/members-of.js';
-import { errorOf, granted, SimCluster } from '../../support/sim-cluster.js';
+import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const even = (cluster: SimCluster, replicas: Readonly<Record<string, number>>): Promise<number> =>
   cluster.until(
@@ -25,7 +25,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await even(cluster, { n1: 3, n2: 3, n3: 3, n4: 3 });
     await expectSettled(cluster);
     await expectAll(cluster, 'n4');
-    granted(await cluster.settle(cluster.node('n1').admin.removeNode('n4', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n4', 5_000)));
     await left(cluster, 'n4');
     await expectSettled(cluster);
     await cluster.until(() => cluster.node('n4').host.groups().length === 0, 'n4 to have removed its replicas');
@@ -81,7 +81,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     }
     const founders = membersOf(cluster, 0).filter((id) => id !== sleeper);
     for (const id of founders) {
-      granted(await cluster.settle(cluster.node('n9').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n9').admin.removeNode(id, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -102,7 +102,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
       await joined(cluster, id);
     }
     for (const id of ['n2', 'n3']) {
-      granted(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -123,7 +123,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await cluster.start('n3').catch(() => undefined);
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.find((node) => node.id === 'n3')!.incarnation).toBe('i-n3');
-    granted(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
     await left(cluster, 'n3');
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.map((node) => node.id)).toEqual(['n1', 'n2']);
@@ -134,9 +134,9 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await cluster.join('n4', ['nowhere']);
     await cluster.scheduler.runFor(3_000);
     expect(mapOf(cluster).nodes).toHaveLength(3);
-    const node = granted(await cluster.settle(cluster.node('n2').admin.addNode({ peer: 'n4:7101' }, 8_000)));
+    const node = unwrap(await cluster.settle(cluster.node('n2').admin.addNode({ peer: 'n4:7101' }, 8_000)));
     expect(node).toMatchObject({ id: 'n4', peer: 'n4:7101', http: 'n4:80' });
-    const again = granted(await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n4:7101' }, 8_000)));
+    const again = unwrap(await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n4:7101' }, 8_000)));
     expect(again.id).toBe('n4');
     // Whoever was refused and has become another one is let in.
     await cluster.join('n5', ['nowhere']);
@@ -148,7 +148,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     cluster.kill('n5');
     cluster.machine('n5').incarnation = 'its own';
     await cluster.start('n5');
-    expect(granted(await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n5:7101' }, 8_000))).id).toBe('n5');
+    expect(unwrap(await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n5:7101' }, 8_000))).id).toBe('n5');
     const nobody = await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n9:7101' }, 3_000));
     expect(errorOf(nobody)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('n9:7101') });
   });
@@ -221,7 +221,7 @@ describe('a node that is drained', () => {
     const writer = (async () => {
       for (let i = 0; writing; i++) outcomes.push((await cluster.send(client, writeOf(i))).kind);
     })();
-    granted(await cluster.settle(cluster.node(client).admin.removeNode(victim, 5_000)));
+    unwrap(await cluster.settle(cluster.node(client).admin.removeNode(victim, 5_000)));
     await left(cluster, victim);
     cluster.kill(victim);
     writing = false;
@@ -254,7 +254,7 @@ describe('a node that is drained', () => {
     // It hosts no replica of the controller, and has not been told of a map.
     const { admin, maps } = cluster.node('n4');
     expect(maps.map).toBeNull();
-    const drained = granted(await cluster.settle(admin.removeNode('n3', 8_000)));
+    const drained = unwrap(await cluster.settle(admin.removeNode('n3', 8_000)));
     expect(drained).toMatchObject({ id: 'n3', state: 'draining' });
     await left(cluster, 'n3');
     await cluster.until(() => maps.epoch === mapOf(cluster).epoch, 'n4 to know that, too');
@@ -267,7 +267,7 @@ describe('a node that is drained', () => {
     const [dead, asked] = membersOf(cluster, 1) as [string, string];
     cluster.kill(dead);
     await cluster.scheduler.runFor(15_000);
-    granted(await cluster.settle(cluster.node(asked).admin.removeNode(free, 8_000)));
+    unwrap(await cluster.settle(cluster.node(asked).admin.removeNode(free, 8_000)));
     await cluster.scheduler.runFor(60_000);
     expect(cluster.leaderOf(0)).not.toBeNull();
     expect(membersOf(cluster, 0)).toContain(free);
@@ -282,7 +282,7 @@ describe('a node that is drained', () => {
     const [damaged, other] = membersOf(cluster, 1).filter((id) => id !== leader) as [string, string];
     cluster.replica(damaged, 1).reportDamage(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
-    granted(await cluster.settle(cluster.node(other).admin.removeNode(leader, 5_000)));
+    unwrap(await cluster.settle(cluster.node(other).admin.removeNode(leader, 5_000)));
     await left(cluster, leader);
     for (let i = 0; i < 20; i++) expect((await cluster.put(other, `then-${i}`, 'v')).kind).toBe('stored');
   });
@@ -293,7 +293,7 @@ describe('a node that is drained', () => {
     const [damaged, drained] = ['n1', 'n2', 'n3'].filter((id) => id !== leader) as [string, string];
     cluster.replica(damaged, 0).reportDamage(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
-    granted(await cluster.settle(cluster.node(leader).admin.removeNode(drained, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.removeNode(drained, 5_000)));
     const isOn = (group: number): boolean => membersOf(cluster, group).includes(drained);
     const done = (): boolean => cluster.leaderOf(0) !== null && ![1, 2, 3].some(isOn);
     await cluster.until(done, `shards to leave ${drained}`, 120_000);
@@ -306,7 +306,7 @@ describe('a node that is drained', () => {
     cluster.kill('n3');
     await cluster.join('n4', ['n1', 'n2']);
     await joined(cluster, 'n4');
-    granted(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
     await left(cluster, 'n3');
     await expectSettled(cluster);
     for (const group of [0, 1, 2]) expect(membersOf(cluster, group)).toEqual(['n1', 'n2', 'n4']);
@@ -355,7 +355,7 @@ describe('leaderships', () => {
 describe('the members of a shard', () => {
   const done = async (cluster: SimCluster, shard: string): Promise<MembersView> => {
     const ask = async (): Promise<MembersView> =>
-      granted(await cluster.settle(cluster.node('n1').admin.members(shard, 5_000)));
+      unwrap(await cluster.settle(cluster.node('n1').admin.members(shard, 5_000)));
     for (;;) {
       const view = await ask();
       if (view.waits_for === null) return view;
@@ -369,7 +369,7 @@ describe('the members of a shard', () => {
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     const remove = [cluster.leaderOf(1)!];
-    const begun = granted(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add, remove }, 5_000)));
+    const begun = unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add, remove }, 5_000)));
     expect(begun).toMatchObject({ id: 's1', joining: add, leaving: remove });
     const ended = await done(cluster, 's1');
     const after = [...before.filter((id) => !remove.includes(id)), ...add].sort();
@@ -378,7 +378,7 @@ describe('the members of a shard', () => {
     expect(cluster.node(remove[0]!).host.knows(1)).toBe(false);
     await expectAll(cluster, remove[0]!);
     // Two are fewer than the shard was made with, but what was asked for.
-    granted(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add: [], remove: add }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add: [], remove: add }, 5_000)));
     await done(cluster, 's1');
     await cluster.scheduler.runFor(5_000);
     expect(membersOf(cluster, 1)).toHaveLength(2);
@@ -389,7 +389,7 @@ describe('the members of a shard', () => {
     const { admin } = cluster.node('n1');
     const out = membersOf(cluster, 1)[0]!;
     const into = [...cluster.machines.keys()].find((id) => !membersOf(cluster, 1).includes(id))!;
-    granted(await cluster.settle(admin.changeMembers('s1', { add: [into], remove: [] }, 5_000)));
+    unwrap(await cluster.settle(admin.changeMembers('s1', { add: [into], remove: [] }, 5_000)));
     let removed = false;
     const remove = async (): Promise<void> => {
       const answer = await admin.changeMembers('s1', { add: [], remove: [out] }, 5_000);
@@ -401,7 +401,7 @@ describe('the members of a shard', () => {
       return removed && cluster.controller().changes().length === 0;
     }, `${out} to be removed`);
     const drained = membersOf(cluster, 1)[0]!;
-    granted(await cluster.settle(admin.removeNode(drained, 5_000)));
+    unwrap(await cluster.settle(admin.removeNode(drained, 5_000)));
     await cluster.until(() => !membersOf(cluster, 1).includes(drained), `${drained} to be no member`);
     expect(membersOf(cluster, 1)).toHaveLength(3);
   });
@@ -411,7 +411,7 @@ describe('the members of a shard', () => {
     await fill(cluster, 'n1');
     const remove = membersOf(cluster, 1);
     const add = [...cluster.machines.keys()].filter((id) => !remove.includes(id));
-    granted(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove }, 5_000)));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to end');
     expect(membersOf(cluster, 1)).toEqual(add);
     await expectSettled(cluster);
@@ -421,10 +421,10 @@ describe('the members of a shard', () => {
   it('F24: come back under a new replica id', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
-    granted(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: [], remove: ['n3'] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: [], remove: ['n3'] }, 5_000)));
     await done(cluster, 's1');
     await cluster.until(() => !cluster.node('n3').host.knows(1), 'n3 to have removed its replica');
-    granted(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: ['n3'], remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: ['n3'], remove: [] }, 5_000)));
     await done(cluster, 's1');
     await expectSettled(cluster);
     expect(cluster.replica('n3', 1).id).toBeGreaterThan(3);
@@ -460,7 +460,7 @@ describe('the members of a shard', () => {
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     const asked = before[0]!;
     cluster.kill(add[0]!);
-    granted(await cluster.settle(cluster.node(asked).admin.changeMembers('s1', { add, remove: [before[2]!] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node(asked).admin.changeMembers('s1', { add, remove: [before[2]!] }, 5_000)));
     const twice = await cluster.settle(cluster.node(asked).admin.changeMembers('s1', { add, remove: [] }, 5_000));
     expect(errorOf(twice).code).toBe('conflict');
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
@@ -474,7 +474,7 @@ describe('the members of a shard', () => {
     await fill(cluster, 'n1');
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
-    granted(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
     await cluster.until(() => cluster.node(add[0]!).host.get(1) !== undefined, 'the replica to be made');
     cluster.replica(add[0]!, 1).reportDamage(new Error('this row is not what was written'));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
@@ -483,7 +483,7 @@ describe('the members of a shard', () => {
     await cluster.scheduler.runFor(10_000);
     expect(membersOf(cluster, 1)).toEqual(before);
     // Another attempt is another replica.
-    granted(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
     await done(cluster, 's1');
     expect(membersOf(cluster, 1)).toEqual([...before, ...add].sort());
   });
@@ -498,7 +498,7 @@ describe('the members of a shard', () => {
     const leader = cluster.leaderOf(shard)!;
     cluster.network.partition(leader, newcomer);
     const request = { add: [newcomer], remove: [] };
-    granted(await cluster.settle(cluster.node(leader).admin.changeMembers(`s${shard}`, request, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers(`s${shard}`, request, 5_000)));
     await cluster.until(() => cluster.controller().changes().length > 0, 'the change');
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 240_000);
     expect(membersOf(cluster, shard)).toEqual(before);
@@ -527,11 +527,11 @@ describe('the members of a shard', () => {
     cluster.replica(damaged, 1).reportDamage(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
     const request = { add: [], remove: [other] };
-    granted(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', request, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', request, 5_000)));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up');
     expect(membersOf(cluster, 1)).toEqual(before);
     const instead = { add: [], remove: [damaged] };
-    granted(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', instead, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', instead, 5_000)));
     await done(cluster, 's1');
     expect(membersOf(cluster, 1)).toEqual([leader, other].sort());
   });
@@ -539,7 +539,7 @@ describe('the members of a shard', () => {
   it('give the leadership to whom they are told, for good', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const to = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
-    const view = granted(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
+    const view = unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
     expect(view).toMatchObject({ id: 's1', leader: to });
     await cluster.scheduler.runFor(60_000);
     expect(cluster.leaderOf(1)).toBe(to);

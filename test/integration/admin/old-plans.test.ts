@@ -1,23 +1,23 @@
 /** What is said of a plan whose moves and receipts are no longer kept. */
 import { expect, it } from 'vitest';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 it('is not that it moved nothing and has no receipts', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 5 });
   const { admin } = cluster.node('n1');
   const move = async (to: string) => {
-    const { id } = granted(await cluster.settle(admin.move({ slots: '0', to, dry_run: false }, 5_000)));
-    await cluster.planOver();
+    const { id } = unwrap(await cluster.settle(admin.move({ slots: '0', to, dry_run: false }, 5_000)));
+    await cluster.untilPlanEnds();
     return id;
   };
   const first = await move('s2');
-  const fresh = granted(await cluster.settle(admin.plan(first, 5_000)));
+  const fresh = unwrap(await cluster.settle(admin.plan(first, 5_000)));
   expect([
     fresh.moves.length,
-    granted(await cluster.settle(admin.receipts(first, 0, 10, 5_000))).receipts.length,
+    unwrap(await cluster.settle(admin.receipts(first, 0, 10, 5_000))).receipts.length,
   ]).toEqual([1, 1]);
   for (let i = 0; i < 100; i++) await move(i % 2 === 0 ? 's1' : 's2');
-  const old = granted(await cluster.settle(admin.plan(first, 5_000)));
+  const old = unwrap(await cluster.settle(admin.plan(first, 5_000)));
   expect(old.warnings).toEqual(['it is so old that its moves and receipts are no longer kept']);
   const receipts = await cluster.settle(admin.receipts(first, 0, 10, 5_000));
   expect(receipts).toMatchObject({ ok: false, error: { code: 'not_found' } });

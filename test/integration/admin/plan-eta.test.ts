@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { planView } from '../../../src/kv/admin/plan-view.js';
 import { MemoryController, receiptOf } from '../../shardctrl/memory-controller.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** Moves s1 to s2, some ten seconds' work, until two batches are there. */
 async function underWay(cluster: SimCluster): Promise<string> {
@@ -15,7 +15,7 @@ async function underWay(cluster: SimCluster): Promise<string> {
     .slots.map(([a, b]) => `${a}-${b}`)
     .join();
   const order = { slots, to: 's2', dry_run: false, max_rate_bytes: 500_000 };
-  const { id } = granted(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+  const { id } = unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
   await batches(cluster, id, 2);
   return id;
 }
@@ -24,7 +24,7 @@ const batches = (cluster: SimCluster, id: string, count: number): Promise<unknow
   cluster.until(() => (cluster.controller().plan(id)?.receipts ?? 0) >= count, `${count} batches`);
 
 const etaAt = async (cluster: SimCluster, node: string, id: string): Promise<number | null> =>
-  granted(await cluster.settle(cluster.node(node).admin.plan(id, 5_000))).moves[0]!.eta_ms;
+  unwrap(await cluster.settle(cluster.node(node).admin.plan(id, 5_000))).moves[0]!.eta_ms;
 
 it('is told alike by a node whose wall clock is three hours ahead', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
@@ -37,7 +37,7 @@ it('does not count how long the plan was paused', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   const id = await underWay(cluster);
   const control = async (action: 'pause' | 'resume'): Promise<void> => {
-    granted(await cluster.settle(cluster.node('n1').admin.steerPlan(id, action, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.steerPlan(id, action, 5_000)));
   };
   await control('pause');
   await cluster.scheduler.runFor(600_000);
@@ -49,7 +49,7 @@ it('does not count how long the plan was paused', async () => {
 it('tells pauses in whole milliseconds, as the API describes them', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   const id = await underWay(cluster);
-  const { pause_ms: pauseMs } = granted(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
+  const { pause_ms: pauseMs } = unwrap(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
   expect(pauseMs).toBeGreaterThan(0);
   expect(pauseMs).toBe(Math.round(pauseMs!));
 });

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { ReshardRequest } from '../../../src/kv/api/index.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const README = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
 const lines = [...README.matchAll(/^npx quorate reshard (--shards .*)$/gm)].map((match) => match[1]!);
@@ -27,9 +27,9 @@ it('each can be carried out where it stands', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   for (let i = 1; i <= 5; i++) await cluster.put('n1', `items/${i}`, `value ${i}`);
   for (const line of lines) {
-    const plan = granted(await cluster.settle(cluster.node('n1').admin.reshard(requestOf(line), 8_000)));
+    const plan = unwrap(await cluster.settle(cluster.node('n1').admin.reshard(requestOf(line), 8_000)));
     expect([line, plan.moves.length > 0]).toEqual([line, true]);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     await cluster.untilHealthy();
   }
   expect(cluster.controller().map()?.shards).toHaveLength(1);

@@ -1,22 +1,22 @@
 /** Nodes that stay away: what they held is rebuilt elsewhere, if operators allow it; and what is said of it. */
 import { describe, expect, it } from 'vitest';
 import type { MissingReplicaView } from '../../../src/kv/api/index.js';
-import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/members-of.js';
-import { errorOf, granted, SimCluster } from '../../support/sim-cluster.js';
+import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const MINUTE_MS = 60_000;
 /** Silence for 10 s makes a node down. */
 const DOWN_MS = 12_000;
 
 const allow = async (cluster: SimCluster, by: string, rebuildAfterMs: number | null): Promise<void> => {
-  const view = granted(
+  const view = unwrap(
     await cluster.settle(cluster.node(by).admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, 8_000)),
   );
   expect(view.rebuild_after === null).toBe(rebuildAfterMs === null);
 };
 
 const missing = async (cluster: SimCluster, by: string): Promise<readonly MissingReplicaView[]> =>
-  granted(await cluster.settle(cluster.node(by).admin.cluster(2_000))).missing_replicas;
+  unwrap(await cluster.settle(cluster.node(by).admin.cluster(2_000))).missing_replicas;
 
 const isNamed = (cluster: SimCluster, node: string): boolean =>
   cluster.leaderOf(0) !== null &&
@@ -116,7 +116,7 @@ describe('a node that stays away', () => {
     }
     await replaced(cluster, 'n1');
     for (const id of ['n2', 'n3']) {
-      granted(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -174,7 +174,7 @@ describe('a node that stays away', () => {
     await fill(cluster, 'n1');
     await allow(cluster, 'n1', 10_000);
     const slow = { shards: 1, dry_run: false, max_rate_bytes: 1 };
-    granted(await cluster.settle(cluster.node('n1').admin.reshard(slow, 8_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard(slow, 8_000)));
     const [retiring] = cluster.controller().runningPlan()!.retiring as [number];
     const gone = membersOf(cluster, retiring).find((id) => id !== cluster.leaderOf(0))!;
     cluster.kill(gone);
@@ -215,10 +215,10 @@ describe('a node that stays away', () => {
 describe('settings of the cluster', () => {
   it('are the same at every node, and outlive leaders and a restart of all', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
-    const shown = async (id: string) => granted(await cluster.settle(cluster.node(id).admin.settings(8_000)));
+    const shown = async (id: string) => unwrap(await cluster.settle(cluster.node(id).admin.settings(8_000)));
     expect(await shown('n4')).toEqual({ rebuild_after: null });
     const set = await cluster.settle(cluster.node('n4').admin.changeSettings({ rebuildAfter_ms: 90_000 }, 8_000));
-    expect(granted(set)).toEqual({ rebuild_after: '90s' });
+    expect(unwrap(set)).toEqual({ rebuild_after: '90s' });
     const leader = cluster.leaderOf(0)!;
     cluster.kill(leader);
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
@@ -228,7 +228,7 @@ describe('settings of the cluster', () => {
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
     await cluster.untilHealthy();
     expect(await shown('n2')).toEqual({ rebuild_after: '90s' });
-    granted(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 3_600_000 }, 8_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 3_600_000 }, 8_000)));
     expect(await shown('n3')).toEqual({ rebuild_after: '1h' });
   });
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const CONTROLLER = 0;
 
@@ -10,7 +10,7 @@ describe('shard maps on a node without a replica of the controller', () => {
     const before = cluster.node('n4').maps.epoch;
     const leader = cluster.node(cluster.leaderOf(CONTROLLER)!);
     const started = cluster.settle(leader.admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000));
-    granted(await started);
+    unwrap(await started);
     await cluster.until(() => leader.maps.epoch > before, 'the next epoch at the leader');
     const lateMs = await cluster.until(() => cluster.node('n4').maps.epoch >= leader.maps.epoch, 'the map on n4');
     expect(lateMs).toBeLessThan(50);
@@ -21,25 +21,25 @@ describe('shard maps on a node without a replica of the controller', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin, maps } = cluster.node('n1');
     const waiting = Array.from({ length: 100 }, () => admin.map(null, maps.epoch + 1, 10_000));
-    granted(await cluster.settle(admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
-    const views = (await cluster.settle(Promise.all(waiting))).map(granted);
+    unwrap(await cluster.settle(admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
+    const views = (await cluster.settle(Promise.all(waiting))).map(unwrap);
     expect(new Set(views).size).toBe(1);
   });
 
   it('of any epoch that ever was are given by any node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    granted(await cluster.settle(cluster.node('n4').admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n4').admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
+    await cluster.untilPlanEnds();
     const newest = cluster.controller().map()!.epoch;
     for (const id of cluster.machines.keys()) {
       for (let epoch = 1; epoch <= newest; epoch++) {
-        const view = granted(await cluster.settle(cluster.node(id).admin.map(epoch, null, 2_000)));
+        const view = unwrap(await cluster.settle(cluster.node(id).admin.map(epoch, null, 2_000)));
         expect([id, view.epoch]).toEqual([id, epoch]);
       }
       const none = await cluster.settle(cluster.node(id).admin.map(newest + 1, null, 2_000));
       expect(none).toMatchObject({ ok: false, error: { code: 'not_found' } });
     }
-    const first = granted(await cluster.settle(cluster.node('n4').admin.map(1, null, 2_000)));
+    const first = unwrap(await cluster.settle(cluster.node('n4').admin.map(1, null, 2_000)));
     expect(first.shards.map(({ slots }) => slots)).toEqual(['0-8191', '8192-16383']);
   });
 });

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { PlanDrafts } from '../../../src/kv/admin/plan-drafts.js';
 import { mapOf } from '../../shardctrl/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { granted } from '../../support/sim-cluster.js';
+import { unwrap } from '../../support/sim-cluster.js';
 
 it('the balance is shown without slots that a plan has moved since it was found', async () => {
   const members = ['n1', 'n2', 'n3'];
@@ -25,7 +25,7 @@ it('the balance is shown without slots that a plan has moved since it was found'
   });
   const limits = { max_pause_ms: null, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>
-    granted(await drafts.balance([{ from: 1, to: 2, slots: [slots] }], [], limits, 1_000)).moves;
+    unwrap(await drafts.balance([{ from: 1, to: 2, slots: [slots] }], [], limits, 1_000)).moves;
   expect(await shown([10, 29])).toMatchObject([{ from: 's1', to: 's2', slots: '20-29' }]);
   expect(await shown([10, 19])).toEqual([]);
 });

@@ -1,7 +1,7 @@
 /** A shard whose disks are full takes no writes: it carries little, and would get slots of those that are well. */
 import { expect, it } from 'vitest';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** Keys in `count` slots of the shard. */
 function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
@@ -22,7 +22,7 @@ it('nothing is balanced by itself into a shard whose disks are full', async () =
   // The controller keeps its majority.
   const full = shards[counts.indexOf(Math.min(...counts))]!;
   const at = shards.find(({ id }) => id !== full.id)!.members[0]!.node;
-  granted(await cluster.settle(cluster.node(at).admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
+  unwrap(await cluster.settle(cluster.node(at).admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
   const keys = shards.map(({ id }) => keysOf(cluster, id, 8));
   const filled = full.members.map(({ node }) => cluster.machine(node));
   for (const { disk } of filled) disk.limitTo(disk.usedBytes());
@@ -36,7 +36,7 @@ it('nothing is balanced by itself into a shard whose disks are full', async () =
     await cluster.scheduler.runFor(5);
   }
   const history = cluster.controller().history();
-  const { plan } = granted(await cluster.settle(cluster.node(at).admin.balance(3_000)));
+  const { plan } = unwrap(await cluster.settle(cluster.node(at).admin.balance(3_000)));
   expect(plan.moves.map(({ to }) => to)).toEqual([`s${full.id}`, `s${full.id}`]);
   expect(history).toEqual([]);
 });
@@ -45,14 +45,14 @@ it('a shard whose disks are nearly full is relieved by itself: it takes no data 
   const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed: 2 });
   await cluster.scheduler.runFor(15_000);
   const full = cluster.node('n1').maps.map!.shards[0]!;
-  granted(await cluster.settle(cluster.node('n1').admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
+  unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
   for (const { node } of full.members) cluster.machine(node).disk.nearlyFull = true;
   const keys = keysOf(cluster, full.id, 8);
   for (let i = 0; i < 5_000; i++) {
     void cluster.send('n1', get(keys[i % keys.length]!));
     await cluster.scheduler.runFor(5);
   }
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   const plan = cluster.controller().latestPlan();
   expect(plan).toMatchObject({ kind: 'balance', status: 'done' });
   expect(new Set(plan?.moves.map(({ from }) => from))).toEqual(new Set([full.id]));

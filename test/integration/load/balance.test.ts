@@ -1,7 +1,7 @@
 /** Load and balance on whole nodes over simulated ports: who counts what, what is said of it, and what comes of it. */
 import { describe, expect, it } from 'vitest';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** The first `count` hash tags whose slots the shard owns. */
 function tagsOf(cluster: SimCluster, shard: number, count: number): string[] {
@@ -28,11 +28,11 @@ async function press(cluster: SimCluster, keys: readonly string[], perSecond: nu
 }
 
 const hot = async (cluster: SimCluster, id: string, limit = 10) =>
-  granted(await cluster.settle(cluster.node(id).admin.hot(limit, 3_000)));
+  unwrap(await cluster.settle(cluster.node(id).admin.hot(limit, 3_000)));
 const balance = async (cluster: SimCluster, id: string) =>
-  granted(await cluster.settle(cluster.node(id).admin.balance(3_000)));
+  unwrap(await cluster.settle(cluster.node(id).admin.balance(3_000)));
 const line = async (cluster: SimCluster, id: string) =>
-  granted(await cluster.settle(cluster.node(id).admin.cluster(2_000))).balance;
+  unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000))).balance;
 
 describe('what is asked for most', () => {
   it('is the same whoever is asked, and adds up to what clients do, through whichever nodes', async () => {
@@ -59,7 +59,7 @@ describe('what is asked for most', () => {
       expect([seen.silent_nodes, seen.silent_shards]).toEqual([[], []]);
       expect((await hot(cluster, id, 1)).slots).toHaveLength(1);
     }
-    const { shards } = granted(await cluster.settle(cluster.node('n4').admin.cluster(2_000)));
+    const { shards } = unwrap(await cluster.settle(cluster.node('n4').admin.cluster(2_000)));
     expect(shards[0]!.writes_per_s).toBeCloseTo(10, -1);
     expect(shards[1]).toMatchObject({ reads_per_s: 0, writes_per_s: 0 });
   });
@@ -87,22 +87,22 @@ describe('the balance of shards', () => {
     expect(seen.detail).toContain('s1 carries 100 % of the load (fair: 50 %)');
     expect(seen.shards.map(({ load_share }) => load_share)).toEqual([1, 0]);
     expect(seen.plan.moves).toMatchObject([{ from: 's1', to: 's2', slot_count: 3 }]);
-    const dry = granted(await cluster.settle(cluster.node('n2').admin.startBalance({ dry_run: true }, 3_000)));
+    const dry = unwrap(await cluster.settle(cluster.node('n2').admin.startBalance({ dry_run: true }, 3_000)));
     expect([dry.state, dry.moves]).toEqual(['planned', seen.plan.moves]);
     expect(cluster.controller().history()).toEqual([]);
 
     const { admin } = cluster.node('n4');
-    const started = granted(await cluster.settle(admin.startBalance({ dry_run: false, max_pause_ms: 700 }, 3_000)));
+    const started = unwrap(await cluster.settle(admin.startBalance({ dry_run: false, max_pause_ms: 700 }, 3_000)));
     expect(started).toMatchObject({ state: 'running', cause: 'asked for by an operator: s1 was overloaded' });
     const again = await cluster.settle(admin.startBalance({ dry_run: false }, 3_000));
     expect(errorOf(again).code).toBe('conflict');
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ kind: 'balance', status: 'done', max_pause_ms: 700 });
     await press(cluster, tags, 70, 10);
     const after = await balance(cluster, 'n1');
     expect(after).toMatchObject({ state: 'balanced', overloaded_s: null, plan: { moves: [] } });
     for (const { load_share } of after.shards) expect(load_share).toBeCloseTo(0.5, 1);
-    const nothing = granted(await cluster.settle(admin.startBalance({ dry_run: false }, 3_000)));
+    const nothing = unwrap(await cluster.settle(admin.startBalance({ dry_run: false }, 3_000)));
     expect(nothing).toMatchObject({ state: 'planned', moves: [] });
     expect(nothing.warnings![0]).toMatch(/^nothing to move: no shard carries/);
     expect(cluster.controller().history()).toHaveLength(1);
@@ -111,7 +111,7 @@ describe('the balance of shards', () => {
   it('cannot be had for one hash tag that is hotter than a shard should be, and that is said', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const [tag] = tagsOf(cluster, 1, 1);
-    granted(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
     await press(cluster, [`${tag}1`, `${tag}2`], 60, 30);
     const seen = await balance(cluster, 'n2');
     expect(seen.state).toBe('stuck');
@@ -122,7 +122,7 @@ describe('the balance of shards', () => {
   it('comes about by itself once that is wanted, which outlives the controller’s leader', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const set = await cluster.settle(cluster.node('n3').admin.setBalance({ auto: true, hold_s: 20 }, 3_000));
-    expect(granted(set)).toEqual({ auto: true, limit_percent: 30, hold_s: 20 });
+    expect(unwrap(set)).toEqual({ auto: true, limit_percent: 30, hold_s: 20 });
     const leader = cluster.leaderOf(0)!;
     cluster.kill(leader);
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
@@ -135,7 +135,7 @@ describe('the balance of shards', () => {
     const plan = cluster.controller().latestPlan();
     expect(plan).toMatchObject({ kind: 'balance' });
     expect(plan!.cause).toMatch(/^by itself: s2 carries 100 % of the load/);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect((await balance(cluster, 'n1')).auto).toBe(true);
     await press(cluster, tags, 70, 30);
     expect(cluster.controller().history()).toHaveLength(1);

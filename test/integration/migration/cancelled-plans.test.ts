@@ -15,8 +15,8 @@ import {
   SlotState,
   slotOfKey,
 } from '../../../src/shardctrl/index.js';
-import { requestedMethod } from '../../sim/rpc-frames.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { requestedMethod } from '../../support/rpc-frames.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const SLOTS: SlotRanges = [[0, 99]];
 const KEYS = Array.from({ length: 4_000 }, (_, i) => `key-${i}`).filter((key) =>
@@ -42,13 +42,13 @@ async function moving(): Promise<World> {
     ['s1', elsewhere],
     ['s2', 'n4'],
   ] as const) {
-    granted(await cluster.settle(cluster.node('n1').admin.transferLeader(shard, node, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader(shard, node, 5_000)));
   }
   cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
   // Steps take far more than 50 ms on such lines.
   const request = { slots: formatSlots(SLOTS), to: 's2', dry_run: false, max_pause_ms: 5_000 };
   const at = cluster.leaderOf(0)!;
-  const { id } = granted(await cluster.settle(cluster.node(at).admin.move(request, 5_000)));
+  const { id } = unwrap(await cluster.settle(cluster.node(at).admin.move(request, 5_000)));
   const stateAt = (shard: number): SlotState =>
     cluster.leaderOf(shard) === null ? SlotState.None : cluster.shard(shard).stateOf(SLOTS[0]![0]);
   return {
@@ -61,7 +61,7 @@ async function moving(): Promise<World> {
 
 async function cancel({ cluster, id }: World): Promise<PlanView> {
   const at = cluster.leaderOf(0)!;
-  return granted(await cluster.settle(cluster.node(at).admin.steerPlan(id, 'cancel', 5_000)));
+  return unwrap(await cluster.settle(cluster.node(at).admin.steerPlan(id, 'cancel', 5_000)));
 }
 
 const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView) => ({
@@ -74,10 +74,10 @@ const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView
 
 /** How it ended: as it is told at another node, and as it is. */
 async function ended({ cluster, id }: World) {
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   await cluster.scheduler.runFor(1_000);
-  const view = granted(await cluster.settle(cluster.node('n4').admin.plan(id, 5_000)));
+  const view = unwrap(await cluster.settle(cluster.node('n4').admin.plan(id, 5_000)));
   const ending = view.moves[0]!.ending!;
   expect(ending.undoing.slot_count).toBe(0);
   const there = parseSlots(ending.forward.slots);
@@ -114,7 +114,7 @@ describe('a plan that is cancelled', () => {
   it('while it is paused, stays where it is', async () => {
     const world = await moving();
     const at = world.cluster.leaderOf(0)!;
-    granted(await world.cluster.settle(world.cluster.node(at).admin.steerPlan(world.id, 'pause', 5_000)));
+    unwrap(await world.cluster.settle(world.cluster.node(at).admin.steerPlan(world.id, 'pause', 5_000)));
     await world.cluster.scheduler.runFor(3_000);
     expect(world.batch()).toBeUndefined();
     await cancel(world);
@@ -128,7 +128,7 @@ describe('a plan that is cancelled', () => {
     const world = await moving();
     const inPhase = (): boolean => world.states()[0] === source && world.states()[1] === destination;
     // What then leaves for the destination may be Install: it decides.
-    world.cluster.network.holdUp((frame) => requestedMethod(frame) === Method.Page && inPhase(), 2_000);
+    world.cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.Page && inPhase(), 2_000);
     await world.cluster.until(inPhase, 'that phase');
     const answer = await cancel(world);
     expect(world.states()[1]).toBe(SlotState.Importing);
@@ -174,8 +174,8 @@ describe('a plan that is cancelled', () => {
 
   it('says nothing of an ending where there is none', async () => {
     const world = await moving();
-    await world.cluster.planOver();
-    const view = granted(await world.cluster.settle(world.cluster.node('n4').admin.plan(world.id, 5_000)));
+    await world.cluster.untilPlanEnds();
+    const view = unwrap(await world.cluster.settle(world.cluster.node('n4').admin.plan(world.id, 5_000)));
     expect([view.state, view.moves[0]!.ending, view.reason]).toEqual(['done', undefined, undefined]);
   });
 });
@@ -183,14 +183,12 @@ describe('a plan that is cancelled', () => {
 describe('a plan of many batches that is cancelled midway', () => {
   it('tells of each move how much went forward, was undone, and had not begun', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 13 });
-    const { id } = granted(
-      await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 5_000)),
-    );
+    const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 5_000)));
     const plan = () => cluster.controller().latestPlan()!;
     await cluster.until(() => plan().moves.some(({ moved }) => moved.length > 0), 'some slots to arrive');
     await cluster.settle(cluster.node('n4').admin.steerPlan(id, 'cancel', 5_000));
-    await cluster.planOver();
-    const view = granted(await cluster.settle(cluster.node('n2').admin.plan(id, 5_000)));
+    await cluster.untilPlanEnds();
+    const view = unwrap(await cluster.settle(cluster.node('n2').admin.plan(id, 5_000)));
     expect(view.state).toBe('cancelled');
     const map = cluster.controller().map()!;
     for (const move of view.moves) {

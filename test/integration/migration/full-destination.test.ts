@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { GroupId } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
-import { granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { keyIn } from './move-beside-controller.js';
 
 class World {
@@ -43,7 +43,7 @@ class World {
 
   async move(): Promise<void> {
     const order = { slots: `${this.slot}`, to: `s${this.to}`, dry_run: false };
-    granted(await this.cluster.settle(this.cluster.node(this.at).admin.move(order, 5_000)));
+    unwrap(await this.cluster.settle(this.cluster.node(this.at).admin.move(order, 5_000)));
   }
 
   /** Until these members of the destination have noticed. */
@@ -73,7 +73,7 @@ class World {
 
   async empty(): Promise<void> {
     for (const { disk } of this.cluster.machines.values()) disk.limitTo(Number.POSITIVE_INFINITY);
-    await this.cluster.planOver();
+    await this.cluster.untilPlanEnds();
     expect(this.cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     expect(await this.cluster.value(this.at, this.key)).toBe('v');
     expect(this.cluster.errors).toEqual([]);

@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 export interface MoveBesideController {
   readonly cluster: SimCluster;
@@ -37,7 +37,7 @@ export async function moveBesideController(seed: number): Promise<MoveBesideCont
   const [key, at] = [keyIn(slot), from.nodes[0]!];
   expect(await cluster.put(at, key, 'v')).toMatchObject({ kind: 'stored' });
   const order = { slots: `${slot}`, to: `s${to.id}`, dry_run: false };
-  granted(await cluster.settle(cluster.node(at).admin.move(order, 5_000)));
+  unwrap(await cluster.settle(cluster.node(at).admin.move(order, 5_000)));
   return { cluster, from, to, doomed: third.nodes, slot, key, at };
 }
 
@@ -49,7 +49,7 @@ export async function endsWell(
 ): Promise<void> {
   expect(await cluster.put(at, key, 'w')).toMatchObject({ kind: 'stored' });
   for (const node of away) await cluster.start(node);
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   expect(await cluster.value(at, key)).toBe('w');
   expect(cluster.shard(to.id).stateOf(slot)).toBe(SlotState.Own);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome, ListOutcome } from '../../../src/kv/node/index.js';
 import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
@@ -10,7 +10,7 @@ async function moveAll(cluster: SimCluster, at = 'n1'): Promise<void> {
   const map = cluster.node(at).maps.map!;
   const [first, second] = map.shards;
   const slots = first!.slots.map(([a, b]) => `${a}-${b}`).join(',');
-  granted(await cluster.settle(cluster.node(at).admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000)));
+  unwrap(await cluster.settle(cluster.node(at).admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000)));
 }
 
 describe('while slots move', () => {
@@ -88,7 +88,7 @@ describe('while slots move', () => {
     const first = new Map<string, KvOutcome>();
     for (const key of KEYS) first.set(key, await cluster.put('n1', key, 'v', { token: 'once' }));
     await moveAll(cluster);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     for (const key of KEYS) {
       const again = await cluster.put('n2', key, 'v', { token: 'once' });
       const { created, revision, version } = first.get(key) as Extract<KvOutcome, { kind: 'stored' }>;
@@ -104,7 +104,7 @@ describe('while slots move', () => {
     for (const key of KEYS) await cluster.put('n1', key, 'v', { ttlMs: 20_000 });
     const setMs = cluster.scheduler.nowMs;
     await moveAll(cluster);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     await cluster.scheduler.runUntil(setMs + 19_000);
     for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, 'v']);
     await cluster.scheduler.runUntil(setMs + 21_500);
@@ -176,16 +176,16 @@ describe('a copy under a low rate', () => {
     const slot = slotOfKey(Buffer.from(keys[0]!));
     const [from, to] = containsSlot(cluster.node('n1').maps.map!.shards[0]!.slots, slot) ? [1, 2] : [2, 1];
     const request = { slots: `${slot}-${slot}`, to: `s${to}`, dry_run: false, max_rate_bytes: 2_000 };
-    granted(await cluster.settle(cluster.node('n1').admin.move(request, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.move(request, 5_000)));
     // The copy takes 50 s.
     await cluster.scheduler.runFor(10_000);
     const next = cluster
       .node('n1')
       .maps.membersOf(from)
       .find((id) => id !== cluster.leaderOf(from))!;
-    granted(await cluster.settle(cluster.node('n1').admin.transferLeader(`s${from}`, next, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader(`s${from}`, next, 5_000)));
     await cluster.until(() => cluster.leaderOf(from) === next, 'another leader');
-    expect(await cluster.planOver()).toBeLessThan(70_000);
+    expect(await cluster.untilPlanEnds()).toBeLessThan(70_000);
     expect(cluster.controller().plan('p1')).toMatchObject({ status: 'done' });
     for (const key of keys) expect(await cluster.value('n2', key)).toHaveLength(2_500);
   });
@@ -201,7 +201,7 @@ describe('the space of slots that have moved', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 61 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(reclaims(cluster)).toEqual([1, 1, 1]);
   });
 
@@ -219,7 +219,7 @@ describe('the space of slots that have moved', () => {
     const next = [...cluster.machines.keys()].find((id) => id !== cluster.leaderOf(0) && cluster.node(id).host.get(0))!;
     cluster.replica(cluster.leaderOf(0)!, 0).transferLeader(next);
     await cluster.until(() => cluster.leaderOf(0) === next, 'another leader');
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(cluster.controller().plan('p1')).toMatchObject({ status: 'done' });
     expect(reclaims(cluster)).toEqual([...cluster.machines.keys()].map((id) => (members.includes(id) ? 1 : 0)));
   });
@@ -230,7 +230,7 @@ describe('the space of slots that have moved', () => {
     cluster.kill(down);
     const others = [...cluster.machines.keys()].filter((id) => id !== down);
     await moveAll(cluster, others[0]!);
-    expect(await cluster.planOver()).toBeLessThan(20_000);
+    expect(await cluster.untilPlanEnds()).toBeLessThan(20_000);
     expect(reclaims(cluster).sort()).toEqual([0, 1, 1]);
   });
 });
@@ -242,7 +242,7 @@ describe('receipts of a plan', () => {
     await moveAll(cluster);
     await cluster.until(() => cluster.controller().runningPlan() === null, 'the plan to end');
     const page = async (at: string, after: number, limit: number) =>
-      granted(await cluster.settle(cluster.node(at).admin.receipts('p1', after, limit, 5_000)));
+      unwrap(await cluster.settle(cluster.node(at).admin.receipts('p1', after, limit, 5_000)));
     const all = await page('n4', 0, 1_000);
     expect(all.receipts.length).toBeGreaterThan(2);
     expect(all.next).toBeUndefined();

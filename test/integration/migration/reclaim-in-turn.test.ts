@@ -1,6 +1,6 @@
 /** Replicas give space back one after the other (`ShardPortAdapter.reclaim`), also where that takes longer than a second. */
 import { expect, it } from 'vitest';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 it('no two replicas of a shard compact at the same time', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
@@ -17,7 +17,7 @@ it('no two replicas of a shard compact at the same time', async () => {
     };
   }
   const order = { slots: '0-100', to: 's2', dry_run: false };
-  granted(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
-  await cluster.planOver();
+  unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+  await cluster.untilPlanEnds();
   expect(most).toBe(1);
 });

@@ -16,7 +16,7 @@ it('are served at every node, also at one that has started since', async () => {
   await cluster.scheduler.runFor(5_000);
   expect(await cluster.value(follower, key)).toBe('v');
   for (const node of doomed) await cluster.start(node);
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   expect(await cluster.value(follower, key)).toBe('v');
 });

@@ -41,7 +41,7 @@ it('F51: slots keep an owner that serves them, also where a plan gives it others
       await cluster.scheduler.runFor(5);
       asked = await ask();
     }
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     await cluster.scheduler.runFor(1_000);
     for (const shard of cluster.controller().map()!.shards)
       for (const [first, last] of shard.slots)

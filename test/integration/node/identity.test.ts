@@ -222,7 +222,7 @@ describe('a node that comes back', () => {
     cluster.kill(old);
     cluster.wipe(old, 'log and states');
     for (const [name, bytes] of files) cluster.machine(old).disk.put(name, bytes);
-    cluster.machine(old).engines.putBack(states);
+    cluster.machine(old).engines.restore(states);
     await cluster.start(old);
     const { host } = cluster.node(old);
     const lost = (group: number): boolean => host.damaged(group)?.reason.includes('the log lost entries') === true;

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/move-beside-controller.js';
 
 // Between the leaders of a move's two shards.
@@ -21,13 +21,13 @@ it.each([
     const key = keyIn(slot);
     expect(await cluster.put(other, key, 'v')).toMatchObject({ kind: 'stored' });
     const order = { slots: `${slot}`, to: `s${to!.id}`, dry_run: false };
-    granted(await cluster.settle(cluster.node(other).admin.move(order, 5_000)));
+    unwrap(await cluster.settle(cluster.node(other).admin.move(order, 5_000)));
     await cluster.until(() => cluster.shard(from!.id).stateOf(slot) === phase, 'the line to be needed');
     cluster.network.partition(lead(from!.id), lead(to!.id));
     // So long nobody knows that it is broken.
     await cluster.scheduler.runFor(15_000);
     expect(await cluster.value(other, key)).toBe('v');
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     expect(cluster.shard(to!.id).stateOf(slot)).toBe(SlotState.Own);
     expect(await cluster.value(other, key)).toBe('v');
@@ -67,7 +67,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
     const { cluster, asked } = await broken(0);
     const { admin } = cluster.node(asked);
     const changed = await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 600_000 }, 5_000));
-    expect(granted(changed)).toEqual({ rebuild_after: '10m' });
+    expect(unwrap(changed)).toEqual({ rebuild_after: '10m' });
   }, 60_000);
 
   it('reads and lists at once', async () => {
@@ -84,7 +84,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
 
   it('says that all is served', async () => {
     const { cluster, leader, asked } = await broken(0);
-    const view = granted(await cluster.settle(cluster.node(asked).admin.cluster(5_000)));
+    const view = unwrap(await cluster.settle(cluster.node(asked).admin.cluster(5_000)));
     expect(view.health).toBe(`${leader} is out of reach for ${asked}, not for others`);
     expect([view.controller.leader, view.missing_replicas]).toEqual([leader, []]);
     expect(view.shards.map(({ state }) => state)).toEqual(['ok', 'ok', 'ok']);
@@ -96,14 +96,14 @@ it('a node that only the leader of the controller does not reach keeps its repli
   await cluster.scheduler.runFor(15_000);
   const leader = cluster.leaderOf(0)!;
   const { admin, maps } = cluster.node(leader);
-  granted(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 300_000 }, 5_000)));
+  unwrap(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 300_000 }, 5_000)));
   const members = () => maps.map!.shards.map((shard) => shard.members);
   const before = members();
   const other = [...cluster.machines.keys()].find((id) => id !== leader)!;
   cluster.network.partition(leader, other);
   await cluster.scheduler.runFor(600_000);
   expect(members()).toEqual(before);
-  granted(await cluster.settle(admin.removeNode(other, 5_000)));
+  unwrap(await cluster.settle(admin.removeNode(other, 5_000)));
   await cluster.until(() => maps.map!.gone.includes(other), 'the node to leave', 300_000);
   expect(cluster.node(other).host.groups()).toEqual([]);
 }, 120_000);

@@ -1,13 +1,13 @@
 /** A node that has left the cluster for good: what it says, what it serves, and what becomes of its files. */
 import { describe, expect, it } from 'vitest';
 import type { Result } from '../../../src/kv/node/index.js';
-import { fill, joined, left } from '../../support/members-of.js';
-import { errorOf, get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { fill, joined, left } from '../../support/membership.js';
+import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const LEFT = /has left this cluster for good and serves nothing any more/;
 
 const drain = async (cluster: SimCluster, by: string, id: string): Promise<void> => {
-  granted(await cluster.settle(cluster.node(by).admin.removeNode(id, 8_000)));
+  unwrap(await cluster.settle(cluster.node(by).admin.removeNode(id, 8_000)));
   await left(cluster, id);
 };
 
@@ -112,8 +112,8 @@ describe('F24: a node that was away when it was drained and removed', () => {
     cluster.kill(gone);
     await cluster.scheduler.runFor(15_000);
     await drain(cluster, 'n1', gone);
-    granted(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
+    await cluster.untilPlanEnds();
     await cluster.start(gone);
     await learned(cluster, gone);
     await cluster.scheduler.runFor(30_000);

@@ -4,7 +4,7 @@ import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../src/kv/replica/replica-reconciler.js';
 import { ALL_SLOTS, completed, type ShardMap } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2']): ShardMap {
   return completed({
@@ -235,7 +235,7 @@ describe('a shard that has been retired', () => {
   it('is gone from every node, also from one that slept meanwhile, and never begins anew (F59)', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
     for (let i = 0; i < 20; i++) await cluster.put('n1', `k${i}`, 'v');
-    granted(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 5_000)));
     const retiring = (): number[] => cluster.controller().retired();
     await cluster.until(() => retiring().length === 1, 'a shard to retire', 120_000);
     const [gone] = retiring();
@@ -247,7 +247,7 @@ describe('a shard that has been retired', () => {
       await cluster.scheduler.runFor(10_000);
       cluster.machine(sleeper).clock!.resume();
     }
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     await cluster.until(() => cluster.nodes.every((node) => !node.host.knows(gone!)), 'all replicas to go');
     for (const id of cluster.machines.keys()) {
       cluster.kill(id);

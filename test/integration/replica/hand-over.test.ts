@@ -1,6 +1,6 @@
 /** What becomes of a node's leaderships when it is asked to stop. */
 import { expect, it } from 'vitest';
-import { mapOf } from '../../support/members-of.js';
+import { mapOf } from '../../support/membership.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
 it('no write is in doubt because a leadership came back while the node finished its requests', async () => {

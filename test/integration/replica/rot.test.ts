@@ -26,7 +26,7 @@ describe('a row that rots under a leader (F38)', () => {
     const slots = first!.slots.map(([a, b]) => `${a}-${b}`).join(',');
     const asked = cluster.node('n1').admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000);
     expect((await cluster.settle(asked)).ok).toBe(true);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     for (const key of KEYS) expect(await cluster.value('n2', key)).toBe(`value of ${key}`);
     expect(cluster.node(leader).host.damaged(1)?.reason ?? 'retired').toMatch(/checksum|retired/);
@@ -68,7 +68,7 @@ describe('a block of rows that cannot be read any more (F34)', () => {
     await cluster.settle(cluster.replica(node, 1).settled());
     const { engines } = cluster.machine(node);
     const name = (await engines.list()).find((each) => each.startsWith('g1-'))!;
-    expect(engines.spoil(name, cluster.random, (key) => key[0] === RECORD_TABLE)).not.toBeNull();
+    expect(engines.corruptBlock(name, cluster.random, (key) => key[0] === RECORD_TABLE)).not.toBeNull();
     const reason = (): string => cluster.node(node).host.damaged(1)?.reason ?? 'none';
     return { cluster, keys, node, reason };
   }

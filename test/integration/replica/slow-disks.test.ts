@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { index } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
-import { granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 function slowDown(cluster: SimCluster, syncMs: number): void {
   for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs, syncMs);
@@ -47,12 +47,12 @@ describe('a write that was passed on', () => {
 
 it.each([1_300, 2_500])('F62: slots that are frozen are served again, though a sync takes %i ms', async (syncMs) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  granted(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's2', dry_run: false }, 5_000)));
+  unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's2', dry_run: false }, 5_000)));
   const frozen = (): boolean => cluster.shard(1).countIn(SlotState.Frozen) > 0;
   await cluster.scheduler.runWhile(() => !frozen());
   slowDown(cluster, syncMs);
   const tookMs = await cluster.until(() => !frozen(), 'an end of the pause', 120_000);
   expect(tookMs).toBeLessThan(12 * syncMs);
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   expect(cluster.controller().latestPlan()?.status).toBe('done');
 });

@@ -3,7 +3,7 @@
  * node of one shard meanwhile has said nothing of how many it should have.
  */
 import { expect, it } from 'vitest';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 it('a replica that is moved by hand does not lower how many the shard is to have', async () => {
   const cluster = await SimCluster.healthy({ nodes: 2, shards: 4, replicas: null });
@@ -16,7 +16,7 @@ it('a replica that is moved by hand does not lower how many the shard is to have
       .shards.find((shard) => shard.id === id)!;
   expect(shardOf(4)).toMatchObject({ replicas: 3, members: [{}, {}] });
   const swapped = cluster.node('n2').admin.changeMembers('s4', { add: ['n3'], remove: ['n1'] }, 5_000);
-  granted(await cluster.settle(swapped));
+  unwrap(await cluster.settle(swapped));
   await cluster.until(() => shardOf(1).members.length === 3 && shardOf(3).members.length === 3, 'the others', 120_000);
   await cluster.scheduler.runFor(60_000);
   expect(

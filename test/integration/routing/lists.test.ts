@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
 import { KvStateMachine, type ListPage } from '../../../src/kv/store/index.js';
-import { without } from '../../sim/raft-frames.js';
-import { granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { without } from '../../support/raft-frames.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const MIB = 1024 * 1024;
 const PAGE_BYTES = 4 * MIB;
@@ -84,7 +84,7 @@ describe('a list', () => {
     const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
     for (const key of keys) await cluster.put('n1', key, 'v');
     cluster.network.setFaults({ delayMinMs: 5, delayMaxMs: 6 });
-    granted(
+    unwrap(
       await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
     );
     const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;

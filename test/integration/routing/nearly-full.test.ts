@@ -1,7 +1,7 @@
 /** On disks that are full to the last byte no leader can be elected: so data is refused before. */
 import { expect, it } from 'vitest';
 import type { KvRequest } from '../../../src/kv/node/index.js';
-import { get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const remove = (key: string): KvRequest => ({
   kind: 'delete',
@@ -25,7 +25,7 @@ it('F36: where most disks are nearly full a shard takes no data, but deletions, 
     const error = { code: 'unavailable', shard: 's1', detail };
     expect(await cluster.execute(id, put('c', 'v'), { timeoutMs: 500 })).toMatchObject({ kind: 'failed', error });
   }
-  const { health } = granted(await cluster.settle(cluster.node('n3').admin.cluster(1_000)));
+  const { health } = unwrap(await cluster.settle(cluster.node('n3').admin.cluster(1_000)));
   expect(health).toBe('n1 is short of disk space; n2 is short of disk space');
   expect((await cluster.execute('n1', remove('a'))).kind).toBe('deleted');
   const leader = cluster.leaderOf(1)!;
@@ -54,7 +54,7 @@ it('F36: a plan waits for a destination whose disks are nearly full, and has not
     to.members.map(({ node }) => node),
   );
   const slot = from.slots[0]![0];
-  granted(await cluster.settle(admin.move({ slots: `${slot}`, to: 's2', dry_run: false }, 5_000)));
+  unwrap(await cluster.settle(admin.move({ slots: `${slot}`, to: 's2', dry_run: false }, 5_000)));
   await cluster.scheduler.runFor(30_000);
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'running' });
   expect(maps.ownerOf(slot)).toBe(1);
@@ -63,7 +63,7 @@ it('F36: a plan waits for a destination whose disks are nearly full, and has not
     to.members.map(({ node }) => node),
     false,
   );
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   expect(maps.ownerOf(slot)).toBe(2);
   expect(cluster.errors).toEqual([]);
 });

@@ -34,7 +34,7 @@ describe('a node whose machine sleeps for a quarter of an hour amid a write with
 
   it('does not send it once more on waking, and says that it may have been applied', async () => {
     // No answer arrives: the machine is asleep, and the connection given up.
-    cluster.network.holdUp((frame) => frame[1] === 1 && frame[2] === Method.Write, 2 * QUARTER_MS);
+    cluster.network.delayRpc((frame) => frame[1] === 1 && frame[2] === Method.Write, 2 * QUARTER_MS);
     const answer = cluster.send(sleeper, put('k', '1', { token: 'a' }));
     await cluster.until(() => cluster.shard(1).lookup(Buffer.from('k')).kind === 'found', 'the write to be applied');
     await sleep(async () => undefined);

@@ -1,7 +1,7 @@
 /** A line on which large values come back: what else is answered on it. */
 import { expect, it } from 'vitest';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { slowLine } from '../../support/slow-line.js';
+import { slowLink } from '../../support/slow-link.js';
 
 const VALUE_BYTES = 1_000_000;
 /** 100 Mbit/s. */
@@ -17,7 +17,7 @@ it.each([40, 100])(
     // It knows the leader from then on.
     await cluster.execute(asked, put('large', 'x'.repeat(VALUE_BYTES)));
     const { transport, clock } = cluster.machine(leader);
-    slowLine(transport!, clock!, LINE_BYTES_S, [asked]);
+    slowLink(transport!, clock!, LINE_BYTES_S, [asked]);
     for (let i = 0; i < count; i++) void cluster.send(asked, get('large'));
     await cluster.scheduler.runFor(50);
     const fromMs = cluster.scheduler.nowMs;

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { slowLine } from '../../support/slow-line.js';
+import { slowLink } from '../../support/slow-link.js';
 
 const VALUE_BYTES = 1_000_000;
 
@@ -11,7 +11,7 @@ it('F44: followers acknowledge in time, though their nodes pass on more than the
   const leader = cluster.leaderOf(1)!;
   for (const { id, transport, clock } of cluster.machines.values()) {
     if (id === leader) continue;
-    slowLine(transport!, clock!, 1_250_000, [leader]);
+    slowLink(transport!, clock!, 1_250_000, [leader]);
     for (let i = 0; i < 100; i++) void cluster.send(id, put(`${id}-${i}`, 'x'.repeat(100_000)), { timeoutMs: 30_000 });
   }
   await cluster.scheduler.runFor(5_000);
@@ -33,7 +33,7 @@ it('F44: a leader knows what time it is also while others pass on big writes to 
   };
   for (const id of others) {
     const { transport, clock } = cluster.machine(id);
-    slowLine(transport!, clock!, 1_250_000, [leader]);
+    slowLink(transport!, clock!, 1_250_000, [leader]);
     for (let i = 0; i < 100; i++) void write(id, `${id}-${i}`);
   }
   await cluster.scheduler.runFor(35_000);
@@ -55,7 +55,7 @@ it('F44: a line that carries 1 MB in 2 s serves a read of that size every 2.5 s'
   expect(await cluster.execute(leader, put('k', 'x'.repeat(VALUE_BYTES)))).toMatchObject({ kind: 'stored' });
   const lines = members.map((id) => {
     const { transport, clock } = cluster.machine(id);
-    return slowLine(transport!, clock!, VALUE_BYTES / 2, [asked]);
+    return slowLink(transport!, clock!, VALUE_BYTES / 2, [asked]);
   });
   const reads: Promise<KvOutcome>[] = [];
   const took: number[] = [];
@@ -83,7 +83,7 @@ it('F15: a node that stops gives its shard to a member that has the whole log', 
     .members.map(({ node }) => node)
     .filter((node) => node !== leader) as [string, string];
   const { transport, clock } = cluster.machine(leader);
-  slowLine(transport!, clock!, 500_000, [behind]);
+  slowLink(transport!, clock!, 500_000, [behind]);
   for (let i = 0; i < 8; i++) await cluster.put(heir, `k${i}`, 'x'.repeat(500_000));
   let over = false;
   const handedOver = cluster.node(leader).handOver();

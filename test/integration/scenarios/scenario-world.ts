@@ -5,9 +5,9 @@
 import { expect } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { type PlanState, type ShardMap, SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, get, granted, put, type SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, get, put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-export { errorOf, get, granted, put, SimCluster } from '../../support/sim-cluster.js';
+export { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 export const keysNamed = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}`);
@@ -67,18 +67,18 @@ export function expectExact(cluster: SimCluster, shards: number): void {
 
 /** Starts a reshard at any node that will take it. */
 export async function startReshard(cluster: SimCluster, shards: number, at = 'n1'): Promise<string> {
-  return granted(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).id;
+  return unwrap(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).id;
 }
 
 export async function startMove(cluster: SimCluster, slots: string, to: string, at = 'n1'): Promise<string> {
-  return granted(
+  return unwrap(
     await cluster.settle(cluster.node(at).admin.move({ slots, to, dry_run: false, max_pause_ms: 5_000 }, 5_000)),
   ).id;
 }
 
 /** Lets the plan come to its end, which must be `done`. */
 export async function planDone(cluster: SimCluster, id: string): Promise<PlanState> {
-  await cluster.planOver();
+  await cluster.untilPlanEnds();
   const plan = cluster.controller().plan(id);
   expect({ status: plan?.status, reason: plan?.reason }).toEqual({ status: 'done', reason: null });
   return plan!;

@@ -6,7 +6,6 @@ import { formatSlots, type ShardMap, slotOfKey } from '../../../src/shardctrl/in
 import {
   clientOf,
   get,
-  granted,
   idsOf,
   keysNamed,
   mapOf,
@@ -17,6 +16,7 @@ import {
   reshard,
   SimCluster,
   startMove,
+  unwrap,
   wrongKeys,
 } from './scenario-world.js';
 
@@ -159,7 +159,7 @@ describe('a client with a wrong map', () => {
       awake.some((id) => cluster.node(id).host.get(group)?.isReadyLeader === true);
     await cluster.until(() => others(0) && others(1) && others(2), 'leaders among those who are awake');
     await startMove(cluster, formatSlots(mapOf(cluster).shards[0]!.slots), 's2', awake[0]!);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     await putAll(cluster, KEYS, (key) => `${key} again`, awake[0]!);
     expect(cluster.node(sleeper).maps.epoch).toBe(epoch);
     cluster.machine(sleeper).clock!.resume();
@@ -256,7 +256,7 @@ describe('shards that come and go all the time', () => {
     let churning = true;
     const churn = (async (): Promise<void> => {
       for (; churning; plans++) {
-        const { id } = granted(
+        const { id } = unwrap(
           await cluster
             .node('n4')
             .admin.move({ slots: moving, to: plans % 2 === 0 ? 's2' : 's1', dry_run: false }, 5_000),
@@ -284,7 +284,7 @@ describe('counts', () => {
     for (const shards of [2, 4]) {
       if (shards === 4) await reshard(cluster, 4);
       for (const id of idsOf(cluster)) {
-        const view = granted(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
+        const view = unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
         const counts = view.shards.map((shard) => shard.keys ?? Number.NaN);
         expect(counts).toHaveLength(shards);
         expect(counts.reduce((sum, count) => sum + count, 0)).toBe(600);

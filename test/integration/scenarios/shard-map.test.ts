@@ -5,7 +5,6 @@ import {
   allMaps,
   errorOf,
   expectExact,
-  granted,
   idsOf,
   mapOf,
   ownersOf,
@@ -15,6 +14,7 @@ import {
   sharesOf,
   startMove,
   startReshard,
+  unwrap,
 } from './scenario-world.js';
 
 /** What happened to slots between the first and the last of these maps. */
@@ -74,7 +74,7 @@ describe('growing and shrinking', () => {
     };
     await cluster.settle(Promise.all(wanted.map(client)), 600_000);
     expect(conflicts).toBeGreaterThanOrEqual(9);
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     expect([...done].sort()).toEqual([...wanted].sort());
     expectExact(cluster, done.at(-1)!);
     for (const map of allMaps(cluster)) ownersOf(map);
@@ -106,7 +106,7 @@ async function answersOf(cluster: SimCluster, epochs: number): Promise<ReadonlyM
     if (cluster.machine(id).node === null) continue;
     const { admin } = cluster.node(id);
     const maps = Array.from({ length: epochs }, (_, i) => admin.map(i + 1, null, 10_000));
-    answers.set(id, JSON.stringify((await cluster.settle(Promise.all(maps))).map(granted)));
+    answers.set(id, JSON.stringify((await cluster.settle(Promise.all(maps))).map(unwrap)));
   }
   return answers;
 }

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { VerifyRequest, VerifyView } from '../../../src/kv/node/index.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { granted, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const REQUEST: VerifyRequest = { shards: [], plan: null, mib_per_s: 1, give_up_ms: 3_600_000 };
 
@@ -19,9 +19,9 @@ it('the second one waits for the first, and is clean as well', async () => {
     stored++;
   }
   const begin = async (at: string, shard: string): Promise<string> =>
-    granted(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, shards: [shard] }, 5_000))).id;
+    unwrap(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, shards: [shard] }, 5_000))).id;
   const look = async (id: string): Promise<VerifyView> =>
-    granted(await cluster.settle(cluster.node('n1').admin.verification(id, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.verification(id, 5_000)));
   const first = await begin('n1', 's1');
   await cluster.scheduler.runFor(1_000);
   const second = await begin('n2', 's2');

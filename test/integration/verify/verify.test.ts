@@ -4,7 +4,7 @@ import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/k
 import { recordKey, slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
-import { errorOf, granted, put, SimCluster } from '../../support/sim-cluster.js';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;
@@ -21,11 +21,11 @@ async function filled(options: { seed?: number; value?: string; shards?: number;
 }
 
 async function begin(cluster: SimCluster, at = 'n1', request: Partial<VerifyRequest> = {}): Promise<VerifyView> {
-  return granted(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, ...request }, 5_000)));
+  return unwrap(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, ...request }, 5_000)));
 }
 
 const look = async (cluster: SimCluster, id: string, at = 'n1'): Promise<VerifyView> =>
-  granted(await cluster.settle(cluster.node(at).admin.verification(id, 5_000)));
+  unwrap(await cluster.settle(cluster.node(at).admin.verification(id, 5_000)));
 
 async function ended(cluster: SimCluster, id: string, at = 'n1', limitMs = 300_000): Promise<VerifyView> {
   const untilMs = cluster.scheduler.nowMs + limitMs;
@@ -112,7 +112,7 @@ describe('a verification of sound replicas', () => {
     expect((await look(cluster, begun.id)).shards[0]!.state).toBe('reading');
     const before = cluster.leaderOf(1)!;
     const to = followerOf(cluster, 1);
-    granted(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
     expect(cluster.leaderOf(1)).not.toBe(before);
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
   });
@@ -299,7 +299,7 @@ describe('what a verification holds', () => {
     await cluster.scheduler.runFor(1_500);
     expect(openSnapshots(cluster)).toBe(3);
     const answer = await cluster.settle(cluster.node('n3').admin.cancelVerification(begun.id, 5_000));
-    expect(granted(answer)).toMatchObject({ state: 'cancelled', result: 'incomplete' });
+    expect(unwrap(answer)).toMatchObject({ state: 'cancelled', result: 'incomplete' });
     await cluster.until(() => openSnapshots(cluster) === 0, 'all views to be closed', 10_000);
     // And the next one may begin.
     expect(await verified(cluster)).toMatchObject({ result: 'clean' });
@@ -341,8 +341,8 @@ describe('what a verification holds', () => {
       .maps.shard(1)!
       .slots.map(([a, b]) => `${a}-${b}`)
       .join();
-    granted(await cluster.settle(cluster.node('n1').admin.move({ slots, to: 's2', dry_run: false }, 5_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots, to: 's2', dry_run: false }, 5_000)));
+    await cluster.untilPlanEnds();
     const view = await ended(cluster, begun.id);
     const states = view.shards[0]!.replicas.map(({ state, detail }) => `${state}: ${detail}`);
     // Where reading was quicker than the move there was nothing to give way.
@@ -358,7 +358,7 @@ describe('what a verification holds', () => {
     const other = await begin(cluster, 'n2');
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
     expect(await ended(cluster, other.id, 'n2')).toMatchObject({ result: 'clean' });
-    const all = granted(await cluster.settle(cluster.node('n3').admin.verifications(5_000)));
+    const all = unwrap(await cluster.settle(cluster.node('n3').admin.verifications(5_000)));
     expect([all.runs.map(({ id, result }) => [id, result]), all.silent]).toEqual([
       [
         [other.id, 'clean'],
@@ -388,10 +388,10 @@ describe('the receipts of a plan', () => {
       .maps.shard(1)!
       .slots.map(([a, b]) => `${a}-${b}`)
       .join();
-    const { id } = granted(
+    const { id } = unwrap(
       await cluster.settle(cluster.node('n1').admin.move({ slots, to: 's2', dry_run: false }, 5_000)),
     );
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     return { cluster, plan: id, keys };
   }
 
@@ -413,12 +413,12 @@ describe('the receipts of a plan', () => {
 
   it('hold also after later plans have moved the slots on, and for shards that are gone', async () => {
     const { cluster, plan } = await moved();
-    granted(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's1', dry_run: false }, 5_000)));
-    await cluster.planOver();
+    unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's1', dry_run: false }, 5_000)));
+    await cluster.untilPlanEnds();
     expect(await verified(cluster, 'n1', { plan })).toMatchObject({ result: 'clean' });
     const reshard = { shards: 1, dry_run: false };
-    const { id } = granted(await cluster.settle(cluster.node('n1').admin.reshard(reshard, 5_000)));
-    await cluster.planOver();
+    const { id } = unwrap(await cluster.settle(cluster.node('n1').admin.reshard(reshard, 5_000)));
+    await cluster.untilPlanEnds();
     for (const each of [plan, id]) {
       const view = await verified(cluster, 'n1', { plan: each });
       expect([each, view.result, view.plan?.unchecked]).toEqual([each, 'clean', []]);
@@ -447,13 +447,13 @@ describe('the receipts of a plan', () => {
   it('are not looked at while slots move, and where a plan begins meanwhile that is said', async () => {
     const { cluster, plan } = await moved();
     const begun = await begin(cluster, 'n1', { plan, shards: ['s2'], mib_per_s: 1 });
-    granted(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-999', to: 's1', dry_run: false }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-999', to: 's1', dry_run: false }, 5_000)));
     const refused = await cluster.settle(cluster.node('n2').admin.verify({ ...REQUEST, plan }, 5_000));
     expect(errorOf(refused)).toMatchObject({
       code: 'conflict',
       detail: 'plan p2 is not over: receipts are verified while no slots move',
     });
-    await cluster.planOver();
+    await cluster.untilPlanEnds();
     const view = await ended(cluster, begun.id);
     expect(view.plan!.differences).toEqual([]);
     expect(view.plan!.unchecked).toEqual([expect.stringMatching(/^where slots are .*: plan p2 has begun/)]);

@@ -56,7 +56,7 @@ describe('F36 a node whose disk is short of room for what it has', () => {
       await besideABusyGroup(world);
       const n2 = world.nodes[1]!;
       const isThere = () => n2.engines.names().some((name) => name.startsWith(`g${GROUP}-`));
-      if (room === 'little') n2.disk.shortWhile(isThere);
+      if (room === 'little') n2.disk.lowOnSpaceWhile(isThere);
       else n2.disk.limitTo(n2.disk.usedBytes());
       await world.until(() => n2.life!.log.full);
       const removed = n2.host.remove(GROUP);
@@ -105,7 +105,7 @@ describe('F36 a node whose disk is short of room for what it has', () => {
     n2.crash();
     await world.put(Array.from({ length: 60 }, (_, i) => `k${i}=${'x'.repeat(1000)}`));
     const states = () => n2.engines.names().filter((name) => name.startsWith(`g${GROUP}-`)).length;
-    n2.disk.shortWhile(() => states() > 1);
+    n2.disk.lowOnSpaceWhile(() => states() > 1);
     n2.engineDelayMs = (operation) => (operation === 'flush' ? 500 : 0.2);
     await world.run(n2.start());
     await world.until(() => n2.life!.log.full);

@@ -1,7 +1,7 @@
 /** Replicas that join a group that is at work: blank, as learners, filled by a snapshot. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
-import { slowLine } from '../../support/slow-line.js';
+import { slowLink } from '../../support/slow-link.js';
 import { chainOf } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 
@@ -160,7 +160,7 @@ describe('a leader that is removed', () => {
     await world.until(() => replica.commit === replica.lastIndex);
     n1.life!.log.setSyncLatency(5_000, 5_000);
     // What n1 says now waits, and all that waits goes in the order of the queue.
-    slowLine(n1.life!.transport, n1.life!.clock, MIB);
+    slowLink(n1.life!.transport, n1.life!.clock, MIB);
     n1.life!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
     const fromMs = world.scheduler.nowMs;
     await world.until(() => n2.replica.isReadyLeader);

@@ -10,7 +10,7 @@ import { DurableLog } from '../../support/durable-log.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import type { CrashKind } from '../../support/sim-engine.js';
-import { foundAfterPowerCut } from '../../support/sim-log.js';
+import { recoverAfterPowerCut } from '../../support/sim-log.js';
 import { type Applied, ChainMachine } from './chain-machine.js';
 import { GroupBook } from './group-book.js';
 import { World, type WorldNode } from './world.js';
@@ -301,14 +301,14 @@ export class RandomHosts {
 
   #fill(node: WorldNode): void {
     const { disk } = node;
-    if (this.#random.chance(0.3)) disk.shortWhile(() => true);
+    if (this.#random.chance(0.3)) disk.lowOnSpaceWhile(() => true);
     else disk.limitTo(disk.usedBytes() + this.#random.pick([0, 500, 5_000, 20_000]));
     this.counts.fullDisks++;
   }
 
   #relieve(node: WorldNode): void {
     node.disk.limitTo(FAR);
-    node.disk.shortWhile(() => false);
+    node.disk.lowOnSpaceWhile(() => false);
     node.life?.log.setSyncLatency(0.2, 2);
     node.engineDelayMs = () => 0.2;
   }
@@ -464,7 +464,7 @@ export class RandomHosts {
       const hosted = [...node.host.groups()].sort();
       await world.run(node.stop());
       const stored = node.engines.names().map((name) => Number(/^g(\d+)-/.exec(name)![1]));
-      const logged = [...foundAfterPowerCut(node.disk, this.#random).keys()];
+      const logged = [...recoverAfterPowerCut(node.disk, this.#random).keys()];
       for (const [where, groups] of Object.entries({ stored, logged }))
         if (`${groups.sort()}` !== `${hosted}`) this.#fail(`${node.id} hosts ${hosted}, and has ${where} ${groups}`);
     }

@@ -1,7 +1,7 @@
 /** One group has more to send than the line carries at once; the others keep their leader and their latency. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
-import { slowLine } from '../../support/slow-line.js';
+import { slowLink } from '../../support/slow-link.js';
 import { World } from './world.js';
 
 const MIB = 1024 * 1024;
@@ -35,7 +35,7 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
     [5, 400],
   ])('while %i others write values of 1 MiB over lines of %i Mbit/s', async (groups, mbit) => {
     const { world, leader, busy } = await worldWith('busy line', groups);
-    const line = slowLine(leader.life!.transport, leader.life!.clock, (mbit * 1_000_000) / 8);
+    const line = slowLink(leader.life!.transport, leader.life!.clock, (mbit * 1_000_000) / 8);
     const value = Buffer.alloc(MIB - 100, 'x');
     value.write('k=');
     let over = false;
@@ -67,7 +67,7 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
     });
     over = true;
     expect
-      .soft([...seen], `${line.refused} frames refused`)
+      .soft([...seen], `${line.rejected} frames refused`)
       .toEqual(['led by n1: true, n2 and n3 know n1,n1, 0 terms later']);
     took.sort((a, b) => a - b);
     expect(took[Math.floor(took.length / 2)], took.map(Math.round).join(' ')).toBeLessThan(200);
@@ -92,7 +92,7 @@ describe('a follower that was away', () => {
       }
     }
     await world.until(() => applied === groups * mib);
-    const line = slowLine(leader.life!.transport, leader.life!.clock, 100_000_000 / 8, ['n3']);
+    const line = slowLink(leader.life!.transport, leader.life!.clock, 100_000_000 / 8, ['n3']);
     await world.run(n3.start());
     const fromMs = world.scheduler.nowMs;
     await world.until(() => busy.every((group) => n3.host.get(group)!.applied === leader.host.get(group)!.applied));

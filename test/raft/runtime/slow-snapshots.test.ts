@@ -1,7 +1,7 @@
 /** Snapshots where a step takes longer than the sender's fixed patience: over a slow line, and onto a slow disk. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
-import { slowLine } from '../../support/slow-line.js';
+import { slowLink } from '../../support/slow-link.js';
 import { World } from './world.js';
 
 const MIB = 1024 * 1024;
@@ -24,7 +24,7 @@ describe('a replica that needs a snapshot', () => {
     // 24 values of the largest size at 768 kB/s: 33 s if everything goes once.
     const { world, n3 } = await withLaggard('slow line', 24, MIB - 100);
     const { transport, clock } = world.leader!.life!;
-    const line = slowLine(transport, clock, 768 * 1024);
+    const line = slowLink(transport, clock, 768 * 1024);
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied, 180_000);
     expect(line.sentBytes[Channel.Snapshot]).toBeLessThan(2 * 24 * MIB);

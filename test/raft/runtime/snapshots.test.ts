@@ -89,7 +89,7 @@ describe('a replica that needs a snapshot', () => {
     const rotten = world.leader!;
     const name = (await rotten.engines.list())[0]!;
     // In the midst of the registers: nobody asks for them, so only the stream can find it.
-    expect(rotten.engines.spoil(name, { next: () => 0.5 })).not.toBeNull();
+    expect(rotten.engines.corruptBlock(name, { next: () => 0.5 })).not.toBeNull();
     await world.run(n3.start());
     await world.until(() => rotten.host.damaged(GROUP) !== undefined);
     expect(rotten.host.damaged(GROUP)?.reason).toMatch(/cannot be decoded/);

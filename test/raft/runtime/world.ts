@@ -127,7 +127,7 @@ export class WorldNode {
       random: stream.fork('host'),
       log,
       transport,
-      engines: this.engines.ofOneLife(),
+      engines: this.engines.forCurrentProcess(),
       settings,
       newMachine: (group) => this.newMachine(group),
       changed: () => undefined,

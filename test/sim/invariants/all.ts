@@ -1,7 +1,7 @@
 /** All invariants of one run, and what each is shown of the simulated world. A new one is entered here. */
 
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
-import { CALM, type SimNetwork } from '../../support/network.js';
+import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
 import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { ClusterView } from '../cluster-view.js';
@@ -248,7 +248,9 @@ export class Invariants {
   }
 
   #lateFramesMs(): number {
-    return this.#options.faults.has('duplicate') || this.#options.faults.has('reorder') ? CALM.reorderMs : 0;
+    return this.#options.faults.has('duplicate') || this.#options.faults.has('reorder')
+      ? NO_NETWORK_FAULTS.reorderMs
+      : 0;
   }
 
   /**

@@ -315,8 +315,8 @@ describe('what a log said is durable', () => {
     ]);
   const filled = (): DurableLog => {
     const durable = new DurableLog();
-    durable.wrote(write({ index: 0 }, entry(1, 1), entry(2, 1), entry(3, 1)));
-    durable.wrote(write(null, entry(3, 2)));
+    durable.acknowledged(write({ index: 0 }, entry(1, 1), entry(2, 1), entry(3, 1)));
+    durable.acknowledged(write(null, entry(3, 2)));
     return durable;
   };
 
@@ -328,20 +328,25 @@ describe('what a log said is durable', () => {
       [false, true],
       [false, false],
     ]);
-    durable.wrote(write({ index: 7 }));
+    durable.acknowledged(write({ index: 7 }));
     expect([durable.holds(1, 7, 3), durable.holds(1, 8, 3)]).toEqual([true, false]);
   });
 
   it('is what others may count on: term, vote, and the last entry (F26)', () => {
     const durable = filled();
-    durable.wrote({ group: 1, hardState: { term: 5, vote: 3 }, snapshot: null, entries: [] } as unknown as LogWrite);
-    expect(durable.promised().get(1)).toEqual({ term: 5, vote: 3, last: 3, lastTerm: 2 });
-    durable.wrote(write({ index: 7, term: 4 }));
-    expect(durable.promised().get(1)).toEqual({ term: 5, vote: 3, last: 7, lastTerm: 4 });
+    durable.acknowledged({
+      group: 1,
+      hardState: { term: 5, vote: 3 },
+      snapshot: null,
+      entries: [],
+    } as unknown as LogWrite);
+    expect(durable.persisted().get(1)).toEqual({ term: 5, vote: 3, last: 3, lastTerm: 2 });
+    durable.acknowledged(write({ index: 7, term: 4 }));
+    expect(durable.persisted().get(1)).toEqual({ term: 5, vote: 3, last: 7, lastTerm: 4 });
     durable.reopened(recovered(7, entry(8, 2)));
-    expect(durable.promised().get(1)).toEqual({ term: 3, vote: 2, last: 8, lastTerm: 2 });
+    expect(durable.persisted().get(1)).toEqual({ term: 3, vote: 2, last: 8, lastTerm: 2 });
     durable.removed(1);
-    expect(durable.promised().size).toBe(0);
+    expect(durable.persisted().size).toBe(0);
   });
 
   it('must be there when it opens again, be it behind a compaction', () => {
@@ -356,16 +361,16 @@ describe('what a log said is durable', () => {
     // A snapshot that was under way when its group was removed does not bring it back; one that comes later does.
     const late = filled();
     const underWay = { ...write({ index: 7, term: 4 }, entry(8, 4)) };
-    late.asked(underWay);
+    late.submitted(underWay);
     late.removed(1);
-    late.wrote(underWay);
+    late.acknowledged(underWay);
     expect(late.reopened(new Map())).toBeNull();
     const anew = filled();
     anew.removed(1);
-    anew.wrote(write({ index: 0 }, entry(1, 6)));
+    anew.acknowledged(write({ index: 0 }, entry(1, 6)));
     expect(anew.reopened(new Map())).toMatch(/entry 1 .* there is none/);
     const replaced = filled();
-    replaced.asked(write(null, entry(3, 4)));
+    replaced.submitted(write(null, entry(3, 4)));
     expect(replaced.reopened(recovered(0, entry(1, 1), entry(2, 1), entry(3, 4)))).toBeNull();
     expect(replaced.reopened(recovered(0, entry(1, 1), entry(2, 1), entry(3, 5)))).toMatch(/entry 3/);
     const rotten = filled();

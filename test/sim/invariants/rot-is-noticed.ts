@@ -7,7 +7,7 @@ import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { BATCH_HEADER_BYTES } from '../../../src/raft/log/record-codec.js';
 import type { DiskCopy } from '../../support/disk.js';
 import type { SimRandom } from '../../support/random.js';
-import { foundIn } from '../../support/sim-log.js';
+import { recoverFrom } from '../../support/sim-log.js';
 import { nameOf } from './invariant.js';
 
 type Found = ReadonlyMap<GroupId, RecoveredGroup>;
@@ -21,7 +21,7 @@ export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
     { name: last, byte: Math.max(0, usedBytes(last) - BATCH_HEADER_BYTES - 1) },
     { name: any, byte: Math.floor(random.next() * usedBytes(any)) },
   ];
-  const sound = foundIn(copy, random);
+  const sound = recoverFrom(copy, random);
   for (const { name, byte } of places) {
     const bytes = Buffer.from(copy.get(name)!);
     bytes[byte]! ^= 1 << random.int(0, 7);
@@ -33,7 +33,7 @@ export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
 
 function foundUnlessCorrupt(copy: DiskCopy, random: SimRandom): Found | null {
   try {
-    return foundIn(copy, random);
+    return recoverFrom(copy, random);
   } catch (error) {
     if (error instanceof LogCorruptError) return null;
     throw error;

@@ -6,7 +6,7 @@ import { LogCorruptError } from '../../../src/raft/log/index.js';
 import type { SimDisk } from '../../support/disk.js';
 import type { DurableLog } from '../../support/durable-log.js';
 import type { SimRandom } from '../../support/random.js';
-import { foundIn } from '../../support/sim-log.js';
+import { recoverFrom } from '../../support/sim-log.js';
 import { nameOf } from './invariant.js';
 
 /** The share of new logs that are tried before each of their first syncs. */
@@ -17,7 +17,7 @@ export const BIRTH_SYNCS = 4;
 /** What is wrong, or null. */
 export function powerCutFault(disk: SimDisk, durable: DurableLog, random: SimRandom): string | null {
   try {
-    const found = foundIn(disk.leftByLuck(random), random);
+    const found = recoverFrom(disk.randomCrashCopy(random), random);
     for (const [group, { damaged }] of found)
       if (damaged !== null) return `would call ${nameOf(group)} damaged: ${damaged}`;
     const missing = durable.missingIn(found);

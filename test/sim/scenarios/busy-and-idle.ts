@@ -8,7 +8,7 @@ import { RecordType, recordsOf } from '../../../src/raft/log/record-codec.js';
 import type { ControllerStateMachine } from '../../../src/shardctrl/index.js';
 import type { DiskCopy } from '../../support/disk.js';
 import type { SimRandom } from '../../support/random.js';
-import { foundIn, SEGMENT_BYTES } from '../../support/sim-log.js';
+import { recoverFrom, SEGMENT_BYTES } from '../../support/sim-log.js';
 import { ask, TIMEOUT_MS } from '../ask-the-controller.js';
 import { leaderOf } from '../invariants/invariant.js';
 import { isBatchAt } from '../invariants/synced-as-said.js';
@@ -101,7 +101,7 @@ function waste(files: DiskCopy, random: SimRandom): string | null {
   const usedBytes = [...files.values()].reduce((sum, file) => sum + file.length, 0);
   const beyondBytes = usedBytes - WASTED_SEGMENTS * SEGMENT_BYTES;
   if (beyondBytes <= 0) return null;
-  const entries = [...foundIn(files, random).values()].flatMap((group) => group.entries);
+  const entries = [...recoverFrom(files, random).values()].flatMap((group) => group.entries);
   const neededBytes = entries.reduce((sum, { data }) => sum + data.length + AROUND_BYTES, 0);
   if (beyondBytes <= 2 * neededBytes) return null;
   return `takes ${usedBytes} bytes of its disk, and its groups need ${neededBytes}`;

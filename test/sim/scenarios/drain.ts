@@ -6,8 +6,8 @@ import { Method } from '../../../src/kv/rpc/rpc.js';
 import type { NodeId } from '../../../src/raft/index.js';
 import { groupsOf, type ShardMap } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
+import { requestedMethod } from '../../support/rpc-frames.js';
 import { TIMEOUT_MS } from '../ask-the-controller.js';
-import { requestedMethod } from '../rpc-frames.js';
 import { CALM_LIMIT_MS, type Run } from '../run.js';
 import { isAllWell, MEMBERS_MIN, mapOf, order } from './member-orders.js';
 
@@ -31,7 +31,7 @@ export async function drain(run: Run, id: NodeId, random: SimRandom, watch = ():
     return cluster.gone().includes(id);
   }, CALM_LIMIT_MS);
   forget();
-  network.letGo();
+  network.clearRpcDelays();
   if (!hasLeft) return fail(`the drain of ${id} does not end: ${cluster.describe()}`);
   if (!(await until(() => cluster.node(id).engines.length === 0, CALM_LIMIT_MS)))
     fail(`${id} was there all along, and has left with ${cluster.node(id).engines.join(', ')} on its disk`);
@@ -46,7 +46,7 @@ function holdUpLastWord({ cluster, network }: Run, id: NodeId): () => void {
     node?.maps.onChange(() => {
       if (held || !isEmptied(node.maps.map!)) return;
       held = true;
-      network.holdUp((frame) => requestedMethod(frame) === Method.Controller, LATE_MS);
+      network.delayRpc((frame) => requestedMethod(frame) === Method.Controller, LATE_MS);
     }),
   );
   return () => {

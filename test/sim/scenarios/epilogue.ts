@@ -3,8 +3,8 @@
  * certain step, a drain that leaves no choice. Coming last, it shifts nothing of what a seed has played before it.
  */
 import type { SimRandom } from '../../support/random.js';
+import type { SimHttp } from '../../support/sim-http.js';
 import type { Run } from '../run.js';
-import type { SimHttp } from '../sim-http.js';
 
 export interface Stage extends Run {
   /** How clients reach the nodes. */

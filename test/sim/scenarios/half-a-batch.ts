@@ -3,9 +3,9 @@
  * and loses the rest (section 3.5 of the dissertation): his log is cut amid what it wrote as one, and has to open like that (F34).
  */
 import { MessageType } from '../../../src/raft/core/index.js';
+import { without } from '../../support/raft-frames.js';
 import type { SimRandom } from '../../support/random.js';
 import { nameOf } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { awaitOrder } from './member-orders.js';

@@ -12,9 +12,9 @@ import {
   slotOfKey,
 } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
+import { bodyOf, requestedMethod } from '../../support/rpc-frames.js';
 import { TIMEOUT_MS } from '../ask-the-controller.js';
 import { SHOWN_ONLY_PAUSE_MS } from '../invariants/books.js';
-import { bodyOf, requestedMethod } from '../rpc-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { awaitOrder, isAllWell, leaderNodeOf, mapOf, order } from './member-orders.js';
@@ -42,7 +42,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const asked = random.pick(mapOf(stage).nodes.filter(({ id }) => id !== leaderNodeOf(stage, CONTROLLER_GROUP)));
   const { clock, node } = cluster.node(asked.id);
   let [proposed, answered] = [false, false];
-  network.holdUp((frame) => {
+  network.delayRpc((frame) => {
     proposed ||= proposesBalance(frame);
     return proposesBalance(frame);
   }, LATE_MS);
@@ -54,7 +54,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const slots = `${Number.parseInt(move.slots, 10)}`;
   await order(stage, (admin) => admin.move({ slots, to: move.to, ...LIMITS }, TIMEOUT_MS));
   if (!(await until(() => answered, CALM_LIMIT_MS))) fail('a balance that came late is not answered');
-  network.letGo();
+  network.clearRpcDelays();
   await awaitOrder(stage, 'a balance that came late');
 }
 

@@ -8,8 +8,8 @@ import { Method } from '../../../src/kv/rpc/rpc.js';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { shardName } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
+import { bodyOf, requestedMethod } from '../../support/rpc-frames.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
-import { bodyOf, requestedMethod } from '../rpc-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { beginOffice, withPatience } from './driver-office.js';
 import type { Epilogue, Stage } from './epilogue.js';
@@ -44,9 +44,9 @@ async function orderInVain(stage: Stage, shard: GroupId, newcomer: NodeId): Prom
   // What the controller has begun by itself meanwhile may need the node.
   if (!cluster.planOver()) return;
   cluster.node(newcomer).crash('kill');
-  network.holdUp(isStep, LATE_MS);
+  network.delayRpc(isStep, LATE_MS);
   if (await beginChange(stage, shard, [newcomer], [])) await until(() => false, LATE_MS + ARRIVAL_MS);
-  network.letGo();
+  network.clearRpcDelays();
 }
 
 const isStep = (frame: Uint8Array): boolean =>

@@ -5,8 +5,8 @@
 
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Replica } from '../../../src/raft/index.js';
+import { without } from '../../support/raft-frames.js';
 import { nameOf, newestLeaderOf } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import type { SimNode } from '../sim-node.js';
 import type { Epilogue, Stage } from './epilogue.js';

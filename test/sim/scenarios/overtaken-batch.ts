@@ -5,9 +5,9 @@
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Message } from '../../../src/raft/index.js';
 import type { CutOverOrder } from '../../../src/shardctrl/index.js';
+import { without } from '../../support/raft-frames.js';
 import { FinalVerification } from '../final-verification.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { atFirstCutOver } from './cut-overs.js';
 import type { Epilogue, Stage } from './epilogue.js';

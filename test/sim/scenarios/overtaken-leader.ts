@@ -4,9 +4,9 @@
  * a follower that hears nobody else would call its state fresh by them. That takes five members, so here the words themselves are judged.
  */
 import { type Message, MessageType } from '../../../src/raft/core/index.js';
+import { without } from '../../support/raft-frames.js';
 import type { SimRandom } from '../../support/random.js';
 import { nameOf, type ReplicaView } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { type Absence, overtake, standStill } from './overtaking.js';
 import { SlotWriter } from './slot-writer.js';

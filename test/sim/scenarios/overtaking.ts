@@ -1,7 +1,7 @@
 /** How others go on without somebody who takes himself for the leader, and has no time to doubt it. */
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
+import { without } from '../../support/raft-frames.js';
 import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import type { Stage } from './epilogue.js';
 import type { SlotWriter } from './slot-writer.js';
 import type { WholeShard } from './whole-shards.js';

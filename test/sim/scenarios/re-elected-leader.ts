@@ -6,7 +6,7 @@
 import type { KvRequest } from '../../../src/kv/api/index.js';
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Message } from '../../../src/raft/index.js';
-import { without } from '../raft-frames.js';
+import { without } from '../../support/raft-frames.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { keysOf, PATIENCE_MS } from './requests.js';
 import { awaited, send } from './shards-at-hand.js';

@@ -4,8 +4,8 @@
  * reads that are passed on mostly go to the leader.
  */
 import { MessageType } from '../../../src/raft/core/index.js';
+import { without } from '../../support/raft-frames.js';
 import type { SimRandom } from '../../support/random.js';
-import { without } from '../raft-frames.js';
 import type { Epilogue, Stage } from './epilogue.js';
 import { SlotWriter } from './slot-writer.js';
 import { readsStale } from './stale-read.js';

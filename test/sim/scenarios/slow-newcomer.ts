@@ -6,7 +6,7 @@ import { Method } from '../../../src/kv/rpc/rpc.js';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
-import { requestedMethod } from '../rpc-frames.js';
+import { requestedMethod } from '../../support/rpc-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { beginOffice, withPatience } from './driver-office.js';
 import type { Epilogue, Stage } from './epilogue.js';
@@ -43,7 +43,7 @@ async function joinSlowly(stage: Stage, shard: GroupId, newcomer: NodeId): Promi
   const isThere = cluster.node(newcomer).node?.host.get(shard) !== undefined;
   let questions = 0;
   if (isThere)
-    network.holdUp((frame) => requestedMethod(frame) === Method.NodeStatus && ++questions === MISSED, UNANSWERED_MS);
+    network.delayRpc((frame) => requestedMethod(frame) === Method.NodeStatus && ++questions === MISSED, UNANSWERED_MS);
   await until(() => false, UNANSWERED_MS);
   network.filterRaft(null);
   const isOver = await until(() => groupOf(mapOf(stage), shard)!.joining.length === 0, CALM_LIMIT_MS);

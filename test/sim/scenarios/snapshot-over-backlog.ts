@@ -7,9 +7,9 @@
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { StateEngine } from '../../../src/raft/index.js';
 import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
+import { without } from '../../support/raft-frames.js';
 import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { nameOf, type ReplicaView } from '../invariants/invariant.js';
-import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { type StandIn, withStandIns } from '../stand-in.js';
 import type { Epilogue, Stage } from './epilogue.js';

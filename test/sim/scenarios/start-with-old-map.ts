@@ -6,10 +6,10 @@
 
 import { MessageType } from '../../../src/raft/core/index.js';
 import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
+import { without } from '../../support/raft-frames.js';
 import { nameOf } from '../invariants/invariant.js';
 import { dismiss } from '../last-orders.js';
 import { newestMap } from '../newest-map.js';
-import { without } from '../raft-frames.js';
 import type { Epilogue } from './epilogue.js';
 import { awaitOrder } from './member-orders.js';
 import { wholeShards } from './whole-shards.js';

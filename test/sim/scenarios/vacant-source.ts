@@ -6,11 +6,11 @@
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Message } from '../../../src/raft/index.js';
 import { firstSlots, formatSlots, includesSlots, shardName } from '../../../src/shardctrl/index.js';
+import { without } from '../../support/raft-frames.js';
 import type { SimRandom } from '../../support/random.js';
 import { ask, TIMEOUT_MS } from '../ask-the-controller.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
 import { newestMap } from '../newest-map.js';
-import { without } from '../raft-frames.js';
 import { CALM_LIMIT_MS } from '../run.js';
 import { atFirstCutOver } from './cut-overs.js';
 import type { Epilogue, Stage } from './epilogue.js';

@@ -5,7 +5,7 @@
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { Method } from '../../../src/kv/rpc/rpc.js';
 import { SimClock } from '../../support/clock.js';
-import { requestedMethod } from '../rpc-frames.js';
+import { requestedMethod } from '../../support/rpc-frames.js';
 import type { Epilogue } from './epilogue.js';
 import { HangingLine, sleepLong } from './long-sleep.js';
 import { done, endpointsOf, PATIENCE_MS } from './requests.js';
@@ -25,7 +25,7 @@ export const writeUponWaking: Epilogue = {
     if (map === null) return;
     const unaskedMs = random.between(...UNASKED_MS);
     const knownMs = scheduler.nowMs + unaskedMs + GREETED_MS;
-    network.holdUp((frame) => requestedMethod(frame) === Method.Hello, unaskedMs);
+    network.delayRpc((frame) => requestedMethod(frame) === Method.Hello, unaskedMs);
     sleepLong(stage, random);
 
     const line = new HangingLine(http);

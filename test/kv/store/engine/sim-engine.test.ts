@@ -185,9 +185,9 @@ describe('engines of the simulator', () => {
     const keyOf = (i: number): Buffer => Buffer.of(i);
     await engine.write(Array.from({ length: 100 }, (_, i) => ({ key: keyOf(i), value: Buffer.of(1) })));
     const snapshot = engine.snapshot();
-    const first = engines.spoil('e', { next: () => 0.5 });
+    const first = engines.corruptBlock('e', { next: () => 0.5 });
     expect(first).toEqual(keyOf(50));
-    expect(engines.spoil('e', { next: () => 0.5 })).toBeNull();
+    expect(engines.corruptBlock('e', { next: () => 0.5 })).toBeNull();
     const damage = { code: 'ENGINE_DAMAGED' };
     const unreadable = Array.from({ length: 100 }, (_, i) => i).filter((i) => {
       try {

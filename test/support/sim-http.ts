@@ -11,8 +11,8 @@ import {
 } from '../../src/kv/client/index.js';
 import { handleApi } from '../../src/kv/http/index.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
-import type { SimClock, SimScheduler } from '../support/clock.js';
-import type { SimRandom } from '../support/random.js';
+import type { SimClock, SimScheduler } from './clock.js';
+import type { SimRandom } from './random.js';
 
 /** A machine as its clients meet it. */
 export interface HttpHost {

@@ -8,20 +8,25 @@ import type { SimTransport } from './network.js';
 
 const MIB = 1024 * 1024;
 
-export interface Line {
+export interface LinkStats {
   readonly sentBytes: number[];
-  refused: number;
+  rejected: number;
 }
 
-export function slowLine(transport: SimTransport, clock: SimClock, bytesPerS: number, peers?: readonly string[]): Line {
-  const line: Line = { sentBytes: [0, 0, 0], refused: 0 };
+export function slowLink(
+  transport: SimTransport,
+  clock: SimClock,
+  bytesPerS: number,
+  peers?: readonly string[],
+): LinkStats {
+  const stats: LinkStats = { sentBytes: [0, 0, 0], rejected: 0 };
   const send = transport.send.bind(transport);
   const links = new Map<string, SendQueue['push']>();
   const linkTo = (to: string): SendQueue['push'] => {
     const queue = new SendQueue(DEFAULT_LIMITS.queue);
     const buffer = Buffer.alloc(2 * FRAGMENT_BYTES);
     const parser = new FrameParser(DEFAULT_LIMITS.frameBytes, (channel, frame) => {
-      line.sentBytes[channel]! += frame.length;
+      stats.sentBytes[channel]! += frame.length;
       send(to, channel, Buffer.from(frame));
     });
     let busy = false;
@@ -37,7 +42,7 @@ export function slowLine(transport: SimTransport, clock: SimClock, bytesPerS: nu
     };
     return (channel, frame, lane) => {
       const taken = queue.push(channel, frame, lane);
-      if (!taken) line.refused++;
+      if (!taken) stats.rejected++;
       if (!busy) pump();
       return taken;
     };
@@ -48,5 +53,5 @@ export function slowLine(transport: SimTransport, clock: SimClock, bytesPerS: nu
     links.set(to, link);
     return link(channel, frame, lane);
   };
-  return line;
+  return stats;
 }
