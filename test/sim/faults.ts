@@ -230,7 +230,7 @@ const RECALLED: ReadonlySet<number> = new Set([
   Method.SlotCommand,
   Method.Page,
   Method.CutOver,
-  Method.Arrived,
+  Method.OwnershipHint,
   Method.Members,
 ]);
 const REPEATED: ReadonlySet<number> = new Set([...RECALLED, Method.Copy]);

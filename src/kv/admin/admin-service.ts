@@ -44,7 +44,7 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../api/index.js';
-import { CONTROLLER, type ControllerClient, type MapAnswer } from '../cluster/controller-client.js';
+import { CONTROLLER, type ControllerClient, type MapResponse } from '../cluster/controller-client.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -170,7 +170,7 @@ export class AdminServiceImpl implements AdminService {
     return ok({
       slot,
       shard: shardName(shard),
-      leader: leaders.known(shard),
+      leader: leaders.leaderOf(shard),
       members: maps.membersOf(shard),
       epoch: maps.epoch,
     });
@@ -219,7 +219,7 @@ export class AdminServiceImpl implements AdminService {
     return nodes.filter((id) => id !== self && (hello.downForMs(id) ?? 0) > 0);
   }
 
-  async #freshMap(timeoutMs: number): Promise<Result<MapAnswer>> {
+  async #freshMap(timeoutMs: number): Promise<Result<MapResponse>> {
     const answer = await this.#options.controller.map(null, timeoutMs);
     if (answer === 'missing') return fail(this.#noMap());
     return answer === null ? fail(this.#controllerAway('unavailable')) : ok(answer);

@@ -23,7 +23,7 @@ import type { AddressBook } from '../peers/address-book.js';
 import type { Joiner } from '../peers/joiner.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { Deadline } from '../rpc/deadline.js';
-import { delay, within } from '../rpc/waiting.js';
+import { delay, withTimeout } from '../rpc/waiting.js';
 import { nodeView } from './node-view.js';
 
 /** How long is looked for a shard's leader before it is said that there is none. */
@@ -72,7 +72,7 @@ export class MembersAdmin {
     const { clock, transport, maps, book, joiner } = this.#options;
     const deadline = new Deadline(clock, timeoutMs);
     if (maps.map === null) return NO_MAP;
-    const found = await within(clock, transport.discover(peer), Math.max(1, deadline.leftMs), null);
+    const found = await withTimeout(clock, transport.discover(peer), Math.max(1, deadline.remainingMs), null);
     if (found === null) {
       return fail('unavailable', `no node answers at ${peer}, or none that may join (with join and an empty data_dir)`);
     }
@@ -92,7 +92,7 @@ export class MembersAdmin {
       const view = this.#nodeView(found.node);
       if (view !== null) return { ok: true, value: view };
       const refusal = joiner.refusalOf(found.node);
-      if (refusal !== null || deadline.isOver(POLL_MS)) {
+      if (refusal !== null || deadline.isExpired(POLL_MS)) {
         book.uninvite(found.node);
         return refusal !== null
           ? fail('conflict', refusal)
@@ -126,7 +126,7 @@ export class MembersAdmin {
   /** That it is not in the map here says nothing where this node has just started, or the other has just joined. */
   async #newestView(id: NodeId, deadline: Deadline): Promise<NodeView | 'unknown' | null> {
     const { controller, hello, self } = this.#options;
-    const newest = await controller.members(deadline.leftMs);
+    const newest = await controller.members(deadline.remainingMs);
     if (newest === null) return 'unknown';
     const node = newest.map.nodes.find((entry) => entry.id === id);
     return node === undefined ? null : nodeView(node, newest.map, hello, self);
@@ -243,7 +243,7 @@ export class MembersAdmin {
       const target = conf.voters.find((member) => member.node === to);
       if (target === undefined) return fail('invalid_argument', `to: ${to} is no voting member of ${shard}`);
       if (target.id === leader) return { ok: true, value: { id: shard, leader: to, term } };
-      if (deadline.isOver(POLL_MS)) return fail('unavailable', detail);
+      if (deadline.isExpired(POLL_MS)) return fail('unavailable', detail);
       try {
         const answer = await shards.memberStep(entry.id, confIndex, { kind: 'transfer', to }, leaderWaitMs(deadline));
         if (answer.kind === 'refused') detail = answer.detail;
@@ -258,7 +258,7 @@ export class MembersAdmin {
 
   /** By the newest map, with the change that is under way. */
   async #shard(name: string, deadline: Deadline): Promise<Result<FoundShard>> {
-    const answer = await this.#options.controller.members(deadline.leftMs);
+    const answer = await this.#options.controller.members(deadline.remainingMs);
     if (answer === null) return AWAY;
     const { map, changes } = answer;
     const id = parseShardName(name);
@@ -285,8 +285,8 @@ export class MembersAdmin {
 
   async #propose(command: ControllerCommand, deadline: Deadline): Promise<Result<ControllerResult>> {
     // Sent now it would be carried out, and nobody would be there to hear of it.
-    if (deadline.isOver()) return TOO_LATE;
-    const answer = await this.#options.controller.propose(command, deadline.leftMs);
+    if (deadline.isExpired()) return TOO_LATE;
+    const answer = await this.#options.controller.propose(command, deadline.remainingMs);
     if (answer.kind === 'unavailable') return AWAY;
     if (answer.kind === 'unknown') return IN_DOUBT;
     const { result } = answer;
@@ -314,7 +314,7 @@ export class MembersAdmin {
 }
 
 /** How long a shard's leader is waited for. */
-const leaderWaitMs = (deadline: Deadline): number => Math.max(1, Math.min(LEADER_MS, deadline.leftMs));
+const leaderWaitMs = (deadline: Deadline): number => Math.max(1, Math.min(LEADER_MS, deadline.remainingMs));
 
 /** Null: the cluster has all of these. */
 function unknownNode(names: readonly NodeId[], { nodes }: ShardMap): Failure | null {

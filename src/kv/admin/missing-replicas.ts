@@ -14,7 +14,7 @@ import {
 } from '../../shardctrl/index.js';
 import { durationText } from '../api/duration-text.js';
 import type { MissingReplicaView } from '../api/index.js';
-import type { MembersAnswer, PlanShards } from '../cluster/controller-client.js';
+import type { MembersResponse, PlanShards } from '../cluster/controller-client.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 
 /** Whether anything is missing, as this node sees it: only then the controller has to be asked. */
@@ -26,7 +26,7 @@ export function anyDown(map: ShardMap, hello: Pick<NodeLiveness, 'state'>, self:
 /** `answer` null: the controller has not said what it wants. */
 export function missingReplicas(
   map: ShardMap,
-  answer: MembersAnswer | null,
+  answer: MembersResponse | null,
   plan: PlanShards | null,
   hello: NodeLiveness,
   self: NodeId,

@@ -26,7 +26,7 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import type { ApiError, PlanRequest, PlanView, ReshardRequest, Result } from '../api/index.js';
-import type { ControllerClient, MapAnswer } from '../cluster/controller-client.js';
+import type { ControllerClient, MapResponse } from '../cluster/controller-client.js';
 import { draftView } from './plan-view.js';
 import { takeCensus } from './slot-stats-collector.js';
 
@@ -38,7 +38,7 @@ export interface PlanDraftsOptions {
   readonly shards: Pick<ShardPort, 'slotStats'>;
   readonly controller: Pick<ControllerClient, 'pace'>;
   /** As the controller has it now, with the ids of shards that are gone. */
-  readonly map: (timeoutMs: number) => Promise<Result<MapAnswer>>;
+  readonly map: (timeoutMs: number) => Promise<Result<MapResponse>>;
   /** Nodes that are down, as this one sees it. */
   readonly down: () => readonly NodeId[];
 }

@@ -46,7 +46,7 @@ export class ClusterClock {
    * seems to have been said just now. So where the two clocks have parted, what was asked for before that no longer counts as
    * knowing the time. It still bounds our own clock: it may be the wall clock that was set.
    */
-  watch(): void {
+  detectJump(): void {
     const now = this.#clock.monotonicMs();
     if (this.#parting.look(now) > 0) this.#partedMs = now;
   }
@@ -59,9 +59,9 @@ export class ClusterClock {
    * An answer of `node`, which read `wall_ms` off its clock at some time during the `roundTrip_ms` that end now: right to
    * within half of that (Cristian 1989). What nobody asked for does not count: it may have been under way for long.
    */
-  heard(node: NodeId, wallMs: number, roundTripMs: number): void {
+  addSample(node: NodeId, wallMs: number, roundTripMs: number): void {
     if (roundTripMs > ROUND_TRIP_MAX_MS) return;
-    this.watch();
+    this.detectJump();
     const now = this.#clock.monotonicMs();
     const offsetMs = wallMs + roundTripMs / 2 - now;
     this.#samples.set(node, { offsetMs, askedMs: now - roundTripMs, heardMs: now });
@@ -86,30 +86,30 @@ export class ClusterClock {
   }
 
   /** What this node's own wall clock says. */
-  ownMs(): number {
+  localWallMs(): number {
     return this.#clock.wallMs();
   }
 
   /** A majority of the nodes, this one included, has said lately what time it is. Without it the median means little. */
-  get agreed(): boolean {
-    return this.agreedAmong([...this.#samples.keys()], this.#peers() + 1);
+  get isSynced(): boolean {
+    return this.isSyncedAmong([...this.#samples.keys()], this.#peers() + 1);
   }
 
   /** The same for some of the nodes, of which this one is one: a leader always reaches a majority of its group. */
-  agreedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
+  isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
     this.#refresh();
-    let heard = 1;
-    for (const node of nodes) if (this.#isKnown(node)) heard++;
-    return heard * 2 > count;
+    let addSample = 1;
+    for (const node of nodes) if (this.#isKnown(node)) addSample++;
+    return addSample * 2 > count;
   }
 
   /** A key with a TTL is to be gone by now (README): only a shard that can commit nothing still has it. Never where the time is not agreed on. */
   isOverdue(expiresMs: number): boolean {
-    return expiresMs !== 0 && this.nowMs() >= expiresMs + GONE_AFTER_MS && this.agreed;
+    return expiresMs !== 0 && this.nowMs() >= expiresMs + GONE_AFTER_MS && this.isSynced;
   }
 
   /** What time `node` has was heard lately. */
-  knows(node: NodeId): boolean {
+  hasSample(node: NodeId): boolean {
     this.#refresh();
     return this.#isKnown(node);
   }
@@ -120,7 +120,7 @@ export class ClusterClock {
   }
 
   #refresh(): void {
-    this.watch();
+    this.detectJump();
     this.#forget();
   }
 

@@ -27,7 +27,7 @@ import {
 import type { PlanReport } from '../admin/plan-view.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { callJson, pack, unpack } from '../rpc/typed-rpc.js';
-import { delay, propose, readBarrier, within } from '../rpc/waiting.js';
+import { delay, propose, readBarrier, withTimeout } from '../rpc/waiting.js';
 import { auditOf, type PlanAudit } from '../verify/controller-audit.js';
 import type { LeaderCache } from './leader-cache.js';
 import type { ProposalClock } from './proposal-clock.js';
@@ -36,7 +36,7 @@ export const CONTROLLER = CONTROLLER_GROUP;
 const PAUSE_MS = 50;
 const ATTEMPT_MS = 2_000;
 
-export type ControllerAnswer =
+export type ControllerOutcome =
   /** `report`: of the plan that was started or steered. */
   | { readonly kind: 'result'; readonly result: ControllerResult; readonly report: PlanReport | null }
   /** Certainly not carried out. */
@@ -44,12 +44,12 @@ export type ControllerAnswer =
   /** May or may not have been. */
   | { readonly kind: 'unknown' };
 
-export interface MapAnswer {
+export interface MapResponse {
   readonly map: ShardMap;
   readonly retired: readonly number[];
 }
 
-export interface MembersAnswer {
+export interface MembersResponse {
   readonly map: ShardMap;
   readonly changes: readonly MemberChange[];
   readonly settings: ClusterSettings;
@@ -58,7 +58,7 @@ export interface MembersAnswer {
 /** Of a plan: which shards it makes and retires, as long as it runs. */
 export type PlanShards = Pick<PlanState, 'status' | 'newShards' | 'retiring'>;
 
-export interface ReceiptsAnswer {
+export interface ReceiptsResponse {
   readonly plan: PlanState | null;
   readonly receipts: readonly StoredReceipt[];
 }
@@ -75,7 +75,7 @@ const groupMembers = {
 };
 
 /** Whoever routes by a map must be able to rely on its shape. */
-const mapAnswerSchema: z.ZodType<MapAnswer> = z.object({
+const mapAnswerSchema: z.ZodType<MapResponse> = z.object({
   map: z.object({
     clusterId: z.string(),
     epoch: whole,
@@ -124,7 +124,7 @@ const answerSchema = z.union([
 ]);
 type Answer = z.infer<typeof answerSchema>;
 
-export interface ControllerCallerOptions {
+export interface ControllerClientOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly host: ReplicaHost;
@@ -136,9 +136,9 @@ export interface ControllerCallerOptions {
 }
 
 export class ControllerClient {
-  readonly #options: ControllerCallerOptions;
+  readonly #options: ControllerClientOptions;
 
-  constructor(options: ControllerCallerOptions) {
+  constructor(options: ControllerClientOptions) {
     this.#options = options;
     options.rpc.handle(Method.Controller, (_from, body, reply) => {
       const parsed = requestSchema.safeParse(unpack(body));
@@ -147,7 +147,7 @@ export class ControllerClient {
     });
   }
 
-  async propose(command: ControllerCommand, timeoutMs: number): Promise<ControllerAnswer> {
+  async propose(command: ControllerCommand, timeoutMs: number): Promise<ControllerOutcome> {
     const answer = await this.#ask({ op: 'propose', command }, timeoutMs);
     if (answer === null) return { kind: 'unavailable' };
     if (!answer.ok) return { kind: 'unknown' };
@@ -155,7 +155,7 @@ export class ControllerClient {
   }
 
   /** `epoch` null: the newest. Null: no answer in time, or no such epoch (`missing`). */
-  async map(epoch: number | null, timeoutMs: number): Promise<MapAnswer | 'missing' | null> {
+  async map(epoch: number | null, timeoutMs: number): Promise<MapResponse | 'missing' | null> {
     const answer = await this.#ask({ op: 'map', epoch }, timeoutMs);
     if (answer === null || !answer.ok) return null;
     if (answer.value === null) return 'missing';
@@ -164,10 +164,10 @@ export class ControllerClient {
   }
 
   /** The newest map with the changes of members that are under way, and what is set; null: no answer in time. */
-  async members(timeoutMs: number): Promise<MembersAnswer | null> {
+  async members(timeoutMs: number): Promise<MembersResponse | null> {
     const answer = await this.#ask({ op: 'members' }, timeoutMs);
     if (answer === null || !answer.ok || answer.value === null) return null;
-    const { map, changes, settings } = answer.value as Partial<MembersAnswer> & Omit<MembersAnswer, 'settings'>;
+    const { map, changes, settings } = answer.value as Partial<MembersResponse> & Omit<MembersResponse, 'settings'>;
     return { map, changes, settings: completedSettings(settings) };
   }
 
@@ -183,9 +183,9 @@ export class ControllerClient {
   }
 
   /** Of a plan, those that follow the first `after`; `plan` null: there is none of that id. Null: no answer in time. */
-  async receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<ReceiptsAnswer | null> {
+  async receipts(id: string, after: number, limit: number, timeoutMs: number): Promise<ReceiptsResponse | null> {
     const answer = await this.#ask({ op: 'receipts', id, after, limit }, timeoutMs);
-    return answer === null || !answer.ok ? null : (answer.value as ReceiptsAnswer);
+    return answer === null || !answer.ok ? null : (answer.value as ReceiptsResponse);
   }
 
   /** How fast the newest plan went; null: none has moved anything yet, or nobody says so in time. */
@@ -222,11 +222,11 @@ export class ControllerClient {
       const to = leaders.candidate(CONTROLLER, members(), attempt);
       let answer: Answer | null = null;
       if (to === self) {
-        answer = await within(clock, this.#here(request), leftMs, LOST);
+        answer = await withTimeout(clock, this.#here(request), leftMs, LOST);
       } else if (to !== null) {
         const called = await callJson(rpc, to, Method.Controller, request, answerSchema, leftMs);
         answer = called.kind === 'answer' ? called.value : called.kind === 'lost' ? LOST : null;
-        if (answer?.ok !== true) leaders.wrong(CONTROLLER, to);
+        if (answer?.ok !== true) leaders.invalidate(CONTROLLER, to);
       }
       if (answer?.ok === true) return answer;
       if (request.op === 'propose' && answer?.unknown === true) return answer;
@@ -244,7 +244,7 @@ export class ControllerClient {
     if (request.op === 'propose') {
       if (!replica.isReadyLeader) return elsewhere;
       const command = request.command as ControllerCommand;
-      const proposed = await proposeHere(replica, stamp, command);
+      const proposed = await proposeToController(replica, stamp, command);
       if (proposed.kind === 'refused') return elsewhere;
       if (proposed.kind === 'unknown') return { ...elsewhere, unknown: true };
       const { result } = proposed;
@@ -259,7 +259,7 @@ export class ControllerClient {
     }
     if (request.op === 'receipts') {
       const receipts = machine.receipts(request.id, request.after, request.limit);
-      return { ok: true, value: { plan: machine.plan(request.id), receipts } satisfies ReceiptsAnswer };
+      return { ok: true, value: { plan: machine.plan(request.id), receipts } satisfies ReceiptsResponse };
     }
     if (request.op === 'pace') return { ok: true, value: machine.pace() };
     if (request.op === 'audit') return { ok: true, value: auditOf(machine, request.plan) };
@@ -270,7 +270,7 @@ export class ControllerClient {
       const newest = machine.map();
       if (newest === null) return { ok: true, value: null };
       const [changes, settings] = [machine.changes(), machine.settings()];
-      return { ok: true, value: { map: newest, changes, settings } satisfies MembersAnswer };
+      return { ok: true, value: { map: newest, changes, settings } satisfies MembersResponse };
     }
     const map = request.epoch === null ? machine.map() : machine.mapAt(request.epoch);
     return map === null ? { ok: true, value: null } : mapAnswer(map, machine);
@@ -281,7 +281,7 @@ export class ControllerClient {
  * To the controller that is led here. What it would call malformed does not get into its log: who asks by itself asks again, and would
  * fill it.
  */
-export async function proposeHere(
+export async function proposeToController(
   replica: Replica,
   stamp: ProposalClock,
   command: ControllerCommand,
@@ -322,7 +322,7 @@ const mapAnswers = new WeakMap<ShardMap, Answer>();
 function mapAnswer(map: ShardMap, machine: ControllerStateMachine): Answer {
   const known = mapAnswers.get(map);
   if (known !== undefined) return known;
-  const answer: Answer = { ok: true, value: { map, retired: machine.retired() } satisfies MapAnswer };
+  const answer: Answer = { ok: true, value: { map, retired: machine.retired() } satisfies MapResponse };
   mapAnswers.set(map, answer);
   return answer;
 }

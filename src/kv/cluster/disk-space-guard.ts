@@ -6,7 +6,7 @@
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMapCache } from './shard-map-cache.js';
 
-export interface DiskRoomOptions {
+export interface DiskSpaceGuardOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly maps: ShardMapCache;
@@ -20,11 +20,11 @@ export interface DiskRoomOptions {
 const LOOK_EVERY_MS = 50;
 
 export class DiskSpaceGuard {
-  readonly #options: DiskRoomOptions;
+  readonly #options: DiskSpaceGuardOptions;
   #nearlyFull = false;
   #lookedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: DiskRoomOptions) {
+  constructor(options: DiskSpaceGuardOptions) {
     this.#options = options;
   }
 

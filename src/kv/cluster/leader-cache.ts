@@ -8,7 +8,7 @@ const STALE_MS = 5_000;
 /** What others said counts so long, also where the node that they named has not been heard since. */
 const WORD_MS = 3_000;
 
-export interface LeadersOptions {
+export interface LeaderCacheOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly host: ReplicaHost;
@@ -24,10 +24,10 @@ interface Word {
 }
 
 export class LeaderCache {
-  readonly #options: LeadersOptions;
+  readonly #options: LeaderCacheOptions;
   readonly #words = new Map<GroupId, Word>();
 
-  constructor(options: LeadersOptions) {
+  constructor(options: LeaderCacheOptions) {
     this.#options = options;
   }
 
@@ -38,11 +38,11 @@ export class LeaderCache {
   }
 
   /** `node` turned out not to lead. */
-  wrong(group: GroupId, node: NodeId): void {
+  invalidate(group: GroupId, node: NodeId): void {
     if (this.#words.get(group)?.node === node) this.#words.delete(group);
   }
 
-  known(group: GroupId): NodeId | null {
+  leaderOf(group: GroupId): NodeId | null {
     const heard = this.#heard(group);
     if (heard !== null) {
       this.#words.delete(group);
@@ -56,14 +56,14 @@ export class LeaderCache {
   }
 
   /** This node's own replica, if it has a sound one. */
-  hosted(group: GroupId): Replica | undefined {
+  localReplica(group: GroupId): Replica | undefined {
     const replica = this.#options.host.get(group);
     return replica?.damage === null ? replica : undefined;
   }
 
   /** By the replica here. */
   #heard(group: GroupId): NodeId | null {
-    const replica = this.hosted(group);
+    const replica = this.localReplica(group);
     if (replica === undefined) return null;
     if (replica.isLeader) return this.#options.self;
     // One that is no member any more is told of no other leader.
@@ -74,21 +74,21 @@ export class LeaderCache {
    * The replica here can have its leader confirm a read, or will soon have one that can: that takes the line between them, for which there
    * is no detour.
    */
-  mayConfirm(replica: Replica): boolean {
+  canConfirmRead(replica: Replica): boolean {
     const { leaderNode } = replica;
     return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.cutOff(leaderNode);
   }
 
   /** Those of whom something has been heard lately; all where that is nobody. What is sent to others may be lost without a word. */
-  present(nodes: readonly NodeId[]): readonly NodeId[] {
-    const present = nodes.filter((node) => !this.#options.silent(node));
-    return present.length === 0 ? nodes : present;
+  reachable(nodes: readonly NodeId[]): readonly NodeId[] {
+    const reachable = nodes.filter((node) => !this.#options.silent(node));
+    return reachable.length === 0 ? nodes : reachable;
   }
 
   /** Whom to ask: the leader if it is known, else each member in turn. */
   candidate(group: GroupId, members: readonly NodeId[], attempt: number): NodeId | null {
     const { self, host } = this.#options;
-    const leader = this.known(group);
+    const leader = this.leaderOf(group);
     if (leader !== null && (leader !== self || host.get(group)?.isLeader === true)) return leader;
     const others = members.filter((node) => node !== self);
     return others.length === 0 ? null : others[attempt % others.length]!;

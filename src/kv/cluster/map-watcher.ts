@@ -68,7 +68,7 @@ export class MapWatcher {
     if (map !== null && map.epoch > this.#options.maps.epoch) this.#options.maps.offer(map, machine.retired());
   }
 
-  heardOf(epoch: number): void {
+  observeEpoch(epoch: number): void {
     this.#heard = Math.max(this.#heard, epoch);
     if (this.#machine === null && this.#heard > this.#options.maps.epoch) void this.#fetch();
   }

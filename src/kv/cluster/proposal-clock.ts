@@ -34,9 +34,9 @@ export class ProposalClock {
    * Enough members have said what time it is. Until then stamps may be behind by as long as the group was without a leader,
    * and will jump: who says "in five seconds" must wait for that.
    */
-  get agreed(): boolean {
+  get isSynced(): boolean {
     const members = this.#members();
-    return members.length === 0 ? this.#cluster.agreed : this.#cluster.agreedAmong(members);
+    return members.length === 0 ? this.#cluster.isSynced : this.#cluster.isSyncedAmong(members);
   }
 
   /**
@@ -45,16 +45,16 @@ export class ProposalClock {
    * So it waits where a long jump is to be expected, and only there, or each new leader would make all clients wait. This node's
    * own wall clock tells: to wait by, a guess is good enough.
    */
-  holds(write: Buffer, appliedMs: number): boolean {
+  mustDefer(write: Buffer, appliedMs: number): boolean {
     const brief = needsTime(write);
-    if ((!brief && !hasToken(write)) || this.agreed) return false;
+    if ((!brief && !hasToken(write)) || this.isSynced) return false;
     return brief || this.#jumpMs(appliedMs) > JUMP_MAX_MS;
   }
 
   /** How far stamps would jump if this node's wall clock were right. */
   #jumpMs(appliedMs: number): number {
     if (this.#lastMs === 0 && appliedMs === 0) return 0;
-    return this.#cluster.ownMs() - this.#onwardsMs(appliedMs, 1);
+    return this.#cluster.localWallMs() - this.#onwardsMs(appliedMs, 1);
   }
 
   #onwardsMs(appliedMs: number, pace: number): number {
@@ -64,9 +64,9 @@ export class ProposalClock {
 
   /** Whole milliseconds since 1970. `applied_ms`: the replicated clock of the shard as applied here, 0 if it has none. */
   next(appliedMs: number): number {
-    const agreed = (this.#lastMs === 0 && appliedMs === 0) || this.agreed;
-    const onwardsMs = this.#onwardsMs(appliedMs, agreed ? SLEW : 1);
-    this.#exactMs = agreed ? Math.max(onwardsMs, this.#cluster.nowMs()) : onwardsMs;
+    const isSynced = (this.#lastMs === 0 && appliedMs === 0) || this.isSynced;
+    const onwardsMs = this.#onwardsMs(appliedMs, isSynced ? SLEW : 1);
+    this.#exactMs = isSynced ? Math.max(onwardsMs, this.#cluster.nowMs()) : onwardsMs;
     this.#givenMs = this.#cluster.monotonicMs();
     this.#lastMs = Math.floor(this.#exactMs);
     return this.#lastMs;

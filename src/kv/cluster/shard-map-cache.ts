@@ -50,14 +50,14 @@ export class ShardMapCache {
   }
 
   /** Shards that serve some of these slots although the map does not say so yet. */
-  ahead(slots: SlotRanges): ReadonlySet<GroupId> {
+  hintedOwners(slots: SlotRanges): ReadonlySet<GroupId> {
     const owners = new Set<GroupId>();
     for (const slot of this.#ahead.keys()) if (containsSlot(slots, slot)) owners.add(this.#owner[slot]!);
     return owners;
   }
 
   /** These slots are served by this shard now. `epoch`: of a map from before it was so; a newer one knows better. */
-  arrived(slots: SlotRanges, shard: GroupId, epoch: number): void {
+  hintOwner(slots: SlotRanges, shard: GroupId, epoch: number): void {
     if (epoch < this.epoch || !this.#shards.has(shard)) return;
     for (const slot of eachSlot(slots)) {
       const owner = this.#owner[slot]!;
@@ -68,7 +68,7 @@ export class ShardMapCache {
   }
 
   /** It is not, or no more: what the map says counts again. */
-  notServed(slot: number, shard: GroupId): void {
+  dropHint(slot: number, shard: GroupId): void {
     const owner = this.#ahead.get(slot);
     if (owner === undefined || this.#owner[slot] !== shard) return;
     this.#ahead.delete(slot);

@@ -7,7 +7,7 @@ import type { Clock, ReplicaHost } from '../../raft/index.js';
 import { type BalanceDriver, ShardUnavailable, type Standing } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderAnswer, leaderAnswers } from '../replica/shard-schemas.js';
+import { type LeaderResponse, leaderAnswers } from '../replica/shard-methods.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { handleJson } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
@@ -48,7 +48,7 @@ export class BalanceService {
   async ask(timeoutMs: number): Promise<Standing | null> {
     const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
-    const here = (): Promise<LeaderAnswer<Standing>> => this.#here(request.measure_ms);
+    const here = (): Promise<LeaderResponse<Standing>> => this.#here(request.measure_ms);
     try {
       return await caller.ask(
         CONTROLLER,
@@ -66,7 +66,7 @@ export class BalanceService {
   }
 
   /** After a barrier: what has just been set must be seen, and a leader that has been deposed must not speak. */
-  async #here(measureMs: number): Promise<LeaderAnswer<Standing>> {
+  async #here(measureMs: number): Promise<LeaderResponse<Standing>> {
     const { clock, host, driver } = this.#options;
     const replica = host.get(CONTROLLER);
     const own = driver();

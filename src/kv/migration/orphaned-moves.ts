@@ -15,7 +15,7 @@ import {
   slotsOf,
 } from '../../shardctrl/index.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import type { Arrived, CopyRequest } from '../replica/shard-schemas.js';
+import type { CopyRequest, OwnershipHint } from '../replica/shard-methods.js';
 import { delay } from '../rpc/waiting.js';
 import { encodeCommand, type KvStateMachine } from '../store/index.js';
 
@@ -40,7 +40,7 @@ export interface OrphanedMovesOptions {
   /** Of this node's map. */
   readonly epoch: () => number;
   /** Another shard serves these slots now, which this node's replica has given. */
-  readonly arrived: (news: Arrived) => void;
+  readonly arrived: (news: OwnershipHint) => void;
   readonly failed: (error: unknown) => void;
 }
 

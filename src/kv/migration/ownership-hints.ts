@@ -4,7 +4,7 @@
  */
 
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import { type Arrived, arrivedSchema } from '../replica/shard-schemas.js';
+import { arrivedSchema, type OwnershipHint } from '../replica/shard-methods.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { handleJson, pack } from '../rpc/typed-rpc.js';
 
@@ -24,20 +24,20 @@ export class SlotNews {
   constructor(options: SlotNewsOptions) {
     this.#options = options;
     const { rpc, failed } = options;
-    handleJson(rpc, Method.Arrived, arrivedSchema, async (news) => this.#learn(news), failed);
+    handleJson(rpc, Method.OwnershipHint, arrivedSchema, async (news) => this.#learn(news), failed);
   }
 
-  tell(news: Arrived): void {
+  tell(news: OwnershipHint): void {
     const { rpc, maps } = this.#options;
     this.#learn(news);
     const body = pack(news);
     for (const { id } of maps.map?.nodes ?? []) {
-      if (id !== rpc.self) rpc.call(id, Method.Arrived, body, TIMEOUT_MS, () => {});
+      if (id !== rpc.self) rpc.call(id, Method.OwnershipHint, body, TIMEOUT_MS, () => {});
     }
   }
 
-  #learn({ slots, shard, epoch }: Arrived): true {
-    this.#options.maps.arrived(slots, shard, epoch);
+  #learn({ slots, shard, epoch }: OwnershipHint): true {
+    this.#options.maps.hintOwner(slots, shard, epoch);
     this.#options.wake();
     return true;
   }

@@ -22,10 +22,10 @@ import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { MembersService } from '../replica/members-service.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderAnswer, leaderAnswers, type ShardQuery } from '../replica/shard-schemas.js';
+import { type LeaderResponse, leaderAnswers, type ShardQuery } from '../replica/shard-methods.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { callJson, handleJson } from '../rpc/typed-rpc.js';
-import { delay, within } from '../rpc/waiting.js';
+import { delay, withTimeout } from '../rpc/waiting.js';
 
 const ATTEMPT_MS = 1_000;
 const RECLAIM_PAUSE_MS = 250;
@@ -160,34 +160,34 @@ export class ShardPortAdapter implements ShardPort {
   async #reclaimAt(node: NodeId, query: ShardQuery, timeoutMs: number): Promise<boolean> {
     const { caller, clock, rpc, self } = this.#options;
     if (node === self) {
-      const answer = await within(clock, caller.local.query(query), timeoutMs, null);
+      const answer = await withTimeout(clock, caller.local.query(query), timeoutMs, null);
       return answer?.ok === true;
     }
     const called = await callJson(rpc, node, Method.ShardQuery, query, leaderAnswers.done, timeoutMs);
     return called.kind === 'answer' && called.value.ok;
   }
 
-  #query<T>(query: ShardQuery, answer: z.ZodType<LeaderAnswer<T>>, timeoutMs: number): Promise<T> {
+  #query<T>(query: ShardQuery, answer: z.ZodType<LeaderResponse<T>>, timeoutMs: number): Promise<T> {
     return this.#options.caller.ask(
       query.shard,
       Method.ShardQuery,
       () => query,
       answer,
-      async (service) => (await service.query(query)) as LeaderAnswer<T>,
+      async (service) => (await service.query(query)) as LeaderResponse<T>,
       timeoutMs,
     );
   }
 
   membership(group: GroupId, timeoutMs: number): Promise<Membership> {
     const { caller, members } = this.#options;
-    const here = (): Promise<LeaderAnswer<Membership>> => members.membership(group);
+    const here = (): Promise<LeaderResponse<Membership>> => members.membership(group);
     const request = () => ({ kind: 'membership', group });
     return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeoutMs, ATTEMPT_MS);
   }
 
   memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<StepAnswer> {
     const { caller, members } = this.#options;
-    const here = async (): Promise<LeaderAnswer<StepAnswer>> => members.step(group, seenAt, step);
+    const here = async (): Promise<LeaderResponse<StepAnswer>> => members.step(group, seenAt, step);
     const request = () => ({ kind: 'step', group, seenAt, step });
     return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeoutMs, ATTEMPT_MS);
   }

@@ -18,20 +18,20 @@ import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import {
-  type Arrived,
   type CopyRequest,
   copyRequestSchema,
   cutOverRequestSchema,
-  type LeaderAnswer,
+  type LeaderResponse,
+  type OwnershipHint,
   pageRequestSchema,
   queryRequestSchema,
   type ShardQuery,
   slotRequestSchema,
-} from '../replica/shard-schemas.js';
-import { onState } from '../replica/state-access.js';
+} from '../replica/shard-methods.js';
+import { readState } from '../replica/state-access.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { handleJson } from '../rpc/typed-rpc.js';
-import { delay, propose, readBarrier, within } from '../rpc/waiting.js';
+import { delay, propose, readBarrier, withTimeout } from '../rpc/waiting.js';
 import { addsData, encodeCommand, type KvResult, type KvStateMachine, stampCommand } from '../store/index.js';
 import { COPY_PAGE_BYTES, type Copied, CopyPace, copySlots, type Installer, Lulls, type NodeWork } from './index.js';
 import { OrphanedMoves } from './orphaned-moves.js';
@@ -56,7 +56,7 @@ export interface ShardServiceOptions {
   /** A slot command has been applied here: what is held for its slots may go on. */
   readonly slotsChanged: () => void;
   /** Another shard serves these slots now, which this node's replica has given. */
-  readonly arrived: (news: Arrived) => void;
+  readonly arrived: (news: OwnershipHint) => void;
   /** Of this node's map. */
   readonly epoch: () => number;
   readonly work: NodeWork;
@@ -98,14 +98,14 @@ export class ShardService {
     handleJson(rpc, Method.ShardQuery, queryRequestSchema, (request) => this.query(request), failed);
   }
 
-  async slotCommand(request: SlotRequest): Promise<LeaderAnswer<SlotAnswer>> {
+  async slotCommand(request: SlotRequest): Promise<LeaderResponse<SlotAnswer>> {
     const answer = await this.#propose(request.shard, encodeCommand(request.command, 0));
     this.#options.slotsChanged();
     return answer;
   }
 
   /** Of one turn: they share a commit. The answer is the last one's, or that of a page that was not taken. */
-  async page({ shard, commands }: PageRequest): Promise<LeaderAnswer<SlotAnswer>> {
+  async page({ shard, commands }: PageRequest): Promise<LeaderResponse<SlotAnswer>> {
     // What comes with its Install goes: frozen slots wait for it.
     if (commands.every(addsData) && !this.#options.room.acceptsWrites(shard)) return this.#elsewhere(shard);
     const answers = await Promise.all(commands.map((command) => this.#propose(shard, Buffer.from(command))));
@@ -119,7 +119,7 @@ export class ShardService {
   }
 
   /** Every command here is idempotent: an unknown outcome is told as "not (known to be) done here", and asked again. */
-  async #propose(shard: GroupId, command: Buffer): Promise<LeaderAnswer<SlotAnswer>> {
+  async #propose(shard: GroupId, command: Buffer): Promise<LeaderResponse<SlotAnswer>> {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     const machine = replica.machine as KvStateMachine;
@@ -132,7 +132,7 @@ export class ShardService {
     return { ok: true, value: result };
   }
 
-  async copy(request: CopyRequest): Promise<LeaderAnswer<CopyAnswer>> {
+  async copy(request: CopyRequest): Promise<LeaderResponse<CopyAnswer>> {
     this.#orphans.copyAsked(request);
     const copied = await this.#copy(request, null);
     if (!copied.ok) return copied;
@@ -140,7 +140,7 @@ export class ShardService {
     return { ok: true, value: copied.value };
   }
 
-  async #copy(request: CopyRequest, install: InstallOrder | null): Promise<LeaderAnswer<CopyAnswer | Answered>> {
+  async #copy(request: CopyRequest, install: InstallOrder | null): Promise<LeaderResponse<CopyAnswer | Answered>> {
     const replica = this.#leading(request.from);
     if (replica === null) return this.#elsewhere(request.from);
     const { clock, host, rpc } = this.#options;
@@ -153,7 +153,7 @@ export class ShardService {
       return this.#elsewhere(request.from);
     const pace = new CopyPace({ ...this.#options.work, clock, maxRate: request.maxRate, deadlineMs: deadline });
     try {
-      const copied = await onState(host, replica, (machine: KvStateMachine) =>
+      const copied = await readState(host, replica, (machine: KvStateMachine) =>
         copySlots({
           move: request.move,
           slots: request.slots,
@@ -215,13 +215,13 @@ export class ShardService {
     };
   }
 
-  cutOver(order: CutOverOrder): Promise<LeaderAnswer<CutOverAnswer>> {
+  cutOver(order: CutOverOrder): Promise<LeaderResponse<CutOverAnswer>> {
     return this.#cutOvers.ask(order.from, `${order.move}/${order.round}`, () =>
       this.#orphans.afterCutOver(order, () => this.#cutOver(order)),
     );
   }
 
-  async #cutOver(order: CutOverOrder): Promise<LeaderAnswer<CutOverAnswer>> {
+  async #cutOver(order: CutOverOrder): Promise<LeaderResponse<CutOverAnswer>> {
     const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
     const machine = this.#leading(from)?.machine as KvStateMachine | undefined;
     const begins = machine?.stateOf(slots[0]![0]) === SlotState.Exporting;
@@ -273,7 +273,7 @@ export class ShardService {
 
   async #whileLeading<T>(replica: Replica, shard: GroupId, answer: Promise<T>): Promise<T> {
     for (;;) {
-      const answered = await within(this.#options.clock, answer, LEADS_POLL_MS, null);
+      const answered = await withTimeout(this.#options.clock, answer, LEADS_POLL_MS, null);
       if (answered !== null) return answered;
       mustLead(replica, shard);
     }
@@ -306,7 +306,7 @@ export class ShardService {
     while (host.groups().some(isFrozen) && clock.monotonicMs() < endMs) await delay(clock, FROZEN_POLL_MS);
   }
 
-  async query(query: ShardQuery): Promise<LeaderAnswer<unknown>> {
+  async query(query: ShardQuery): Promise<LeaderResponse<unknown>> {
     if (query.kind === 'reclaim') return this.#reclaims.ask(query.shard, query.run, () => this.#reclaim(query.shard));
     if (query.kind === 'mark') return this.#mark(query.shard, query.token);
     const replica = this.#leading(query.shard);
@@ -325,7 +325,7 @@ export class ShardService {
   }
 
   /** The index of the mark. */
-  async #mark(shard: GroupId, token: string): Promise<LeaderAnswer<number>> {
+  async #mark(shard: GroupId, token: string): Promise<LeaderResponse<number>> {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     // It is stamped for the format's sake: a mark changes nothing, the clock neither.
@@ -338,14 +338,14 @@ export class ShardService {
    * On this node's disk, whoever leads: every replica has a copy of what has left the shard. The barrier makes sure that
    * its deletion has been applied here.
    */
-  async #reclaim(shard: GroupId): Promise<LeaderAnswer<true>> {
+  async #reclaim(shard: GroupId): Promise<LeaderResponse<true>> {
     const { host, clock } = this.#options;
     const replica = host.get(shard);
     // What is damaged is kept for a person to look at, until it is removed as a whole.
     if (replica === undefined || replica.damage !== null) return { ok: true, value: true };
     if (!(await readBarrier(replica, clock, BARRIER_MS))) return this.#elsewhere(shard);
     this.#options.reclaiming(shard);
-    const done = await onState(host, replica, () => reclaimed(replica));
+    const done = await readState(host, replica, () => reclaimed(replica));
     return done === null ? this.#elsewhere(shard) : { ok: true, value: true };
   }
 

@@ -3,12 +3,12 @@
  * What did not come to an answer here is begun anew with the next question.
  */
 import type { GroupId } from '../../raft/index.js';
-import type { LeaderAnswer } from '../replica/shard-schemas.js';
+import type { LeaderResponse } from '../replica/shard-methods.js';
 
 export class LastWork<T> {
-  readonly #last = new Map<GroupId, { readonly name: string; readonly answer: Promise<LeaderAnswer<T>> }>();
+  readonly #last = new Map<GroupId, { readonly name: string; readonly answer: Promise<LeaderResponse<T>> }>();
 
-  ask(shard: GroupId, name: string, begin: () => Promise<LeaderAnswer<T>>): Promise<LeaderAnswer<T>> {
+  ask(shard: GroupId, name: string, begin: () => Promise<LeaderResponse<T>>): Promise<LeaderResponse<T>> {
     const known = this.#last.get(shard);
     if (known?.name === name) return known.answer;
     const answer = begin();

@@ -37,7 +37,7 @@ export class ClientWork {
 
   /** Requests that this node has taken, from clients and from other nodes. */
   get taken(): number {
-    return this.router.taken + this.#forwards.taken;
+    return this.router.admitted + this.#forwards.received;
   }
 
   close(): void {

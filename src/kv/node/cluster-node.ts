@@ -5,7 +5,7 @@
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { AdminServiceImpl } from '../admin/admin-service.js';
 import type { AdminService, KvService } from '../api/index.js';
-import { CONTROLLER, ControllerClient, type MapAnswer } from '../cluster/controller-client.js';
+import { CONTROLLER, ControllerClient, type MapResponse } from '../cluster/controller-client.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { BalanceService } from '../load/balance-service.js';
@@ -77,7 +77,7 @@ export class ClusterNode {
       controller,
       underWay: () => router.active,
       parted: () => router.close(),
-      heardOf: (epoch) => this.#watcher.heardOf(epoch),
+      heardOf: (epoch) => this.#watcher.observeEpoch(epoch),
     });
     const { hello, twins, book, joiner, departure } = this.#neighbours;
     openDetours({ ...basis, hello });
@@ -169,7 +169,7 @@ export class ClusterNode {
     this.#clients.router.wake();
   }
 
-  async #newestMap(timeoutMs: number): Promise<MapAnswer | null> {
+  async #newestMap(timeoutMs: number): Promise<MapResponse | null> {
     const answer = await this.#controller.map(null, timeoutMs);
     return answer === 'missing' ? null : answer;
   }

@@ -17,7 +17,7 @@ import {
   PlanDriver,
   type ShardPort,
 } from '../../shardctrl/index.js';
-import { CONTROLLER, proposeHere } from '../cluster/controller-client.js';
+import { CONTROLLER, proposeToController } from '../cluster/controller-client.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { balanceSentence } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
@@ -178,7 +178,7 @@ export class ControllerLeaderTasks {
   }
 
   #propose(replica: Replica, command: ControllerCommand): Promise<ControllerProposed> {
-    return proposeHere(replica, this.#options.stamp, command);
+    return proposeToController(replica, this.#options.stamp, command);
   }
 
   #startDriver(replica: Replica): void {

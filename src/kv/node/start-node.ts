@@ -112,7 +112,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const watch = new ReadinessWatch((level, text, fields) => log[level](fields, text));
     const looking = setInterval(() => {
       watch.look(node.admin.readiness());
-      logMemory.look(node.host, process.memoryUsage().arrayBuffers);
+      logMemory.update(node.host, process.memoryUsage().arrayBuffers);
     }, LOOK_MS);
     closers.push(async () => clearInterval(looking));
     return {

@@ -124,7 +124,7 @@ export class NodeLiveness {
   #round(): void {
     if (this.#closed) return;
     this.#watch();
-    this.#options.clusterClock.watch();
+    this.#options.clusterClock.detectJump();
     for (const peer of this.#options.peers()) this.sayTo(peer);
     this.#timer = this.#options.clock.after(EVERY_MS, () => this.#round());
   }
@@ -168,10 +168,10 @@ export class NodeLiveness {
     this.#heard.set(from, { hello, heardMs, healthySinceMs, healthyFromMs });
     // Not left to the next round: this process may stand still before it, for so long that they seem down again.
     for (const node of this.#downMs.keys()) if (this.state(node) !== 'down') this.#downMs.delete(node);
-    if (roundTripMs !== null) clusterClock.heard(from, hello.wall_ms, roundTripMs);
+    if (roundTripMs !== null) clusterClock.addSample(from, hello.wall_ms, roundTripMs);
     // It is back, or we are: its time is asked for at once, for a leader may wait for it. Not while a question is under way:
     // two nodes whose answers take too long to count would have each other ask for ever.
-    else if (!clusterClock.knows(from) && (this.#asked.get(from) ?? 0) === 0) this.sayTo(from);
+    else if (!clusterClock.hasSample(from) && (this.#asked.get(from) ?? 0) === 0) this.sayTo(from);
     heard(hello);
   }
 

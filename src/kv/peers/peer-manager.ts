@@ -75,7 +75,7 @@ export class PeerManager {
       addresses: [...founding.values(), ...(setup.join ?? [])].filter((address) => address !== setup.self.peer),
       book: this.book,
       isLost: () =>
-        this.departure.reason === null && this.#clusterId !== null && options.leaders.known(CONTROLLER) === null,
+        this.departure.reason === null && this.#clusterId !== null && options.leaders.leaderOf(CONTROLLER) === null,
       isHeard: (node) => this.isHealthy(node),
     });
     maps.onChange(() => this.#learn(maps.map!));
@@ -154,7 +154,7 @@ export class PeerManager {
       wall_ms: clock.wallMs(),
       clusterId: this.#clusterId,
       epoch: maps.epoch,
-      controllerLeader: leaders.known(CONTROLLER),
+      controllerLeader: leaders.leaderOf(CONTROLLER),
       controllers: introduction(maps.map),
       joins: this.joiner.joins,
       founders: this.begunWith(),

@@ -5,13 +5,13 @@
  */
 import * as z from 'zod';
 import type { NodeId, ReplicaHost } from '../../raft/index.js';
-import { OVERSLEPT_MS } from '../routing/operation.js';
+import { MAX_REQUEST_AGE_MS } from '../routing/operation.js';
 import { type CallResult, Method, type Rpc } from '../rpc/rpc.js';
 import { callJson, handleJson } from '../rpc/typed-rpc.js';
 import type { NodeLiveness } from './node-liveness.js';
 
 /** Hellos find out which lines work. */
-const NOT_PASSED_ON: readonly Method[] = [Method.Hello, Method.PassOn];
+const NOT_PASSED_ON: readonly Method[] = [Method.Hello, Method.Relay];
 
 interface Question {
   readonly to: NodeId;
@@ -44,7 +44,7 @@ export interface DetourOptions {
 export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
   let turn = 0;
   const passOn = async (by: NodeId, question: Question): Promise<CallResult> => {
-    const called = await callJson(rpc, by, Method.PassOn, question, answerSchema, question.timeout_ms);
+    const called = await callJson(rpc, by, Method.Relay, question, answerSchema, question.timeout_ms);
     if (called.kind !== 'answer') return called;
     const { value } = called;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
@@ -56,12 +56,12 @@ export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
   });
   handleJson(
     rpc,
-    Method.PassOn,
+    Method.Relay,
     requestSchema,
     // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
     // this: two nodes might each take the other for the way.
     async ({ to, method, body, timeout_ms: timeoutMs }) =>
-      host.unreadMs() > OVERSLEPT_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
+      host.unreadMs() > MAX_REQUEST_AGE_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
     failed,
   );
 }

@@ -35,7 +35,7 @@ export class LogMemory {
   }
 
   /** Every now and then. `buffers_bytes`: what the process has outside of V8's heap, mostly the data of entries. */
-  look(host: Pick<ReplicaHost, 'groups' | 'get'>, buffersBytes: number): void {
+  update(host: Pick<ReplicaHost, 'groups' | 'get'>, buffersBytes: number): void {
     const { heapBytes, memoryBytes } = this.#limits;
     const groups = host.groups();
     let entries = 0;

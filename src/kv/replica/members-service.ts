@@ -9,7 +9,7 @@ import type { MemberStep, Membership, NewcomerProgress, StepAnswer } from '../..
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { handleJson } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
-import { type LeaderAnswer, type MembersRequest, membersRequestSchema } from './shard-schemas.js';
+import { type LeaderResponse, type MembersRequest, membersRequestSchema } from './shard-methods.js';
 
 const BARRIER_MS = 1_000;
 const ABREAST_ENTRIES = 1_000;
@@ -26,7 +26,7 @@ export class MembersService {
 
   constructor(options: MembersServiceOptions) {
     this.#options = options;
-    const answer = async (request: MembersRequest): Promise<LeaderAnswer<unknown>> =>
+    const answer = async (request: MembersRequest): Promise<LeaderResponse<unknown>> =>
       request.kind === 'membership'
         ? await this.membership(request.group)
         : this.step(request.group, index(request.seenAt), request.step);
@@ -34,7 +34,7 @@ export class MembersService {
   }
 
   /** Confirmed by a quorum: what a deposed leader believes must not end a change (F10, F12). */
-  async membership(group: GroupId): Promise<LeaderAnswer<Membership>> {
+  async membership(group: GroupId): Promise<LeaderResponse<Membership>> {
     const { host, clock } = this.#options;
     const replica = host.get(group);
     const confirmed = replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS));
@@ -45,7 +45,7 @@ export class MembersService {
     return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), newcomers, silent } };
   }
 
-  step(group: GroupId, seenAt: Index, step: MemberStep): LeaderAnswer<StepAnswer> {
+  step(group: GroupId, seenAt: Index, step: MemberStep): LeaderResponse<StepAnswer> {
     const replica = this.#options.host.get(group);
     if (replica?.isReadyLeader !== true) return { ok: false, leader: replica?.leaderNode ?? null };
     if (step.kind === 'transfer') {
@@ -91,5 +91,5 @@ function staysInQuorum(replica: Replica, { steps }: ConfChange): boolean {
   return there.length * 2 > after.size;
 }
 
-const BEGUN: LeaderAnswer<StepAnswer> = { ok: true, value: { kind: 'begun' } };
-const refused = (detail: string): LeaderAnswer<StepAnswer> => ({ ok: true, value: { kind: 'refused', detail } });
+const BEGUN: LeaderResponse<StepAnswer> = { ok: true, value: { kind: 'begun' } };
+const refused = (detail: string): LeaderResponse<StepAnswer> => ({ ok: true, value: { kind: 'refused', detail } });

@@ -15,30 +15,30 @@
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
 import { type GroupMembers, groupsOf } from '../../shardctrl/index.js';
-import { CONTROLLER, type MapAnswer } from '../cluster/controller-client.js';
+import { CONTROLLER, type MapResponse } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
 const ASK_MS = 1_000;
 const RETRY_MS = 200;
 
-export interface GroupKeeperOptions {
+export interface ReplicaReconcilerOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'knows' | 'is' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
   /** The newest map, from the controller; null: it did not answer. */
-  readonly newestMap: (timeoutMs: number) => Promise<MapAnswer | null>;
+  readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
   readonly failed: (error: unknown) => void;
 }
 
 export class ReplicaReconciler {
-  readonly #options: GroupKeeperOptions;
+  readonly #options: ReplicaReconcilerOptions;
   #running = false;
   #again = false;
   #retry: Timer | null = null;
   #closed = false;
 
-  constructor(options: GroupKeeperOptions) {
+  constructor(options: ReplicaReconcilerOptions) {
     this.#options = options;
     options.maps.onChange(() => this.check());
   }

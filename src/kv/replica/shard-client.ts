@@ -10,12 +10,12 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardService } from '../migration/shard-service.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { callJson } from '../rpc/typed-rpc.js';
-import { delay, tookAll, within } from '../rpc/waiting.js';
-import { type LeaderAnswer, leaderAnswers } from './shard-schemas.js';
+import { delay, timedOut, withTimeout } from '../rpc/waiting.js';
+import { type LeaderResponse, leaderAnswers } from './shard-methods.js';
 
 const PAUSE_MS = 25;
 
-export interface ShardCallerOptions {
+export interface ShardClientOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly rpc: Rpc;
@@ -26,9 +26,9 @@ export interface ShardCallerOptions {
 }
 
 export class ShardClient {
-  readonly #options: ShardCallerOptions;
+  readonly #options: ShardClientOptions;
 
-  constructor(options: ShardCallerOptions) {
+  constructor(options: ShardClientOptions) {
     this.#options = options;
   }
 
@@ -51,8 +51,8 @@ export class ShardClient {
     shard: GroupId,
     method: Method,
     request: (leftMs: number) => unknown,
-    answer: z.ZodType<LeaderAnswer<T>>,
-    here: (service: ShardService, leftMs: number) => Promise<LeaderAnswer<T>>,
+    answer: z.ZodType<LeaderResponse<T>>,
+    here: (service: ShardService, leftMs: number) => Promise<LeaderResponse<T>>,
     timeoutMs: number,
     attemptMs = timeoutMs,
   ): Promise<T> {
@@ -63,16 +63,16 @@ export class ShardClient {
       const askedMs = clock.monotonicMs();
       const leftMs = Math.max(1, Math.min(patienceMs, deadline - askedMs));
       const to = leaders.candidate(shard, maps.replicasOf(shard), attempt);
-      let answered: LeaderAnswer<T> | null = null;
+      let answered: LeaderResponse<T> | null = null;
       if (to === self) {
-        answered = await within(clock, here(this.local, leftMs), leftMs, null);
+        answered = await withTimeout(clock, here(this.local, leftMs), leftMs, null);
       } else if (to !== null) {
         const called = await callJson(rpc, to, method, request(leftMs), answer, leftMs);
         answered = called.kind === 'answer' ? called.value : null;
-        if (answered === null || !answered.ok) leaders.wrong(shard, to);
+        if (answered === null || !answered.ok) leaders.invalidate(shard, to);
       }
       if (answered?.ok === true) return answered.value;
-      if (tookAll(clock.monotonicMs() - askedMs, patienceMs)) patienceMs *= 2;
+      if (timedOut(clock.monotonicMs() - askedMs, patienceMs)) patienceMs *= 2;
       const hint = answered?.leader ?? null;
       const hinted = hint !== null && hint !== to;
       if (hinted) leaders.hint(shard, hint);

@@ -17,7 +17,7 @@ import {
   PURGE_RECORDS,
   type PurgeCommand,
 } from '../store/index.js';
-import { onState } from './state-access.js';
+import { readState } from './state-access.js';
 
 const EVERY_MS = 100;
 /** Removed in one go: what else the shard serves waits for it. */
@@ -82,7 +82,7 @@ export class ShardMaintenance {
     const name = `${group} ${chore}`;
     if (this.#busy.has(name)) return;
     this.#busy.add(name);
-    onState(this.#options.host, replica, work).then(
+    readState(this.#options.host, replica, work).then(
       () => this.#busy.delete(name),
       (error: unknown) => {
         this.#busy.delete(name);

@@ -6,7 +6,7 @@ import { isUnreadable, type Replica, type ReplicaHost, type StateMachine } from 
  * engine beneath was closed; or its rows are not what was written, or can't be looked up, and the replica has stopped because of it: whoever
  * asks finds another. Rejects as the work does otherwise.
  */
-export async function onState<M extends StateMachine, T>(
+export async function readState<M extends StateMachine, T>(
   host: ReplicaHost,
   replica: Replica,
   work: (machine: M) => Promise<T>,
@@ -23,7 +23,7 @@ export async function onState<M extends StateMachine, T>(
 }
 
 /** Reads at once, outside of the replica's own turns. null: its rows are not what was written, or can't be looked up, as above. */
-export function onStateNow<T>(replica: Replica, read: () => T): T | null {
+export function readStateSync<T>(replica: Replica, read: () => T): T | null {
   try {
     return read();
   } catch (error) {

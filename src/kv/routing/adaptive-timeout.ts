@@ -12,7 +12,7 @@ interface Slow {
   readonly untilMs: number;
 }
 
-export class AnswerTimes {
+export class AdaptiveTimeout {
   /** What is answered within half of this needs no patience beyond it. */
   readonly #usualMs: number;
   readonly #slow = new Map<NodeId, Slow>();
@@ -21,7 +21,7 @@ export class AnswerTimes {
     this.#usualMs = usualMs;
   }
 
-  note(node: NodeId, tookMs: number, nowMs: number): void {
+  record(node: NodeId, tookMs: number, nowMs: number): void {
     if (tookMs * 2 <= this.#usualMs) return;
     const known = this.#slow.get(node);
     if (known !== undefined && known.untilMs > nowMs && known.tookMs > tookMs) return;
@@ -29,7 +29,7 @@ export class AnswerTimes {
   }
 
   /** How long to wait for an answer before asking again, which there must be time for. */
-  patienceMs(node: NodeId, nowMs: number, deadlineMs: number): number {
+  timeoutMs(node: NodeId, nowMs: number, deadlineMs: number): number {
     const slow = this.#slow.get(node);
     if (slow === undefined || slow.untilMs <= nowMs) return this.#usualMs;
     return Math.max(this.#usualMs, Math.min(2 * slow.tookMs, (deadlineMs - nowMs) / 2));

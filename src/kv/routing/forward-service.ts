@@ -8,7 +8,7 @@ import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { RequestCounter } from '../load/load-meter.js';
 import { refusalOf } from '../replica/slot-rejection.js';
-import { onStateNow } from '../replica/state-access.js';
+import { readStateSync } from '../replica/state-access.js';
 import { Method, type Reply, type Rpc } from '../rpc/rpc.js';
 import {
   addsData,
@@ -29,7 +29,7 @@ import {
   type Refusal,
   UNKNOWN_REPLY,
 } from './forward-codec.js';
-import { OVERSLEPT_MS } from './operation.js';
+import { MAX_REQUEST_AGE_MS } from './operation.js';
 
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
@@ -43,7 +43,7 @@ export interface ForwardServiceOptions {
 export class ForwardService {
   readonly #options: ForwardServiceOptions;
   /** How many requests other nodes have passed on. */
-  taken = 0;
+  received = 0;
 
   constructor(options: ForwardServiceOptions) {
     this.#options = options;
@@ -54,10 +54,10 @@ export class ForwardService {
   #write(body: Buffer, reply: Reply): void {
     const request = decodeWriteRequest(body);
     if (request === null) return;
-    this.taken++;
+    this.received++;
     const { host } = this.#options;
     // Where all nodes stood still this one leads as before, but results that repetitions need are forgotten with the next stamp.
-    if (host.unreadMs() > OVERSLEPT_MS) return reply(encodeRefusal('not_leader', null));
+    if (host.unreadMs() > MAX_REQUEST_AGE_MS) return reply(encodeRefusal('not_leader', null));
     const replica = host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
     if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
@@ -70,7 +70,7 @@ export class ForwardService {
     // The frame's buffer is shared with other frames; an entry lives on in the log.
     const command = Buffer.from(request.command);
     const stamps = this.#options.stampOf(request.shard);
-    if (stamps.holds(command, machine.clock_ms)) return reply(encodeRefusal('clock_unsure', null));
+    if (stamps.mustDefer(command, machine.clock_ms)) return reply(encodeRefusal('clock_unsure', null));
     stampCommand(command, stamps.next(machine.clock_ms));
     const { slot } = request;
     replica.propose(command, {
@@ -87,13 +87,13 @@ export class ForwardService {
   #get(body: Buffer, reply: Reply): void {
     const request = decodeGetRequest(body);
     if (request === null) return;
-    this.taken++;
+    this.received++;
     const replica = this.#options.host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
     const { maxStaleness_ms: maxStalenessMs } = request;
     if (maxStalenessMs !== null) {
       if (replica.stalenessMs() <= maxStalenessMs) {
-        const found = onStateNow(replica, () => this.#lookUp(replica, request));
+        const found = readStateSync(replica, () => this.#lookUp(replica, request));
         return reply(found ?? encodeRefusal('not_here', null));
       }
       // A leader that no quorum has confirmed so lately asks it.

@@ -7,7 +7,7 @@
  */
 import type { Operation } from './operation.js';
 
-export class Roster {
+export class InflightRequests {
   readonly #places: Operation[] = [];
 
   get size(): number {

@@ -50,7 +50,7 @@ export class LeaderSearch {
 
   /** null: not known; this node itself may still be taken for it, and is not. */
   elsewhere(shard: GroupId): NodeId | null {
-    const known = this.#options.leaders.known(shard);
+    const known = this.#options.leaders.leaderOf(shard);
     return known === this.#options.self ? null : known;
   }
 
@@ -60,8 +60,8 @@ export class LeaderSearch {
     const known = this.elsewhere(shard);
     if (known !== null) return known;
     // A replica here hears of a new leader as soon as the others do, and the change wakes what waits.
-    if (leaders.hosted(shard) !== undefined && attempt % ASK_OTHERS_EVERY !== 0) return null;
-    return this.#ask(shard, leaders.present(maps.replicasOf(shard).filter((node) => node !== self)));
+    if (leaders.localReplica(shard) !== undefined && attempt % ASK_OTHERS_EVERY !== 0) return null;
+    return this.#ask(shard, leaders.reachable(maps.replicasOf(shard).filter((node) => node !== self)));
   }
 
   /** `node` has answered as a leader does. */
@@ -73,7 +73,7 @@ export class LeaderSearch {
   /** `node` has refused, as one that `leads` or not, and may have named another. */
   refused(shard: GroupId, node: NodeId, leads: boolean, named: NodeId | null): Named {
     if (!leads) {
-      this.#options.leaders.wrong(shard, node);
+      this.#options.leaders.invalidate(shard, node);
       this.#denied(shard, node);
     }
     if (named === null || named === node) return 'nobody';
@@ -84,7 +84,7 @@ export class LeaderSearch {
 
   /** No answer has come from `node`. */
   silent(shard: GroupId, node: NodeId, unsent: boolean): void {
-    this.#options.leaders.wrong(shard, node);
+    this.#options.leaders.invalidate(shard, node);
     // Whoever names it may well reach it. Where an answer is late only, it may lead all the same.
     if (unsent) this.#denied(shard, node);
   }

@@ -9,11 +9,11 @@ import type { ApiError, ListOutcome, ListRangeRequest, RequestContext } from '..
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import { onState } from '../replica/state-access.js';
+import { readState } from '../replica/state-access.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { Semaphore } from '../rpc/semaphore.js';
 import { callJson, handleJson } from '../rpc/typed-rpc.js';
-import { delay, readBarrier, tookAll, within } from '../rpc/waiting.js';
+import { delay, readBarrier, timedOut, withTimeout } from '../rpc/waiting.js';
 import type { KvStateMachine, ListItem, ListPage, ListRequest } from '../store/index.js';
 import { ListCoverage } from './list-coverage.js';
 import { STALE_LIMIT_MS } from './router.js';
@@ -131,7 +131,7 @@ export class ListService {
       // Twice as much after every two that took all their time: by then more than one replica has had its turn.
       const patienceMs = Math.min(ATTEMPT_MS.max, ATTEMPT_MS.first * 2 ** Math.floor(late / 2));
       const silent = await this.#ask(request, coverage, { attempt, patienceMs, deadline });
-      if (tookAll(clock.monotonicMs() - askedMs, patienceMs)) late++;
+      if (timedOut(clock.monotonicMs() - askedMs, patienceMs)) late++;
       if (coverage.complete) return this.#merged(coverage, request);
       if (clock.monotonicMs() + RETRY_MS >= deadline) {
         return { kind: 'failed', error: this.#error(coverage, silent, context) };
@@ -156,7 +156,7 @@ export class ListService {
       keysOnly,
     };
     const silent: GroupId[] = [];
-    const ahead = this.#options.maps.ahead(coverage.missing);
+    const ahead = this.#options.maps.hintedOwners(coverage.missing);
     const asked = map.shards.filter(
       ({ id, slots }) => ahead.has(id) || intersectSlots(slots, coverage.missing).length > 0,
     );
@@ -178,18 +178,18 @@ export class ListService {
     };
     const { shard } = asked;
     const replica = host.get(shard);
-    const able = replica !== undefined && (asked.maxStaleness_ms !== null || leaders.mayConfirm(replica));
+    const able = replica !== undefined && (asked.maxStaleness_ms !== null || leaders.canConfirmRead(replica));
     if (attempt % 2 === 1 && able) {
       const here = list();
       // What is wrong here (F38) may be right on another replica.
-      const page = await within(clock, this.#listHere(here), here.timeout_ms, null).catch((error: unknown) => {
+      const page = await withTimeout(clock, this.#listHere(here), here.timeout_ms, null).catch((error: unknown) => {
         failed(error);
         return null;
       });
       if (page !== null || clock.monotonicMs() >= deadline) return page;
     }
     const others = maps.replicasOf(shard).filter((node) => node !== self);
-    const leader = leaders.known(shard);
+    const leader = leaders.leaderOf(shard);
     // The leader first; but any member can answer, and it may be the leader that this node does not reach.
     const ask = leader !== null && leader !== self && attempt === 1;
     const to = ask ? leader : others[attempt % Math.max(1, others.length)];
@@ -208,7 +208,7 @@ export class ListService {
       if (staleMs !== null && !replica.isLeader) return null;
       if (!(await readBarrier(replica, this.#options.clock, list.timeout_ms))) return null;
     }
-    return onState(this.#options.host, replica, async (machine: KvStateMachine) => {
+    return readState(this.#options.host, replica, async (machine: KvStateMachine) => {
       await replica.settled();
       // The other half of the time is for reading: who has had no turn by then had better ask elsewhere.
       return this.#reads.take(list.timeout_ms / 2, async (waited) => {
@@ -248,7 +248,7 @@ export class ListService {
         epoch,
       };
     }
-    const headless = silent.filter((shard) => leaders.known(shard) === null);
+    const headless = silent.filter((shard) => leaders.leaderOf(shard) === null);
     // They fell silent in any order. `shard` is one of them; the detail names all.
     const named = (headless.length > 0 ? headless : [...silent]).sort((a, b) => a - b);
     const shard = shardName(named[0]!);

@@ -22,7 +22,7 @@ export type WaitReason =
  * The machine slept for longer than any request may wait. Its monotonic clock stood still, so no deadline has come; but whoever asked has given
  * up, may have asked elsewhere under the same idempotency key, and what was kept of that for repetitions may be gone.
  */
-export const OVERSLEPT_MS = 60_000;
+export const MAX_REQUEST_AGE_MS = 60_000;
 
 export class Operation {
   readonly request: KvRequest;
@@ -86,7 +86,7 @@ export class Operation {
 
   /** Where the wall clock was set ahead instead, it looks the same. */
   get overslept(): boolean {
-    return clocksApartMs(this.#clock) - this.#apartMs > OVERSLEPT_MS;
+    return clocksApartMs(this.#clock) - this.#apartMs > MAX_REQUEST_AGE_MS;
   }
 
   finish(outcome: KvOutcome): void {

@@ -15,7 +15,7 @@ import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { RequestCounter } from '../load/load-meter.js';
 import { refusalOf } from '../replica/slot-rejection.js';
-import { onStateNow } from '../replica/state-access.js';
+import { readStateSync } from '../replica/state-access.js';
 import { type CallResult, Method, type Rpc } from '../rpc/rpc.js';
 import {
   addsData,
@@ -28,7 +28,7 @@ import {
   type NotServing,
   stampCommand,
 } from '../store/index.js';
-import { AnswerTimes } from './adaptive-timeout.js';
+import { AdaptiveTimeout } from './adaptive-timeout.js';
 import { Admission } from './admission.js';
 import { Attempt, type AttemptOwner } from './attempt.js';
 import {
@@ -38,9 +38,9 @@ import {
   type ForwardReply,
   type Refusal,
 } from './forward-codec.js';
-import { Roster } from './inflight-requests.js';
+import { InflightRequests } from './inflight-requests.js';
 import { LeaderSearch } from './leader-search.js';
-import { Operation, OVERSLEPT_MS, type WaitReason } from './operation.js';
+import { MAX_REQUEST_AGE_MS, Operation, type WaitReason } from './operation.js';
 import { foundOutcome, writeOutcome } from './outcomes.js';
 
 const SWEEP_MS = 20;
@@ -78,10 +78,10 @@ const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request o
 
 export class Router implements AttemptOwner {
   readonly #options: RouterOptions;
-  readonly #active = new Roster();
+  readonly #active = new InflightRequests();
   readonly #admission: Admission;
   readonly #waiting = new Set<Operation>();
-  readonly #answerTimes: AnswerTimes;
+  readonly #answerTimes: AdaptiveTimeout;
   readonly #search: LeaderSearch;
   #sweeper: Timer | null = null;
   #wakeScheduled = false;
@@ -93,7 +93,7 @@ export class Router implements AttemptOwner {
       { operations: options.maxOperations, bytes: options.inflightBytes },
       () => options.maps.map?.shards.length ?? 0,
     );
-    this.#answerTimes = new AnswerTimes(options.attemptMs);
+    this.#answerTimes = new AdaptiveTimeout(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());
     options.maps.onChange(() => this.wake());
   }
@@ -103,7 +103,7 @@ export class Router implements AttemptOwner {
   }
 
   /** How many requests it has ever let in. */
-  get taken(): number {
+  get admitted(): number {
     return this.#admission.admitted;
   }
 
@@ -157,13 +157,14 @@ export class Router implements AttemptOwner {
    * gone since; or it waited here, and its deadline has not been looked at yet.
    */
   #isBygone(operation: Operation): boolean {
-    return operation.overslept || this.#options.host.unreadMs() > OVERSLEPT_MS;
+    return operation.overslept || this.#options.host.unreadMs() > MAX_REQUEST_AGE_MS;
   }
 
   #attemptWrite(operation: Operation): void {
     const { self, leaders } = this.#options;
     const { shard } = operation;
-    if (leaders.known(shard) === self && leaders.hosted(shard)?.isLeader === true) return this.#proposeHere(operation);
+    if (leaders.leaderOf(shard) === self && leaders.localReplica(shard)?.isLeader === true)
+      return this.#proposeHere(operation);
     if (operation.context.noForward) return this.#notHere(operation);
     const to = this.#search.whom(shard, operation.attempt);
     if (to === null) return this.#wait(operation, { kind: 'no_leader', shard });
@@ -181,7 +182,7 @@ export class Router implements AttemptOwner {
     // An earlier attempt's buffer may stand in a log: it must not change any more.
     const command = operation.attempt === 1 ? operation.command! : Buffer.from(operation.command!);
     const stamps = this.#options.stampOf(operation.shard);
-    if (stamps.holds(command, machine.clock_ms)) {
+    if (stamps.mustDefer(command, machine.clock_ms)) {
       return this.#wait(operation, { kind: 'clock_unsure', shard: operation.shard });
     }
     stampCommand(command, stamps.next(machine.clock_ms));
@@ -194,7 +195,7 @@ export class Router implements AttemptOwner {
     const staleMs =
       request.consistency === 'stale' ? Math.min(request.maxStaleness_ms ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
     if (operation.context.noForward) return this.#readHere(operation, staleMs);
-    const replica = this.#options.leaders.hosted(shard);
+    const replica = this.#options.leaders.localReplica(shard);
     if (replica !== undefined) {
       // Every other attempt goes elsewhere: this replica may be the one that is cut off, or behind.
       const turn = attempt % 2 === 1;
@@ -202,13 +203,13 @@ export class Router implements AttemptOwner {
       // Also for a stale read: a leader that no quorum has confirmed lately enough asks it, and no answer is fresher.
       const here =
         staleMs === null
-          ? replica.isLeader || (turn && replica.leaderNode !== null && leaders.mayConfirm(replica))
+          ? replica.isLeader || (turn && replica.leaderNode !== null && leaders.canConfirmRead(replica))
           : turn && replica.isLeader;
       if (here) return replica.read(this.#sent(operation, self));
     }
     const reason: WaitReason = staleMs === null ? { kind: 'no_leader', shard } : { kind: 'too_old', shard };
     const others = maps.replicasOf(shard).filter((node) => node !== self);
-    const leader = leaders.known(shard);
+    const leader = leaders.leaderOf(shard);
     // Each in turn, also where every other attempt is made here.
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
@@ -220,7 +221,7 @@ export class Router implements AttemptOwner {
   /** Not to be passed on: what is to be up to date the leader answers, as it does writes; what may be stale, any replica. */
   #readHere(operation: Operation, staleMs: number | null): void {
     const { shard } = operation;
-    const replica = this.#options.leaders.hosted(shard);
+    const replica = this.#options.leaders.localReplica(shard);
     if (replica === undefined || (staleMs === null && !replica.isLeader)) return this.#notHere(operation);
     if (staleMs !== null && replica.stalenessMs() <= staleMs) return this.#answerStale(operation, replica);
     if (replica.isLeader) return replica.read(this.#sent(operation, this.#options.self));
@@ -229,7 +230,7 @@ export class Router implements AttemptOwner {
 
   /** By what is applied here; where that cannot be read, the replica is at its end, and another is asked. */
   #answerStale(operation: Operation, replica: Replica): void {
-    const found = onStateNow(replica, () => this.#lookUp(replica, operation));
+    const found = readStateSync(replica, () => this.#lookUp(replica, operation));
     if (found === null) return this.#wait(operation, { kind: 'too_old', shard: operation.shard });
     this.#lookedUp(operation, found, 0, operation.shard, true);
   }
@@ -238,7 +239,7 @@ export class Router implements AttemptOwner {
   #notHere(operation: Operation): void {
     const { shard } = operation;
     const leader = this.#search.elsewhere(shard);
-    if (leader !== null || this.#options.leaders.hosted(shard) === undefined)
+    if (leader !== null || this.#options.leaders.localReplica(shard) === undefined)
       return this.#wrongShard(operation, leader);
     this.#wait(operation, { kind: 'no_leader', shard });
   }
@@ -255,7 +256,7 @@ export class Router implements AttemptOwner {
     const now = this.#options.clock.monotonicMs();
     const patienceMs = operation.isWrite
       ? this.#options.attemptMs
-      : this.#answerTimes.patienceMs(to, now, operation.deadlineMs);
+      : this.#answerTimes.timeoutMs(to, now, operation.deadlineMs);
     operation.nextMs = now + patienceMs;
     if (operation.isWrite) operation.maybeApplied++;
     return new Attempt(this, operation, to, now);
@@ -266,7 +267,7 @@ export class Router implements AttemptOwner {
   readReady(attempt: Attempt): void {
     const { operation, shard } = attempt;
     if (operation.finished) return;
-    const replica = this.#options.leaders.hosted(shard);
+    const replica = this.#options.leaders.localReplica(shard);
     if (replica === undefined) return this.refused(attempt, 'not_leader');
     const { clock_ms: clockMs } = replica.machine as KvStateMachine;
     this.#lookedUp(operation, this.#lookUp(replica, operation), clockMs, shard, attempt.current);
@@ -283,7 +284,7 @@ export class Router implements AttemptOwner {
   answered(attempt: Attempt, result: CallResult): void {
     if (result.kind === 'reply' && !attempt.operation.isWrite) {
       const now = this.#options.clock.monotonicMs();
-      this.#answerTimes.note(attempt.to, now - attempt.sentMs, now);
+      this.#answerTimes.record(attempt.to, now - attempt.sentMs, now);
     }
     // Also where the caller has been answered: the next one is not to wait for the same silence.
     if (result.kind !== 'reply') this.#search.silent(attempt.shard, attempt.to, result.kind === 'unsent');
@@ -384,7 +385,7 @@ export class Router implements AttemptOwner {
     const { shard, slot } = operation;
     const { maps } = this.#options;
     // A replica that is still behind the Install says nothing of its shard.
-    if (refusal.state !== SlotState.Importing) maps.notServed(slot, shard);
+    if (refusal.state !== SlotState.Importing) maps.dropHint(slot, shard);
     // The newer map may have come while the older one's owner was asked.
     if (maps.ownerOf(slot) !== shard) return this.#attempt(operation);
     if (operation.context.noForward && refusal.state === SlotState.None) {
@@ -478,8 +479,8 @@ export class Router implements AttemptOwner {
     const { shard, to, maybeApplied, nextMs } = operation;
     const { self, leaders, attemptMs } = this.#options;
     if (!operation.isWrite) return true;
-    if (to === self) return leaders.hosted(shard)?.isLeader !== true;
-    return leaders.known(shard) !== to || nowMs >= nextMs + attemptMs * (PATIENCE_GROWTH ** maybeApplied - 1);
+    if (to === self) return leaders.localReplica(shard)?.isLeader !== true;
+    return leaders.leaderOf(shard) !== to || nowMs >= nextMs + attemptMs * (PATIENCE_GROWTH ** maybeApplied - 1);
   }
 
   // ---------------------------------------------------------------------------------------------------------------- timer

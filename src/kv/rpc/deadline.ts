@@ -14,12 +14,12 @@ export class Deadline {
   }
 
   /** Never below zero. */
-  get leftMs(): number {
+  get remainingMs(): number {
     return Math.max(0, this.#atMs - this.#clock.monotonicMs());
   }
 
   /** Nothing that takes `needed_ms` would be ready in time. */
-  isOver(neededMs = 0): boolean {
-    return this.leftMs <= neededMs;
+  isExpired(neededMs = 0): boolean {
+    return this.remainingMs <= neededMs;
   }
 }

@@ -41,8 +41,8 @@ export const Method = {
   View: 15,
   Verify: 16,
   CutOver: 17,
-  Arrived: 18,
-  PassOn: 19,
+  OwnershipHint: 18,
+  Relay: 19,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 const METHODS: ReadonlySet<number> = new Set(Object.values(Method));

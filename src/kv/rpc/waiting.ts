@@ -1,12 +1,12 @@
 /** Promises over the runtime's waiters and the clock, for paths that are not hot. */
 import type { Clock, Replica } from '../../raft/index.js';
 
-export type Proposed =
+export type ProposalOutcome =
   | { readonly kind: 'applied'; readonly result: unknown; readonly index: number }
   | { readonly kind: 'refused' }
   | { readonly kind: 'unknown' };
 
-export function propose(replica: Replica, data: Uint8Array): Promise<Proposed> {
+export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOutcome> {
   return new Promise((resolve) => {
     replica.propose(data, {
       applied: (result, index) => resolve({ kind: 'applied', result, index }),
@@ -32,10 +32,10 @@ export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): 
  * Whether something that came to nothing had all its time: timers count from when the present turn of the event loop began, and may end
  * that much too early.
  */
-export const tookAll = (tookMs: number, limitMs: number): boolean => tookMs >= 0.9 * limitMs;
+export const timedOut = (tookMs: number, limitMs: number): boolean => tookMs >= 0.9 * limitMs;
 
 /** What the promise says, or `late` once the time is over; a rejection passes. Leaves no timer behind. */
-export function within<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, late: L): Promise<T | L> {
+export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, late: L): Promise<T | L> {
   return new Promise((resolve, reject) => {
     const timer = clock.after(timeoutMs, () => resolve(late));
     promise.then(

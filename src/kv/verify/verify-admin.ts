@@ -10,7 +10,7 @@ import type { ApiError, Result, VerifyRequest, VerifyRunsView, VerifySummary, Ve
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderAnswer, leaderAnswers, type ShardQuery } from '../replica/shard-schemas.js';
+import { type LeaderResponse, leaderAnswers, type ShardQuery } from '../replica/shard-methods.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { callJson, handleJson } from '../rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
@@ -144,7 +144,7 @@ export class VerifyAdmin {
       Method.ShardQuery,
       () => query,
       leaderAnswers.index,
-      async (service) => (await service.query(query)) as LeaderAnswer<number>,
+      async (service) => (await service.query(query)) as LeaderResponse<number>,
       timeoutMs,
       MARK_ATTEMPT_MS,
     );

@@ -31,15 +31,15 @@ describe('the time of the cluster', () => {
     ['a little wrong', 200, 200],
   ])('a node whose clock is %s stays within 500 ms of the other two (F13)', (_, wrongByMs, expectedMs) => {
     const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2, wrongByMs });
-    cluster.heard('n2', rightMs(), 0);
-    cluster.heard('n3', rightMs(), 0);
+    cluster.addSample('n2', rightMs(), 0);
+    cluster.addSample('n3', rightMs(), 0);
     expect(errorMs()).toBe(expectedMs);
   });
 
   it.each([HOUR_MS, -HOUR_MS])('one wrong clock of three (%i ms) does not move the other two', (wrongByMs) => {
     const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2 });
-    cluster.heard('n2', rightMs() + wrongByMs, 0);
-    cluster.heard('n3', rightMs() + 3, 0);
+    cluster.addSample('n2', rightMs() + wrongByMs, 0);
+    cluster.addSample('n3', rightMs() + 3, 0);
     expect(Math.abs(errorMs())).toBeLessThanOrEqual(3);
   });
 
@@ -49,7 +49,7 @@ describe('the time of the cluster', () => {
       fc.property(offset, fc.array(offset, { maxLength: 6 }), (own, others) => {
         const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 6, wrongByMs: own });
         others.forEach((other, i) => {
-          cluster.heard(`n${i}`, rightMs() + other, 0);
+          cluster.addSample(`n${i}`, rightMs() + other, 0);
         });
         expect(errorMs()).toBe(byTheBook(own, others));
       }),
@@ -65,20 +65,20 @@ describe('the time of the cluster', () => {
     ] as const) {
       const readMs = rightMs() + roundTripMs / 2;
       await scheduler.runFor(roundTripMs);
-      cluster.heard(node, readMs, roundTripMs);
+      cluster.addSample(node, readMs, roundTripMs);
     }
-    expect([cluster.agreed, errorMs()]).toEqual([true, -500]);
-    for (const node of ['n2', 'n3']) cluster.heard(node, rightMs() - 5_000, 5_000);
+    expect([cluster.isSynced, errorMs()]).toEqual([true, -500]);
+    for (const node of ['n2', 'n3']) cluster.addSample(node, rightMs() - 5_000, 5_000);
     expect(errorMs()).toBe(-500);
   });
 
   it('forgets what a node said half a minute ago', async () => {
     const { scheduler, cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2, wrongByMs: HOUR_MS });
-    cluster.heard('n2', rightMs(), 0);
-    cluster.heard('n3', rightMs(), 0);
-    expect([cluster.agreed, errorMs()]).toEqual([true, 500]);
+    cluster.addSample('n2', rightMs(), 0);
+    cluster.addSample('n3', rightMs(), 0);
+    expect([cluster.isSynced, errorMs()]).toEqual([true, 500]);
     await scheduler.runFor(30_000);
-    expect([cluster.agreed, errorMs()]).toEqual([false, HOUR_MS]);
+    expect([cluster.isSynced, errorMs()]).toEqual([false, HOUR_MS]);
   });
 });
 
@@ -86,23 +86,27 @@ describe('after a sleep of the machine, in which its monotonic clock stood still
   const MINUTES_MS = 15 * 60_000;
   const awake = async () => {
     const all = world({ peers: 2 });
-    all.cluster.heard('n2', all.right_ms(), 0);
-    all.cluster.heard('n3', all.right_ms(), 0);
+    all.cluster.addSample('n2', all.right_ms(), 0);
+    all.cluster.addSample('n3', all.right_ms(), 0);
     await all.scheduler.runFor(700);
     return all;
   };
 
   it('the time is not known until the others have been asked anew', async () => {
     const { scheduler, clock, cluster } = await awake();
-    const know = (): boolean[] => [cluster.agreed, cluster.agreedAmong(['n1', 'n2', 'n3']), cluster.knows('n2')];
+    const know = (): boolean[] => [
+      cluster.isSynced,
+      cluster.isSyncedAmong(['n1', 'n2', 'n3']),
+      cluster.hasSample('n2'),
+    ];
     expect(know()).toEqual([true, true, true]);
     clock.jumpWall(MINUTES_MS);
     expect(know()).toEqual([false, false, false]);
     await scheduler.runFor(50);
     // Asked before the sleep, and on its way or not looked at for that long.
-    cluster.heard('n2', clock.wallMs() - MINUTES_MS, 60);
+    cluster.addSample('n2', clock.wallMs() - MINUTES_MS, 60);
     expect(know()).toEqual([false, false, false]);
-    cluster.heard('n2', clock.wallMs(), 20);
+    cluster.addSample('n2', clock.wallMs(), 20);
     expect(know()).toEqual([true, true, true]);
     expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
   });
@@ -111,26 +115,26 @@ describe('after a sleep of the machine, in which its monotonic clock stood still
     const { clock, cluster } = await awake();
     const readMs = clock.wallMs();
     clock.jumpWall(MINUTES_MS);
-    cluster.heard('n2', readMs, 5);
-    expect([cluster.knows('n2'), cluster.agreed]).toEqual([false, false]);
+    cluster.addSample('n2', readMs, 5);
+    expect([cluster.hasSample('n2'), cluster.isSynced]).toEqual([false, false]);
   });
 
   it('the first of many that is asked anew rules alone: all others are behind by the sleep', async () => {
     const { scheduler, clock, cluster, right_ms: rightMs } = world({ peers: 4 });
-    for (const node of ['n2', 'n3', 'n4', 'n5']) cluster.heard(node, rightMs(), 0);
+    for (const node of ['n2', 'n3', 'n4', 'n5']) cluster.addSample(node, rightMs(), 0);
     await scheduler.runFor(700);
     clock.jumpWall(MINUTES_MS);
-    cluster.watch();
+    cluster.detectJump();
     await scheduler.runFor(50);
-    cluster.heard('n2', clock.wallMs(), 20);
-    expect(cluster.agreedAmong(['n1', 'n2', 'n3'])).toBe(true);
+    cluster.addSample('n2', clock.wallMs(), 20);
+    expect(cluster.isSyncedAmong(['n1', 'n2', 'n3'])).toBe(true);
     expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
   });
 
   it('a wall clock that was only set does not rule meanwhile: what the others said still bounds it', async () => {
     const { clock, cluster, error_ms: errorMs } = await awake();
     clock.jumpWall(HOUR_MS);
-    expect([cluster.agreed, errorMs()]).toEqual([false, 500]);
+    expect([cluster.isSynced, errorMs()]).toEqual([false, 500]);
   });
 
   it('clocks that drift apart slowly have not parted', async () => {
@@ -138,9 +142,9 @@ describe('after a sleep of the machine, in which its monotonic clock stood still
     for (let i = 0; i < 20; i++) {
       clock.jumpWall(200);
       await scheduler.runFor(1_000);
-      cluster.watch();
+      cluster.detectJump();
     }
-    expect([cluster.agreed, rightMs() < clock.wallMs()]).toEqual([true, true]);
+    expect([cluster.isSynced, rightMs() < clock.wallMs()]).toEqual([true, true]);
   });
 });
 
@@ -149,7 +153,7 @@ describe('what waits until the time is known', () => {
   const brief = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
   const idempotent = encodeCommand(put('k', 'v', { token: 'once' }) as never, 0);
   const held = (stamps: ProposalClock, appliedMs: number): boolean[] =>
-    [plain, brief, idempotent].map((write) => stamps.holds(write, appliedMs));
+    [plain, brief, idempotent].map((write) => stamps.mustDefer(write, appliedMs));
 
   it.each([
     ['a minute or less behind', 60_000, [false, true, false]],
@@ -159,7 +163,7 @@ describe('what waits until the time is known', () => {
     const { cluster, clock, right_ms: rightMs } = world({ peers: 2 });
     const stamps = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
     expect(held(stamps, rightMs() - behindMs)).toEqual(expected);
-    cluster.heard('n2', clock.wallMs(), 0);
+    cluster.addSample('n2', clock.wallMs(), 0);
     expect(held(stamps, rightMs() - behindMs)).toEqual([false, false, false]);
   });
 
@@ -208,15 +212,15 @@ describe('stamps', () => {
       stamps.next(appliedMs);
     }
     expect(Math.abs(stamps.next(appliedMs) - rightMs())).toBeLessThanOrEqual(1);
-    cluster.heard('n2', rightMs(), 0);
-    cluster.heard('n3', rightMs(), 0);
+    cluster.addSample('n2', rightMs(), 0);
+    cluster.addSample('n3', rightMs(), 0);
     expect(stamps.next(appliedMs) - rightMs()).toBe(500);
   });
 
   it('go on at half the pace when most clocks are set back, until the time of the cluster has caught up (F13)', async () => {
     const { scheduler, clock, cluster, right_ms: rightMs } = world({ peers: 2 });
     const say = (wrongByMs: number): void => {
-      for (const id of ['n2', 'n3']) cluster.heard(id, rightMs() + wrongByMs, 0);
+      for (const id of ['n2', 'n3']) cluster.addSample(id, rightMs() + wrongByMs, 0);
     };
     const stamps = new ProposalClock(cluster, () => []);
     say(0);

@@ -1,7 +1,11 @@
 /** One deadline for all steps of a request about members. */
 import { describe, expect, it } from 'vitest';
 import { MembersAdmin, type MembersAdminOptions } from '../../../src/kv/admin/members-admin.js';
-import type { ControllerAnswer, ControllerClient, MembersAnswer } from '../../../src/kv/cluster/controller-client.js';
+import type {
+  ControllerClient,
+  ControllerOutcome,
+  MembersResponse,
+} from '../../../src/kv/cluster/controller-client.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
 import { Deadline } from '../../../src/kv/rpc/deadline.js';
@@ -38,8 +42,8 @@ function world(takesMs: readonly number[]) {
     if (value === null) throw new ShardUnavailable('no answer');
     return value;
   };
-  const members: MembersAnswer = { map, changes: [], settings: SETTINGS_DEFAULT };
-  const begun: ControllerAnswer = {
+  const members: MembersResponse = { map, changes: [], settings: SETTINGS_DEFAULT };
+  const begun: ControllerOutcome = {
     kind: 'result',
     result: { kind: 'change_started', change: 7, epoch: 2 },
     report: null,
@@ -58,7 +62,7 @@ function world(takesMs: readonly number[]) {
     controller: {
       members: (timeoutMs: number) => after('members', timeoutMs, members),
       propose: async (_command: unknown, timeoutMs: number) =>
-        (await after<ControllerAnswer>('propose', timeoutMs, begun)) ?? { kind: 'unknown' },
+        (await after<ControllerOutcome>('propose', timeoutMs, begun)) ?? { kind: 'unknown' },
     } as unknown as ControllerClient,
     hello: { state: () => 'healthy', isThere: () => true, away: () => '' } as unknown as NodeLiveness,
   } as Partial<MembersAdminOptions> as MembersAdminOptions);
@@ -118,9 +122,9 @@ describe('a request of several steps', () => {
 it('a deadline is over when nothing that is needed fits in any more', async () => {
   const scheduler = new SimScheduler();
   const deadline = new Deadline(new SimClock(scheduler), 100);
-  expect([deadline.leftMs, deadline.isOver(), deadline.isOver(100)]).toEqual([100, false, true]);
+  expect([deadline.remainingMs, deadline.isExpired(), deadline.isExpired(100)]).toEqual([100, false, true]);
   await scheduler.runFor(60);
-  expect([deadline.leftMs, deadline.isOver(39), deadline.isOver(40)]).toEqual([40, false, true]);
+  expect([deadline.remainingMs, deadline.isExpired(39), deadline.isExpired(40)]).toEqual([40, false, true]);
   await scheduler.runFor(60);
-  expect([deadline.leftMs, deadline.isOver()]).toEqual([0, true]);
+  expect([deadline.remainingMs, deadline.isExpired()]).toEqual([0, true]);
 });

@@ -4,7 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import { ClusterReporter, type ClusterReporterOptions } from '../../../src/kv/admin/cluster-reporter.js';
-import { type ControllerCallerOptions, ControllerClient } from '../../../src/kv/cluster/controller-client.js';
+import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
 import { Method } from '../../../src/kv/rpc/rpc.js';
 import { MemoryController } from '../../shardctrl/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
@@ -42,9 +42,9 @@ async function bytesFor(controller: MemoryController): Promise<number> {
   const caller = new ControllerClient({
     ...common,
     host: { get: () => replica },
-    leaders: { candidate: () => 'n1', wrong: () => undefined, hint: () => undefined },
+    leaders: { candidate: () => 'n1', invalidate: () => undefined, hint: () => undefined },
     members: () => ['n1'],
-  } as unknown as ControllerCallerOptions);
+  } as unknown as ControllerClientOptions);
   const reporter = new ClusterReporter({
     ...common,
     controller: caller,

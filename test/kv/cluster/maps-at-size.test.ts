@@ -3,7 +3,7 @@
  * new one, and a plan makes dozens of them a second.
  */
 import { expect, it } from 'vitest';
-import { type ControllerCallerOptions, ControllerClient } from '../../../src/kv/cluster/controller-client.js';
+import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
 import { MapWatcher, type MapWatcherOptions } from '../../../src/kv/cluster/map-watcher.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { Method } from '../../../src/kv/rpc/rpc.js';
@@ -28,7 +28,7 @@ function leaderWith(machine: object): (from: string, request: Buffer) => Promise
       },
     },
     failed,
-  } as unknown as ControllerCallerOptions);
+  } as unknown as ControllerClientOptions);
   return (from, request) => new Promise((resolve) => ask(from, request, resolve));
 }
 
@@ -76,7 +76,7 @@ async function watched(nodes: number): Promise<{ asked: number; behind: number }
   const watcher = new MapWatcher({ clock, host, maps, controller, failed } as unknown as MapWatcherOptions);
   const publish = (): void => {
     if (epoch < 500) clock.after(20, publish);
-    watcher.heardOf(++epoch);
+    watcher.observeEpoch(++epoch);
   };
   publish();
   await scheduler.runFor(20_000);

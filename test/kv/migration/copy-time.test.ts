@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { ShardPortAdapter, type ShardPortOptions } from '../../../src/kv/migration/shard-port-adapter.js';
-import { type ShardCallerOptions, ShardClient } from '../../../src/kv/replica/shard-client.js';
-import type { CopyRequest } from '../../../src/kv/replica/shard-schemas.js';
+import { ShardClient, type ShardClientOptions } from '../../../src/kv/replica/shard-client.js';
+import type { CopyRequest } from '../../../src/kv/replica/shard-methods.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
 it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
@@ -20,7 +20,7 @@ it('a source that has a leader only after a while is told what is left of the ti
     maps: { replicasOf: () => ['n1'] },
     leaders: { candidate: () => 'n1' },
     local: () => ({ copy }),
-  } as unknown as ShardCallerOptions);
+  } as unknown as ShardClientOptions);
   const port = new ShardPortAdapter({ clock, caller, rpc: { handle: () => {} } } as unknown as ShardPortOptions);
   const copied = port.copy(
     { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
 import { LastWork } from '../../../src/kv/migration/single-flight.js';
-import type { LeaderAnswer } from '../../../src/kv/replica/shard-schemas.js';
+import type { LeaderResponse } from '../../../src/kv/replica/shard-methods.js';
 
 it('is done once for all who ask for it by name, and anew where it was not done here', async () => {
   const work = new LastWork<number>();
   const begun: string[] = [];
-  const ask = (name: string, answer: () => Promise<LeaderAnswer<number>>): Promise<unknown> =>
+  const ask = (name: string, answer: () => Promise<LeaderResponse<number>>): Promise<unknown> =>
     work.ask(1, name, () => {
       begun.push(name);
       return answer();
     });
-  const elsewhere = { ok: false, leader: null } as unknown as LeaderAnswer<number>;
-  const done: LeaderAnswer<number> = { ok: true, value: 7 };
+  const elsewhere = { ok: false, leader: null } as unknown as LeaderResponse<number>;
+  const done: LeaderResponse<number> = { ok: true, value: 7 };
 
   // Asked before it was elected: its no is not its last word.
   expect(await ask('m1/1', async () => elsewhere)).toBe(elsewhere);

@@ -149,14 +149,14 @@ describe('what nodes tell each other', () => {
     await scheduler.runFor(200);
     const second = start('n2', 'n1');
     await scheduler.runFor(50);
-    expect([first.knows('n2'), second.knows('n1')]).toEqual([true, true]);
+    expect([first.hasSample('n2'), second.hasSample('n1')]).toEqual([true, true]);
   });
 
   it('is no storm where answers take too long to count for the time', async () => {
     const { scheduler, stats, start } = pair(400);
     const clocks = [start('n1', 'n2'), start('n2', 'n1')];
     await scheduler.runFor(60_000);
-    expect(clocks.map((clock) => clock.agreed)).toEqual([false, false]);
+    expect(clocks.map((clock) => clock.isSynced)).toEqual([false, false]);
     expect(stats.asked).toBeLessThanOrEqual(3 * 60);
   });
 });

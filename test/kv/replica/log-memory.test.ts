@@ -29,7 +29,7 @@ it('the logs of many groups together leave most of the heap to others, however s
     }
     const nowMs = world.scheduler.nowMs;
     await world.until(() => world.scheduler.nowMs >= nowMs + 1_000);
-    memory.look(node.host, 0);
+    memory.update(node.host, 0);
     most = Math.max(most, entries());
   }
 
@@ -43,8 +43,8 @@ it('nor do they take all memory of the container where entries are large', () =>
   const memory = new LogMemory(64 * MIB, { heapBytes: 4_144 * MIB, memoryBytes: 2_048 * MIB });
   const host = { groups: () => GROUPS, get: () => undefined };
   expect(memory).toMatchObject({ groupBytes: 64 * MIB, catchUpBytes: 512 * MIB });
-  memory.look(host, 600 * MIB);
+  memory.update(host, 600 * MIB);
   expect(memory.groupBytes).toBe(8 * MIB);
-  memory.look(host, 100 * MIB);
+  memory.update(host, 100 * MIB);
   expect(memory.groupBytes).toBe(64 * MIB);
 });

@@ -3,7 +3,7 @@
  * and no change is left to say so: it goes all the same (F57).
  */
 
-import type { MembersRequest } from '../../../src/kv/replica/shard-schemas.js';
+import type { MembersRequest } from '../../../src/kv/replica/shard-methods.js';
 import { Method } from '../../../src/kv/rpc/rpc.js';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { shardName } from '../../../src/shardctrl/index.js';

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { Roster } from '../../../src/kv/routing/inflight-requests.js';
+import { InflightRequests } from '../../../src/kv/routing/inflight-requests.js';
 import { Operation } from '../../../src/kv/routing/operation.js';
 
 const operation = (): Operation =>
@@ -17,7 +17,7 @@ it('the roster holds exactly those that came and have not gone', () => {
   fc.assert(
     fc.property(moves, (steps) => {
       const operations = Array.from({ length: 16 }, operation);
-      const roster = new Roster();
+      const roster = new InflightRequests();
       const expected = new Set<Operation>();
       for (const { come, which } of steps) {
         const one = operations[which]!;
@@ -37,7 +37,7 @@ it('the roster holds exactly those that came and have not gone', () => {
 });
 
 it('an operation can be entered only once', () => {
-  const roster = new Roster();
+  const roster = new InflightRequests();
   const one = operation();
   roster.add(one);
   expect(() => roster.add(one)).toThrow('invariant');

@@ -91,7 +91,7 @@ const cutOverAnswerSchema: z.ZodType<CutOverAnswer> = z.discriminatedUnion('kind
 
 /** Who serves slots that no map may name yet; `epoch` as in `MapKeeper.arrived`. */
 export const arrivedSchema = z.object({ shard: count, slots, epoch: count });
-export type Arrived = z.infer<typeof arrivedSchema>;
+export type OwnershipHint = z.infer<typeof arrivedSchema>;
 
 export const queryRequestSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('stats'), shard: count, slots }),
@@ -183,12 +183,12 @@ const standingSchema: z.ZodType<Standing> = z.object({
 
 const statsSchema = z.array(z.object({ slot: count, keys: count, bytes: count }));
 
-export type LeaderAnswer<T> =
+export type LeaderResponse<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly leader: string | null };
 
 /** What a leader says, or what somebody says who does not lead (any more). To be made once: a schema is dear to make. */
-const leaderAnswer = <T>(value: z.ZodType<T>): z.ZodType<LeaderAnswer<T>> =>
+const leaderAnswer = <T>(value: z.ZodType<T>): z.ZodType<LeaderResponse<T>> =>
   z.union([
     z.object({ ok: z.literal(true), value }),
     z.object({ ok: z.literal(false), leader: z.string().nullable() }),

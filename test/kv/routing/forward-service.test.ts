@@ -16,8 +16,8 @@ import { type Handler, Method, type Rpc } from '../../../src/kv/rpc/rpc.js';
 import { decodeCommand, decodeLookup, encodeCommand, needsTime } from '../../../src/kv/store/index.js';
 import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { CountedRequests } from '../../kv/load/counted-requests.js';
 import { put } from '../../support/sim-cluster.js';
+import { CountedRequests } from '../load/counted-requests.js';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 64 }).map((array) => Buffer.from(array));
 

@@ -23,7 +23,7 @@ describe('slots that have arrived before a map says so', () => {
   const ahead = (): ShardMapCache => {
     const maps = new ShardMapCache();
     maps.offer(before, []);
-    maps.arrived([[0, 9]], 2, 4);
+    maps.hintOwner([[0, 9]], 2, 4);
     expect([maps.ownerOf(SLOT), maps.ownerOf(10)]).toEqual([2, 1]);
     return maps;
   };
@@ -49,16 +49,16 @@ describe('slots that have arrived before a map says so', () => {
   it('F59: are as the map says where that is newer than the news, or knows no such shard', () => {
     const maps = new ShardMapCache();
     maps.offer(before, []);
-    maps.arrived([[0, 9]], 2, 3);
-    maps.arrived([[0, 9]], 3, 4);
+    maps.hintOwner([[0, 9]], 2, 3);
+    maps.hintOwner([[0, 9]], 3, 4);
     expect(maps.ownerOf(SLOT)).toBe(1);
   });
 
   it('are as the map says once the new owner refuses them', () => {
     const maps = ahead();
-    maps.notServed(SLOT, 1);
+    maps.dropHint(SLOT, 1);
     expect(maps.ownerOf(SLOT)).toBe(2);
-    maps.notServed(SLOT, 2);
+    maps.dropHint(SLOT, 2);
     expect([maps.ownerOf(SLOT), maps.ownerOf(6)]).toEqual([1, 2]);
   });
 });

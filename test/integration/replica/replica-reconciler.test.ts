@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { MapAnswer } from '../../../src/kv/cluster/controller-client.js';
+import type { MapResponse } from '../../../src/kv/cluster/controller-client.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../src/kv/replica/replica-reconciler.js';
 import { ALL_SLOTS, completed, type ShardMap } from '../../../src/shardctrl/index.js';
@@ -27,7 +27,7 @@ function world() {
   const busy = new Set<number>();
   const log: string[] = [];
   const failures: unknown[] = [];
-  const controller: { newest: MapAnswer | null; failing: boolean } = { newest: null, failing: false };
+  const controller: { newest: MapResponse | null; failing: boolean } = { newest: null, failing: false };
   /** The disk is full: nothing is made or removed before it has room. */
   const disk = { room: Promise.resolve() };
   const keeper = new ReplicaReconciler({

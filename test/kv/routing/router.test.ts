@@ -21,9 +21,9 @@ import {
 } from '../../../src/kv/store/index.js';
 import type { ProposalRefusal, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { ALL_SLOTS, completed, type ShardMap, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { CountedRequests } from '../../kv/load/counted-requests.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf, get, put } from '../../support/sim-cluster.js';
+import { CountedRequests } from '../load/counted-requests.js';
 
 const SHARD = 1;
 const STORED: KvResult = { kind: 'stored', created: true, revision: 7, version: 1 };
@@ -416,7 +416,7 @@ describe('what a request is told at its deadline', () => {
     expect(world.replica.proposed).toEqual([]);
     world.execute(plain);
     expect(world.replica.proposed).toHaveLength(1);
-    world.clusterClock.heard('n3', world.clock.wallMs(), 0);
+    world.clusterClock.addSample('n3', world.clock.wallMs(), 0);
     await world.run(100);
     world.replica.proposed[1]!.waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
@@ -433,7 +433,7 @@ describe('what a request is told at its deadline', () => {
     expect(world.replica.proposed).toEqual([]);
     world.execute(plain);
     expect(world.replica.proposed).toHaveLength(1);
-    world.clusterClock.heard('n3', world.clock.wallMs(), 0);
+    world.clusterClock.addSample('n3', world.clock.wallMs(), 0);
     await world.run(100);
     const { data, waiter } = world.replica.proposed[1]!;
     expect((decodeCommand(data) as { stamp_ms: number }).stamp_ms).toBeGreaterThan(world.clock.wallMs() - 1_000);
