@@ -1,11 +1,8 @@
-/**
- * The command lines of the programs here (`npm run sim` and its like): `--help`, and what is wrong in one line, with exit code 2, before anything is
- * started.
- */
+/** Argument parsing for the developer scripts, such as `npm run sim`. */
 import yargs, { type InferredOptionTypes, type Options } from 'yargs';
 import { hideBin } from 'yargs/helpers';
 
-/** `names`: what the words without dashes are; undefined: there are none. */
+/** `names` labels the positional arguments; omit it if the script takes none. */
 export interface Program {
   readonly script: string;
   readonly about: string;
@@ -17,7 +14,7 @@ type Flags<O extends Readonly<Record<string, Options>>> = InferredOptionTypes<O>
   readonly names: readonly string[];
 };
 
-/** Ends the process where there is nothing to do but to say something. */
+/** Parses `process.argv`. Exits after `--help`, or with code 2 and a one-line message on a usage error. */
 export function readFlags<O extends Readonly<Record<string, Options>>>(program: Program, options: O): Flags<O> {
   const { script, about, names, examples = {} } = program;
   const parsed = yargs(hideBin(process.argv))
@@ -36,14 +33,14 @@ export function readFlags<O extends Readonly<Record<string, Options>>>(program: 
       return true;
     })
     .fail((message, error) => {
-      console.error(`${script}: ${message ?? error.message}; --help shows what there is`);
+      console.error(`${script}: ${message ?? error.message}; see --help`);
       process.exit(2);
     })
     .parseSync();
   return { ...parsed, names: parsed._.map(String) } as unknown as Flags<O>;
 }
 
-/** What cannot be read is told with the option's name. */
+/** Prefixes parse errors with the option's name. */
 function named(options: Readonly<Record<string, Options>>): Record<string, Options> {
   return Object.fromEntries(
     Object.entries(options).map(([name, { coerce, ...option }]) => {
@@ -60,7 +57,7 @@ function named(options: Readonly<Record<string, Options>>): Record<string, Optio
   );
 }
 
-/** An option with a value, which `coerce` reads, or says what is wrong with it. */
+/** Declares an option whose value is parsed by `coerce`, which throws on invalid input. */
 export const valued = <T>(describe: string, coerce: (text: string) => T) =>
   ({ type: 'string', requiresArg: true, describe, coerce }) as const;
 

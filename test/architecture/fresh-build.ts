@@ -1,7 +1,7 @@
 /** Before all tests: says aloud that the program which some of them start is not what the sources say. `npm test` builds first. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROGRAM } from '../e2e/program.js';
+import { PROGRAM } from '../e2e/support/program.js';
 
 const SRC = join(import.meta.dirname, '..', '..', 'src');
 

@@ -6,7 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { until } from '../e2e/local-cluster.js';
+import { until } from '../e2e/support/local-cluster.js';
 import { type LoadResult, runLoad, type Target } from './http-load.js';
 
 const KEYS = 20_000;

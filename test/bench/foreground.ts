@@ -2,7 +2,7 @@
  * What clients do while something else goes on that is measured: half of their requests write, half read, small values in many
  * keys; each client talks to one node.
  */
-import type { LocalCluster } from '../e2e/local-cluster.js';
+import type { LocalCluster } from '../e2e/support/local-cluster.js';
 import { type LoadOptions, type LoadResult, runLoad, type Target } from './http-load.js';
 
 const VALUE = Buffer.alloc(100, 'v');

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
-import { LocalCluster, until } from '../e2e/local-cluster.js';
+import { LocalCluster, until } from '../e2e/support/local-cluster.js';
 import { cpuShares, memoryOf, mib, pidOf } from './process-usage.js';
 
 const flags = readFlags(

@@ -5,7 +5,7 @@
  */
 import { slotOfKey } from '../../src/shardctrl/index.js';
 import { readFlags, valued, whole, wholeNumber } from '../command-line.js';
-import { LocalCluster } from '../e2e/local-cluster.js';
+import { LocalCluster } from '../e2e/support/local-cluster.js';
 import { startBareHttp } from './bare-http.js';
 import { findEtcd, runEtcd } from './etcd.js';
 import { targetOf } from './foreground.js';

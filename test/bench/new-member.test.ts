@@ -1,7 +1,7 @@
 /** What `bench:snapshot` measures, small: a shard that holds data gets a new member while clients go on, and none of them notices. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { LocalCluster } from '../e2e/local-cluster.js';
-import { note } from '../e2e/report.js';
+import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { logMeasurement } from '../e2e/support/report.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { fillForeground, foregroundOn } from './foreground.js';
 import { runLoad } from './http-load.js';
@@ -25,7 +25,7 @@ describe('a new member of a shard that holds data', () => {
     await joined(cluster, 'n4');
     const arrival = addMember(cluster, 'n4', 60_000);
     const clients = await runLoad(load, arrival);
-    note('a new member', { ...(await arrival), requests: clients.requests, p99Ms: clients.p99Ms });
+    logMeasurement('a new member', { ...(await arrival), requests: clients.requests, p99Ms: clients.p99Ms });
     expect(clients.errors).toBe(0);
     expect(clients.requests).toBeGreaterThan(0);
     const verified = await runCli(['verify', '--mib-per-s', '64', '--watch', '--endpoints', cluster.endpoints.join()]);

@@ -3,8 +3,8 @@
  * the log. How that went stands in what the nodes have logged.
  */
 import { QuorateClient } from '../../src/kv/client/index.js';
-import { type LocalCluster, type LocalNode, until } from '../e2e/local-cluster.js';
-import { noise } from '../e2e/noise.js';
+import { type LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
+import { noise } from '../e2e/support/noise.js';
 
 /** Of a cluster with one shard. */
 const SHARD = { name: 's1', group: 1 };

@@ -1,7 +1,7 @@
 /** What processes of this machine take of it, as Linux tells in /proc. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LocalNode } from '../e2e/local-cluster.js';
+import type { LocalNode } from '../e2e/support/local-cluster.js';
 
 /** What the kernel counts time in there, whatever it does inside. */
 const TICKS_PER_S = 100;

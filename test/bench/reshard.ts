@@ -5,7 +5,7 @@
  */
 import type { PlanView, ReceiptView } from '../../src/kv/client/index.js';
 import { readFlags, share, whole } from '../command-line.js';
-import { LocalCluster, until } from '../e2e/local-cluster.js';
+import { LocalCluster, until } from '../e2e/support/local-cluster.js';
 import { atShareOfPeak, fillForeground, foregroundOn, resultRow } from './foreground.js';
 import { type LoadOptions, type LoadResult, runLoad } from './http-load.js';
 

@@ -3,7 +3,7 @@
  * has a leader. `E2E_PROGRAM` names another build to compare with.
  */
 import { readFlags, whole } from '../command-line.js';
-import { LocalCluster, type LocalNode, until } from '../e2e/local-cluster.js';
+import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 
 const flags = readFlags(
   { script: 'bench:restart', about: 'How long a cluster takes to come back after kill -9 of all its nodes.' },

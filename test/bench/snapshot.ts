@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, share, whole } from '../command-line.js';
-import { LocalCluster, type LocalNode, until } from '../e2e/local-cluster.js';
+import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 import { atShareOfPeak, type Foreground, fillForeground, foregroundOn, resultRow } from './foreground.js';
 import { type LoadResult, runLoad } from './http-load.js';
 import { addMember, fillWithData, joined } from './new-member.js';

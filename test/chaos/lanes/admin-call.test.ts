@@ -1,15 +1,15 @@
 /** What an answer is worth: what the contract allows is a refusal, what it does not is a finding. */
 import { describe, expect, it } from 'vitest';
-import type { PlainAnswer } from '../../e2e/plain-http.js';
+import type { RawResponse } from '../../e2e/support/raw-http.js';
 import { type AdminCall, outcomeOf } from './admin-call.js';
 
 const CALL: AdminCall = { method: 'DELETE', path: '/v1/admin/nodes/n1' };
-const answer = (status: number, body: string, type = 'application/problem+json'): PlainAnswer => ({
+const answer = (status: number, body: string, type = 'application/problem+json'): RawResponse => ({
   status,
   headers: { 'content-type': type },
   body: Buffer.from(body),
 });
-const problem = (status: number, code: string): PlainAnswer => answer(status, JSON.stringify({ code, detail: 'why' }));
+const problem = (status: number, code: string): RawResponse => answer(status, JSON.stringify({ code, detail: 'why' }));
 
 describe('an answer to an administrator', () => {
   it('is taken at its word where it says yes', () => {

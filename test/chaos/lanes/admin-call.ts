@@ -2,7 +2,7 @@
  * One question to one node, as an administrator's script would ask it, and what its answer is worth. Not through the product's
  * client, which asks again and tells its caller only how it all ended: here every answer is looked at.
  */
-import { codeOf, jsonOf, NoAnswer, type PlainAnswer, plain } from '../../e2e/plain-http.js';
+import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '../../e2e/support/raw-http.js';
 
 /** What may be answered while a cluster suffers, by a node with an old map, or where it cannot be done. */
 const EXPECTED: ReadonlySet<string> = new Set([
@@ -41,16 +41,19 @@ export async function ask<T>(endpoint: string, call: AdminCall): Promise<Outcome
   const content = body === undefined ? {} : { body: JSON.stringify(body) };
   try {
     const target = `${path}?timeout=${SERVER_TIMEOUT_MS}ms`;
-    return outcomeOf<T>(call, await plain(endpoint, target, { method, headers, ...content, timeoutMs: SILENCE_MS }));
+    return outcomeOf<T>(
+      call,
+      await rawRequest(endpoint, target, { method, headers, ...content, timeoutMs: SILENCE_MS }),
+    );
   } catch (error) {
-    if (!(error instanceof NoAnswer)) throw error;
+    if (!(error instanceof NoResponseError)) throw error;
     return error.sent
       ? { kind: 'unknown', why: error.message }
       : { kind: 'refused', code: 'unavailable', why: error.message };
   }
 }
 
-export function outcomeOf<T>({ method, path, mayAlso = [] }: AdminCall, answer: PlainAnswer): Outcome<T> {
+export function outcomeOf<T>({ method, path, mayAlso = [] }: AdminCall, answer: RawResponse): Outcome<T> {
   const { status, body } = answer;
   try {
     if (status >= 200 && status < 300) return { kind: 'ok', value: jsonOf<T>(answer) };

@@ -7,7 +7,7 @@
  * can be slow and lossy too.
  */
 import { mkdirSync } from 'node:fs';
-import type { NodeLaunch, NodePlace } from '../../e2e/local-cluster.js';
+import type { NodeAddresses, NodeLaunch } from '../../e2e/support/local-cluster.js';
 import { command, succeeds } from './commands.js';
 import { type Direction, directionName, directionOf, FAIR, type Links, touches, type Weather } from './links.js';
 
@@ -79,7 +79,7 @@ export class NamespaceLinks implements Links {
     return number;
   }
 
-  places(): NodePlace[] {
+  places(): NodeAddresses[] {
     return this.#all.map((number) => ({
       http: `${ipOf(number)}:${HTTP_PORT}`,
       peer: `${ipOf(number)}:${PEER_PORT}`,

@@ -2,8 +2,8 @@
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { encodeHello } from '../../../src/raft/transport/handshake.js';
-import { freePorts } from '../../e2e/ports.js';
-import { until } from '../../e2e/until.js';
+import { freePorts } from '../../e2e/support/ports.js';
+import { until } from '../../e2e/support/until.js';
 import { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import { bothWays } from './links.js';

@@ -2,7 +2,7 @@
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeHistory } from '../../checker/history-lines.js';
-import type { LocalCluster } from '../../e2e/local-cluster.js';
+import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import type { NamedRun } from '../chaos-run.js';
 import { WORKLOADS } from '../workloads/catalogue.js';
 import { renderHtml } from './html.js';

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { NodeLaunch } from '../../e2e/local-cluster.js';
+import type { NodeLaunch } from '../../e2e/support/local-cluster.js';
 
 const LIBRARY = 'libfaketime.so.1';
 /** Where distributions put it: /usr/lib/x86_64-linux-gnu/faketime, /usr/lib64/faketime, … */

@@ -2,8 +2,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Ended, LocalCluster, type LocalNode, type NodeLaunch, type NodePlace } from '../../e2e/local-cluster.js';
-import { freePorts } from '../../e2e/ports.js';
+import {
+  type ExitStatus,
+  LocalCluster,
+  type LocalNode,
+  type NodeAddresses,
+  type NodeLaunch,
+} from '../../e2e/support/local-cluster.js';
+import { freePorts } from '../../e2e/support/ports.js';
 import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { Links } from '../links/links.js';
@@ -77,10 +83,10 @@ export class LocalSite implements Site {
         nodes,
         shards,
         replicas,
-        place: (ids) => site.#place(ids),
+        addresses: (ids) => site.#place(ids),
         prepare: (node) => site.disks?.mount(node.dataDir),
         launch: (id) => site.#launch(id),
-        ended: (node, ended) => site.#ended(node, ended),
+        onExit: (node, ended) => site.#ended(node, ended),
       });
       return site;
     } catch (error) {
@@ -89,7 +95,7 @@ export class LocalSite implements Site {
     }
   }
 
-  async #place(ids: readonly string[]): Promise<readonly NodePlace[]> {
+  async #place(ids: readonly string[]): Promise<readonly NodeAddresses[]> {
     await this.#links?.close();
     const places = await this.#open(ids.length + this.#options.spareSeats);
     this.#seats = new Seats(places);
@@ -97,7 +103,7 @@ export class LocalSite implements Site {
     return places.slice(0, ids.length);
   }
 
-  async #open(count: number): Promise<readonly NodePlace[]> {
+  async #open(count: number): Promise<readonly NodeAddresses[]> {
     if (this.#options.network === 'namespaces') {
       const links = NamespaceLinks.open(count);
       this.#links = links;
@@ -127,7 +133,7 @@ export class LocalSite implements Site {
     return { ...namespace, ...this.clocks?.launch(id), detached: true };
   }
 
-  #ended(node: LocalNode, { code, signal }: Ended): void {
+  #ended(node: LocalNode, { code, signal }: ExitStatus): void {
     const { id } = node;
     this.#paused.delete(id);
     // Before the cluster stands, a process that ends is tried again with other ports.

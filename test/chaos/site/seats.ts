@@ -2,14 +2,14 @@
  * Where nodes sit: a seat is a pair of addresses, and they outlive whoever has them. A node that has left makes room for one
  * with another name at the very same addresses; clients and probes know seats, not nodes.
  */
-import type { NodePlace } from '../../e2e/local-cluster.js';
+import type { NodeAddresses } from '../../e2e/support/local-cluster.js';
 
 export class Seats {
-  readonly #places: readonly NodePlace[];
+  readonly #places: readonly NodeAddresses[];
   /** By number of the seat. */
   readonly #occupants = new Map<number, string>();
 
-  constructor(places: readonly NodePlace[]) {
+  constructor(places: readonly NodeAddresses[]) {
     this.#places = places;
   }
 
@@ -24,7 +24,7 @@ export class Seats {
     return free === -1 ? null : free;
   }
 
-  placeOf(number: number): NodePlace {
+  placeOf(number: number): NodeAddresses {
     const place = this.#places[number];
     if (place === undefined) throw new Error(`invariant: there is no seat ${number}`);
     return place;

@@ -3,7 +3,7 @@
  * any of them answers. So what is measured is the shard, not the luck of a client in choosing its node.
  */
 import { parseSlots } from '../../../src/shardctrl/index.js';
-import { codeOf, keyPath, plain } from '../../e2e/plain-http.js';
+import { codeOf, keyPath, rawRequest } from '../../e2e/support/raw-http.js';
 import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import type { ClusterWatch, WatchedShard } from './cluster-watch.js';
@@ -110,7 +110,7 @@ export class ServiceProbe {
 /** Rejects unless it was served. */
 async function ask(endpoint: string, key: string): Promise<true> {
   const path = `${keyPath(key)}&timeout=${SERVER_TIMEOUT_MS}ms`;
-  const answer = await plain(endpoint, path, { method: 'PUT', body: 'probe', timeoutMs: SILENCE_MS });
+  const answer = await rawRequest(endpoint, path, { method: 'PUT', body: 'probe', timeoutMs: SILENCE_MS });
   if (answer.status >= 300) throw new Error(codeOf(answer) ?? `status ${answer.status}`);
   return true;
 }

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from 'vitest';
-import { PROGRAM } from '../../e2e/program.js';
+import { PROGRAM } from '../../e2e/support/program.js';
 import {
   cleanEnvironment,
   type FakeNode,

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { PROGRAM } from '../../e2e/program.js';
+import { PROGRAM } from '../../e2e/support/program.js';
 import { cleanEnvironment, fakeNode, json } from './run-cli.js';
 
 test('reshard does not end with 0 where nobody reads its plan any more, and it has not been started', async () => {

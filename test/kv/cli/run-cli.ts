@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PROGRAM } from '../../e2e/program.js';
+import { PROGRAM } from '../../e2e/support/program.js';
 
 export interface Ran {
   readonly exit: number | null;

@@ -6,9 +6,9 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { freePorts } from '../../e2e/ports.js';
-import { PROGRAM } from '../../e2e/program.js';
-import { until } from '../../e2e/until.js';
+import { freePorts } from '../../e2e/support/ports.js';
+import { PROGRAM } from '../../e2e/support/program.js';
+import { until } from '../../e2e/support/until.js';
 import { against, cleanEnvironment, fakeNode, json, problem, runCli } from './run-cli.js';
 
 const HELP = " (see 'quorate --help')\n";

@@ -1,7 +1,7 @@
 /** What bodies take is counted by their bytes (F42); how they are cut into pieces is up to the client. */
 
 import { afterEach, expect, it } from 'vitest';
-import { until } from '../../e2e/until.js';
+import { until } from '../../e2e/support/until.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 import { ApiFixture } from './api-fixture.js';
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { MAY_MOUNT } from '../../e2e/own-mounts.js';
+import { MAY_MOUNT } from '../../e2e/support/mounts.js';
 
 it.skipIf(!MAY_MOUNT)('a disk with one page left does not cost a node its identity', { timeout: 60_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));

@@ -1,19 +1,16 @@
-/**
- * Whether the cluster kept what it acknowledged. Reads every key in the end, as operations of the same history, so that the
- * checker judges these reads too; and says in plain words which acknowledged write is missing.
- */
-import { QuorateClient } from '../../src/kv/client/index.js';
-import type { HistoryRecorder, Operation } from '../checker/history.js';
-import { registerModel } from '../checker/register-model.js';
-import { checkLinearizable } from '../checker/wgl.js';
+/** Checks a cluster's final state against a recorded history, for lost writes and linearizability. */
+import { QuorateClient } from '../../../src/kv/client/index.js';
+import type { HistoryRecorder, Operation } from '../../checker/history.js';
+import { registerModel } from '../../checker/register-model.js';
+import { checkLinearizable } from '../../checker/wgl.js';
 
 export interface LastSeen {
   readonly revision: number;
   readonly value: string;
 }
 
-/** null: no such key. */
-export type Finals = ReadonlyMap<string, LastSeen | null>;
+/** The final value of each key, or null if it does not exist. */
+export type FinalState = ReadonlyMap<string, LastSeen | null>;
 
 const READERS = 16;
 
@@ -21,7 +18,7 @@ export async function readAll(
   endpoints: readonly string[],
   keys: readonly string[],
   history: HistoryRecorder,
-): Promise<Finals> {
+): Promise<FinalState> {
   const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
   const finals = new Map<string, LastSeen | null>();
   const left = [...keys];
@@ -47,7 +44,6 @@ export async function readAll(
   return finals;
 }
 
-/** Of all keys that begin so, by one list. */
 export async function listedKeys(client: QuorateClient, prefix: string): Promise<string[]> {
   const keys: string[] = [];
   for await (const { key } of client.list({ prefix, limit: 1_000, keysOnly: true })) keys.push(String(key));
@@ -56,8 +52,8 @@ export async function listedKeys(client: QuorateClient, prefix: string): Promise
 
 const isWrite = (op: Operation): boolean => op.kind === 'put' || op.kind === 'delete';
 
-/** The last acknowledged write of each key that the final state has lost, in words. */
-export function missingWrites(operations: readonly Operation[], finals: Finals): readonly string[] {
+/** Describes each key whose final state contradicts its acknowledged writes. */
+export function missingWrites(operations: readonly Operation[], finals: FinalState): readonly string[] {
   const byKey = new Map<string, Operation[]>();
   for (const op of operations.filter(isWrite)) {
     const writes = byKey.get(op.key) ?? [];
@@ -78,49 +74,47 @@ function problemOf(writes: readonly Operation[], seen: LastSeen | null): string 
     const revision = outcome.kind === 'stored' || outcome.kind === 'deleted' ? (outcome.revision ?? 0) : 0;
     if (revision > (last?.revision ?? 0)) last = { op, revision };
   }
-  const told = last === null ? 'nothing' : `${last.op.kind} ${last.op.value ?? ''} at revision ${last.revision}`;
+  const lastWrite = last === null ? 'nothing' : `${last.op.kind} ${last.op.value ?? ''} at revision ${last.revision}`;
   if (seen === null) {
     if (last === null || last.op.kind === 'delete') return null;
     const perhaps = writes.some((op) => op.kind === 'delete' && op.outcome.kind === 'unknown');
-    return perhaps ? null : `acknowledged ${told}, but the key is gone`;
+    return perhaps ? null : `acknowledged ${lastWrite}, but the key is gone`;
   }
   const source = writes.find((op) => op.kind === 'put' && op.value === seen.value);
-  if (source === undefined) return `holds ${seen.value}, which nobody wrote`;
-  if (source.outcome.kind === 'failed')
-    return `holds ${seen.value}, a write that was refused (${source.outcome.reason})`;
-  if (seen.revision < (last?.revision ?? 0)) return `acknowledged ${told}, but it is at revision ${seen.revision}`;
+  if (source === undefined) return `holds ${seen.value}, which was never written`;
+  if (source.outcome.kind === 'failed') return `holds ${seen.value} from a rejected write (${source.outcome.reason})`;
+  if (seen.revision < (last?.revision ?? 0)) return `acknowledged ${lastWrite}, but it is at revision ${seen.revision}`;
   if (seen.revision === last?.revision && last.op.value !== seen.value)
-    return `acknowledged ${told}, but holds ${seen.value}`;
+    return `acknowledged ${lastWrite}, but holds ${seen.value}`;
   return null;
 }
 
-/** What a whole history shows, as one object for one `expect`. */
 export interface Verdict {
   readonly missing: readonly string[];
-  /** `linearizable`, or what contradicts it. */
+  /** `linearizable`, or a description of the violation. */
   readonly history: string;
 }
 
-export const KEPT: Verdict = { missing: [], history: 'linearizable' };
+export const CONSISTENT: Verdict = { missing: [], history: 'linearizable' };
 
-function judge(history: HistoryRecorder, finals: Finals): Verdict {
+function check(history: HistoryRecorder, finals: FinalState): Verdict {
   const operations = history.operations();
   const result = checkLinearizable(registerModel, operations);
-  const said = result.ok ? 'linearizable' : result.kind === 'violation' ? result.violation.message : result.message;
-  return { missing: missingWrites(operations, finals), history: said };
+  const summary = result.ok ? 'linearizable' : result.kind === 'violation' ? result.violation.message : result.message;
+  return { missing: missingWrites(operations, finals), history: summary };
 }
 
-/** After the load has stopped: reads every key and judges. */
-export async function verdictOn(
+/** Reads every key and checks the history. Stop the load first. */
+export async function checkByReads(
   endpoints: readonly string[],
   keys: readonly string[],
   history: HistoryRecorder,
 ): Promise<Verdict> {
-  return judge(history, await readAll(endpoints, keys, history));
+  return check(history, await readAll(endpoints, keys, history));
 }
 
-/** The same by one list of all keys, where there are many. `keys`: as listed. */
-export async function verdictByList(
+/** Like `checkByReads`, using one list for large key sets. Also returns the listed keys. */
+export async function checkByList(
   endpoints: readonly string[],
   prefix: string,
   history: HistoryRecorder,
@@ -137,5 +131,5 @@ export async function verdictByList(
   } finally {
     client.close();
   }
-  return { ...judge(history, finals), keys };
+  return { ...check(history, finals), keys };
 }

@@ -1,8 +1,8 @@
-/** F36 with real nodes whose disks are full: "A full disk takes no writes and says so (503); reads go on". */
+/** Real nodes with full disks reject writes and keep serving reads. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { afterEach, expect, it } from 'vitest';
-import { LocalCluster } from './local-cluster.js';
-import { MAY_MOUNT } from './own-mounts.js';
+import { LocalCluster } from './support/local-cluster.js';
+import { MAY_MOUNT } from './support/mounts.js';
 
 let holder: ChildProcess | null = null;
 let cluster: LocalCluster | null = null;
@@ -11,7 +11,7 @@ afterEach(async () => {
   holder?.kill('SIGKILL');
 });
 
-/** Nodes with 64 MiB each, in the mount namespace of a process that holds it. */
+/** Starts nodes on 64 MiB tmpfs mounts, in a mount namespace that a helper process keeps alive. */
 function onSmallDisks(): Promise<LocalCluster> {
   const directories: string[] = [];
   return LocalCluster.start({
@@ -29,7 +29,7 @@ function onSmallDisks(): Promise<LocalCluster> {
 }
 
 it.skipIf(!MAY_MOUNT)(
-  'F36: reads go on where clients have filled the disks of all nodes, and each can be stopped and started',
+  'serves reads and survives restarts when all disks are full',
   {
     timeout: 150_000,
   },
@@ -39,21 +39,21 @@ it.skipIf(!MAY_MOUNT)(
     const put = async (key: string, bytes: number): Promise<number> => {
       const signal = AbortSignal.timeout(8_000);
       const request = fetch(`${first!.http}/v1/kv/${key}`, { method: 'PUT', body: Buffer.alloc(bytes, 1), signal });
-      // A write that waits for space is none that was taken.
+      // A write that blocks on disk space counts as rejected.
       return request.then(
         ({ status }) => status,
         (error: Error) => (error.name === 'TimeoutError' ? 503 : Promise.reject(error)),
       );
     };
     expect(await put('before', 100)).toBe(201);
-    // At first fast, and then to the last byte.
+    // Large values first, then small ones to fill the rest.
     for (let i = 0, refused = 0; refused < 8; i++)
       if ((await put(`k${i}`, i < 45 ? 1_000_000 : 10_000)) !== 201) refused++;
     const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
     const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
     expect(await everywhere()).toEqual([200, 200, 200]);
     expect(cluster.running).toHaveLength(3);
-    // Each of the shards' leaders among them.
+    // Restarting every node includes every shard leader.
     for (const node of cluster.nodes) {
       expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
       await cluster.whenReady(node);

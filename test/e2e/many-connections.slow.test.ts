@@ -1,8 +1,8 @@
-/** More clients than a node may have descriptors. */
+/** Opens more client connections than a node has file descriptors. */
 import { connect, type Socket } from 'node:net';
 import { afterAll, expect, it } from 'vitest';
-import { LocalCluster } from './local-cluster.js';
-import { until } from './until.js';
+import { LocalCluster } from './support/local-cluster.js';
+import { until } from './support/until.js';
 
 let cluster: LocalCluster | null = null;
 const sockets: Socket[] = [];
@@ -11,7 +11,7 @@ afterAll(async () => {
   await cluster?.close();
 });
 
-it('a node whose clients would take all of its descriptors turns some away, and goes on', {
+it('closes excess client connections instead of running out of descriptors', {
   timeout: 120_000,
 }, async () => {
   cluster = await LocalCluster.start({
@@ -27,8 +27,8 @@ it('a node whose clients would take all of its descriptors turns some away, and 
     socket.on('close', () => ended++);
     sockets.push(socket);
   }
-  await until('some to be turned away', 20_000, async () => ended > 100);
-  // Each of its replicas needs new files for that.
+  await until('excess connections to be closed', 20_000, async () => ended > 100);
+  // These writes force each replica to open new files.
   for (let i = 0; i < 30; i++) {
     const body = Buffer.alloc(1_000_000, i);
     expect((await fetch(`${cluster.nodes[0]!.http}/v1/kv/k${i}`, { method: 'PUT', body })).status).toBe(201);

@@ -1,26 +1,24 @@
-/**
- * `quorate dev` as a person uses it: started, stopped, killed, started again. Every process that it makes is accounted for.
- */
+/** Starts, stops, kills and restarts `quorate dev`, and checks that it leaves no process behind. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { type Ended, nodeEnvironment } from './local-cluster.js';
-import { plain } from './plain-http.js';
-import { freePortWith } from './ports.js';
-import { PROGRAM } from './program.js';
-import { note } from './report.js';
-import { until } from './until.js';
+import { type ExitStatus, nodeEnvironment } from './support/local-cluster.js';
+import { freePortWith } from './support/ports.js';
+import { PROGRAM } from './support/program.js';
+import { rawRequest } from './support/raw-http.js';
+import { logMeasurement } from './support/report.js';
+import { until } from './support/until.js';
 
-/** HTTP of three nodes, and their peer ports. */
+/** Offsets of the HTTP and peer ports of three nodes. */
 const OFFSETS = [0, 1, 2, 100, 101, 102];
 const READY_MS = 45_000;
 
 interface Dev {
   readonly process: ChildProcess;
-  readonly gone: Promise<Ended>;
+  readonly exited: Promise<ExitStatus>;
   out(): string;
   err(): string;
 }
@@ -31,8 +29,8 @@ afterEach(async () => {
   for (const dev of running.splice(0)) {
     const nodes = nodesOf(dev);
     dev.process.kill('SIGKILL');
-    await dev.gone;
-    for (const pid of nodes) if (lives(pid)) process.kill(pid, 'SIGKILL');
+    await dev.exited;
+    for (const pid of nodes) if (isAlive(pid)) process.kill(pid, 'SIGKILL');
   }
   for (const directory of directories.splice(0)) rmSync(directory, { recursive: true, force: true });
 });
@@ -54,15 +52,15 @@ function startDev(data: string, port: number, ...flags: string[]): Dev {
   child.stderr.on('data', (chunk: Buffer) => {
     err += chunk;
   });
-  const gone = new Promise<Ended>((done) => child.once('close', (code, signal) => done({ code, signal })));
-  const dev = { process: child, gone, out: () => out, err: () => err };
+  const exited = new Promise<ExitStatus>((done) => child.once('close', (code, signal) => done({ code, signal })));
+  const dev = { process: child, exited, out: () => out, err: () => err };
   running.push(dev);
   return dev;
 }
 
 /** Resolves with the endpoints that it printed. */
 async function whenReady(dev: Dev): Promise<readonly string[]> {
-  await until('dev to say that it is ready', READY_MS, async () => {
+  await until('dev to be ready', READY_MS, async () => {
     if (dev.process.exitCode !== null) return true;
     return dev.out().includes('Ctrl-C');
   });
@@ -72,39 +70,39 @@ async function whenReady(dev: Dev): Promise<readonly string[]> {
   return endpoints;
 }
 
-function lives(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
   } catch {
     return false;
   }
-  // A process that has ended but whom nobody has waited for yet runs no more.
+  // A zombie still accepts signals.
   return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
 }
 
-/** Of the nodes that it runs now. */
+/** Returns the pids of the running node processes. */
 function nodesOf({ process: { pid } }: Dev): readonly number[] {
-  if (pid === undefined || !lives(pid)) return [];
+  if (pid === undefined || !isAlive(pid)) return [];
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim();
   return children === '' ? [] : children.split(' ').map(Number);
 }
 
 const put = async (base: string, key: string, body: string): Promise<number> =>
-  (await plain(base, `/v1/kv/${key}`, { method: 'PUT', body })).status;
+  (await rawRequest(base, `/v1/kv/${key}`, { method: 'PUT', body })).status;
 const get = async (base: string, key: string): Promise<string> => {
-  const answer = await plain(base, `/v1/kv/${key}`);
-  return `${answer.status} ${answer.body}`;
+  const response = await rawRequest(base, `/v1/kv/${key}`);
+  return `${response.status} ${response.body}`;
 };
 
-async function stopped(dev: Dev, nodes: readonly number[], signal: NodeJS.Signals): Promise<Ended> {
+async function stop(dev: Dev, nodes: readonly number[], signal: NodeJS.Signals): Promise<ExitStatus> {
   dev.process.kill(signal);
-  const ended = await dev.gone;
-  expect(nodes.filter(lives)).toEqual([]);
+  const ended = await dev.exited;
+  expect(nodes.filter(isAlive)).toEqual([]);
   return ended;
 }
 
 describe('quorate dev', () => {
-  it('prints how to reach the cluster, keeps its data, and leaves no process behind, by SIGTERM and by SIGINT', async () => {
+  it('prints its endpoints, keeps its data and stops all nodes on SIGTERM and SIGINT', async () => {
     const data = newDirectory();
     const port = await freePortWith(OFFSETS);
     const startMs = performance.now();
@@ -116,18 +114,18 @@ describe('quorate dev', () => {
     for (const [i, base] of endpoints.entries()) expect(await put(base, `dev${i}`, `value ${i}`)).toBe(201);
     const nodes = nodesOf(first);
     expect(nodes).toHaveLength(3);
-    expect(await stopped(first, nodes, 'SIGTERM')).toEqual({ code: 0, signal: null });
+    expect(await stop(first, nodes, 'SIGTERM')).toEqual({ code: 0, signal: null });
 
     const againMs = performance.now();
     const second = startDev(data, port);
     await whenReady(second);
-    note('dev ready', { first_ms: firstMs, againMs: Math.round(performance.now() - againMs) });
+    logMeasurement('dev ready', { first_ms: firstMs, againMs: Math.round(performance.now() - againMs) });
     for (const [i, base] of endpoints.entries())
       expect(await get(base, `dev${(i + 1) % 3}`)).toBe(`200 value ${(i + 1) % 3}`);
-    expect(await stopped(second, nodesOf(second), 'SIGINT')).toEqual({ code: 0, signal: null });
+    expect(await stop(second, nodesOf(second), 'SIGINT')).toEqual({ code: 0, signal: null });
   }, 120_000);
 
-  it('starts a node again that was killed; and when it is killed itself, its nodes end', async () => {
+  it('restarts a killed node, and its nodes exit when it is killed', async () => {
     const data = newDirectory();
     const dev = startDev(data, await freePortWith(OFFSETS));
     const endpoints = await whenReady(dev);
@@ -135,57 +133,54 @@ describe('quorate dev', () => {
     const before = nodesOf(dev);
     process.kill(before[1]!, 'SIGKILL');
     await until(
-      'another process in its place',
+      'the node to restart',
       15_000,
       async () => nodesOf(dev).filter((pid) => !before.includes(pid)).length === 1,
     );
     await until('all nodes to be ready', 30_000, async () => {
-      const answers = await Promise.all(endpoints.map((base) => plain(base, '/readyz')));
-      return answers.every(({ status }) => status === 200);
+      const responses = await Promise.all(endpoints.map((base) => rawRequest(base, '/readyz')));
+      return responses.every(({ status }) => status === 200);
     });
     for (const base of endpoints) expect(await get(base, 'before')).toBe('200 x');
 
     const nodes = nodesOf(dev);
     expect(nodes).toHaveLength(3);
     dev.process.kill('SIGKILL');
-    await dev.gone;
-    await until('all nodes to end', 10_000, async () => !nodes.some(lives));
+    await dev.exited;
+    await until('all nodes to exit', 10_000, async () => !nodes.some(isAlive));
 
     const after = startDev(data, Number(new URL(endpoints[0]!).port));
     expect(await whenReady(after)).toEqual(endpoints);
     expect(await get(endpoints[2]!, 'before')).toBe('200 x');
   }, 150_000);
 
-  it('with --no-restart leaves a node dead that was killed, and the others serve', async () => {
+  it('does not restart a killed node with --no-restart', async () => {
     const dev = startDev(newDirectory(), await freePortWith(OFFSETS), '--no-restart');
     const endpoints = await whenReady(dev);
     const [killed, ...others] = nodesOf(dev);
     process.kill(killed!, 'SIGKILL');
-    await until('dev to say so', 10_000, async () => dev.err().includes('stays dead'));
+    await until('dev to report the exit', 10_000, async () => dev.err().includes('stays dead'));
     const served = await until('the others to serve', 15_000, async () => {
-      const answers = await Promise.allSettled(endpoints.map((base) => put(base, 'after', 'x')));
-      return answers.filter((answer) => answer.status === 'fulfilled' && answer.value < 300).length === 2;
+      const responses = await Promise.allSettled(endpoints.map((base) => put(base, 'after', 'x')));
+      return responses.filter((response) => response.status === 'fulfilled' && response.value < 300).length === 2;
     });
     expect(served).toBe(true);
     expect(nodesOf(dev)).toEqual(others);
   }, 90_000);
 
-  it.each([0, 2, 101])(
-    'ends with 1 and names the port if port %i from the first is taken, and starts nothing',
-    async (offset) => {
-      const port = await freePortWith(OFFSETS);
-      const server = createServer();
-      await new Promise<void>((done) => server.listen(port + offset, '127.0.0.1', done));
-      try {
-        const dev = startDev(newDirectory(), port);
-        expect(await dev.gone).toEqual({ code: 1, signal: null });
-        const lines = dev.err().trim().split('\n');
-        expect(lines).toHaveLength(1);
-        expect(lines[0]).toContain(String(port + offset));
-        expect(dev.out()).toBe('');
-      } finally {
-        await new Promise((done) => server.close(done));
-      }
-    },
-  );
+  it.each([0, 2, 101])('exits with 1 and names the port if the port at offset %i is in use', async (offset) => {
+    const port = await freePortWith(OFFSETS);
+    const server = createServer();
+    await new Promise<void>((done) => server.listen(port + offset, '127.0.0.1', done));
+    try {
+      const dev = startDev(newDirectory(), port);
+      expect(await dev.exited).toEqual({ code: 1, signal: null });
+      const lines = dev.err().trim().split('\n');
+      expect(lines).toHaveLength(1);
+      expect(lines[0]).toContain(String(port + offset));
+      expect(dev.out()).toBe('');
+    } finally {
+      await new Promise((done) => server.close(done));
+    }
+  });
 });

@@ -1,8 +1,8 @@
-/** Waiting for conditions, never for times. */
+/** Waits for a condition by polling. */
 
 const POLL_MS = 25;
 
-/** Polls until `probe` gives something, every `poll_ms`; fails with what was last seen. */
+/** Polls until `probe` returns a value other than null, undefined or false. On timeout, reports its last error. */
 export async function until<T>(
   what: string,
   timeoutMs: number,
@@ -20,7 +20,9 @@ export async function until<T>(
       last = error;
     }
     if (performance.now() > deadline)
-      throw new Error(`not within ${timeoutMs} ms: ${what}${last === undefined ? '' : ` (${String(last)})`}`);
+      throw new Error(
+        `timed out after ${timeoutMs} ms waiting for ${what}${last === undefined ? '' : ` (${String(last)})`}`,
+      );
     await new Promise((done) => setTimeout(done, pollMs));
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Reshards of a real cluster as a test follows them: started, watched to the end, and judged by the maps of all epochs
- * in between.
- */
+/** Starts and follows plans on a real cluster, and audits the shard maps that they produce. */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -10,34 +7,37 @@ import {
   type PlanView,
   QuorateClient,
   QuorateError,
-} from '../../src/kv/client/index.js';
-import { SLOT_COUNT } from '../../src/shardctrl/index.js';
+} from '../../../src/kv/client/index.js';
+import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { slotsOf } from './keys.js';
 import { type LocalCluster, until } from './local-cluster.js';
 
 const STEP_MS = 60_000;
 
-/** Asks any node that answers; survives the death of any of them. */
-async function asked(cluster: LocalCluster, ask: (client: QuorateClient) => Promise<PlanView>): Promise<PlanView> {
+/** Runs a call with a temporary client for all running nodes. */
+async function withClient(
+  cluster: LocalCluster,
+  call: (client: QuorateClient) => Promise<PlanView>,
+): Promise<PlanView> {
   const client = new QuorateClient({ endpoints: cluster.running.map((node) => node.http) });
   try {
-    return await ask(client);
+    return await call(client);
   } finally {
     client.close();
   }
 }
 
 export const startReshard = (cluster: LocalCluster, shards: number): Promise<PlanView> =>
-  asked(cluster, (client) => client.reshard({ shards }));
+  withClient(cluster, (client) => client.reshard({ shards }));
 
 /** `slots`: `0-99,200`; `to`: `s2`. */
 export const startMove = (cluster: LocalCluster, slots: string, to: string): Promise<PlanView> =>
-  asked(cluster, (client) => client.move({ slots, to }));
+  withClient(cluster, (client) => client.move({ slots, to }));
 
-/** null: the plan was over before. */
-export async function steerPlan(cluster: LocalCluster, id: string, action: PlanAction): Promise<PlanView | null> {
+/** Pauses, resumes or cancels a plan. Returns null if it has already finished. */
+export async function controlPlan(cluster: LocalCluster, id: string, action: PlanAction): Promise<PlanView | null> {
   try {
-    return await asked(cluster, (client) => client.planAction(id, action));
+    return await withClient(cluster, (client) => client.planAction(id, action));
   } catch (error) {
     if (error instanceof QuorateError && error.code === 'conflict') return null;
     throw error;
@@ -46,22 +46,22 @@ export async function steerPlan(cluster: LocalCluster, id: string, action: PlanA
 
 export async function planOf(cluster: LocalCluster, id: string): Promise<PlanView | null> {
   for (const node of cluster.running) {
-    const answer = await fetch(`${node.http}/v1/admin/reshard/${id}`, { signal: AbortSignal.timeout(2_000) }).catch(
+    const response = await fetch(`${node.http}/v1/admin/reshard/${id}`, { signal: AbortSignal.timeout(2_000) }).catch(
       () => null,
     );
-    if (answer?.ok === true) return (await answer.json()) as PlanView;
+    if (response?.ok === true) return (await response.json()) as PlanView;
   }
   return null;
 }
 
-/** Resolves when nothing more will happen to the plan, whatever became of it. */
-export const planEnd = (cluster: LocalCluster, id: string): Promise<PlanView> =>
+/** Waits until the plan stops running, whatever its result. */
+export const waitForPlan = (cluster: LocalCluster, id: string): Promise<PlanView> =>
   until(`plan ${id} to end`, STEP_MS, async () => {
     const plan = await planOf(cluster, id);
     return plan !== null && plan.state !== 'running' && plan.state !== 'planned' ? plan : null;
   });
 
-/** Resolves when some slots of the plan have arrived, but not all; false where it ended too soon for that. */
+/** Waits until the plan has moved some of its slots. Returns false if it finished first. */
 export async function untilMidway(cluster: LocalCluster, before: MapView, id: string): Promise<boolean> {
   return until(`plan ${id} to be midway`, STEP_MS, async () => {
     const plan = await planOf(cluster, id);
@@ -70,7 +70,7 @@ export async function untilMidway(cluster: LocalCluster, before: MapView, id: st
   }).then(({ midway }) => midway);
 }
 
-/** Owner of each slot; '' where none or more than one has it. */
+/** Returns the owner of each slot, or '' if it does not have exactly one. */
 export function ownersOf(map: MapView): readonly string[] {
   const owners: string[] = new Array(SLOT_COUNT).fill('');
   const counts = new Uint8Array(SLOT_COUNT);
@@ -83,21 +83,21 @@ export function ownersOf(map: MapView): readonly string[] {
   return owners;
 }
 
-/** How a reshard went from map to map; all zero but `moved` and `epochs` where it was as it must be. */
-export interface Course {
+/** Defects in a sequence of shard maps. All counts are zero for a correct, minimal reshard. */
+export interface MapDefects {
   /** Slots that had no owner, or two, in some epoch. */
   readonly ownerless: number;
   /** Slots whose owner changed more than once. */
   readonly movedTwice: number;
-  /** Slots that went from one shard that stays to another. */
+  /** Slots moved between two shards that exist both before and after. */
   readonly needless: number;
-  /** Slots that moved beyond the least number that the new shares demand. */
-  readonly beyondLeast: number;
-  /** Largest difference between two shards' shares in the end, beyond one. */
+  /** Slots moved in excess of the minimum. */
+  readonly aboveMinimum: number;
+  /** Largest final difference in slot count between two shards, minus one. */
   readonly uneven: number;
 }
 
-export const FLAWLESS: Course = { ownerless: 0, movedTwice: 0, needless: 0, beyondLeast: 0, uneven: 0 };
+export const NO_DEFECTS: MapDefects = { ownerless: 0, movedTwice: 0, needless: 0, aboveMinimum: 0, uneven: 0 };
 
 const sharesOf = (owners: readonly string[]): Map<string, number> => {
   const shares = new Map<string, number>();
@@ -105,7 +105,7 @@ const sharesOf = (owners: readonly string[]): Map<string, number> => {
   return shares;
 };
 
-export async function courseBetween(cluster: LocalCluster, from: MapView, to: MapView): Promise<Course> {
+export async function auditMaps(cluster: LocalCluster, from: MapView, to: MapView): Promise<MapDefects> {
   const first = ownersOf(from);
   const changes = new Uint8Array(SLOT_COUNT);
   const ownerless = new Set<number>();
@@ -128,16 +128,16 @@ export async function courseBetween(cluster: LocalCluster, from: MapView, to: Ma
     ownerless: ownerless.size,
     movedTwice: changes.filter((count) => count > 1).length,
     needless: moved.filter(([a, b]) => staying.has(a) && staying.has(b)).length,
-    beyondLeast: moved.length - least,
+    aboveMinimum: moved.length - least,
     uneven: Math.max(0, Math.max(...shares) - Math.min(...shares) - 1),
   };
 }
 
-/** Beside them is what is being deleted. */
+/** Lists a node's LevelDB directories, except those being deleted. */
 export const enginesIn = (dataDir: string): readonly string[] =>
   readdirSync(join(dataDir, 'state')).filter((name) => name.startsWith('g'));
 
-/** Shards of which a directory is left on some node's disk: `n1/s3`. The controller's own (group 0) is not one. */
+/** Lists the shard replicas found on disk, as in `n1/s3`. */
 export function shardsOnDisk(cluster: LocalCluster): readonly string[] {
   const found = new Set<string>();
   for (const node of cluster.nodes) {

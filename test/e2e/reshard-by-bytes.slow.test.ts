@@ -1,13 +1,13 @@
-/** Hash tags put most bytes of a cluster into one shard: a reshard by bytes evens that out while clients read. */
+/** Reshards by bytes a cluster whose data is all in one shard, while a client reads. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { slotOfKey } from '../../src/shardctrl/index.js';
-import { keysNamed } from './keys.js';
-import { LocalCluster, until } from './local-cluster.js';
-import { note } from './report.js';
-import { courseBetween, planEnd } from './resharding.js';
+import { keysNamed } from './support/keys.js';
+import { LocalCluster, until } from './support/local-cluster.js';
+import { logMeasurement } from './support/report.js';
+import { auditMaps, waitForPlan } from './support/resharding.js';
 
-/** Of the first of two shards, each in a slot of its own. */
+/** Hash tags in distinct slots of the first shard. */
 const TAGS = keysNamed('tag', 500)
   .filter((tag) => slotOfKey(Buffer.from(tag)) < 8_192)
   .slice(0, 24);
@@ -26,15 +26,15 @@ afterAll(async () => {
   await cluster.close();
 });
 
-/** Bytes by shard, once every leader tells. */
+/** Returns the data size of each shard. */
 const bytes = (): Promise<readonly number[]> =>
-  until('every shard to tell its bytes', 10_000, async () => {
+  until('every shard to report its size', 10_000, async () => {
     const held = (await cluster.clusterView()).shards.map((shard) => shard.bytes);
     return held.some((each) => each === null) ? null : held.map(Number);
   });
 
 describe('a reshard by bytes', () => {
-  it('leaves each shard within its largest slot of half, as the dry run said, and loses nothing', async () => {
+  it('balances the shards to within one slot, matches the dry run and keeps all data', async () => {
     const before = await cluster.map();
     const [first, second] = await bytes();
     expect(second).toBe(0);
@@ -43,7 +43,7 @@ describe('a reshard by bytes', () => {
     const startMs = performance.now();
     const { id } = await client.reshard({ shards: 2, by: 'bytes' });
     let over = false;
-    const end = planEnd(cluster, id).finally(() => {
+    const end = waitForPlan(cluster, id).finally(() => {
       over = true;
     });
     for (let i = 0; !over; i++) {
@@ -51,7 +51,7 @@ describe('a reshard by bytes', () => {
       expect(String((await client.get(key))?.value)).toBe(value);
     }
     const done = await end;
-    note('by bytes', {
+    logMeasurement('by bytes', {
       tookMs: Math.round(performance.now() - startMs),
       predicted_ms: planned.predicted?.time_ms ?? null,
       batches: planned.predicted?.batches ?? null,
@@ -59,13 +59,13 @@ describe('a reshard by bytes', () => {
     expect(done).toMatchObject({ state: 'done', by: 'bytes', balance: planned.balance });
     const after = await bytes();
     expect(after).toEqual(done.balance?.map((share) => share.bytes_after));
-    // The slots are of about one size.
+    // All used slots have a similar size.
     const largest = (2 * first!) / TAGS.length;
     for (const held of after) expect(Math.abs(held - first! / 2)).toBeLessThanOrEqual(largest);
     for (const { key, value } of KEYS) expect(String((await client.get(key))?.value)).toBe(value);
-    const { ownerless, movedTwice } = await courseBetween(cluster, before, await cluster.map());
+    const { ownerless, movedTwice } = await auditMaps(cluster, before, await cluster.map());
     expect({ ownerless, movedTwice }).toEqual({ ownerless: 0, movedTwice: 0 });
-    // Nothing more to even out: a repetition moves nothing.
+    // The shards are balanced, so a second plan is empty.
     expect((await client.reshard({ shards: 2, by: 'bytes', dryRun: true })).moves).toEqual([]);
   }, 60_000);
 });

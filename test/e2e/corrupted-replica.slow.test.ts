@@ -1,18 +1,15 @@
-/**
- * One byte of a value rots in a file of one follower while its process runs. Nobody notices, since leaders serve reads; `quorate
- * verify` does, names node and key, and what it tells to do makes it good.
- */
+/** Corrupts one byte in a running follower's table file, then detects and repairs it with the CLI. */
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { QuorateClient, type VerifyView } from '../../src/kv/client/index.js';
 import { runCli } from '../kv/cli/run-cli.js';
-import { keysNamed } from './keys.js';
-import { LocalCluster, type LocalNode, until } from './local-cluster.js';
-import { noise } from './noise.js';
+import { keysNamed } from './support/keys.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { noise } from './support/noise.js';
 
 const KEYS = keysNamed('rot/', 60);
-/** No compression makes them smaller, so that they stand in tables as they are. */
+/** The values are incompressible, so they appear verbatim in table files. */
 const VALUE_BYTES = 20_000;
 
 let cluster: LocalCluster;
@@ -34,7 +31,7 @@ interface Place {
   readonly at: number;
 }
 
-/** Where a value of the shard stands in a table file of the node: in one place only. null: none does yet. */
+/** Finds a value that is in exactly one of the node's table files, or returns null. */
 function placeOnDisk(node: LocalNode): Place | null {
   const state = join(node.dataDir, 'state');
   const engine = readdirSync(state).find((name) => name.startsWith('g1-'))!;
@@ -63,12 +60,12 @@ function flipByte({ file, at }: Place): void {
 
 const quorate = (...args: readonly string[]) => runCli([...args, '--endpoints', cluster.endpoints.join()]);
 
-describe('F38: a value that rots on the disk of a follower', () => {
-  it('is found by quorate verify, which names node and key; what it tells to do makes it good', async () => {
+describe('a corrupted value on a follower', () => {
+  it('is reported by quorate verify and repaired by the suggested commands', async () => {
     for (const [i, key] of KEYS.entries()) await client.put(key, valueFor(i));
     const leader = await cluster.leaderOf('s1');
     const victim = cluster.nodes.find((node) => node !== leader)!;
-    // A start writes out what was in memory only, and nothing of it is cached then.
+    // A restart flushes the memtable and empties the caches.
     await cluster.kill(victim, 'SIGTERM');
     await cluster.whenReady(victim);
     await cluster.whenHealthy();

@@ -1,41 +1,40 @@
 /**
- * Clients that write and read a small set of keys until they are told to stop, and remember all they did and saw. `safe`
- * ones are the TypeScript client with idempotency keys; `plain` ones send each request once, to any node, without any
- * protection, as `curl` would.
+ * Background load that records a history for the linearizability checker. `safe` clients use the TypeScript client,
+ * with retries and idempotency keys; `plain` clients send each request once, as curl does.
  */
-import { OutcomeUnknown, QuorateClient, QuorateError } from '../../src/kv/client/index.js';
-import { type Answer, HistoryRecorder, type OperationKind } from '../checker/history.js';
-import { codeOf, jsonOf, keyPath, NoAnswer, type PlainAnswer, plain } from './plain-http.js';
+import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
+import { type Answer, HistoryRecorder, type OperationKind } from '../../checker/history.js';
+import { codeOf, jsonOf, keyPath, NoResponseError, type RawResponse, rawRequest } from './raw-http.js';
 
 export interface LoadOptions {
   readonly endpoints: readonly string[];
   readonly safe: number;
   readonly plain: number;
   readonly keys: readonly string[];
-  /** Between two operations of one client, so that the machine is busy but not drowned. */
-  readonly pause_ms?: number;
-  /** Shares of writes and of deletes among all operations. */
+  /** Average delay between two operations of one client. */
+  readonly pauseMs?: number;
+  /** Fractions of all operations that are puts and deletes. */
   readonly puts?: number;
   readonly deletes?: number;
-  /** Safe clients send this share of their writes and deletes, each of which leaves an idempotency record, and read instead of the others. Default: all. */
+  /** Scales down the writes of safe clients, each of which leaves an idempotency record. Default: 1. */
   readonly safeWrites?: number;
-  /** Where it writes down what it does; default: one of its own. */
+  /** Default: a new recorder. */
   readonly history?: HistoryRecorder;
 }
 
-/** An operation that was not answered as asked. */
-export interface Trouble {
+/** An operation that failed or has an unknown outcome. */
+export interface Failure {
   readonly kind: 'safe' | 'plain';
   readonly operation: OperationKind;
   readonly key: string;
-  /** The code of the problem, or of the socket's error. */
+  /** The API or socket error code. */
   readonly code: string;
   readonly detail: string;
-  /** Since the load began. */
+  /** Time since the load started. */
   readonly atMs: number;
 }
 
-type Ended = { readonly answer: Answer } | { readonly failed: string } | { readonly unknown: string };
+type Completion = { readonly response: Answer } | { readonly failed: string } | { readonly unknown: string };
 
 const SAFE_TIMEOUT_MS = 20_000;
 const FILLERS = 32;
@@ -45,7 +44,7 @@ export const newHistory = (): HistoryRecorder => new HistoryRecorder(() => perfo
 
 export class Load {
   readonly history: HistoryRecorder;
-  readonly troubles: Trouble[] = [];
+  readonly failures: Failure[] = [];
   readonly #options: LoadOptions;
   readonly #clients: readonly QuorateClient[];
   readonly #beganMs = performance.now();
@@ -78,14 +77,14 @@ export class Load {
     return this.#acknowledged;
   }
 
-  /** The slowest of the operations that ended since this was last called, in words. */
+  /** Describes the slowest operation since the previous call. */
   takeSlowest(): string {
     const slowest = this.#slowest;
     this.#slowest = { tookMs: 0, what: 'nothing' };
     return `${Math.round(slowest.tookMs)} ms: ${slowest.what}`;
   }
 
-  /** Resolves when the last operation has been answered. */
+  /** Resolves when all in-flight operations have completed. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await this.#running;
@@ -93,12 +92,12 @@ export class Load {
   }
 
   async #loop(name: string, client: QuorateClient | null): Promise<void> {
-    const { keys, pause_ms: pauseMs = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
+    const { keys, pauseMs = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
     const share = client === null ? 1 : safeWrites;
     while (!this.#stopped) {
       const key = keys[Math.floor(Math.random() * keys.length)]!;
-      const chance = Math.random() / share;
-      const kind = chance < puts ? 'put' : chance < puts + deletes ? 'delete' : 'get';
+      const draw = Math.random() / share;
+      const kind = draw < puts ? 'put' : draw < puts + deletes ? 'delete' : 'get';
       await this.#operation(name, client, kind, key);
       await sleep(pauseMs * (0.5 + Math.random()));
     }
@@ -111,52 +110,52 @@ export class Load {
     const ended = client === null ? await this.#plain(kind, key, value) : await this.#safe(client, kind, key, value);
     const tookMs = performance.now() - sentMs;
     if (tookMs > this.#slowest.tookMs) {
-      const how = 'answer' in ended ? ended.answer.kind : 'failed' in ended ? ended.failed : ended.unknown;
+      const how = 'response' in ended ? ended.response.kind : 'failed' in ended ? ended.failed : ended.unknown;
       this.#slowest = { tookMs, what: `${name} ${kind} ${key}: ${how}` };
     }
-    if ('answer' in ended) {
-      this.history.ok(id, ended.answer);
+    if ('response' in ended) {
+      this.history.ok(id, ended.response);
       if (kind !== 'get') this.#acknowledged++;
     } else if ('failed' in ended) this.history.fail(id, ended.failed);
     else this.history.unknown(id, ended.unknown);
   }
 
-  async #safe(client: QuorateClient, kind: 'put' | 'get' | 'delete', key: string, value: string): Promise<Ended> {
+  async #safe(client: QuorateClient, kind: 'put' | 'get' | 'delete', key: string, value: string): Promise<Completion> {
     try {
-      return { answer: await answered(client, kind, key, value) };
+      return { response: await runWithClient(client, kind, key, value) };
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
-      this.#trouble('safe', kind, key, error.code, error.detail);
+      this.#recordFailure('safe', kind, key, error.code, error.detail);
       return error instanceof OutcomeUnknown && kind !== 'get' ? { unknown: error.detail } : { failed: error.detail };
     }
   }
 
-  async #plain(kind: 'put' | 'get' | 'delete', key: string, value: string): Promise<Ended> {
+  async #plain(kind: 'put' | 'get' | 'delete', key: string, value: string): Promise<Completion> {
     const { endpoints } = this.#options;
     const base = endpoints[Math.floor(Math.random() * endpoints.length)]!;
     const request = { method: kind.toUpperCase(), ...(kind === 'put' ? { body: value } : {}) };
-    let answer: PlainAnswer;
+    let response: RawResponse;
     try {
-      answer = await plain(base, keyPath(key), request);
+      response = await rawRequest(base, keyPath(key), request);
     } catch (error) {
-      if (!(error instanceof NoAnswer)) throw error;
-      this.#trouble('plain', kind, key, error.code, error.message);
+      if (!(error instanceof NoResponseError)) throw error;
+      this.#recordFailure('plain', kind, key, error.code, error.message);
       return error.sent && kind !== 'get' ? { unknown: error.code } : { failed: error.code };
     }
-    const read = answerOf(kind, answer);
-    if (read !== null) return { answer: read };
-    const code = codeOf(answer) ?? `status ${answer.status}`;
-    this.#trouble('plain', kind, key, code, answer.body.toString());
-    return answer.status === 504 || answer.status === 500 ? { unknown: code } : { failed: code };
+    const read = parseResponse(kind, response);
+    if (read !== null) return { response: read };
+    const code = codeOf(response) ?? `status ${response.status}`;
+    this.#recordFailure('plain', kind, key, code, response.body.toString());
+    return response.status === 504 || response.status === 500 ? { unknown: code } : { failed: code };
   }
 
-  #trouble(kind: Trouble['kind'], operation: OperationKind, key: string, code: string, detail: string): void {
-    this.troubles.push({ kind, operation, key, code, detail, atMs: performance.now() - this.#beganMs });
+  #recordFailure(kind: Failure['kind'], operation: OperationKind, key: string, code: string, detail: string): void {
+    this.failures.push({ kind, operation, key, code, detail, atMs: performance.now() - this.#beganMs });
   }
 }
 
-/** What the client is answered in the end, as a history has it. Throws as the client does. */
-async function answered(
+/** Runs an operation through the client and converts the result for the history. Client errors propagate. */
+async function runWithClient(
   client: QuorateClient,
   kind: 'put' | 'get' | 'delete',
   key: string,
@@ -181,10 +180,10 @@ async function answered(
   }
 }
 
-/** null: no answer to what was asked. */
-function answerOf(kind: 'put' | 'get' | 'delete', answer: PlainAnswer): Answer | null {
-  const { status, headers, body } = answer;
-  if (status === 404 && kind !== 'put' && codeOf(answer) === 'key_not_found') return { kind: 'missing' };
+/** Converts an HTTP response for the history. Returns null for an error response. */
+function parseResponse(kind: 'put' | 'get' | 'delete', response: RawResponse): Answer | null {
+  const { status, headers, body } = response;
+  if (status === 404 && kind !== 'put' && codeOf(response) === 'key_not_found') return { kind: 'missing' };
   if (status !== 200 && !(status === 201 && kind === 'put')) return null;
   switch (kind) {
     case 'get': {
@@ -192,11 +191,11 @@ function answerOf(kind: 'put' | 'get' | 'delete', answer: PlainAnswer): Answer |
       return { kind: 'found', value: String(body), revision, version: Number(headers['x-quorate-version']) };
     }
     case 'put': {
-      const { revision, version } = jsonOf<{ revision: string; version: number }>(answer);
+      const { revision, version } = jsonOf<{ revision: string; version: number }>(response);
       return { kind: 'stored', revision: Number(revision), version, created: status === 201 };
     }
     case 'delete':
-      return { kind: 'deleted', revision: Number(jsonOf<{ revision: string }>(answer).revision) };
+      return { kind: 'deleted', revision: Number(jsonOf<{ revision: string }>(response).revision) };
   }
 }
 
@@ -211,7 +210,7 @@ export async function fill(
     for (let key = left.pop(); key !== undefined; key = left.pop()) {
       const id = history.invoke({ client: `fill${i}`, kind: 'put', key, value: key });
       const base = endpoints[left.length % endpoints.length]!;
-      const stored = answerOf('put', await plain(base, keyPath(key), { method: 'PUT', body: key }));
+      const stored = parseResponse('put', await rawRequest(base, keyPath(key), { method: 'PUT', body: key }));
       if (stored === null) throw new Error(`${key} could not be written`);
       history.ok(id, stored);
     }
@@ -220,10 +219,9 @@ export async function fill(
 }
 
 /**
- * Writes every key once, each with its own name as the value, or deletes it: by a client that may send again what was not
- * answered, so that nodes may come and go meanwhile.
+ * Puts (with the key as its value) or deletes every key once. Uses the retrying client, so nodes may fail meanwhile.
  */
-export async function eachOnce(
+export async function writeEach(
   kind: 'put' | 'delete',
   endpoints: readonly string[],
   keys: readonly string[],
@@ -234,7 +232,7 @@ export async function eachOnce(
   const worker = async (name: string): Promise<void> => {
     for (let key = left.pop(); key !== undefined; key = left.pop()) {
       const id = history.invoke({ client: name, kind, key, ...(kind === 'put' ? { value: key } : {}) });
-      history.ok(id, await answered(client, kind, key, key));
+      history.ok(id, await runWithClient(client, kind, key, key));
     }
   };
   try {
@@ -244,10 +242,10 @@ export async function eachOnce(
   }
 }
 
-/** How often each trouble came, for messages: `plain put ECONNRESET: 3`. */
-export function countTroubles(troubles: readonly Trouble[]): Readonly<Record<string, number>> {
+/** Counts failures by client kind, operation and code, as in `plain put ECONNRESET: 3`. */
+export function countFailures(failures: readonly Failure[]): Readonly<Record<string, number>> {
   const counts: Record<string, number> = {};
-  for (const { kind, operation, code } of troubles) {
+  for (const { kind, operation, code } of failures) {
     const name = `${kind} ${operation} ${code}`;
     counts[name] = (counts[name] ?? 0) + 1;
   }

@@ -1,21 +1,18 @@
-/**
- * Processes end, by kill -9 and by SIGTERM, while clients write: nothing that was acknowledged is lost, the history stays
- * linearizable, and what is left of a shard goes on in time.
- */
+/** Kills and stops nodes under load, and checks durability, linearizability and failover time. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { keysNamed, keysOfShard } from './keys.js';
-import { countTroubles, Load } from './load.js';
-import { LocalCluster, type LocalNode, until } from './local-cluster.js';
-import { codeOf, keyPath, NoAnswer, type PlainAnswer, plain } from './plain-http.js';
-import { note } from './report.js';
-import { KEPT, verdictOn } from './verify.js';
+import { CONSISTENT, checkByReads } from './support/consistency.js';
+import { keysNamed, keysOfShard } from './support/keys.js';
+import { countFailures, Load } from './support/load.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { codeOf, keyPath, NoResponseError, type RawResponse, rawRequest } from './support/raw-http.js';
+import { logMeasurement } from './support/report.js';
 
 const ROUNDS = Number(process.env['QUORATE_E2E_ROUNDS'] ?? 3);
 const CLIENTS = { safe: 32, plain: 32 };
-/** Answers after which all clients are at work, however slow the machine is. */
+/** Number of acknowledged writes after which all clients are active. */
 const UNDER_LOAD = 4 * (CLIENTS.safe + CLIENTS.plain);
-/** A client that may not send a write twice must live with these, and with nothing else. */
-const HONEST = /^plain (put|delete|get) (outcome_unknown|no_leader|unavailable|ECONNRESET|ECONNREFUSED)$/;
+/** The only errors that a client without retries may see. */
+const ALLOWED_ERRORS = /^plain (put|delete|get) (outcome_unknown|no_leader|unavailable|ECONNRESET|ECONNREFUSED)$/;
 
 let cluster: LocalCluster;
 beforeAll(async () => {
@@ -25,28 +22,28 @@ afterAll(() => cluster.close());
 
 async function acknowledged(base: string, key: string, value: string): Promise<boolean> {
   try {
-    return (await plain(base, keyPath(key), { method: 'PUT', body: value })).status < 300;
+    return (await rawRequest(base, keyPath(key), { method: 'PUT', body: value })).status < 300;
   } catch (error) {
-    if (error instanceof NoAnswer) return false;
+    if (error instanceof NoResponseError) return false;
     throw error;
   }
 }
 
-/** From the kill of the shard's leader to the first write that is acknowledged through a node that lives. */
+/** Kills the shard's leader and measures the time until the next acknowledged write. */
 async function timeWithoutLeader(shard: string, key: string): Promise<{ gapMs: number; killed: LocalNode }> {
   const killed = await cluster.leaderOf(shard);
   const other = cluster.nodes.find((node) => node !== killed)!;
   const startMs = performance.now();
   await cluster.kill(killed);
-  await until(`a write to ${shard} after its leader's death`, 15_000, () => acknowledged(other.http, key, 'after'));
+  await until(`a write to ${shard} after its leader was killed`, 15_000, () => acknowledged(other.http, key, 'after'));
   return { gapMs: performance.now() - startMs, killed };
 }
 
 const median = (values: readonly number[]): number => [...values].sort((a, b) => a - b)[values.length >> 1]!;
 
-describe('processes that end under load', () => {
+describe('failover under load', () => {
   it(
-    `keeps every acknowledged write when a shard's leader is killed, ${ROUNDS} times, and goes on within 3 s`,
+    `keeps acknowledged writes and recovers within 3 s over ${ROUNDS} leader kills`,
     async () => {
       const keys = keysNamed('kill/', 150);
       const probes: Record<string, string> = {};
@@ -62,24 +59,24 @@ describe('processes that end under load', () => {
         await cluster.whenReady(killed);
       }
       await load.stop();
-      note('leader killed', {
+      logMeasurement('leader killed', {
         gaps_ms: gapsMs,
         median_ms: median(gapsMs),
         acknowledged: load.acknowledged,
-        troubles: countTroubles(load.troubles),
+        failures: countFailures(load.failures),
       });
-      expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
-      expect(Object.keys(countTroubles(load.troubles)).filter((trouble) => !HONEST.test(trouble))).toEqual([]);
+      expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
+      expect(Object.keys(countFailures(load.failures)).filter((failure) => !ALLOWED_ERRORS.test(failure))).toEqual([]);
       expect(Math.max(...gapsMs)).toBeLessThan(3_000);
       expect(median(gapsMs)).toBeLessThan(1_500);
     },
     30_000 + ROUNDS * 20_000,
   );
 
-  it('answers a repeated Idempotency-Key as the first time, also after the leader who answered is dead (F50)', async () => {
+  it('replays the response for an Idempotency-Key after the leader is killed', async () => {
     const key = (await keysOfShard(cluster, 's1', 'once/', 1))[0]!;
-    const send = (node: LocalNode, body: string): Promise<PlainAnswer> =>
-      plain(node.http, keyPath(key), { method: 'PUT', body, headers: { 'idempotency-key': 'order-17' } });
+    const send = (node: LocalNode, body: string): Promise<RawResponse> =>
+      rawRequest(node.http, keyPath(key), { method: 'PUT', body, headers: { 'idempotency-key': 'order-17' } });
     const leader = await cluster.leaderOf('s1');
     const first = await send(leader, 'first');
     expect(first.status).toBe(201);
@@ -93,7 +90,7 @@ describe('processes that end under load', () => {
     ]);
     const different = await send(other, 'second');
     expect([different.status, codeOf(different)]).toEqual([409, 'conflict']);
-    const found = await plain(other.http, keyPath(key));
+    const found = await rawRequest(other.http, keyPath(key));
     expect([found.headers.etag, found.headers['x-quorate-version'], String(found.body)]).toEqual([
       first.headers.etag,
       '1',
@@ -102,7 +99,7 @@ describe('processes that end under load', () => {
     await cluster.whenReady(leader);
   }, 60_000);
 
-  it('keeps every acknowledged write when all processes are killed at once and started again', async () => {
+  it('keeps acknowledged writes when all nodes are killed at once', async () => {
     const keys = keysNamed('all/', 150);
     const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
     await until('load', 10_000, async () => load.acknowledged > UNDER_LOAD);
@@ -114,11 +111,15 @@ describe('processes that end under load', () => {
     const again = load.acknowledged;
     await until('load after the restart', 15_000, async () => load.acknowledged > again + UNDER_LOAD);
     await load.stop();
-    note('all killed', { back_ms: backMs, acknowledged: load.acknowledged, troubles: countTroubles(load.troubles) });
-    expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
+    logMeasurement('all killed', {
+      back_ms: backMs,
+      acknowledged: load.acknowledged,
+      failures: countFailures(load.failures),
+    });
+    expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
   }, 60_000);
 
-  it('keeps every acknowledged write when all are asked to stop (SIGTERM) under load, and all end with 0', async () => {
+  it('keeps acknowledged writes and exits with 0 when all nodes get SIGTERM', async () => {
     const keys = keysNamed('stop/', 150);
     const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
     await until('load', 10_000, async () => load.acknowledged > UNDER_LOAD);
@@ -128,17 +129,17 @@ describe('processes that end under load', () => {
     for (const node of cluster.nodes) cluster.startNode(node);
     await cluster.whenHealthy();
     await load.stop();
-    note('all stopped', {
+    logMeasurement('all stopped', {
       stop_ms: stopMs,
       codes,
       acknowledged: load.acknowledged,
-      troubles: countTroubles(load.troubles),
+      failures: countFailures(load.failures),
     });
     expect(codes).toEqual([0, 0, 0]);
-    expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
+    expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
   }, 60_000);
 
-  it('drains one node that is asked to stop: what it was asked is answered, and the others go on', async () => {
+  it('completes in-flight requests when one node gets SIGTERM', async () => {
     const keys = keysNamed('drain/', 150);
     const load = Load.start({ endpoints: cluster.endpoints, ...CLIENTS, keys });
     await until('load', 10_000, async () => load.acknowledged > UNDER_LOAD);
@@ -148,9 +149,9 @@ describe('processes that end under load', () => {
     await until('load without the node', 15_000, async () => load.acknowledged > again + UNDER_LOAD);
     await cluster.whenReady(node);
     await load.stop();
-    note('one stopped', { code, acknowledged: load.acknowledged, troubles: countTroubles(load.troubles) });
+    logMeasurement('one stopped', { code, acknowledged: load.acknowledged, failures: countFailures(load.failures) });
     expect(code).toBe(0);
-    expect(Object.keys(countTroubles(load.troubles)).filter((trouble) => !HONEST.test(trouble))).toEqual([]);
-    expect(await verdictOn(cluster.endpoints, keys, load.history)).toEqual(KEPT);
+    expect(Object.keys(countFailures(load.failures)).filter((failure) => !ALLOWED_ERRORS.test(failure))).toEqual([]);
+    expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
   }, 60_000);
 });

@@ -1,5 +1,5 @@
-/** Keys by where they live. */
-import { parseSlots, slotOfKey } from '../../src/shardctrl/index.js';
+/** Generates keys that belong to given slots or shards. */
+import { parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { LocalCluster } from './local-cluster.js';
 
 /** `prefix0`, `prefix1`, … */

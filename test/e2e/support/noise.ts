@@ -1,6 +1,6 @@
-/** Values that take as many bytes on a disk as they have: no compression makes them smaller. */
+/** Incompressible values, for tests that measure or inspect files. */
 
-/** xorshift: bytes that look random, the same for the same number. `length`: a multiple of four. */
+/** Returns deterministic pseudo-random bytes (xorshift). `length` must be a multiple of 4. */
 export function noise(number: number, length: number): Buffer {
   const bytes = Buffer.alloc(length);
   let x = number + 1;

@@ -1,11 +1,11 @@
-/** What a node loads is time without service after a crash. Files are counted, since seconds are the machine's. */
+/** Bounds startup time, using the number of loaded modules as a machine-independent measure. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { LocalCluster } from './local-cluster.js';
+import { LocalCluster } from './support/local-cluster.js';
 
-/** Of all threads, from the reports that `NODE_V8_COVERAGE` leaves. */
+/** Lists the modules loaded by all threads, from `NODE_V8_COVERAGE` reports. */
 function filesLoaded(reports: string): string[] {
   return readdirSync(reports)
     .flatMap((name) => (JSON.parse(readFileSync(join(reports, name), 'utf8')) as { result: { url: string }[] }).result)

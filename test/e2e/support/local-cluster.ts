@@ -1,14 +1,11 @@
-/**
- * A real cluster on this machine for tests and benchmarks: one process a node (the built program), a temporary directory,
- * ports of its own. Ends only what it started.
- */
+/** Runs a cluster of real node processes for tests and benchmarks, in a temporary directory and on free ports. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { NODE_ENVIRONMENT, NODE_FLAGS } from '../../src/kv/cli/node-flags.js';
-import type { ClusterView, MapView } from '../../src/kv/client/index.js';
+import { NODE_ENVIRONMENT, NODE_FLAGS } from '../../../src/kv/cli/node-flags.js';
+import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
 import { until } from './until.js';
@@ -24,29 +21,29 @@ export interface LocalClusterOptions {
   readonly replicas?: number;
   /** Merged into every node's configuration file. */
   readonly config?: Readonly<Record<string, unknown>>;
-  /** Where nodes listen, where that is not on free ports of 127.0.0.1. Asked again at each attempt to start. */
-  readonly place?: (ids: readonly string[]) => Promise<readonly NodePlace[]>;
+  /** Chooses listen addresses, once per start attempt. Default: free ports on 127.0.0.1. */
+  readonly addresses?: (ids: readonly string[]) => Promise<readonly NodeAddresses[]>;
   /** Called once for each node, with its empty data directory, before anything is started. */
   readonly prepare?: (node: LocalNode) => void;
-  /** How a node's program is started, where that is not as it stands. Asked at each start. */
+  /** Customizes a node's command line. Called each time the node starts. */
   readonly launch?: (id: string) => NodeLaunch;
-  /** A node's process has ended, by whatever cause. */
-  readonly ended?: (node: LocalNode, ended: Ended) => void;
+  /** Called when a node's process exits. */
+  readonly onExit?: (node: LocalNode, ended: ExitStatus) => void;
 }
 
 /** Addresses as `host:port`. */
-export interface NodePlace {
+export interface NodeAddresses {
   readonly http: string;
   readonly peer: string;
-  /** Where the other nodes are told to dial. Default: `peer`. */
+  /** The address that peers connect to. Default: `peer`. */
   readonly advertisedPeer?: string;
 }
 
 export interface NodeLaunch {
-  /** Put in front of the command line. */
+  /** Prepended to the command line. */
   readonly prefix?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
-  /** In a process group of its own: a Ctrl-C that is meant for this process does not reach it. */
+  /** Runs the node in its own process group, so that Ctrl-C does not reach it. */
   readonly detached?: boolean;
 }
 
@@ -59,18 +56,17 @@ export interface LocalNode {
   process: ChildProcess | null;
 }
 
-/** How a process ended. */
-export interface Ended {
+export interface ExitStatus {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }
 
-/** The environment without settings of this program, which would reach every node. */
+/** The current environment without variables that would configure the nodes. */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(QUORATE_|NODE_OPTIONS$)/.test(name)));
 }
 
-async function freePlaces(ids: readonly string[]): Promise<NodePlace[]> {
+async function freeAddresses(ids: readonly string[]): Promise<NodeAddresses[]> {
   const ports = await freePorts(ids.length * 2);
   return ids.map((_, i) => ({ http: `127.0.0.1:${ports[i]}`, peer: `127.0.0.1:${ports[ids.length + i]}` }));
 }
@@ -78,7 +74,7 @@ async function freePlaces(ids: readonly string[]): Promise<NodePlace[]> {
 async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<LocalNode[]> {
   const count = options.nodes ?? 3;
   const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
-  const places = await (options.place ?? freePlaces)(ids);
+  const places = await (options.addresses ?? freeAddresses)(ids);
   const peers = Object.fromEntries(ids.map((id, i) => [id, places[i]!.advertisedPeer ?? places[i]!.peer]));
   return ids.map((id, i): LocalNode => {
     const dataDir = join(dir, id);
@@ -120,12 +116,12 @@ export class LocalCluster {
         await cluster.whenHealthy();
         return cluster;
       } catch (error) {
-        // Somebody took a port between its probe and its use: nothing has happened in this cluster yet, so make another.
+        // Another process may take a port between the probe and the bind. Start over with new ports.
         const raced = cluster.nodes.some((node) => cluster.logOf(node).includes('EADDRINUSE'));
-        const logs = cluster.#lastWords();
+        const logs = cluster.#logTails();
         await cluster.close();
         if (!raced || attempt === START_ATTEMPTS)
-          throw new Error(`the cluster did not start; its last words:\n${logs}`, { cause: error });
+          throw new Error(`cluster failed to start; last log lines:\n${logs}`, { cause: error });
       }
     }
   }
@@ -134,9 +130,9 @@ export class LocalCluster {
     return this.#nodes;
   }
 
-  /** Starts a further node on free ports, which is told where the nodes of the cluster listen. Does not wait for it. */
+  /** Starts a new node that joins the cluster. Does not wait until it is ready. */
   async join(id: string): Promise<LocalNode> {
-    const place = (await freePlaces([id]))[0]!;
+    const place = (await freeAddresses([id]))[0]!;
     const view = await this.clusterView();
     return this.joinAt(
       id,
@@ -145,8 +141,8 @@ export class LocalCluster {
     );
   }
 
-  /** The same where its place is known. `peers`: addresses of nodes that it is told. */
-  joinAt(id: string, { http, peer, advertisedPeer = peer }: NodePlace, peers: readonly string[]): LocalNode {
+  /** Like `join`, with explicit listen addresses and seed `peers`. */
+  joinAt(id: string, { http, peer, advertisedPeer = peer }: NodeAddresses, peers: readonly string[]): LocalNode {
     const dataDir = join(this.dir, id);
     mkdirSync(dataDir);
     const configFile = join(this.dir, `${id}.yaml`);
@@ -161,9 +157,9 @@ export class LocalCluster {
     return node;
   }
 
-  /** Of a node whose process has ended nothing is left but what it has logged. */
+  /** Removes a stopped node and its files, except its log. */
   forget(node: LocalNode): void {
-    if (node.process !== null) throw new Error(`${node.id} runs`);
+    if (node.process !== null) throw new Error(`${node.id} is still running`);
     this.#nodes.splice(this.#nodes.indexOf(node), 1);
     rmSync(node.dataDir, { recursive: true, force: true });
     rmSync(node.configFile, { force: true });
@@ -179,7 +175,6 @@ export class LocalCluster {
     return node;
   }
 
-  /** Nodes whose process runs. */
   get running(): readonly LocalNode[] {
     return this.nodes.filter((node) => node.process !== null);
   }
@@ -188,21 +183,21 @@ export class LocalCluster {
     return existsSync(node.logFile) ? readFileSync(node.logFile, 'utf8') : '';
   }
 
-  #lastWords(): string {
+  #logTails(): string {
     return this.nodes
       .map((node) => `${node.id}: ${this.logOf(node).trimEnd().split('\n').slice(-3).join('\n    ')}`)
       .join('\n');
   }
 
   startNode(node: LocalNode): void {
-    if (node.process !== null) throw new Error(`${node.id} runs already`);
+    if (node.process !== null) throw new Error(`${node.id} is already running`);
     const log = openSync(node.logFile, 'a');
     const { prefix = [], environment = {}, detached = false } = this.#options.launch?.(node.id) ?? {};
     const program = [process.execPath, ...NODE_FLAGS, PROGRAM, 'node', '--config', node.configFile];
     const [command, ...args] = [...prefix, ...program] as [string, ...string[]];
     const child = spawn(command, args, {
       detached,
-      // The channel ends the node should this process die before it could.
+      // The node exits when the IPC channel closes, so it cannot outlive this process.
       stdio: ['ignore', log, log, 'ipc'],
       env: { ...NODE_ENVIRONMENT, ...nodeEnvironment(), QUORATE_DEV_CHILD: '1', ...environment },
     });
@@ -210,11 +205,11 @@ export class LocalCluster {
     node.process = child;
     child.once('exit', (code, signal) => {
       if (node.process === child) node.process = null;
-      this.#options.ended?.(node, { code, signal });
+      this.#options.onExit?.(node, { code, signal });
     });
   }
 
-  /** Starts it if it does not run, and resolves once it is ready. Fails at once where the process ends before. */
+  /** Starts the node if necessary and waits until it is ready. Rejects if the process exits first. */
   async whenReady(node: LocalNode, timeoutMs = 30_000): Promise<void> {
     if (node.process === null) this.startNode(node);
     let ended = false;
@@ -225,36 +220,35 @@ export class LocalCluster {
     if (ended) throw new Error(`${node.id} ended: ${this.logOf(node).trimEnd().split('\n').at(-1)}`);
   }
 
-  /** Resolves with its exit code when the process is gone; null where a signal ended it or it did not run. */
+  /** Signals the node and returns its exit code, or null if it died from the signal or was not running. */
   async kill(node: LocalNode, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
-    const gone = this.whenGone(node);
+    const gone = this.whenExited(node);
     node.process?.kill(signal);
     return (await gone).code;
   }
 
-  /** Resolves when the process has ended, by whatever cause. */
-  whenGone(node: LocalNode): Promise<Ended> {
+  whenExited(node: LocalNode): Promise<ExitStatus> {
     const child = node.process;
     if (child === null) return Promise.resolve({ code: null, signal: null });
     return new Promise((done) => child.once('exit', (code, signal) => done({ code, signal })));
   }
 
-  /** Of the first running node that answers. */
+  /** Fetches the cluster status from the first node that responds. */
   clusterView(): Promise<ClusterView> {
-    return this.#ask<ClusterView>('/v1/cluster');
+    return this.#getJson<ClusterView>('/v1/cluster');
   }
 
   map(epoch?: number): Promise<MapView> {
-    return this.#ask<MapView>(`/v1/cluster/map${epoch === undefined ? '' : `?epoch=${epoch}`}`);
+    return this.#getJson<MapView>(`/v1/cluster/map${epoch === undefined ? '' : `?epoch=${epoch}`}`);
   }
 
-  async #ask<T>(path: string): Promise<T> {
-    let last: unknown = new Error('no node runs');
+  async #getJson<T>(path: string): Promise<T> {
+    let last: unknown = new Error('no node is running');
     for (const node of this.running) {
       try {
-        const answer = await fetch(node.http + path, { signal: AbortSignal.timeout(PROBE_MS) });
-        if (answer.ok) return (await answer.json()) as T;
-        last = new Error(`${path}: ${answer.status} ${await answer.text()}`);
+        const response = await fetch(node.http + path, { signal: AbortSignal.timeout(PROBE_MS) });
+        if (response.ok) return (await response.json()) as T;
+        last = new Error(`${path}: ${response.status} ${await response.text()}`);
       } catch (error) {
         last = error;
       }
@@ -262,7 +256,7 @@ export class LocalCluster {
     throw last;
   }
 
-  /** Every shard has a leader and every running node is ready. */
+  /** Waits until every group has a leader and every running node is ready. */
   async whenHealthy(timeoutMs = 30_000): Promise<ClusterView> {
     return until('a healthy cluster', timeoutMs, async () => {
       for (const node of this.running) {
@@ -275,7 +269,7 @@ export class LocalCluster {
     });
   }
 
-  /** `controller`, or a shard. */
+  /** Waits for the leader of `group`, which is `controller` or a shard name. */
   async leaderOf(group: string): Promise<LocalNode> {
     const id = await until(`a leader of ${group}`, 15_000, async () => {
       const { controller, shards } = await this.clusterView();

@@ -1,31 +1,28 @@
-/**
- * HTTP as any program speaks it: one request, one answer, nothing sent again. Paths go out exactly as they are given
- * (`fetch` would fold `..` and re-encode).
- */
+/** A minimal HTTP client without retries. Unlike `fetch`, it sends paths without normalizing or re-encoding them. */
 import { Agent, request as httpRequest, type IncomingHttpHeaders } from 'node:http';
 
-export interface PlainAnswer {
+export interface RawResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
 }
 
-export interface PlainRequest {
+export interface RawRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
-  /** Of silence. Default 15 s: longer than a node takes to answer anything. */
+  /** Socket inactivity timeout. Default: 15 s, which exceeds the server's default request timeout. */
   readonly timeoutMs?: number;
 }
 
-/** No answer came. `sent` false: there was no connection, so nothing can have happened. */
-export class NoAnswer extends Error {
-  override readonly name = 'NoAnswer';
+/** A request got no response. If `sent` is false, the connection failed and the request had no effect. */
+export class NoResponseError extends Error {
+  override readonly name = 'NoResponseError';
   readonly code: string;
   readonly sent: boolean;
 
   constructor(cause: NodeJS.ErrnoException) {
-    super(`no answer: ${cause.code ?? cause.message}`, { cause });
+    super(`no response: ${cause.code ?? cause.message}`, { cause });
     this.code = cause.code ?? cause.message;
     this.sent = cause.syscall !== 'connect';
   }
@@ -33,16 +30,16 @@ export class NoAnswer extends Error {
 
 const agent = new Agent({ keepAlive: true, maxSockets: Number.POSITIVE_INFINITY });
 
-/** `base`: `http://host:port`. `target`: path and query. Throws `NoAnswer`. */
-export function plain(base: string, target: string, options: PlainRequest = {}): Promise<PlainAnswer> {
+/** Sends one request for `target` (path and query) to `base` (`http://host:port`). Throws `NoResponseError`. */
+export function rawRequest(base: string, target: string, options: RawRequest = {}): Promise<RawResponse> {
   const { method = 'GET', headers = {}, body, timeoutMs = 15_000 } = options;
   const { hostname, port } = new URL(base);
   return new Promise((resolve, reject) => {
     const length = body === undefined ? {} : { 'Content-Length': String(Buffer.byteLength(body)) };
     const request = httpRequest({ agent, hostname, port, method, path: target, headers: { ...length, ...headers } });
-    const fail = (error: NodeJS.ErrnoException): void => reject(new NoAnswer(error));
+    const fail = (error: NodeJS.ErrnoException): void => reject(new NoResponseError(error));
     request.setTimeout(timeoutMs, () =>
-      request.destroy(Object.assign(new Error(`silence for ${timeoutMs} ms`), { code: 'ETIMEDOUT' })),
+      request.destroy(Object.assign(new Error(`timed out after ${timeoutMs} ms`), { code: 'ETIMEDOUT' })),
     );
     request.once('error', fail);
     request.once('response', (response) => {
@@ -57,15 +54,15 @@ export function plain(base: string, target: string, options: PlainRequest = {}):
   });
 }
 
-export const jsonOf = <T = Record<string, unknown>>(answer: PlainAnswer): T =>
-  JSON.parse(answer.body.toString('utf8')) as T;
+export const jsonOf = <T = Record<string, unknown>>(response: RawResponse): T =>
+  JSON.parse(response.body.toString('utf8')) as T;
 
-/** The path of a key of any bytes. */
+/** Returns the URL path of an arbitrary binary key. */
 export const keyPath = (key: string | Uint8Array): string =>
   `/v1/kv/${Buffer.from(key).toString('base64url')}?enc=b64url`;
 
-/** The stable code of a problem+json answer; null where it is none. */
-export const codeOf = (answer: PlainAnswer): string | null =>
-  (answer.headers['content-type'] ?? '').startsWith('application/problem+json')
-    ? (jsonOf<{ code: string }>(answer).code ?? null)
+/** Returns the error code of a problem+json response, or null for any other response. */
+export const codeOf = (response: RawResponse): string | null =>
+  (response.headers['content-type'] ?? '').startsWith('application/problem+json')
+    ? (jsonOf<{ code: string }>(response).code ?? null)
     : null;

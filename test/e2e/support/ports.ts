@@ -1,7 +1,6 @@
 /**
- * Ports for clusters of tests. They lie below the range from which the system takes ports for outgoing connections, so that
- * no connection of anybody can sit on one, and every worker of vitest has a range of its own. Between two test runs on one
- * machine a port may still be taken after it was probed: whoever starts a process on it must be ready to try again.
+ * Allocates ports for test clusters, below the ephemeral range and from a separate range per vitest worker. A
+ * concurrent test run can still take a port after it was probed, so callers must handle EADDRINUSE.
  */
 import { createServer } from 'node:net';
 
@@ -10,7 +9,7 @@ const FIRST = 11_000;
 const RANGE_PORTS = 2_500;
 const RANGES = 8;
 
-/** Workers of vitest count from 1; whoever is none (a benchmark) has the last range. */
+/** Vitest workers are numbered from 1. Other programs use the last range. */
 const worker = Number(process.env['VITEST_POOL_ID'] ?? RANGES);
 const range = FIRST + ((worker - 1) % RANGES) * RANGE_PORTS;
 let next = Math.floor(Math.random() * RANGE_PORTS);
@@ -23,7 +22,7 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-/** A port P such that P + each of `offsets` is free; this process does not give the same one again for a long time. */
+/** Returns a port P such that P + offset is free for each of `offsets`. */
 export async function freePortWith(offsets: readonly number[]): Promise<number> {
   const span = Math.max(...offsets) + 1;
   for (let attempt = 0; attempt < 200; attempt++) {

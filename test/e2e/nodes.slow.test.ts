@@ -1,0 +1,129 @@
+/** Adds, drains and replaces real nodes under load. */
+import { existsSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { ClusterView } from '../../src/kv/client/index.js';
+import { CONSISTENT, checkByReads } from './support/consistency.js';
+import { keysNamed } from './support/keys.js';
+import { fill, Load, newHistory } from './support/load.js';
+import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { jsonOf, rawRequest } from './support/raw-http.js';
+import { enginesIn } from './support/resharding.js';
+
+const keys = keysNamed('nodes/', 500).sort();
+const TIMEOUT_MS = 60_000;
+
+let cluster: LocalCluster;
+
+const hostsOf = (view: ClusterView, id: string): number =>
+  view.shards.filter((shard) => shard.members.some(({ node, role }) => node === id && role !== 'learner')).length;
+
+/** Queries a specific node, because a removed node no longer serves the status. */
+const viewFrom = async (node: LocalNode): Promise<ClusterView> => jsonOf(await rawRequest(node.http, '/v1/cluster'));
+
+const removeNode = async (by: LocalNode, id: string): Promise<void> => {
+  const response = await rawRequest(by.http, `/v1/admin/nodes/${id}`, { method: 'DELETE' });
+  expect([response.status, jsonOf<{ state: string }>(response).state]).toEqual([202, 'draining']);
+  await until(`${id} to be removed`, TIMEOUT_MS, async () => {
+    const view = await viewFrom(by);
+    return view.nodes.every((node) => node.id !== id);
+  });
+};
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start({ nodes: 3, shards: 4 });
+}, 60_000);
+afterAll(() => cluster.close());
+
+describe('node membership', () => {
+  it('adds a node and drains the controller leader without failing a request', { timeout: 240_000 }, async () => {
+    const history = newHistory();
+    await fill(cluster.endpoints, keys, history);
+    const leaving = await cluster.leaderOf('controller');
+    const staying = cluster.nodes.filter((node) => node !== leaving);
+    const endpoints = staying.map((node) => node.http);
+    const load = Load.start({ endpoints, safe: 8, plain: 8, keys, deletes: 0.05, puts: 0.5, history });
+    const survivor = staying[0]!;
+
+    const n4 = await cluster.join('n4');
+    // Twelve replicas on four nodes.
+    await until('n4 to have its share', TIMEOUT_MS, async () => hostsOf(await viewFrom(survivor), 'n4') >= 3);
+    await removeNode(survivor, leaving.id);
+    await until('its files to be gone', TIMEOUT_MS, async () => enginesIn(leaving.dataDir).length === 0);
+    await cluster.kill(leaving);
+    const view = await cluster.whenHealthy();
+    expect(view.shards.map((shard) => shard.members.map(({ node }) => node).sort())).toEqual(
+      view.shards.map(() => [...staying, n4].map(({ id }) => id).sort()),
+    );
+    expect(view.controller.members).not.toContain(leaving.id);
+    await load.stop();
+    expect(load.failures).toEqual([]);
+    expect(load.acknowledged).toBeGreaterThan(100);
+    expect(await checkByReads(endpoints, keys, history)).toEqual(CONSISTENT);
+  });
+
+  it('replaces a dead node and rejects it when it returns', { timeout: 120_000 }, async () => {
+    const [dead, survivor] = cluster.running as [LocalNode, LocalNode];
+    await cluster.kill(dead);
+    await cluster.join('n5');
+    await until('n5 to join', TIMEOUT_MS, async () => (await viewFrom(survivor)).nodes.some(({ id }) => id === 'n5'));
+    await removeNode(survivor, dead.id);
+    const view = await cluster.whenHealthy();
+    for (const { members } of view.shards) {
+      expect(members).toHaveLength(3);
+      expect(members.map(({ node }) => node)).not.toContain(dead.id);
+    }
+    expect(existsSync(dead.dataDir)).toBe(true);
+    cluster.startNode(dead);
+    await until('the node to detect its removal', TIMEOUT_MS, async () =>
+      cluster.logOf(dead).includes(`${dead.id} has left this cluster`),
+    );
+    expect((await viewFrom(survivor)).nodes.map(({ id }) => id)).not.toContain(dead.id);
+    // The node keeps its files and stays live, so that a supervisor does not restart it in a loop.
+    const ready = await rawRequest(dead.http, '/readyz');
+    expect([ready.status, String(ready.body)]).toEqual([503, expect.stringContaining('for good and serves nothing')]);
+    expect((await rawRequest(dead.http, '/livez')).status).toBe(200);
+    for (const path of [`/v1/kv/${keys[0]}`, '/v1/cluster'])
+      expect((await rawRequest(dead.http, path)).status).toBe(503);
+    expect(enginesIn(dead.dataDir).length).toBeGreaterThan(0);
+    await cluster.kill(dead);
+  });
+
+  it('rebuilds the replicas of an unreachable node once rebuild_after is set', { timeout: 180_000 }, async () => {
+    const n6 = await cluster.join('n6');
+    const [down, survivor] = cluster.running.filter((node) => node !== n6) as [LocalNode, LocalNode];
+    await until('n6 to join', TIMEOUT_MS, async () => (await viewFrom(survivor)).nodes.some(({ id }) => id === 'n6'));
+    const endpoints = cluster.running.filter((node) => node !== down).map((node) => node.http);
+    const history = newHistory();
+    const others = keysNamed('rebuilt/', 300).sort();
+    await fill(endpoints, others, history);
+    await cluster.kill(down);
+    const missing = async () => (await viewFrom(survivor)).missing_replicas;
+    await until('its replicas to be reported missing', TIMEOUT_MS, async () => (await missing()).length > 0);
+    for (const { state, reason } of await missing()) {
+      expect([state, reason]).toEqual(['blocked', expect.stringContaining('not allowed')]);
+    }
+    const set = await rawRequest(survivor.http, '/v1/admin/settings', {
+      method: 'PUT',
+      body: '{"rebuild_after":"1s"}',
+    });
+    expect([set.status, jsonOf(set)]).toEqual([200, { rebuild_after: '1s' }]);
+    await until('all to be replaced', TIMEOUT_MS, async () => {
+      const { shards, missing_replicas } = await viewFrom(survivor);
+      const whole = shards.every(({ state, members }) => state === 'ok' && members.length === 3);
+      return whole && missing_replicas.length === 0;
+    });
+    expect(hostsOf(await viewFrom(survivor), down.id)).toBe(0);
+    expect(await checkByReads(endpoints, others, history)).toEqual(CONSISTENT);
+    // The node is still a cluster member when it returns.
+    await cluster.whenReady(down);
+    const view = await cluster.whenHealthy();
+    expect(view.nodes.map(({ id }) => id)).toContain(down.id);
+    expect(
+      await checkByReads(
+        cluster.running.map((node) => node.http),
+        others,
+        history,
+      ),
+    ).toEqual(CONSISTENT);
+  });
+});
