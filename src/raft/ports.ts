@@ -135,12 +135,12 @@ export interface Transport {
    * Asks who listens at an address `host:port`, without becoming a peer of it. null: nobody answered in time, or no node
    * of this protocol version.
    */
-  discover(address: string): Promise<Discovered | null>;
+  discover(address: string): Promise<DiscoveredNode | null>;
   close(): Promise<void>;
 }
 
 /** Who listens at an address. */
-export interface Discovered {
+export interface DiscoveredNode {
   readonly node: NodeId;
   readonly incarnation: string;
   /** null: it belongs to no cluster yet. */
@@ -260,7 +260,7 @@ export interface StateMachine {
    * Why this row of the engine is not what this machine wrote, or null. Asked of each row before it is streamed to another
    * replica: rot must not spread to those that are sound, and whose row it is must know (F35).
    */
-  rowFault(key: Buffer, value: Buffer): string | null;
+  checkRow(key: Buffer, value: Buffer): string | null;
   /** Equal on any two replicas at the same applied index (F30). Cheap enough to call often. */
   stateHash(): string;
 }

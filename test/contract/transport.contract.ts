@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   Channel,
-  type Discovered,
+  type DiscoveredNode,
   MalformedFrame,
   type PeerAddress,
   type PeerEvent,
@@ -86,8 +86,8 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       return [a, b];
     };
 
-    const ask = async (from: Node, address: string): Promise<Discovered | null> => {
-      const heard: (Discovered | null)[] = [];
+    const ask = async (from: Node, address: string): Promise<DiscoveredNode | null> => {
+      const heard: (DiscoveredNode | null)[] = [];
       void from.transport.discover(address).then((found) => heard.push(found));
       await world.until(() => heard.length === 1);
       return heard[0]!;

@@ -34,7 +34,7 @@ describe('a row that is asked whether it is sound', () => {
   };
 
   it('says nothing if it is', () => {
-    expect(new ControllerStateMachine().rowFault(KEY, sound())).toBeNull();
+    expect(new ControllerStateMachine().checkRow(KEY, sound())).toBeNull();
   });
 
   it('tells of any bit that flipped, and of any end that is missing, so that no snapshot carries it on (F35)', () => {
@@ -42,10 +42,10 @@ describe('a row that is asked whether it is sound', () => {
     for (let bit = 0; bit < sound().length * 8; bit++) {
       const row = sound();
       row[bit >> 3]! ^= 1 << (bit & 7);
-      expect(machine.rowFault(KEY, row)).toMatch(/corrupt|format/);
+      expect(machine.checkRow(KEY, row)).toMatch(/corrupt|format/);
     }
     for (let length = 0; length < sound().length; length++) {
-      expect(machine.rowFault(KEY, sound().subarray(0, length))).toMatch(/corrupt|format/);
+      expect(machine.checkRow(KEY, sound().subarray(0, length))).toMatch(/corrupt|format/);
     }
   });
 });

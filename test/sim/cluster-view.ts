@@ -77,7 +77,7 @@ export class ClusterView {
       const map = node?.maps.map ?? null;
       if (node === null || map === null || harm === 'wiped' || harm === 'old' || gone.includes(id)) return [];
       const due = groupsOn(map, id);
-      const lost = node.host.unopened().filter((group) => !due.includes(group));
+      const lost = node.host.unopenedGroups().filter((group) => !due.includes(group));
       return lost.map((group) => `${id} still has the damage of ${nameOf(group)}, which it is rid of`);
     });
   }

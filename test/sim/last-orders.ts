@@ -45,7 +45,7 @@ function drawOrder(run: Run, map: ShardMap, random: SimRandom): Order | null {
 const damagedReplicas = ({ cluster }: Run, { shards }: ShardMap): { readonly shard: number; readonly node: string }[] =>
   shards.flatMap(({ id: shard, members }) =>
     members.flatMap(({ node }) =>
-      members.length >= 3 && cluster.node(node).node?.host.unopened().includes(shard) ? [{ shard, node }] : [],
+      members.length >= 3 && cluster.node(node).node?.host.unopenedGroups().includes(shard) ? [{ shard, node }] : [],
     ),
   );
 

@@ -46,7 +46,7 @@ const KEPT_MAX = 24;
 const DELAYS_MS = [0, 2, 10, 100] as const;
 /** Until it has been found and removed. */
 const JUST_DUE_MS = 200;
-const NOBODY_WAITS = { applied: () => {}, refused: () => {}, unknown: () => {} };
+const NOBODY_WAITS = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
 const roundOf = (step: Step): number => ('round' in step ? step.round : 0);
 

@@ -5,7 +5,7 @@ import type { SimNode } from './sim-node.js';
 import type { Trace } from './trace.js';
 
 const READS = READS_MAX + 2_000;
-const NOBODY = { ready: (): void => {}, refused: (): void => {} };
+const NOBODY = { ready: (): void => {}, rejected: (): void => {} };
 
 export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): void {
   const host = node.node?.host;

@@ -58,7 +58,7 @@ describe('the ledger', () => {
     expect(modules).toEqual(
       expect.arrayContaining([
         'src/raft/core/election.ts',
-        'src/raft/log/recovery.ts',
+        'src/raft/log/segments/recovery.ts',
         'src/shardctrl/planner/planner.ts',
         'src/kv/store/migration/moves.ts',
         'src/kv/routing/router.ts',

@@ -250,7 +250,7 @@ export class SimDisk implements LogFiles {
       open: (name) => alive().open(name),
       remove: (name) => alive().remove(name),
       syncDirectory: () => alive().syncDirectory(),
-      isShort: () => alive().isShort(),
+      isLowOnSpace: () => alive().isLowOnSpace(),
     };
   }
 
@@ -382,7 +382,7 @@ export class SimDisk implements LogFiles {
     this.#isShort = isShort;
   }
 
-  isShort(): boolean {
+  isLowOnSpace(): boolean {
     return this.#isShort();
   }
 

@@ -4,7 +4,7 @@
  */
 import type {
   Channel,
-  Discovered,
+  DiscoveredNode,
   NodeId,
   PeerAddress,
   PeerEvent,
@@ -13,11 +13,11 @@ import type {
   Transport,
 } from '../../src/raft/index.js';
 import {
-  type Refusal,
-  refusalText,
-  refuseIdentity,
-  refuseTarget,
-  stillAgrees,
+  checkIdentity,
+  checkTarget,
+  clusterIdStillMatches,
+  formatRejection,
+  type Rejection,
 } from '../../src/raft/transport/handshake.js';
 import { DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../src/raft/transport/index.js';
 import type { SimClock } from './clock.js';
@@ -38,8 +38,8 @@ export interface SimTransportOptions {
 }
 
 type FrameHandler = (from: NodeId, frame: Buffer) => void;
-type DialResponse = { readonly refusal: Refusal } | { readonly connection: SimConnection };
-type IdentifyResponse = { readonly refusal: Refusal } | { readonly shown: Identity };
+type DialResponse = { readonly refusal: Rejection } | { readonly connection: SimConnection };
+type IdentifyResponse = { readonly refusal: Rejection } | { readonly shown: Identity };
 
 const STABLE_AFTER_MS = 1000;
 
@@ -121,10 +121,10 @@ export class SimTransport implements Transport {
     for (const node of lost) this.emit(node, { kind: 'lost' });
   }
 
-  discover(address: string): Promise<Discovered | null> {
+  discover(address: string): Promise<DiscoveredNode | null> {
     if (this.#closed) return Promise.resolve(null);
     return new Promise((resolve) => {
-      const end = (found: Discovered | null): void => {
+      const end = (found: DiscoveredNode | null): void => {
         timer.cancel();
         this.#discoveries.delete(giveUp);
         resolve(found);
@@ -146,9 +146,9 @@ export class SimTransport implements Transport {
     });
   }
 
-  #checkDiscovered({ node, incarnation, clusterId }: Identity): Discovered | null {
+  #checkDiscovered({ node, incarnation, clusterId }: Identity): DiscoveredNode | null {
     const found = { node, incarnation, clusterId };
-    return refuseIdentity(this.identity(), found, null) === null ? found : null;
+    return checkIdentity(this.identity(), found, null) === null ? found : null;
   }
 
   async close(): Promise<void> {
@@ -173,7 +173,7 @@ export class SimTransport implements Transport {
   /** A peer's hello has arrived. Null: nobody is here any more. */
   accept(from: SimTransport, hello: Identity, target: NodeId): DialResponse | null {
     if (this.#closed) return null;
-    const refusal = refuseTarget(this.self, target) ?? this.#checkPeer(hello);
+    const refusal = checkTarget(this.self, target) ?? this.#checkPeer(hello);
     if (refusal !== null) return { refusal };
     const toShown = this.identity();
     const connection = new SimConnection({
@@ -198,16 +198,22 @@ export class SimTransport implements Transport {
     return refusal === null ? { shown: this.identity() } : { refusal };
   }
 
-  #checkPeer(peer: Identity): Refusal | null {
+  #checkPeer(peer: Identity): Rejection | null {
     const expected = this.#peers.get(peer.node)?.incarnation ?? null;
-    const refusal = refuseIdentity(this.identity(), peer, expected);
+    const refusal = checkIdentity(this.identity(), peer, expected);
     if (refusal !== null) return refusal;
     const detail = this.#options.admit?.(peer) ?? null;
     return detail === null ? null : { name: 'not_admitted', detail };
   }
 
   receive(connection: SimConnection, channel: Channel, frame: Buffer): void {
-    if (!stillAgrees(connection.toIdentity.clusterId, connection.fromIdentity.clusterId, this.#options.clusterId())) {
+    if (
+      !clusterIdStillMatches(
+        connection.toIdentity.clusterId,
+        connection.fromIdentity.clusterId,
+        this.#options.clusterId(),
+      )
+    ) {
       this.dropInbound(connection);
       return;
     }
@@ -297,7 +303,7 @@ class SimLink {
     const connection = this.#connection;
     if (connection === null || frame.length > DEFAULT_LIMITS.frameBytes) return false;
     const now = this.#owner.identity().clusterId;
-    if (!stillAgrees(connection.fromIdentity.clusterId, connection.toIdentity.clusterId, now)) {
+    if (!clusterIdStillMatches(connection.fromIdentity.clusterId, connection.toIdentity.clusterId, now)) {
       this.ended(connection);
       return false;
     }
@@ -312,7 +318,7 @@ class SimLink {
     if (moved && connection !== null) {
       this.ended(connection);
     } else if (renamed && connection !== null) {
-      const refusal = refuseIdentity(connection.fromIdentity, connection.toIdentity, address.incarnation);
+      const refusal = checkIdentity(connection.fromIdentity, connection.toIdentity, address.incarnation);
       if (refusal !== null) this.ended(connection, refusal);
     }
     if ((moved && this.#phase === 'dialling') || ((moved || renamed) && this.#phase === 'waiting')) this.dial();
@@ -354,7 +360,7 @@ class SimLink {
       return;
     }
     if ('refusal' in response) {
-      this.#failed(attempt, { kind: 'refused', reason: refusalText(response.refusal) });
+      this.#failed(attempt, { kind: 'refused', reason: formatRejection(response.refusal) });
       return;
     }
     const { connection } = response;
@@ -363,10 +369,10 @@ class SimLink {
       this.#failed(attempt, null);
       return;
     }
-    const refusal = refuseIdentity(connection.fromIdentity, connection.toIdentity, this.#address.incarnation);
+    const refusal = checkIdentity(connection.fromIdentity, connection.toIdentity, this.#address.incarnation);
     if (refusal !== null) {
       connection.closeFrom();
-      this.#failed(attempt, { kind: 'refused', reason: refusalText(refusal) });
+      this.#failed(attempt, { kind: 'refused', reason: formatRejection(refusal) });
       return;
     }
     this.#timer?.cancel();
@@ -380,14 +386,14 @@ class SimLink {
     this.#owner.emit(this.#peer, { kind: 'up', incarnation: connection.toIdentity.incarnation });
   }
 
-  ended(connection: SimConnection, refusal: Refusal | null = null): void {
+  ended(connection: SimConnection, refusal: Rejection | null = null): void {
     if (connection !== this.#connection) return;
     const stable = this.#owner.clock.monotonicMs() - this.#upSinceMs >= STABLE_AFTER_MS;
     connection.closeFrom();
     this.#connection = null;
     this.#phase = 'waiting';
     this.#owner.emit(this.#peer, { kind: 'lost' });
-    if (refusal !== null) this.#emitOnce({ kind: 'refused', reason: refusalText(refusal) });
+    if (refusal !== null) this.#emitOnce({ kind: 'refused', reason: formatRejection(refusal) });
     if (this.#phase !== 'waiting') return;
     if (stable && refusal === null) this.dial();
     else this.#wait();

@@ -93,7 +93,7 @@ export class ClusterReporter {
       const replica = host.get(group);
       return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
     });
-    return [...hosted, ...host.unopened().map(unopenedReport)];
+    return [...hosted, ...host.unopenedGroups().map(unopenedReport)];
   }
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {

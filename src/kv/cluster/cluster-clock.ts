@@ -5,7 +5,7 @@
  *
  * Asked for every write: the others' words are sorted when they come, not when the time is asked for.
  */
-import { type Clock, ClockParting, type NodeId } from '../../raft/index.js';
+import { type Clock, ClockJumpDetector, type NodeId } from '../../raft/index.js';
 
 const MAX_DISTANCE_MS = 500;
 /** What a node said longer ago than this no longer counts. */
@@ -30,7 +30,7 @@ export class ClusterClock {
   #offsets: number[] = [];
   /** When the oldest of the samples is to be forgotten. */
   #forgetMs = Number.POSITIVE_INFINITY;
-  readonly #parting: ClockParting;
+  readonly #parting: ClockJumpDetector;
   /** When our two clocks were found to have parted, on the monotonic one. */
   #partedMs = Number.NEGATIVE_INFINITY;
 
@@ -38,7 +38,7 @@ export class ClusterClock {
   constructor(clock: Clock, peers: () => number) {
     this.#clock = clock;
     this.#peers = peers;
-    this.#parting = new ClockParting(clock);
+    this.#parting = new ClockJumpDetector(clock);
   }
 
   /**
@@ -48,7 +48,7 @@ export class ClusterClock {
    */
   detectJump(): void {
     const now = this.#clock.monotonicMs();
-    if (this.#parting.look(now) > 0) this.#partedMs = now;
+    if (this.#parting.poll(now) > 0) this.#partedMs = now;
   }
 
   #counts({ askedMs }: Sample): boolean {

@@ -200,7 +200,7 @@ export class ShardPortAdapter implements ShardPort {
   #own(group: GroupId): Status {
     const { host } = this.#options;
     const replica = host.get(group);
-    return { hosted: host.knows(group), sound: replica?.damage === null ? replica.id : null };
+    return { hosted: host.has(group), sound: replica?.damage === null ? replica.id : null };
   }
 
   async remains(shard: GroupId, members: readonly ShardMember[], timeoutMs: number): Promise<Remains> {

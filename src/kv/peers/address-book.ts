@@ -3,7 +3,7 @@
  * was told of otherwise: by its configuration, by what it kept from an earlier life, by the addresses that it was given to
  * join, and by other nodes, who introduce the controller's members to it. A name of a node that has left is turned away.
  */
-import type { Discovered, NodeId, PeerAddress } from '../../raft/index.js';
+import type { DiscoveredNode, NodeId, PeerAddress } from '../../raft/index.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
 /** A member of the controller, as other nodes name it. */
@@ -99,7 +99,7 @@ export class AddressBook {
    * A node was found where the configuration says that the cluster is. The map need not name it: who was away for long may know only nodes
    * that have been replaced since.
    */
-  sighted({ node, incarnation, clusterId }: Discovered, address: string): void {
+  sighted({ node, incarnation, clusterId }: DiscoveredNode, address: string): void {
     // Another disk under the same name is not the node that the map means (F25).
     if ((this.peers().get(node)?.incarnation ?? incarnation) !== incarnation) return;
     const { map } = this.#options.maps;

@@ -128,7 +128,7 @@ export class PeerManager {
   async found(): Promise<void> {
     const { self, host } = this.#options;
     const own = this.founders.find((member) => member.node === self);
-    if (own === undefined || this.#clusterId !== null || host.knows(CONTROLLER)) return;
+    if (own === undefined || this.#clusterId !== null || host.has(CONTROLLER)) return;
     await host.create(CONTROLLER, own.id, this.founders, own.id === 1);
   }
 

@@ -34,7 +34,7 @@ const answerSchema = z.discriminatedUnion('kind', [
 ]);
 
 export interface DetourOptions {
-  readonly host: Pick<ReplicaHost, 'unreadMs'>;
+  readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
   readonly rpc: Rpc;
   readonly hello: Pick<NodeLiveness, 'waysTo'>;
   readonly failed: (error: unknown) => void;
@@ -61,7 +61,7 @@ export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
     // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
     // this: two nodes might each take the other for the way.
     async ({ to, method, body, timeout_ms: timeoutMs }) =>
-      host.unreadMs() > MAX_REQUEST_AGE_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
+      host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
     failed,
   );
 }

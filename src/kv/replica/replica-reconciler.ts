@@ -24,7 +24,7 @@ const RETRY_MS = 200;
 export interface ReplicaReconcilerOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  readonly host: Pick<ReplicaHost, 'knows' | 'is' | 'create' | 'join' | 'remove'>;
+  readonly host: Pick<ReplicaHost, 'has' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
   /** The newest map, from the controller; null: it did not answer. */
   readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
@@ -78,13 +78,13 @@ export class ReplicaReconciler {
 
   #removeRetired(): void {
     const { host, maps } = this.#options;
-    for (const group of maps.retired) if (group !== CONTROLLER && host.knows(group)) this.#remove(group);
+    for (const group of maps.retired) if (group !== CONTROLLER && host.has(group)) this.#remove(group);
   }
 
   /** Whatever takes its place is made by the map that is the newest then. */
   #remove(group: GroupId): void {
     const { host } = this.#options;
-    this.#begin(host.remove(group).then(() => (host.knows(group) ? this.#later() : this.check())));
+    this.#begin(host.remove(group).then(() => (host.has(group) ? this.#later() : this.check())));
   }
 
   /**
@@ -108,12 +108,12 @@ export class ReplicaReconciler {
   #due(group: GroupId, { members, joining }: GroupMembers): 'make' | 'remove' | null {
     const { host, self } = this.#options;
     const own = [...joining, ...members].find((member) => member.node === self);
-    if (!host.knows(group)) {
+    if (!host.has(group)) {
       // The controller's founders begin it before there is a map, and never again.
       const begins = group === CONTROLLER ? joining.some((member) => member.node === self) : own !== undefined;
       return begins ? 'make' : null;
     }
-    return own === undefined || !host.is(group, own.replica) ? 'remove' : null;
+    return own === undefined || !host.matchesReplica(group, own.replica) ? 'remove' : null;
   }
 
   async #adjust(): Promise<void> {
@@ -152,7 +152,7 @@ export class ReplicaReconciler {
 
   /** Before it was there nobody could tell which one it is, and by now the map may want another. */
   #made(group: GroupId): void {
-    if (this.#options.host.knows(group)) this.check();
+    if (this.#options.host.has(group)) this.check();
     else this.#later();
   }
 

@@ -17,7 +17,7 @@ export async function readState<M extends StateMachine, T>(
   } catch (error) {
     if (replica.stopped || host.get(replica.group) !== replica || replica.machine !== machine) return null;
     if (!isUnreadable(error)) throw error;
-    replica.reportDamage(error);
+    replica.reportReadError(error);
     return null;
   }
 }
@@ -28,7 +28,7 @@ export function readStateSync<T>(replica: Replica, read: () => T): T | null {
     return read();
   } catch (error) {
     if (!isUnreadable(error)) throw error;
-    replica.reportDamage(error);
+    replica.reportReadError(error);
     return null;
   }
 }

@@ -2,7 +2,7 @@
  * Before a node stops it gives its leaderships away: so no write of its shards waits for an election, and none that is
  * under way is left in doubt.
  */
-import { type Clock, NOBODY, type NodeId, type Replica, type ReplicaHost } from '../../raft/index.js';
+import { type Clock, NO_REPLICA, type NodeId, type Replica, type ReplicaHost } from '../../raft/index.js';
 import { delay } from '../rpc/waiting.js';
 
 const POLL_MS = 10;
@@ -35,7 +35,7 @@ export async function transferLeaderships(
 /** Until its successor is elected, others pass requests on to this node, and only it can tell them that it did nothing. */
 function owes(replica: Replica | undefined): boolean {
   if (replica === undefined || replica.damage !== null) return false;
-  return replica.unanswered > 0 || replica.leaderNode === null;
+  return replica.pendingProposals > 0 || replica.leaderNode === null;
 }
 
 /**
@@ -44,7 +44,7 @@ function owes(replica: Replica | undefined): boolean {
  */
 function heirOf(replica: Replica, eligible: (node: NodeId) => boolean): NodeId | null {
   const { conf, progress, transferTo } = replica.status();
-  if (transferTo !== NOBODY) return null;
+  if (transferTo !== NO_REPLICA) return null;
   const matchOf = new Map(progress.map(({ id, match }) => [id, match]));
   const heirs = conf.voters.filter(({ node }) => eligible(node));
   heirs.sort((a, b) => matchOf.get(b.id)! - matchOf.get(a.id)!);

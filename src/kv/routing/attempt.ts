@@ -2,14 +2,14 @@
  * One try of an operation: whom the runtime and the connection to a peer answer. A try that is over says nothing about what
  * to do next, but what it says of a write's fate still counts. One object, no closures: there is one for every request.
  */
-import type { GroupId, NodeId, ProposalRefusal, ProposalWaiter, ReadWaiter } from '../../raft/index.js';
+import type { GroupId, NodeId, ProposalRejection, ProposalWaiter, ReadWaiter } from '../../raft/index.js';
 import type { CallResult } from '../rpc/rpc.js';
 import type { Operation } from './operation.js';
 
 /** Who decides what follows: the router. */
 export interface AttemptOwner {
   applied(attempt: Attempt, result: unknown): void;
-  refused(attempt: Attempt, reason: ProposalRefusal): void;
+  refused(attempt: Attempt, reason: ProposalRejection): void;
   unknown(attempt: Attempt): void;
   readReady(attempt: Attempt): void;
   answered(attempt: Attempt, result: CallResult): void;
@@ -43,7 +43,7 @@ export class Attempt implements ProposalWaiter, ReadWaiter {
     this.owner.applied(this, result);
   }
 
-  refused(reason: ProposalRefusal = 'not_leader'): void {
+  rejected(reason: ProposalRejection = 'not_leader'): void {
     this.owner.refused(this, reason);
   }
 

@@ -57,7 +57,7 @@ export class ForwardService {
     this.received++;
     const { host } = this.#options;
     // Where all nodes stood still this one leads as before, but results that repetitions need are forgotten with the next stamp.
-    if (host.unreadMs() > MAX_REQUEST_AGE_MS) return reply(encodeRefusal('not_leader', null));
+    if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRefusal('not_leader', null));
     const replica = host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
     if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
@@ -79,7 +79,7 @@ export class ForwardService {
         if (answer.kind !== 'not_serving') this.#countWrite(slot, command);
         reply(encodeResultReply(machine.clock_ms, encodeResult(answer)));
       },
-      refused: (reason) => reply(encodeRefusal(toRefusal(reason), replica.leaderNode)),
+      rejected: (reason) => reply(encodeRefusal(toRefusal(reason), replica.leaderNode)),
       unknown: () => reply(UNKNOWN_REPLY),
     });
   }
@@ -102,7 +102,7 @@ export class ForwardService {
     if (replica.leaderNode === null) return reply(encodeRefusal('not_leader', null));
     replica.read({
       ready: () => reply(this.#lookUp(replica, request)),
-      refused: () => reply(encodeRefusal('not_leader', null)),
+      rejected: () => reply(encodeRefusal('not_leader', null)),
     });
   }
 

@@ -2,7 +2,7 @@
  * One request on a key on its way: which attempts it made, what is still out, when it must be answered and what is said
  * then. Whether a write may have been applied is decided here and nowhere else.
  */
-import { type Clock, clocksApartMs, type GroupId, type NodeId } from '../../raft/index.js';
+import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
 import type { ApiError, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
 
@@ -67,7 +67,7 @@ export class Operation {
     this.deadlineMs = clock.monotonicMs() + context.timeoutMs;
     this.#done = done;
     this.#clock = clock;
-    this.#apartMs = clocksApartMs(clock);
+    this.#apartMs = wallClockOffsetMs(clock);
   }
 
   get isWrite(): boolean {
@@ -86,7 +86,7 @@ export class Operation {
 
   /** Where the wall clock was set ahead instead, it looks the same. */
   get overslept(): boolean {
-    return clocksApartMs(this.#clock) - this.#apartMs > MAX_REQUEST_AGE_MS;
+    return wallClockOffsetMs(this.#clock) - this.#apartMs > MAX_REQUEST_AGE_MS;
   }
 
   finish(outcome: KvOutcome): void {

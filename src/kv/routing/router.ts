@@ -5,7 +5,7 @@
  *
  * One timer serves all operations; a waiting one is also woken by a newer map, by news of its slot, or by a change of leadership.
  */
-import type { Clock, GroupId, NodeId, ProposalRefusal, Replica, ReplicaHost, Timer } from '../../raft/index.js';
+import type { Clock, GroupId, NodeId, ProposalRejection, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { SlotState, shardName } from '../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
@@ -157,7 +157,7 @@ export class Router implements AttemptOwner {
    * gone since; or it waited here, and its deadline has not been looked at yet.
    */
   #isBygone(operation: Operation): boolean {
-    return operation.overslept || this.#options.host.unreadMs() > MAX_REQUEST_AGE_MS;
+    return operation.overslept || this.#options.host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS;
   }
 
   #attemptWrite(operation: Operation): void {
@@ -395,11 +395,11 @@ export class Router implements AttemptOwner {
     this.#wait(operation, { kind: 'slot_moving', shard, phase, move: refusal.move });
   }
 
-  refused(attempt: Attempt, reason: ProposalRefusal): void {
+  refused(attempt: Attempt, reason: ProposalRejection): void {
     this.#refused(attempt, reason, false);
   }
 
-  #refused(attempt: Attempt, reason: ProposalRefusal | 'clock_unsure', again: boolean): void {
+  #refused(attempt: Attempt, reason: ProposalRejection | 'clock_unsure', again: boolean): void {
     const { operation, shard } = attempt;
     if (operation.finished) return;
     if (operation.isWrite) operation.maybeApplied--;

@@ -10,7 +10,7 @@ export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOut
   return new Promise((resolve) => {
     replica.propose(data, {
       applied: (result, index) => resolve({ kind: 'applied', result, index }),
-      refused: () => resolve({ kind: 'refused' }),
+      rejected: () => resolve({ kind: 'refused' }),
       unknown: () => resolve({ kind: 'unknown' }),
     });
   });
@@ -24,7 +24,7 @@ export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): 
       timer.cancel();
       resolve(ok);
     };
-    replica.read({ ready: () => settle(true), refused: () => settle(false) });
+    replica.read({ ready: () => settle(true), rejected: () => settle(false) });
   });
 }
 

@@ -116,7 +116,7 @@ export class KvStateMachine implements StateMachine {
     this.#opened.endRound();
   }
 
-  rowFault(key: Buffer, value: Buffer): string | null {
+  checkRow(key: Buffer, value: Buffer): string | null {
     return rowFault(key, value);
   }
 

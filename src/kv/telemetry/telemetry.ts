@@ -67,7 +67,7 @@ function observeNode(meter: Meter, node: string, cluster: ClusterNode, log: LogS
       result.observe(epoch, cluster.maps.epoch, { node });
       result.observe(active, cluster.router.active, { node });
       const labelsOf = (group: GroupId) => ({ node, group: group === CONTROLLER ? 'controller' : `s${group}` });
-      for (const group of cluster.host.unopened()) result.observe(damaged, 1, labelsOf(group));
+      for (const group of cluster.host.unopenedGroups()) result.observe(damaged, 1, labelsOf(group));
       for (const group of cluster.host.groups()) {
         const replica = cluster.host.get(group);
         if (replica === undefined) continue;

@@ -13,7 +13,7 @@ import {
   index,
   type EntryKind as Kind,
   type Member,
-  NOBODY,
+  NO_REPLICA,
   type ReadState,
   type ReplicaId,
   type Role,
@@ -38,7 +38,7 @@ export class CoreState {
   readonly forwarded: ForwardedReads;
   term: Term;
   vote: ReplicaId;
-  leader: ReplicaId = NOBODY;
+  leader: ReplicaId = NO_REPLICA;
   role: Exclude<Role, 'learner'> = 'follower';
   /** Not null exactly for a leader. */
   leading: Leadership | null = null;
@@ -93,7 +93,7 @@ export class CoreState {
    */
   tickElection(): boolean {
     if (this.role === 'candidate') this.candidateFor++;
-    if (this.leader !== NOBODY || this.writes.idle) this.electionElapsed++;
+    if (this.leader !== NO_REPLICA || this.writes.idle) this.electionElapsed++;
     return this.electionElapsed >= this.electionTimeout;
   }
 
@@ -136,7 +136,7 @@ export class CoreState {
   #enter(newTerm: Term, leader: ReplicaId): void {
     if (newTerm !== this.term) {
       this.term = newTerm;
-      this.vote = NOBODY;
+      this.vote = NO_REPLICA;
     }
     this.loseReads();
     this.leading = null;
@@ -151,18 +151,18 @@ export class CoreState {
     if (newTerm < this.term) throw new Error(`invariant: term ${newTerm} after ${this.term}`);
     this.#enter(newTerm, leader);
     this.role = 'follower';
-    if (leader !== NOBODY) this.hurried = 0;
+    if (leader !== NO_REPLICA) this.hurried = 0;
   }
 
   /** Section 9.6: neither the term nor the vote changes. */
   becomePreCandidate(): void {
-    this.#enter(this.term, NOBODY);
+    this.#enter(this.term, NO_REPLICA);
     this.role = 'pre_candidate';
     this.#hurry();
   }
 
   becomeCandidate(): void {
-    this.#enter(term(this.term + 1), NOBODY);
+    this.#enter(term(this.term + 1), NO_REPLICA);
     this.role = 'candidate';
     this.candidateFor = 0;
     this.vote = this.id;
@@ -208,7 +208,7 @@ export class CoreState {
       this.restartElectionTimer();
       return;
     }
-    if (this.leader !== NOBODY) {
+    if (this.leader !== NO_REPLICA) {
       throw new Error(`invariant: both ${this.leader} and ${from} are leaders in term ${this.term}`);
     }
     this.becomeFollower(this.term, from);
@@ -219,9 +219,9 @@ export class CoreState {
    * if that one fails (others may not have noticed yet).
    */
   forgetLeader(): void {
-    if (this.role !== 'follower' || this.leader === NOBODY) return;
+    if (this.role !== 'follower' || this.leader === NO_REPLICA) return;
     this.loseReads();
-    this.leader = NOBODY;
+    this.leader = NO_REPLICA;
     this.hurried = HURRIED_ATTEMPTS;
     this.electionTimeout = this.electionElapsed + Math.floor(this.options.random() * 3);
   }

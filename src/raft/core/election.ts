@@ -6,7 +6,7 @@
 import type { CoreState } from './core-state.js';
 import { message } from './messages.js';
 import { voteResult } from './quorum.js';
-import { type Index, index, type Message, MessageType, NOBODY, type ReplicaId, type Term, term } from './types.js';
+import { type Index, index, type Message, MessageType, NO_REPLICA, type ReplicaId, type Term, term } from './types.js';
 
 const FORCED = 1;
 
@@ -84,7 +84,7 @@ export function learnCommitted(core: CoreState, { commit, hint: termThere }: Mes
   log.commitTo(commit);
   // Whom it has asked it chose by a configuration that is superseded.
   const campaigns = core.role === 'pre_candidate' || core.role === 'candidate';
-  if (campaigns && core.hasUnappliedCommittedConf) core.becomeFollower(core.term, NOBODY);
+  if (campaigns && core.hasUnappliedCommittedConf) core.becomeFollower(core.term, NO_REPLICA);
 }
 
 const responseTo = ({ type }: Message): MessageType =>
@@ -100,7 +100,7 @@ export function refuseVote(core: CoreState, request: Message): void {
  * (section 4.2.3): so a removed or partitioned replica disturbs nobody (F19).
  */
 export function ignoresVoteRequest(core: CoreState, request: Message): boolean {
-  return request.context !== FORCED && core.leader !== NOBODY && core.electionElapsed < core.options.electionTicks;
+  return request.context !== FORCED && core.leader !== NO_REPLICA && core.electionElapsed < core.options.electionTicks;
 }
 
 /** Vote or PreVote, of our own term or (PreVote) a later one. Learners vote, too: they may have been promoted (F23). */
@@ -108,7 +108,7 @@ export function handleVoteRequest(core: CoreState, request: Message): void {
   const isPreVote = request.type === MessageType.PreVote;
   const free =
     core.vote === request.from ||
-    (core.vote === NOBODY && core.leader === NOBODY) ||
+    (core.vote === NO_REPLICA && core.leader === NO_REPLICA) ||
     (isPreVote && request.term > core.term);
   if (!free || !core.log.isUpToDate(request.index, request.logTerm)) {
     refuseVote(core, request);
@@ -149,7 +149,7 @@ function countVote(core: CoreState, from: ReplicaId, granted: boolean): void {
       else core.becomeLeader();
       return;
     case 'lost':
-      core.becomeFollower(core.term, NOBODY);
+      core.becomeFollower(core.term, NO_REPLICA);
       return;
     case 'pending':
       return;

@@ -2,7 +2,7 @@
 import { MemberProgress } from './progress.js';
 import { committedIndex, quorumHolds } from './quorum.js';
 import { ReadRounds } from './read-rounds.js';
-import { type ConfState, type CoreOptions, type Member, NOBODY, type ReplicaId } from './types.js';
+import { type ConfState, type CoreOptions, type Member, NO_REPLICA, type ReplicaId } from './types.js';
 
 export class Leadership {
   readonly reads = new ReadRounds();
@@ -19,7 +19,7 @@ export class Leadership {
   now = 0;
   /** Counts heartbeat intervals. */
   beat = 0;
-  transferTo: ReplicaId = NOBODY;
+  transferTo: ReplicaId = NO_REPLICA;
   transferElapsed = 0;
   timeoutNowSent = false;
   /** What was committed at the tick `diskMarkedAt` and must soon be durable here, too (F37). */

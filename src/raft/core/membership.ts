@@ -23,7 +23,7 @@ import {
   index,
   type Member,
   MessageType,
-  NOBODY,
+  NO_REPLICA,
   type ReplicaId,
 } from './types.js';
 
@@ -39,7 +39,7 @@ const refuse = (reason: Reason, detail: string): ConfChangeResult => ({ ok: fals
 export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: number | null): ConfChangeResult {
   const lead = core.leading;
   if (lead === null) return refuse('not_leader', 'only the leader can change the membership');
-  if (lead.transferTo !== NOBODY) return refuse('transferring', `leadership is on its way to ${lead.transferTo}`);
+  if (lead.transferTo !== NO_REPLICA) return refuse('transferring', `leadership is on its way to ${lead.transferTo}`);
   // An earlier leader's change may be committed without our knowing it (F20).
   if (!core.committedInTerm) {
     return refuse('term_not_committed', "the leader's first entry of its term is not committed yet");
@@ -55,7 +55,7 @@ export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: n
   const next = nextConf(core.conf, change);
   if (!next.ok) return refuse('invalid', next.detail);
   const behind = learnerBehind(core, lead, change);
-  if (behind !== NOBODY) return refuse('learner_behind', `learner ${behind} has not caught up`);
+  if (behind !== NO_REPLICA) return refuse('learner_behind', `learner ${behind} has not caught up`);
   core.appendOwn(EntryKind.ConfChange, encodeConfChange(change));
   return { ok: true, first: index(core.log.last), term: core.term };
 }
@@ -72,7 +72,7 @@ function learnerBehind(core: CoreState, lead: Leadership, change: ConfChange): R
     const progress = lead.member(id);
     if (progress === undefined || progress.state !== 'replicate' || progress.match < lead.caughtUpMark) return id;
   }
-  return NOBODY;
+  return NO_REPLICA;
 }
 
 /** The driver has applied everything up to `to`: changes of membership on the way take effect. */
@@ -99,7 +99,7 @@ function switchTo(core: CoreState, conf: ConfState): void {
   const lead = core.leading;
   if (lead === null) {
     const candidate = core.role === 'candidate' || core.role === 'pre_candidate';
-    if (candidate && !core.isVoter) core.becomeFollower(core.term, NOBODY);
+    if (candidate && !core.isVoter) core.becomeFollower(core.term, NO_REPLICA);
     return;
   }
   if (!core.isVoter) {
@@ -108,7 +108,7 @@ function switchTo(core: CoreState, conf: ConfState): void {
   }
   lead.setConf(conf, core.log.last + 1);
   if (decidesAnew(before, conf)) lead.settlesAt = 0;
-  if (!transferGoesOn(lead, conf)) lead.transferTo = NOBODY;
+  if (!transferGoesOn(lead, conf)) lead.transferTo = NO_REPLICA;
   // The new quorum may be satisfied with less.
   maybeCommit(core);
   finishRound(core, lead);
@@ -137,18 +137,18 @@ function decidesAnew(before: ConfState, after: ConfState): boolean {
 
 /** Section 4.2.2: the change is committed, others can take over; the one that has most may do so at once. */
 function stepDownRemoved(core: CoreState, lead: Leadership): void {
-  let heir = NOBODY;
+  let heir = NO_REPLICA;
   for (const { id } of core.conf.voters) {
     if (id !== core.id && lead.member(id)?.match === core.log.last) heir = id;
   }
-  if (heir !== NOBODY) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
-  core.becomeFollower(core.term, NOBODY);
+  if (heir !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
+  core.becomeFollower(core.term, NO_REPLICA);
 }
 
 /** Called whenever what kept the leader from it may be over. */
 export function maybeFinishChange(core: CoreState): void {
   const lead = core.leading;
-  if (lead === null || lead.transferTo !== NOBODY) return;
+  if (lead === null || lead.transferTo !== NO_REPLICA) return;
   if (core.log.firstUnappliedConf !== 0 || !core.committedInTerm) return;
   if (core.conf.autoLeave) {
     core.appendOwn(EntryKind.ConfChange, encodeConfChange(LEAVE));

@@ -33,7 +33,7 @@ import {
   type Index,
   index,
   type Message,
-  NOBODY,
+  NO_REPLICA,
   type ProposeResult,
   type ReadIndexResult,
   type ReadState,
@@ -163,7 +163,7 @@ export class RaftCore {
       stableIndex: this.stableIndex,
       conf: core.conf,
       confIndex: this.confIndex,
-      transferTo: core.leading?.transferTo ?? NOBODY,
+      transferTo: core.leading?.transferTo ?? NO_REPLICA,
       uncommittedBytes: this.uncommittedBytes,
       progress: core.leading?.members.map((member) => member.view()) ?? [],
     };
@@ -190,7 +190,7 @@ export class RaftCore {
     const core = this.#core;
     lead.now++;
     if (!lead.checkQuorum()) {
-      core.becomeFollower(core.term, NOBODY);
+      core.becomeFollower(core.term, NO_REPLICA);
       return;
     }
     if (tickOwnDisk(core, lead)) return;
@@ -229,7 +229,7 @@ export class RaftCore {
     const core = this.#core;
     const lead = core.leading;
     if (lead === null) return { ok: false, reason: 'not_leader' };
-    if (lead.transferTo !== NOBODY) return { ok: false, reason: 'transferring' };
+    if (lead.transferTo !== NO_REPLICA) return { ok: false, reason: 'transferring' };
     const { log } = core;
     let bytes = 0;
     for (const payload of payloads) bytes += payload.length + ENTRY_OVERHEAD_BYTES;
@@ -246,9 +246,9 @@ export class RaftCore {
    * The driver refuses what is proposed, because the disk is full. Where nothing of this group waits for the disk, nothing shows whether others
    * have space: an empty entry does. If they commit it, this leader gives way (own-disk.ts).
    */
-  testOwnDisk(): void {
+  probeDiskSpace(): void {
     const core = this.#core;
-    if (core.leading === null || core.leading.transferTo !== NOBODY || core.log.stable < core.log.last) return;
+    if (core.leading === null || core.leading.transferTo !== NO_REPLICA || core.log.stable < core.log.last) return;
     core.appendOwn(EntryKind.Noop, NO_DATA);
   }
 

@@ -5,12 +5,12 @@ import { message } from './messages.js';
 import type { MemberProgress } from './progress.js';
 import type { ReadBatch } from './read-rounds.js';
 import { sendHeartbeatsToVoters } from './replication.js';
-import { index, type Message, MessageType, NOBODY } from './types.js';
+import { index, type Message, MessageType, NO_REPLICA } from './types.js';
 
 /** Our own request. False: nobody to ask, or too many wait. */
 export function requestRead(core: CoreState, context: number): boolean {
   if (core.leading !== null) return core.leading.reads.askOwn(context);
-  if (core.leader === NOBODY) return false;
+  if (core.leader === NO_REPLICA) return false;
   return core.forwarded.add(context);
 }
 

@@ -10,7 +10,7 @@
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
-import { MessageType, NOBODY } from './types.js';
+import { MessageType, NO_REPLICA } from './types.js';
 
 /** Every tick. True: the leader has stepped down. */
 export function tickOwnDisk(core: CoreState, lead: Leadership): boolean {
@@ -27,13 +27,13 @@ export function tickOwnDisk(core: CoreState, lead: Leadership): boolean {
   }
   if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * lead.quorumTicks)) return false;
   const heir = bestPlaced(core, lead);
-  if (heir !== NOBODY) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
-  core.becomeFollower(core.term, NOBODY);
+  if (heir !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
+  core.becomeFollower(core.term, NO_REPLICA);
   return true;
 }
 
 function bestPlaced(core: CoreState, lead: Leadership): number {
-  let best = NOBODY;
+  let best = NO_REPLICA;
   let most: number = core.log.commit - 1;
   for (const { id } of core.conf.voters) {
     const member = lead.member(id);

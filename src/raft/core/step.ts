@@ -16,11 +16,11 @@ import { message } from './messages.js';
 import { countRoundAnswer, handleReadIndex, handleReadIndexResponse } from './reads.js';
 import { handleAppendResponse, handleHeartbeatResponse } from './replication.js';
 import { maybeSendTimeoutNow } from './transfer.js';
-import { type Message, MessageType, NOBODY } from './types.js';
+import { type Message, MessageType, NO_REPLICA } from './types.js';
 
 export function step(core: CoreState, incoming: Message): void {
   // To an earlier replica on this node, or a repeat of nonsense.
-  if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NOBODY) return;
+  if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
   if (isAboutVotes(incoming.type)) learnCommitted(core, incoming);
   if (incoming.term > core.term) {
     if (!acceptHigherTerm(core, incoming)) return;
@@ -45,7 +45,7 @@ function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   if (asksForVote(type) && ignoresVoteRequest(core, incoming)) return false;
   // A pre-vote is about a term that has not begun, and so is its grant; a refusal comes with the refuser's real term.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
-  core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NOBODY);
+  core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NO_REPLICA);
   return true;
 }
 

@@ -5,7 +5,7 @@
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
-import { MessageType, NOBODY, type ReplicaId, type TransferResult } from './types.js';
+import { MessageType, NO_REPLICA, type ReplicaId, type TransferResult } from './types.js';
 
 export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
   const lead = core.leading;
@@ -16,7 +16,7 @@ export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
   const { voters, learnersNext } = core.conf;
   if (target.learner || learnersNext.some((member) => member.id === to)) return { ok: false, reason: 'learner' };
   if (!voters.some((member) => member.id === to)) return { ok: false, reason: 'unknown_member' };
-  if (lead.transferTo !== NOBODY) return lead.transferTo === to ? { ok: true } : { ok: false, reason: 'busy' };
+  if (lead.transferTo !== NO_REPLICA) return lead.transferTo === to ? { ok: true } : { ok: false, reason: 'busy' };
   lead.transferTo = to;
   lead.transferElapsed = 0;
   lead.timeoutNowSent = false;
@@ -26,7 +26,7 @@ export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
 
 export function maybeSendTimeoutNow(core: CoreState): void {
   const lead = core.leading;
-  if (lead === null || lead.transferTo === NOBODY || lead.timeoutNowSent) return;
+  if (lead === null || lead.transferTo === NO_REPLICA || lead.timeoutNowSent) return;
   if (lead.member(lead.transferTo)?.match !== core.log.last) return;
   lead.timeoutNowSent = true;
   core.outbox.send(message(MessageType.TimeoutNow, core.id, lead.transferTo, core.term));
@@ -34,9 +34,9 @@ export function maybeSendTimeoutNow(core: CoreState): void {
 
 /** True: the transfer has just been given up. */
 export function tickTransfer(core: CoreState, lead: Leadership): boolean {
-  if (lead.transferTo === NOBODY) return false;
+  if (lead.transferTo === NO_REPLICA) return false;
   lead.transferElapsed++;
   if (lead.transferElapsed < core.options.electionTicks) return false;
-  lead.transferTo = NOBODY;
+  lead.transferTo = NO_REPLICA;
   return true;
 }

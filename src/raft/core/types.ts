@@ -22,7 +22,7 @@ export type NodeId = string;
 /** One Raft group. 0 is the controller; shard `sN` is group N. Never reused. */
 export type GroupId = number;
 
-export const NOBODY: ReplicaId = 0;
+export const NO_REPLICA: ReplicaId = 0;
 
 export const EntryKind = {
   /** Payload for the state machine. */

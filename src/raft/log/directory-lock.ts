@@ -7,7 +7,7 @@
  */
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { LogLockedError } from './log-error.js';
+import { LogLockedError } from './segments/log-error.js';
 
 export interface DirectoryLock {
   release(): Promise<void>;

@@ -4,10 +4,10 @@
  */
 import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
-import { asError, LogClosedError } from './log-error.js';
-import type { LogFiles } from './log-files.js';
-import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from './segmented-log.js';
-import { toRecovered } from './stored-group.js';
+import { asError, LogClosedError } from './segments/log-error.js';
+import type { LogFiles } from './segments/log-files.js';
+import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
+import { toRecovered } from './segments/stored-group.js';
 import { type BatchWaiters, WriteBatcher } from './write-batcher.js';
 
 /** `write`: soon; `sync`: when the disk has done it; `retry`: in a while, the disk is full. */

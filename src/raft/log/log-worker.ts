@@ -4,11 +4,11 @@
  * stop every commit.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import { asError } from './log-error.js';
 import { NodeLogFiles } from './node-log-files.js';
-import { SegmentedLog, type SegmentedLogOptions } from './segmented-log.js';
+import { asError } from './segments/log-error.js';
+import { SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
+import type { StoredGroup } from './segments/stored-group.js';
 import { type Frame, FrameKind, RingReader, SharedControl } from './shared-ring.js';
-import type { StoredGroup } from './stored-group.js';
 
 export interface LogWorkerData extends Omit<SegmentedLogOptions, 'salt'> {
   readonly directory: string;

@@ -16,7 +16,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import type { LogFile, LogFiles } from './log-files.js';
+import type { LogFile, LogFiles } from './segments/log-files.js';
 
 /** Of a small disk a twentieth. */
 const SPARE_BYTES = 256 * 1024 * 1024;
@@ -126,7 +126,7 @@ export class NodeLogFiles implements LogFiles {
     }
   }
 
-  isShort(): boolean {
+  isLowOnSpace(): boolean {
     return spareParts(this.directory) < 1;
   }
 

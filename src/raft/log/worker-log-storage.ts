@@ -9,11 +9,11 @@ import { Worker } from 'node:worker_threads';
 import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
 import { type DirectoryLock, lockDirectory } from './directory-lock.js';
-import { asError, LogClosedError, LogCorruptError } from './log-error.js';
 import type { LogWorkerData, LogWorkerMessage } from './log-worker.js';
-import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segmented-log.js';
+import { asError, LogClosedError, LogCorruptError } from './segments/log-error.js';
+import { DEFAULT_SEGMENT_BYTES, DEFAULT_ZERO_AHEAD_BYTES } from './segments/segmented-log.js';
+import { type StoredGroup, toRecovered } from './segments/stored-group.js';
 import { FrameKind, RingWriter, SharedControl } from './shared-ring.js';
-import { type StoredGroup, toRecovered } from './stored-group.js';
 import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.js';
 
 export interface OpenLogOptions {

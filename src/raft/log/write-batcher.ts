@@ -4,8 +4,8 @@
  */
 import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogWrite } from '../ports.js';
-import { BatchEncoder, checkEntrySize } from './batch-encoder.js';
-import type { StoredGroup } from './stored-group.js';
+import { BatchEncoder, checkEntrySize } from './segments/batch-encoder.js';
+import type { StoredGroup } from './segments/stored-group.js';
 
 /** Those who wait for one batch. */
 export interface BatchWaiters {

@@ -1,7 +1,7 @@
-export { isDamage, isUnreadable, ReplicaDamaged } from './corruption.js';
-export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT } from './environment.js';
-export type { ProposalRefusal, ProposalWaiter } from './pending-proposals.js';
-export { ClockParting, clocksApartMs } from './read/clock-jump-detector.js';
+export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
+export { isCorruption, isUnreadable, ReplicaCorruptError } from './context/corruption.js';
+export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT } from './context/environment.js';
+export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';
 export { type DamagedReplica, ReplicaHost, type ReplicaHostOptions } from './replica-host.js';

@@ -11,7 +11,7 @@
  * next appends go at once, four times as many as the last time; one that ends with it, half as many.
  */
 import type { Clock, Timer } from '../ports.js';
-import type { ProposalRefusal, ProposalWaiter } from './pending-proposals.js';
+import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 
 export interface Proposal {
   readonly data: Uint8Array;
@@ -94,8 +94,8 @@ export class ProposalInbox {
     else if (this.#atOnce > 0) this.#atOnce--;
   }
 
-  refuseAll(reason: ProposalRefusal): void {
-    for (const { waiter } of this.drain()) waiter.refused(reason);
+  refuseAll(reason: ProposalRejection): void {
+    for (const { waiter } of this.drain()) waiter.rejected(reason);
   }
 
   /** Whatever waits, at once. */

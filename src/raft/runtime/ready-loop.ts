@@ -6,26 +6,26 @@
  * ReadIndex; results of a round are handed out together.
  */
 import { index, type Ready, type ReplicaId } from '../core/index.js';
-import type { Appends } from './appends.js';
 import type { Applier } from './apply/applier.js';
-import type { Peers } from './peers.js';
-import type { PendingProposals } from './pending-proposals.js';
+import type { PendingProposals } from './apply/pending-proposals.js';
+import type { ReplicaContext } from './context/replica-context.js';
+import type { GroupPeers } from './group-peers.js';
+import type { LogWriter } from './log-writer.js';
 import type { ProposalInbox } from './proposal-inbox.js';
 import type { PendingReads } from './read/pending-reads.js';
-import type { ReplicaContext } from './replica-context.js';
 import type { LogCompaction } from './snapshot/log-compaction.js';
+import type { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
-import type { IncomingState } from './snapshot/staged-snapshot.js';
 
 export interface ReadyLoopParts {
   readonly inbox: ProposalInbox;
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
-  readonly peers: Peers;
-  readonly appends: Appends;
+  readonly peers: GroupPeers;
+  readonly appends: LogWriter;
   readonly applier: Applier;
   readonly compaction: LogCompaction;
-  readonly incoming: IncomingState;
+  readonly incoming: SnapshotInstaller;
   readonly senders: SnapshotSenders;
 }
 
@@ -42,7 +42,7 @@ export class ReadyLoop {
   turn(): void {
     const { core } = this.#context;
     this.#takeProposals();
-    this.#parts.reads.askAll((context) => core.readIndex(context));
+    this.#parts.reads.requestIndex((context) => core.readIndex(context));
     do {
       while (core.hasReady()) this.#handle(core.ready());
       this.#parts.incoming.discardUnused();
@@ -59,7 +59,7 @@ export class ReadyLoop {
     const { full } = environment.log;
     if (core.role === 'leader' && (full || applier.overloaded)) {
       inbox.refuseAll(full ? 'disk_full' : 'overloaded');
-      if (full) core.testOwnDisk();
+      if (full) core.probeDiskSpace();
       return;
     }
     const taken = inbox.take(proposals.size, appends.inFlight);
@@ -67,7 +67,7 @@ export class ReadyLoop {
     const result = core.propose(taken.map((proposal) => proposal.data));
     if (!result.ok) {
       const reason = result.reason === 'too_many_uncommitted' ? 'overloaded' : result.reason;
-      for (const { waiter } of taken) waiter.refused(reason);
+      for (const { waiter } of taken) waiter.rejected(reason);
       return;
     }
     for (let i = 0; i < taken.length; i++) {
@@ -84,7 +84,7 @@ export class ReadyLoop {
     else if (ready.seq > 0) appends.write(ready);
     applier.push(ready.committed);
     if (ready.reads.length > 0) {
-      reads.answered(ready.reads);
+      reads.onReadStates(ready.reads);
       reads.applied(core.appliedIndex);
       if (reads.waiting) schedule();
     }

@@ -25,13 +25,18 @@ import {
   type Timer,
   type Transport,
 } from '../ports.js';
-import { decodeMessages, encodeMessages } from '../transport/index.js';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
-import { isDamage } from './corruption.js';
-import { type EventSink, type RaftSettings, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
-import { Pulse } from './read/pause-detector.js';
-import { ReadTime } from './read/read-budget.js';
-import { Replica } from './replica.js';
+import { isCorruption } from './context/corruption.js';
+import {
+  type EventSink,
+  type RaftSettings,
+  type ReplicaEnvironment,
+  TICKS_PER_HEARTBEAT,
+} from './context/environment.js';
+import { PauseDetector } from './read/pause-detector.js';
+import { ReadBudget } from './read/read-budget.js';
+import { Replica, type SharedResources } from './replica.js';
 import { LogReserve } from './snapshot/log-reserve.js';
 import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
 
@@ -57,11 +62,6 @@ export interface DamagedReplica {
   readonly reason: string;
 }
 
-interface Outgoing {
-  readonly group: GroupId;
-  readonly message: Message;
-}
-
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 /** How long the news of a commit may wait for company. */
@@ -75,15 +75,14 @@ const isOnlyNews = (message: Message): boolean => message.type === MessageType.A
 export class ReplicaHost {
   readonly #options: ReplicaHostOptions;
   readonly #environment: ReplicaEnvironment;
-  readonly #pulse: Pulse;
-  readonly #readTime: ReadTime;
+  readonly #shared: SharedResources;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #damaged = new Map<GroupId, DamagedReplica>();
   /** Groups being made or removed: nobody else may do either meanwhile, and the host is not closed before. */
   readonly #busy = new Map<GroupId, Promise<void>>();
   /** Replaced, not cleared, as is `#urgent`: V8 gives an old set each new table in the old generation (README.md, "Garbage"). */
   #dirty = new Set<Replica>();
-  readonly #outgoing = new Map<NodeId, Outgoing[]>();
+  readonly #outgoing = new Map<NodeId, GroupMessage[]>();
   /** Peers for whom something waits that should go with this turn. */
   #urgent = new Set<NodeId>();
   #laterFlush: Timer | null = null;
@@ -96,24 +95,23 @@ export class ReplicaHost {
   private constructor(options: ReplicaHostOptions, engineSerial: number) {
     this.#options = options;
     this.#engineSerial = engineSerial;
-    this.#pulse = new Pulse(options.clock, options.settings.heartbeatMs);
-    this.#readTime = new ReadTime(options.clock);
+    this.#shared = {
+      rowCache: new RowCache(options.settings.rowCacheBytes),
+      logReserve: new LogReserve(options.settings.catchUpLogBytes),
+      pauseDetector: new PauseDetector(options.clock, options.settings.heartbeatMs),
+      readBudget: new ReadBudget(options.clock),
+    };
     this.#environment = {
       clock: options.clock,
       random: options.random,
       log: options.log,
       engines: options.engines,
       settings: options.settings,
-      rowCache: new RowCache(options.settings.rowCacheBytes),
-      logReserve: new LogReserve(options.settings.catchUpLogBytes),
-      pulse: this.#pulse,
-      readTime: this.#readTime,
       newMachine: options.newMachine,
       sendRaft: (to, group, message) => this.#queue(to, group, message),
       sendSnapshot: (to, frame) => options.transport.send(to, Channel.Snapshot, frame),
-      schedule: (replica) => this.#schedule(replica),
       newEngineName: (group) => this.#newEngineName(group),
-      changed: (replica) => options.changed(replica.group),
+      changed: (group) => options.changed(group),
       fatal: (error) => options.fatal(error),
       event: options.event,
     };
@@ -161,13 +159,18 @@ export class ReplicaHost {
       );
     } else {
       try {
-        const replica = await Replica.open({ id, recovered, environment: this.#environment });
+        const replica = await this.#openReplica(id, recovered);
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
-        if (!isDamage(error)) throw error;
+        if (!isCorruption(error)) throw error;
         this.#damage(recovered.group, id, error.message);
       }
     }
+  }
+
+  #openReplica(id: ReplicaId, recovered: RecoveredGroup): Promise<Replica> {
+    const schedule = (replica: Replica): void => this.#schedule(replica);
+    return Replica.open({ id, recovered, environment: this.#environment, shared: this.#shared, schedule });
   }
 
   #damage(group: GroupId, id: ReplicaId | null, reason: string): void {
@@ -188,7 +191,7 @@ export class ReplicaHost {
   }
 
   /** Groups whose replica here was found damaged when it was to be opened: `groups` does not have them. */
-  unopened(): readonly GroupId[] {
+  unopenedGroups(): readonly GroupId[] {
     return [...this.#damaged.keys()];
   }
 
@@ -200,17 +203,17 @@ export class ReplicaHost {
    * What arrives now, from whomever, may have been sent so long ago: a process that has stood still (SIGSTOP, a container that was paused) or
    * slept with its machine finds it all in its sockets. A few ticks where all is well.
    */
-  unreadMs(): number {
-    return this.#pulse.nowMs() - this.#pulse.asOfMs();
+  maxMessageAgeMs(): number {
+    return this.#shared.pauseDetector.nowMs() - this.#shared.pauseDetector.asOfMs();
   }
 
   /** Hosted, damaged or about to be either. */
-  knows(group: GroupId): boolean {
+  has(group: GroupId): boolean {
     return this.#replicas.has(group) || this.#damaged.has(group) || this.#busy.has(group);
   }
 
   /** Whether the replica of a group is this one, as far as can be told: a damaged log may not even say that. */
-  is(group: GroupId, id: ReplicaId): boolean {
+  matchesReplica(group: GroupId, id: ReplicaId): boolean {
     const known = this.#replicas.get(group)?.id ?? this.#damaged.get(group)?.id ?? null;
     return known === null || known === id;
   }
@@ -220,7 +223,7 @@ export class ReplicaHost {
    * configuration at index 0. No effect where the group is known already.
    */
   create(group: GroupId, id: ReplicaId, members: readonly Member[], campaign: boolean): Promise<void> {
-    if (this.knows(group) || this.#closed) return Promise.resolve();
+    if (this.has(group) || this.#closed) return Promise.resolve();
     return this.#alone(group, () => this.#make(group, id, { ...NO_MEMBERS, voters: members }, campaign));
   }
 
@@ -230,7 +233,7 @@ export class ReplicaHost {
    * members are. No effect where the group is known already.
    */
   join(group: GroupId, id: ReplicaId): Promise<void> {
-    if (this.knows(group) || this.#closed) return Promise.resolve();
+    if (this.has(group) || this.#closed) return Promise.resolve();
     const self = { id, node: this.#options.transport.self };
     return this.#alone(group, () => this.#make(group, id, { ...NO_MEMBERS, learners: [self] }, false));
   }
@@ -245,11 +248,11 @@ export class ReplicaHost {
     await this.#removeEngines(group);
     if (this.#closed) return;
     const recovered = { group, hardState, snapshot, compacted: base, entries: [], damaged: null };
-    const replica = await Replica.open({ id, recovered, environment: this.#environment });
+    const replica = await this.#openReplica(id, recovered);
     if (this.#closed) return replica.stop();
     this.#replicas.set(group, replica);
     this.#options.event('info', 'replica made', { group, replica: id });
-    if (campaign) replica.campaignFirst();
+    if (campaign) replica.campaignAsPreferredLeader();
     this.#options.changed(group);
     return undefined;
   }
@@ -352,10 +355,10 @@ export class ReplicaHost {
     if (this.#urgent.size > 0) this.#urgent = new Set();
   }
 
-  #send(to: NodeId, batch: readonly Outgoing[], lane: GroupId | undefined): void {
+  #send(to: NodeId, batch: readonly GroupMessage[], lane: GroupId | undefined): void {
     for (const frame of encodeMessages(batch)) {
       if (this.#options.transport.send(to, Channel.Raft, frame, lane)) continue;
-      for (const { group, message } of batch) this.#replicas.get(group)?.unreachable(message.to);
+      for (const { group, message } of batch) this.#replicas.get(group)?.reportUnreachable(message.to);
       return;
     }
   }
@@ -386,12 +389,13 @@ export class ReplicaHost {
 
   /** Whose reads have used up the time for them comes last in the next turn: those of others would wait for as long as it has any. */
   #passEach(replicas: ReadonlySet<Replica>): void {
-    this.#readTime.newTurn();
+    const { readBudget } = this.#shared;
+    readBudget.reset();
     let last: Replica | null = null;
     for (const replica of replicas) {
-      const hadTime = !this.#readTime.isOver;
-      replica.pass();
-      if (hadTime && this.#readTime.isOver) last = replica;
+      const hadTime = !readBudget.exhausted;
+      replica.runTurn();
+      if (hadTime && readBudget.exhausted) last = replica;
     }
     if (last !== null && this.#dirty.delete(last)) this.#dirty.add(last);
   }
@@ -400,8 +404,8 @@ export class ReplicaHost {
     const { clock, settings } = this.#options;
     this.#tick = clock.after(settings.heartbeatMs / TICKS_PER_HEARTBEAT, () => {
       if (this.#closed) return;
-      this.#pulse.tick();
-      for (const replica of this.#replicas.values()) replica.tick(this.#pulse.beats);
+      this.#shared.pauseDetector.tick();
+      for (const replica of this.#replicas.values()) replica.tick(this.#shared.pauseDetector.isHeartbeatTick);
       this.#armTick();
     });
   }
@@ -430,8 +434,8 @@ export class ReplicaHost {
  * Appends of one group must stay in order: who misses one refuses the next. And who is told to campaign is to have what was sent
  * to it before, above all the news of a change of members. Nothing else minds to pass them (F45).
  */
-function byLane(batch: readonly Outgoing[]): Map<GroupId | undefined, Outgoing[]> {
-  const lanes = new Map<GroupId | undefined, Outgoing[]>();
+function byLane(batch: readonly GroupMessage[]): Map<GroupId | undefined, GroupMessage[]> {
+  const lanes = new Map<GroupId | undefined, GroupMessage[]>();
   for (const outgoing of batch) {
     const { type } = outgoing.message;
     const lane = type === MessageType.Append || type === MessageType.TimeoutNow ? outgoing.group : undefined;

@@ -13,7 +13,7 @@ import {
   type Member,
   type Message,
   MessageType,
-  NOBODY,
+  NO_REPLICA,
   type NodeId,
   type RaftCore,
   type ReplicaId,
@@ -22,34 +22,49 @@ import {
   type TransferResult,
 } from '../core/index.js';
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
-import { Appends } from './appends.js';
 import { isRuntimeRow } from './apply/applied-state.js';
 import { Applier } from './apply/applier.js';
 import { type OpenState, stateOn } from './apply/open-state.js';
-import { asDamage, asError } from './corruption.js';
+import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
+import type { RowCache } from './apply/row-cache.js';
+import { asCorruption, asError } from './context/corruption.js';
+import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
+import type { ReplicaContext } from './context/replica-context.js';
+import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
-import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
-import { Peers } from './peers.js';
-import { PendingProposals, type ProposalWaiter } from './pending-proposals.js';
+import { GroupPeers } from './group-peers.js';
+import { LogWriter } from './log-writer.js';
 import { ProposalInbox } from './proposal-inbox.js';
 import { LeaderContact } from './read/leader-contact.js';
+import type { PauseDetector } from './read/pause-detector.js';
 import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
+import type { ReadBudget } from './read/read-budget.js';
 import { ReadyLoop } from './ready-loop.js';
-import type { ReplicaContext } from './replica-context.js';
-import { Life } from './replica-lifecycle.js';
 import { resumedCore, resumedMeta } from './resume.js';
 import { LogCompaction } from './snapshot/log-compaction.js';
+import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
+import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
-import { IncomingState } from './snapshot/staged-snapshot.js';
 
 /** Below the shortest election timeout: nobody else campaigns meanwhile. */
 const FIRST_CHOICE_TICKS = 8 * TICKS_PER_HEARTBEAT;
 
-export interface ReplicaOptions {
+/** Budgets and clocks that exist once per node. */
+export interface SharedResources {
+  readonly rowCache: RowCache;
+  readonly logReserve: LogReserve;
+  readonly pauseDetector: PauseDetector;
+  readonly readBudget: ReadBudget;
+}
+
+interface ReplicaOptions {
   readonly id: ReplicaId;
   readonly recovered: RecoveredGroup;
   readonly environment: ReplicaEnvironment;
+  readonly shared: SharedResources;
+  /** Asks the host to call `runTurn`. */
+  readonly schedule: (replica: Replica) => void;
 }
 
 /** Of which the host is told when it changes. */
@@ -66,10 +81,11 @@ export class Replica {
   readonly group: GroupId;
   readonly id: ReplicaId;
   readonly #env: ReplicaEnvironment;
+  readonly #schedule: () => void;
   readonly #core: RaftCore;
-  readonly #life: Life;
+  readonly #life: ReplicaLifecycle;
   readonly #leaderContact: LeaderContact;
-  readonly #peers: Peers;
+  readonly #peers: GroupPeers;
   readonly #inbox: ProposalInbox;
   readonly #blocks = new EntryBlocks();
   readonly #proposals = new PendingProposals();
@@ -77,24 +93,26 @@ export class Replica {
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
   readonly #compaction: LogCompaction;
-  readonly #incoming: IncomingState;
+  readonly #incoming: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
   #firstChoice = 0;
   #stopping: Promise<void> | null = null;
   #known: Standing | null = null;
 
   private constructor(options: ReplicaOptions, state: OpenState) {
-    const { recovered, environment } = options;
+    // Closures must not capture `options`: that would retain the recovered entries.
+    const { recovered, environment, shared, schedule } = options;
     this.group = recovered.group;
     this.id = options.id;
     this.#env = environment;
-    this.#inbox = new ProposalInbox(environment.clock, () => environment.schedule(this));
-    this.#reads = new PendingReads(environment.readTime, () => environment.schedule(this));
+    this.#schedule = () => schedule(this);
+    this.#inbox = new ProposalInbox(environment.clock, this.#schedule);
+    this.#reads = new PendingReads(shared.readBudget, this.#schedule);
     this.#core = resumedCore(options.id, recovered, state.rows.written, environment);
-    this.#life = new Life({
+    this.#life = new ReplicaLifecycle({
       freeze: () => this.#applier.state.rows.freeze(),
       abandon: () => this.#abandon(),
-      changed: () => environment.changed(this),
+      changed: () => environment.changed(this.group),
       fatal: environment.fatal,
       event: (level, text, fields) => this.#event(level, text, fields),
     });
@@ -104,19 +122,20 @@ export class Replica {
       id: this.id,
       core: this.#core,
       life: this.#life,
-      schedule: () => environment.schedule(this),
-      changed: () => environment.changed(this),
+      schedule: this.#schedule,
+      changed: () => environment.changed(this.group),
       event: (level, text) => this.#event(level, text),
     };
-    this.#leaderContact = new LeaderContact(this.#core, environment.pulse);
-    this.#peers = new Peers(context, this.#leaderContact);
-    const appends = new Appends(context, this.#peers);
+    this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
+    this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
+    const appends = new LogWriter(context, this.#peers);
     this.#applier = new Applier(context, this.#proposals, state);
-    this.#compaction = new LogCompaction(context, this.#applier);
-    this.#incoming = new IncomingState(context, {
+    this.#compaction = new LogCompaction(context, this.#applier, shared.logReserve);
+    this.#incoming = new SnapshotInstaller(context, {
       appends,
       applier: this.#applier,
       proposals: this.#proposals,
+      rowCache: shared.rowCache,
       step: (message) => this.#step(message),
     });
     this.#senders = new SnapshotSenders({
@@ -125,9 +144,9 @@ export class Replica {
       clock: environment.clock,
       send: environment.sendSnapshot,
       leaderTerm: () => (this.isLeader ? this.#core.term : null),
-      fault: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.rowFault(key, value)),
+      fault: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
       started: (to, node, meta) => {
-        this.#compaction.catchUps.streams(to, meta.index);
+        this.#compaction.catchUps.setSnapshotIndex(to, meta.index);
         this.#event('info', `sending a snapshot at index ${meta.index} to ${node}`);
       },
       done: (to, node, at, ok, why) => this.#snapshotDone(to, node, at, ok, why),
@@ -151,7 +170,7 @@ export class Replica {
    * trusted, with any other if that could not be found out.
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
-    const { recovered, environment } = options;
+    const { recovered, environment, shared } = options;
     const engineName = recovered.snapshot.engine;
     const engine = await environment.engines.open(engineName);
     try {
@@ -161,13 +180,13 @@ export class Replica {
       const failed = (error: Error): void => {
         if (replica !== null) replica.#applier.engineFailed(engine, error);
       };
-      const state = stateOn({ engineName, engine, meta }, environment, recovered.group, failed);
+      const state = stateOn({ engineName, engine, meta }, environment, shared.rowCache, recovered.group, failed);
       await state.machine.open(engine, state.rows);
       replica = new Replica(options, state);
       return replica;
     } catch (error) {
       await engine.close();
-      throw asDamage(error);
+      throw asCorruption(error);
     }
   }
 
@@ -200,7 +219,7 @@ export class Replica {
 
   /** Node of the leader, or null where it is not known or this replica does not take part any more. */
   get leaderNode(): NodeId | null {
-    if (this.#core.leader === NOBODY || !this.#life.active) return null;
+    if (this.#core.leader === NO_REPLICA || !this.#life.active) return null;
     return this.nodeOf(this.#core.leader) ?? null;
   }
 
@@ -231,11 +250,11 @@ export class Replica {
   }
 
   get snapshotIncoming(): boolean {
-    return this.#incoming.underWay;
+    return this.#incoming.inProgress;
   }
 
   /** Proposals that wait for what becomes of them, also of a leadership that is over. */
-  get unanswered(): number {
+  get pendingProposals(): number {
     return this.#proposals.size;
   }
 
@@ -286,8 +305,8 @@ export class Replica {
   }
 
   /** Who read this replica's rows found them not to be what was written, or could not read them: it ends, as if it had found that itself. */
-  reportDamage(error: Error): void {
-    this.#life.brokeOff(error);
+  reportReadError(error: Error): void {
+    this.#life.fail(error);
   }
 
   /** Resolves when everything applied so far can be read through `engine`. */
@@ -299,16 +318,16 @@ export class Replica {
 
   propose(data: Uint8Array, waiter: ProposalWaiter): void {
     if (!this.isLeader) {
-      waiter.refused('not_leader');
+      waiter.rejected('not_leader');
       return;
     }
     this.#inbox.add(this.#blocks.keep(data), waiter);
-    this.#env.schedule(this);
+    this.#schedule();
   }
 
   read(waiter: ReadWaiter): void {
-    if (this.#life.active && this.#reads.add(waiter)) this.#env.schedule(this);
-    else waiter.refused();
+    if (this.#life.active && this.#reads.add(waiter)) this.#schedule();
+    else waiter.rejected();
   }
 
   step(from: NodeId, message: Message): void {
@@ -339,7 +358,7 @@ export class Replica {
       return;
     }
     // Half of all messages of an idle group are such answers, and leave nothing to do.
-    if (message.type !== MessageType.HeartbeatResponse || this.#core.hasReady()) this.#env.schedule(this);
+    if (message.type !== MessageType.HeartbeatResponse || this.#core.hasReady()) this.#schedule();
   }
 
   onSnapshotFrame(from: NodeId, frame: SnapshotFrame): void {
@@ -359,33 +378,33 @@ export class Replica {
       return;
     }
     if (this.isLeader) this.#leaderContact.noteConfirmed();
-    if (this.#core.hasReady() || this.#reads.waiting || !this.#inbox.empty) this.#env.schedule(this);
+    if (this.#core.hasReady() || this.#reads.waiting || !this.#inbox.empty) this.#schedule();
   }
 
   /**
    * This replica is to lead a group that has just been made: it campaigns now, and again with each heartbeat's time for a
    * while, since the other members may not be there yet. So leaders are spread as the placement says.
    */
-  campaignFirst(): void {
+  campaignAsPreferredLeader(): void {
     this.#firstChoice = FIRST_CHOICE_TICKS;
     this.#campaignIfLeaderless();
   }
 
   #campaignIfLeaderless(): void {
     if (!this.#life.active) return;
-    if (this.#core.leader !== NOBODY) {
+    if (this.#core.leader !== NO_REPLICA) {
       this.#firstChoice = 0;
       return;
     }
     this.#core.campaign();
-    this.#env.schedule(this);
+    this.#schedule();
   }
 
   /** The process of `node` has ended: if it led this group, there is no point in waiting for it. */
   nodeGone(node: NodeId): void {
     if (this.leaderNode !== node) return;
     this.#core.forgetLeader();
-    this.#env.schedule(this);
+    this.#schedule();
   }
 
   transferLeader(to: NodeId): TransferResult {
@@ -393,7 +412,7 @@ export class Replica {
     const member = this.members.find((candidate) => candidate.node === to);
     if (member === undefined) return { ok: false, reason: 'unknown_member' };
     const result = this.#core.transferLeader(member.id);
-    this.#env.schedule(this);
+    this.#schedule();
     return result;
   }
 
@@ -401,22 +420,22 @@ export class Replica {
   proposeConfChange(change: ConfChange, seenAt: Index): ConfChangeResult {
     if (!this.isLeader) return { ok: false, reason: 'not_leader', detail: 'this replica does not lead its group' };
     const result = this.#core.proposeConfChange(change, seenAt);
-    this.#env.schedule(this);
+    this.#schedule();
     return result;
   }
 
   /** One turn: called by the host, once for all that has arrived since the last. */
-  pass(): void {
+  runTurn(): void {
     if (!this.#life.active) return;
     try {
       this.#readyLoop.turn();
       this.#noticeChange();
     } catch (error) {
-      this.#life.brokeOff(asError(error));
+      this.#life.fail(asError(error));
     }
   }
 
-  unreachable(to: ReplicaId): void {
+  reportUnreachable(to: ReplicaId): void {
     if (this.#life.active) this.#core.reportUnreachable(to);
   }
 
@@ -424,7 +443,7 @@ export class Replica {
     if (!this.#life.active) return;
     this.#event(ok ? 'info' : 'warn', `snapshot to ${node}: ${why}`);
     this.#core.reportSnapshot(to, ok, at);
-    this.#env.schedule(this);
+    this.#schedule();
   }
 
   // -------------------------------------------------------------------------------------------------------------- its end
@@ -445,7 +464,7 @@ export class Replica {
       this.#compaction.forgetFollowers();
       this.#inbox.refuseAll('not_leader');
     }
-    this.#env.changed(this);
+    this.#env.changed(this.group);
   }
 
   #abandon(): void {

@@ -5,15 +5,15 @@
 import { index, RaftCore, type ReplicaId, term } from '../core/index.js';
 import type { RecoveredGroup, StateEngine } from '../ports.js';
 import { type AppliedMeta, AppliedState } from './apply/applied-state.js';
-import { ReplicaDamaged } from './corruption.js';
-import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './environment.js';
+import { ReplicaCorruptError } from './context/corruption.js';
+import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 
 /** Of which index the rows of `engine` are. Throws `ReplicaDamaged` where the log can't go on from there. */
 export function resumedMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
   const meta = AppliedState.readMeta(engine) ?? { index: index(0), term: term(0), conf: recovered.snapshot.conf };
   const last = recovered.entries.at(-1)?.index ?? recovered.compacted.index;
   if (meta.index > last || meta.index < recovered.compacted.index) {
-    throw new ReplicaDamaged(
+    throw new ReplicaCorruptError(
       `the state is at index ${meta.index}, but the log holds ${recovered.compacted.index + 1} to ${last}: one of them is not what was written`,
     );
   }

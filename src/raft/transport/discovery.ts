@@ -6,15 +6,15 @@
  * may be others that wait to join: so all are asked in turn until one belongs to a cluster.
  */
 import { isIP, type Socket } from 'node:net';
-import type { Discovered, Timer } from '../ports.js';
+import type { DiscoveredNode, Timer } from '../ports.js';
 import {
-  decodeAnswer,
+  checkIdentity,
+  decodeHelloResponse,
   encodeHello,
-  type Greeting,
-  GreetingReader,
+  formatRejection,
+  type HandshakeMessage,
+  HandshakeReader,
   PROTOCOL_VERSION,
-  refusalText,
-  refuseIdentity,
 } from './handshake.js';
 import type { LinkContext, TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
@@ -22,15 +22,15 @@ import { dial, parseAddress } from './tcp-sockets.js';
 
 export class Discovery {
   /** Who is there, or null: nobody answered in time, was refused, or was no node of this protocol version. Never rejects. */
-  readonly result: Promise<Discovered | null>;
+  readonly result: Promise<DiscoveredNode | null>;
   readonly #context: LinkContext;
   readonly #address: string;
   readonly #asked = new Set<string>();
   /** Who it is if nobody better answers. */
-  #otherwise: Discovered | null = null;
+  #otherwise: DiscoveredNode | null = null;
   #socket: Socket | null = null;
   #deadline: Timer | null = null;
-  #resolve: (found: Discovered | null) => void = () => {};
+  #resolve: (found: DiscoveredNode | null) => void = () => {};
 
   /** Dials at once. */
   constructor(context: LinkContext, address: string) {
@@ -57,7 +57,7 @@ export class Discovery {
     }
     counters.dials++;
     const { socket, ready } = dial(to, tls, this.#asked);
-    const reader = new GreetingReader();
+    const reader = new HandshakeReader();
     this.#socket = socket;
     this.#deadline ??= clock.after(limits.handshakeMs, () => this.#end(null));
     socket.on('error', () => {
@@ -70,7 +70,7 @@ export class Discovery {
     });
   }
 
-  #onData(socket: Socket, reader: GreetingReader, chunk: Buffer): void {
+  #onData(socket: Socket, reader: HandshakeReader, chunk: Buffer): void {
     if (socket !== this.#socket) return;
     try {
       const greeting = reader.push(chunk);
@@ -83,7 +83,7 @@ export class Discovery {
     }
   }
 
-  #onAnswer(socket: Socket, found: Discovered | null): void {
+  #onAnswer(socket: Socket, found: DiscoveredNode | null): void {
     const self = this.#context.identity().node;
     const { remoteAddress } = socket;
     const isSought = found !== null && found.node !== self && found.clusterId !== null;
@@ -99,14 +99,14 @@ export class Discovery {
   }
 
   /** Throws `MalformedFrame`. */
-  #read(greeting: Greeting): Discovered | null {
+  #read(greeting: HandshakeMessage): DiscoveredNode | null {
     if (greeting.version !== PROTOCOL_VERSION) {
       const detail = `${this.#address} speaks protocol version ${greeting.version}, we speak ${PROTOCOL_VERSION}`;
-      return this.#refused(refusalText({ name: 'unknown_version', detail }), null);
+      return this.#refused(formatRejection({ name: 'unknown_version', detail }), null);
     }
-    const { refusal, node, incarnation, clusterId } = decodeAnswer(greeting.body);
-    const why = refusal ?? refuseIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);
-    return why === null ? { node, incarnation, clusterId } : this.#refused(refusalText(why), node);
+    const { rejection: refusal, node, incarnation, clusterId } = decodeHelloResponse(greeting.body);
+    const why = refusal ?? checkIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);
+    return why === null ? { node, incarnation, clusterId } : this.#refused(formatRejection(why), node);
   }
 
   #refused(reason: string, node: string | null): null {
@@ -115,7 +115,7 @@ export class Discovery {
     return null;
   }
 
-  #end(found: Discovered | null): void {
+  #end(found: DiscoveredNode | null): void {
     this.#deadline?.cancel();
     const socket = this.#socket;
     this.#socket = null;

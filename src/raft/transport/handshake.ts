@@ -39,35 +39,35 @@ export interface Hello extends Identity {
 }
 
 /** Names under which one node turns another away. */
-export const REFUSALS = [
+export const REJECTIONS = [
   'wrong_cluster',
   'wrong_incarnation',
   'wrong_node',
   'unknown_version',
   'not_admitted',
 ] as const;
-export type RefusalName = (typeof REFUSALS)[number];
+export type RejectionName = (typeof REJECTIONS)[number];
 
-export interface Refusal {
-  readonly name: RefusalName;
+export interface Rejection {
+  readonly name: RejectionName;
   readonly detail: string;
 }
 
-export interface Answer extends Identity {
-  readonly refusal: Refusal | null;
+export interface HelloResponse extends Identity {
+  readonly rejection: Rejection | null;
   /** The biggest frame the acceptor takes. */
   readonly maxFrameBytes: number;
 }
 
-export function refusalText(refusal: Refusal): string {
-  return `${refusal.name}: ${refusal.detail}`;
+export function formatRejection(rejection: Rejection): string {
+  return `${rejection.name}: ${rejection.detail}`;
 }
 
 // --------------------------------------------------------------------------------------------------------------- checks
 
 /** Why `self` does not speak to `peer`, whichever of them dialled; null if it does. */
-export function refuseIdentity(self: Identity, peer: Identity, expectedIncarnation: string | null): Refusal | null {
-  if (!clustersAgree(self.clusterId, peer.clusterId)) {
+export function checkIdentity(self: Identity, peer: Identity, expectedIncarnation: string | null): Rejection | null {
+  if (!clusterIdsMatch(self.clusterId, peer.clusterId)) {
     return {
       name: 'wrong_cluster',
       detail: `${peer.node} belongs to cluster ${peer.clusterId}, ${self.node} to ${self.clusterId}`,
@@ -83,14 +83,14 @@ export function refuseIdentity(self: Identity, peer: Identity, expectedIncarnati
 }
 
 /** Why the acceptor does not want to be what the dialler takes it for. */
-export function refuseTarget(self: NodeId, target: NodeId | null): Refusal | null {
+export function checkTarget(self: NodeId, target: NodeId | null): Rejection | null {
   return target === null || target === self
     ? null
     : { name: 'wrong_node', detail: `${target} was meant, ${self} answers here` };
 }
 
 /** No cluster id matches any. */
-export function clustersAgree(a: string | null, b: string | null): boolean {
+export function clusterIdsMatch(a: string | null, b: string | null): boolean {
   return a === null || b === null || a === b;
 }
 
@@ -98,7 +98,7 @@ export function clustersAgree(a: string | null, b: string | null): boolean {
  * Whether a connection made while this node had the cluster id `own` may go on under `now`. It may if nothing has changed
  * or if the other side had told the very id that this node has by now.
  */
-export function stillAgrees(own: string | null, peer: string | null, now: string | null): boolean {
+export function clusterIdStillMatches(own: string | null, peer: string | null, now: string | null): boolean {
   return own === now || peer === now;
 }
 
@@ -113,13 +113,13 @@ export function encodeHello(hello: Hello): Buffer {
   ]);
 }
 
-export function encodeAnswer(answer: Answer): Buffer {
-  const code = answer.refusal === null ? 0 : 1 + REFUSALS.indexOf(answer.refusal.name);
+export function encodeHelloResponse(answer: HelloResponse): Buffer {
+  const code = answer.rejection === null ? 0 : 1 + REJECTIONS.indexOf(answer.rejection.name);
   const limit = Buffer.alloc(4);
   limit.writeUInt32LE(answer.maxFrameBytes);
   return encodeGreeting([
     Buffer.from([code]),
-    text(answer.refusal?.detail ?? ''),
+    text(answer.rejection?.detail ?? ''),
     text(answer.clusterId ?? ''),
     text(answer.node),
     text(answer.incarnation),
@@ -146,7 +146,7 @@ function text(value: string): Buffer {
   return field;
 }
 
-export interface Greeting {
+export interface HandshakeMessage {
   readonly version: number;
   readonly body: Buffer;
   /** Bytes that came after the greeting. */
@@ -154,11 +154,11 @@ export interface Greeting {
 }
 
 /** Collects the bytes of one greeting. */
-export class GreetingReader {
+export class HandshakeReader {
   #bytes: Buffer = Buffer.alloc(0);
 
   /** The greeting once it is complete, null before. Throws `MalformedFrame` as soon as it cannot become one. */
-  push(chunk: Buffer): Greeting | null {
+  push(chunk: Buffer): HandshakeMessage | null {
     this.#bytes = this.#bytes.length === 0 ? chunk : Buffer.concat([this.#bytes, chunk]);
     const bytes = this.#bytes;
     const magic = Math.min(MAGIC.length, bytes.length);
@@ -189,7 +189,7 @@ export function decodeHello(body: Buffer): Hello {
 }
 
 /** Throws `MalformedFrame`. The version must have been checked. */
-export function decodeAnswer(body: Buffer): Answer {
+export function decodeHelloResponse(body: Buffer): HelloResponse {
   const r = new FieldReader(body);
   const code = r.u8();
   const detail = r.text();
@@ -201,10 +201,10 @@ export function decodeAnswer(body: Buffer): Answer {
   };
   r.end();
   if (answer.node === '') throw new MalformedFrame('an answer without a node id');
-  if (code === 0) return { ...answer, refusal: null };
-  const name = REFUSALS[code - 1];
+  if (code === 0) return { ...answer, rejection: null };
+  const name = REJECTIONS[code - 1];
   if (name === undefined) throw new MalformedFrame(`unknown refusal ${code}`);
-  return { ...answer, refusal: { name, detail } };
+  return { ...answer, rejection: { name, detail } };
 }
 
 class FieldReader {

@@ -7,17 +7,17 @@ import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import type { Channel, Timer } from '../ports.js';
 import {
+  checkIdentity,
+  checkTarget,
+  clusterIdStillMatches,
   decodeHello,
-  encodeAnswer,
-  type Greeting,
-  GreetingReader,
+  encodeHelloResponse,
+  formatRejection,
+  type HandshakeMessage,
+  HandshakeReader,
   type Identity,
   PROTOCOL_VERSION,
-  type Refusal,
-  refusalText,
-  refuseIdentity,
-  refuseTarget,
-  stillAgrees,
+  type Rejection,
 } from './handshake.js';
 import type { LinkContext, TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
@@ -46,7 +46,7 @@ export class InboundConnection {
   readonly #owner: InboundOwner;
   readonly #socket: Socket;
   readonly #remote: string;
-  readonly #reader = new GreetingReader();
+  readonly #reader = new HandshakeReader();
   readonly #parser: FrameParser;
   #own: Identity;
   #peer: Identity | null = null;
@@ -95,7 +95,7 @@ export class InboundConnection {
   recheck(): void {
     if (this.#phase !== 'open') return;
     const refusal = this.#objection(this.#peer!);
-    if (refusal !== null) this.close(refusalText(refusal));
+    if (refusal !== null) this.close(formatRejection(refusal));
     else this.#checkCluster();
   }
 
@@ -119,7 +119,7 @@ export class InboundConnection {
     }
   }
 
-  #onHello(greeting: Greeting): void {
+  #onHello(greeting: HandshakeMessage): void {
     if (greeting.version !== PROTOCOL_VERSION) {
       const detail = `${this.#own.node} speaks protocol version ${PROTOCOL_VERSION}, not ${greeting.version}`;
       this.#refuse(null, { name: 'unknown_version', detail });
@@ -127,7 +127,7 @@ export class InboundConnection {
     }
     const hello = decodeHello(greeting.body);
     this.#own = this.#context.identity();
-    const refusal = refuseTarget(this.#own.node, hello.target) ?? this.#objection(hello);
+    const refusal = checkTarget(this.#own.node, hello.target) ?? this.#objection(hello);
     if (refusal !== null) {
       this.#refuse(hello.node, refusal);
       return;
@@ -147,27 +147,27 @@ export class InboundConnection {
     if (greeting.rest.length > 0) this.#onFrames(greeting.rest);
   }
 
-  #objection(peer: Identity): Refusal | null {
-    const refusal = refuseIdentity(this.#own, peer, this.#owner.expected(peer.node));
+  #objection(peer: Identity): Rejection | null {
+    const refusal = checkIdentity(this.#own, peer, this.#owner.expected(peer.node));
     if (refusal !== null) return refusal;
     const detail = this.#owner.admit(peer);
     return detail === null ? null : { name: 'not_admitted', detail };
   }
 
-  #refuse(node: NodeId | null, refusal: Refusal): void {
+  #refuse(node: NodeId | null, refusal: Rejection): void {
     this.#context.counters.refusals++;
-    this.#report('inbound_refused', refusalText(refusal), node);
+    this.#report('inbound_refused', formatRejection(refusal), node);
     this.#hangUp({ ...refusal, detail: refusal.detail.slice(0, DETAIL_CHARS_MAX) });
   }
 
   /** Answers and ends the connection; the deadline sees to it if the other side does not. */
-  #hangUp(refusal: Refusal | null): void {
+  #hangUp(refusal: Rejection | null): void {
     this.#phase = 'answered';
     this.#socket.end(this.#answer(refusal));
   }
 
-  #answer(refusal: Refusal | null): Buffer {
-    return encodeAnswer({ ...this.#own, refusal, maxFrameBytes: this.#context.limits.frameBytes });
+  #answer(refusal: Rejection | null): Buffer {
+    return encodeHelloResponse({ ...this.#own, rejection: refusal, maxFrameBytes: this.#context.limits.frameBytes });
   }
 
   #onFrames(chunk: Buffer): void {
@@ -189,7 +189,7 @@ export class InboundConnection {
 
   #checkCluster(): boolean {
     const now = this.#context.identity().clusterId;
-    if (stillAgrees(this.#own.clusterId, this.#peer!.clusterId, now)) return true;
+    if (clusterIdStillMatches(this.#own.clusterId, this.#peer!.clusterId, now)) return true;
     this.close('the cluster id changed since the handshake');
     return false;
   }

@@ -10,16 +10,16 @@ import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import { Channel, type PeerAddress, type PeerEvent, type Timer } from '../ports.js';
 import {
-  decodeAnswer,
+  checkIdentity,
+  clusterIdStillMatches,
+  decodeHelloResponse,
   encodeHello,
-  type Greeting,
-  GreetingReader,
+  formatRejection,
+  type HandshakeMessage,
+  HandshakeReader,
   type Identity,
   PROTOCOL_VERSION,
-  type Refusal,
-  refusalText,
-  refuseIdentity,
-  stillAgrees,
+  type Rejection,
 } from './handshake.js';
 import type { LinkContext } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
@@ -35,7 +35,7 @@ export const TICK_ms = 1000;
 
 interface Ending {
   readonly reason: string;
-  readonly refusal?: Refusal;
+  readonly refusal?: Rejection;
   readonly gone?: boolean;
 }
 
@@ -100,8 +100,8 @@ export class PeerLink {
     if (moved) {
       this.#end(this.#socket, { reason: `the peer is at ${address.address} now` });
     } else if (renamed && this.#shown !== null) {
-      const refusal = refuseIdentity(this.#own, this.#shown, address.incarnation);
-      if (refusal !== null) this.#end(this.#socket, { reason: refusalText(refusal), refusal });
+      const refusal = checkIdentity(this.#own, this.#shown, address.incarnation);
+      if (refusal !== null) this.#end(this.#socket, { reason: formatRejection(refusal), refusal });
     }
     if ((moved || renamed) && this.#phase === 'waiting') this.dial();
   }
@@ -140,7 +140,7 @@ export class PeerLink {
     this.#socket = socket;
     this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'no answer in time' }));
     let failure: NodeJS.ErrnoException | null = null;
-    const reader = new GreetingReader();
+    const reader = new HandshakeReader();
     socket.on('error', (error) => {
       failure = error;
     });
@@ -159,7 +159,7 @@ export class PeerLink {
     socket.write(encodeHello({ ...this.#own, target: this.#peer }));
   }
 
-  #onData(socket: Socket, reader: GreetingReader, chunk: Buffer): void {
+  #onData(socket: Socket, reader: HandshakeReader, chunk: Buffer): void {
     if (socket !== this.#socket) return;
     try {
       if (this.#phase === 'up') {
@@ -175,18 +175,18 @@ export class PeerLink {
     }
   }
 
-  #onAnswer(socket: Socket, greeting: Greeting): void {
+  #onAnswer(socket: Socket, greeting: HandshakeMessage): void {
     if (greeting.version !== PROTOCOL_VERSION) {
       const detail = `${this.#peer} speaks protocol version ${greeting.version}, we speak ${PROTOCOL_VERSION}`;
       this.#refuse(socket, { name: 'unknown_version', detail });
       return;
     }
-    const answer = decodeAnswer(greeting.body);
+    const answer = decodeHelloResponse(greeting.body);
     const meant = answer.node === this.#peer;
     const refusal =
-      answer.refusal ??
+      answer.rejection ??
       (meant ? null : { name: 'wrong_node' as const, detail: `${this.#peer} was meant, ${answer.node} answered` }) ??
-      refuseIdentity(this.#own, answer, this.#address.incarnation);
+      checkIdentity(this.#own, answer, this.#address.incarnation);
     if (refusal !== null) {
       this.#refuse(socket, refusal);
       return;
@@ -216,10 +216,10 @@ export class PeerLink {
     this.#context.emit(this.#peer, { kind: 'up', incarnation: shown.incarnation });
   }
 
-  #refuse(socket: Socket, refusal: Refusal): void {
+  #refuse(socket: Socket, refusal: Rejection): void {
     this.#context.counters.refusals++;
     if (refusal.name === 'wrong_node' && socket.remoteAddress !== undefined) this.#others.add(socket.remoteAddress);
-    this.#end(socket, { reason: refusalText(refusal), refusal });
+    this.#end(socket, { reason: formatRejection(refusal), refusal });
   }
 
   // -------------------------------------------------------------------------------------------------------- disconnecting
@@ -328,7 +328,7 @@ export class PeerLink {
 
   #checkCluster(): boolean {
     const now = this.#context.identity().clusterId;
-    if (stillAgrees(this.#own.clusterId, this.#shown!.clusterId, now)) return true;
+    if (clusterIdStillMatches(this.#own.clusterId, this.#shown!.clusterId, now)) return true;
     this.#end(this.#socket, { reason: 'the cluster id changed since the handshake' });
     return false;
   }

@@ -3,7 +3,7 @@
  * dialled; what it accepts it only reads. So there is never a question which of two crossing connections counts.
  */
 import type { NodeId } from '../core/index.js';
-import type { Channel, Clock, Discovered, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
+import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
 import { Discovery } from './discovery.js';
 import type { Identity } from './handshake.js';
 import { InboundConnection, type InboundOwner } from './inbound-connection.js';
@@ -167,7 +167,7 @@ class Hub implements TcpTransport, InboundOwner {
     for (const node of lost) this.#context.emit(node, { kind: 'lost' });
   }
 
-  async discover(address: string): Promise<Discovered | null> {
+  async discover(address: string): Promise<DiscoveredNode | null> {
     if (this.#closing !== null) return null;
     const discovery = new Discovery(this.#context, address);
     this.#discoveries.add(discovery);

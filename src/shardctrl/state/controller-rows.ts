@@ -17,7 +17,7 @@
  */
 import { createHash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
-import { ReplicaDamaged, type StateRows } from '../../raft/index.js';
+import { ReplicaCorruptError, type StateRows } from '../../raft/index.js';
 
 const VERSION = 1;
 const HEAD_BYTES = 5;
@@ -64,7 +64,7 @@ export function rowFault(key: Uint8Array, row: Buffer): string | null {
 /** Throws `ReplicaDamaged` if it has a fault. Returns its JSON. */
 function checkRow(key: Uint8Array, row: Buffer): Buffer {
   const fault = rowFault(key, row);
-  if (fault !== null) throw new ReplicaDamaged(fault);
+  if (fault !== null) throw new ReplicaCorruptError(fault);
   return row.subarray(HEAD_BYTES);
 }
 

@@ -88,7 +88,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     for (const listener of [...this.#listeners]) listener();
   }
 
-  rowFault(key: Buffer, value: Buffer): string | null {
+  checkRow(key: Buffer, value: Buffer): string | null {
     return rowFault(key, value);
   }
 

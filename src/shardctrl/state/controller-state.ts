@@ -2,7 +2,7 @@
  * The controller's state: what is kept in memory of it, and every change of it as rows. The only writer of rows; it knows
  * no commands and judges nothing.
  */
-import { type GroupId, ReplicaDamaged, type StateEngine, type StateRows } from '../../raft/index.js';
+import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
 import {
   completed,
   type EpochRow,
@@ -129,7 +129,7 @@ export class ControllerState {
       case RowKind.Figures:
         break;
       default:
-        throw new ReplicaDamaged(`the controller's state has a row of unknown kind ${key[0]}`);
+        throw new ReplicaCorruptError(`the controller's state has a row of unknown kind ${key[0]}`);
     }
   }
 
@@ -208,7 +208,7 @@ export class ControllerState {
       const row = this.#rows.get(rowKey(RowKind.Epoch, at)) as EpochRow | undefined;
       if (row?.kind === 'full') map = completed(row.map);
       else if (row !== undefined && map !== null) map = nextMap(map, row.delta);
-      else throw new ReplicaDamaged(`the controller's state lacks epoch ${at}`);
+      else throw new ReplicaCorruptError(`the controller's state lacks epoch ${at}`);
     }
     if (map === null) throw new Error(`invariant: epoch ${epoch} was not rebuilt`);
     return map;
@@ -368,7 +368,8 @@ export class ControllerState {
 
   receipt(plan: PlanId, number: number): StoredReceipt {
     const row = this.#rows.get(rowKey(RowKind.Receipt, planNumber(plan), number));
-    if (row === undefined) throw new ReplicaDamaged(`the controller's state lacks receipt ${number} of plan ${plan}`);
+    if (row === undefined)
+      throw new ReplicaCorruptError(`the controller's state lacks receipt ${number} of plan ${plan}`);
     return row as StoredReceipt;
   }
 }

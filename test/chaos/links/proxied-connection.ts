@@ -3,7 +3,7 @@
  * has dialled is read from its greeting, which then goes on unchanged: that makes each direction of each pair controllable.
  */
 import { connect, type Socket } from 'node:net';
-import { decodeHello, GreetingReader } from '../../../src/raft/transport/handshake.js';
+import { decodeHello, HandshakeReader } from '../../../src/raft/transport/handshake.js';
 import { BytePipe } from './byte-pipe.js';
 import type { Direction, Weather } from './links.js';
 
@@ -20,7 +20,7 @@ export interface ProxiedPorts {
 export class ProxiedConnection {
   readonly #ports: ProxiedPorts;
   readonly #dialler: Socket;
-  readonly #greeting = new GreetingReader();
+  readonly #greeting = new HandshakeReader();
   readonly #early: Buffer[] = [];
   #onward: Socket | null = null;
   #pipes: readonly BytePipe[] = [];

@@ -280,7 +280,7 @@ describe('a node that is drained', () => {
     await fill(cluster, 'n1');
     const leader = cluster.leaderOf(1)!;
     const [damaged, other] = membersOf(cluster, 1).filter((id) => id !== leader) as [string, string];
-    cluster.replica(damaged, 1).reportDamage(new Error('this row is not what was written'));
+    cluster.replica(damaged, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
     unwrap(await cluster.settle(cluster.node(other).admin.removeNode(leader, 5_000)));
     await left(cluster, leader);
@@ -291,7 +291,7 @@ describe('a node that is drained', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, replicas: 2 });
     const leader = cluster.leaderOf(0)!;
     const [damaged, drained] = ['n1', 'n2', 'n3'].filter((id) => id !== leader) as [string, string];
-    cluster.replica(damaged, 0).reportDamage(new Error('this row is not what was written'));
+    cluster.replica(damaged, 0).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
     unwrap(await cluster.settle(cluster.node(leader).admin.removeNode(drained, 5_000)));
     const isOn = (group: number): boolean => membersOf(cluster, group).includes(drained);
@@ -375,7 +375,7 @@ describe('the members of a shard', () => {
     const after = [...before.filter((id) => !remove.includes(id)), ...add].sort();
     expect([...ended.members].sort()).toEqual(after);
     await expectSettled(cluster);
-    expect(cluster.node(remove[0]!).host.knows(1)).toBe(false);
+    expect(cluster.node(remove[0]!).host.has(1)).toBe(false);
     await expectAll(cluster, remove[0]!);
     // Two are fewer than the shard was made with, but what was asked for.
     unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add: [], remove: add }, 5_000)));
@@ -423,7 +423,7 @@ describe('the members of a shard', () => {
     await fill(cluster, 'n1');
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: [], remove: ['n3'] }, 5_000)));
     await done(cluster, 's1');
-    await cluster.until(() => !cluster.node('n3').host.knows(1), 'n3 to have removed its replica');
+    await cluster.until(() => !cluster.node('n3').host.has(1), 'n3 to have removed its replica');
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: ['n3'], remove: [] }, 5_000)));
     await done(cluster, 's1');
     await expectSettled(cluster);
@@ -476,7 +476,7 @@ describe('the members of a shard', () => {
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
     await cluster.until(() => cluster.node(add[0]!).host.get(1) !== undefined, 'the replica to be made');
-    cluster.replica(add[0]!, 1).reportDamage(new Error('this row is not what was written'));
+    cluster.replica(add[0]!, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
     expect(membersOf(cluster, 1)).toEqual(before);
     // What was wished for came with it, and goes with it.
@@ -524,7 +524,7 @@ describe('the members of a shard', () => {
     const leader = cluster.leaderOf(1)!;
     const before = membersOf(cluster, 1);
     const [damaged, other] = before.filter((id) => id !== leader) as [string, string];
-    cluster.replica(damaged, 1).reportDamage(new Error('this row is not what was written'));
+    cluster.replica(damaged, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
     const request = { add: [], remove: [other] };
     unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', request, 5_000)));

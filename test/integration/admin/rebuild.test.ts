@@ -62,7 +62,7 @@ describe('a node that stays away', () => {
     await expectSettled(cluster);
     for (const group of [0, 1, 2]) {
       await cluster.until(
-        () => cluster.node(gone).host.knows(group) === membersOf(cluster, group).includes(gone),
+        () => cluster.node(gone).host.has(group) === membersOf(cluster, group).includes(gone),
         `${gone} to hold what it should of group ${group}`,
       );
     }

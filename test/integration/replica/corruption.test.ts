@@ -77,7 +77,7 @@ describe('a block of rows that cannot be read any more (F34)', () => {
   const followerOf = (cluster: SimCluster): string =>
     ['n1', 'n2', 'n3', 'n4'].find((id) => id !== cluster.leaderOf(1) && cluster.node(id).host.get(1) !== undefined)!;
   const outsiderOf = (cluster: SimCluster): string =>
-    ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.knows(1))!;
+    ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.has(1))!;
   /** Whom a node without a replica asks first, as long as it knows no leader. */
   const askedOf = (cluster: SimCluster): string => cluster.node(outsiderOf(cluster)).maps.membersOf(1)[1]!;
 
@@ -124,7 +124,7 @@ describe('a state that cannot be read for want of file handles', () => {
   ] as const)('ends its node, and another one answers who reads a key of $of', async ({ consistency, ...where }) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 41 });
     for (const key of KEYS) await cluster.put('n1', key, LONG);
-    const outsider = ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.knows(1))!;
+    const outsider = ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.has(1))!;
     const members = cluster.node(outsider).maps.membersOf(1);
     // A node without a replica asks this one first, as long as it knows no leader.
     const node = where.leads ? cluster.leaderOf(1)! : members[1]!;

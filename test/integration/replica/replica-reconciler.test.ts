@@ -35,8 +35,8 @@ function world() {
     clock: new SimClock(scheduler),
     maps,
     host: {
-      knows: (group) => hosted.has(group) || busy.has(group),
-      is: (group, replica) => (hosted.get(group) ?? replica) === replica,
+      has: (group) => hosted.has(group) || busy.has(group),
+      matchesReplica: (group, replica) => (hosted.get(group) ?? replica) === replica,
       join: async (group, replica) => {
         busy.add(group);
         log.push(`join ${group} as ${replica}`);
@@ -240,7 +240,7 @@ describe('a shard that has been retired', () => {
     await cluster.until(() => retiring().length === 1, 'a shard to retire', 120_000);
     const [gone] = retiring();
     const sleeper = [...cluster.machines.keys()].find(
-      (id) => id !== cluster.leaderOf(0) && cluster.node(id).host.knows(gone!),
+      (id) => id !== cluster.leaderOf(0) && cluster.node(id).host.has(gone!),
     );
     if (sleeper !== undefined) {
       cluster.machine(sleeper).clock!.pause();
@@ -248,13 +248,13 @@ describe('a shard that has been retired', () => {
       cluster.machine(sleeper).clock!.resume();
     }
     await cluster.untilPlanEnds();
-    await cluster.until(() => cluster.nodes.every((node) => !node.host.knows(gone!)), 'all replicas to go');
+    await cluster.until(() => cluster.nodes.every((node) => !node.host.has(gone!)), 'all replicas to go');
     for (const id of cluster.machines.keys()) {
       cluster.kill(id);
       await cluster.start(id);
     }
     await cluster.scheduler.runFor(15_000);
-    for (const node of cluster.nodes) expect(node.host.knows(gone!)).toBe(false);
+    for (const node of cluster.nodes) expect(node.host.has(gone!)).toBe(false);
     for (let i = 0; i < 20; i++) expect(await cluster.value('n4', `k${i}`)).toBe('v');
     expect(cluster.errors).toEqual([]);
   });

@@ -20,7 +20,7 @@ describe('replicas that lag behind', () => {
     const value = (round: number) => (key: string) => `${key} ${round} ${'.'.repeat(100)}`;
     await putAll(cluster, KEYS, value(0));
     const sleeper = idsOf(cluster).find(
-      (id) => [0, 1, 2].every((group) => cluster.leaderOf(group) !== id) && cluster.node(id).host.knows(1),
+      (id) => [0, 1, 2].every((group) => cluster.leaderOf(group) !== id) && cluster.node(id).host.has(1),
     )!;
     const awake = idsOf(cluster).find((id) => id !== sleeper)!;
     const missed = cluster.replica(sleeper, 1).lastIndex;

@@ -59,7 +59,7 @@ export function expectExact(cluster: SimCluster, shards: number): void {
   expect(shares).toHaveLength(shards);
   expect(Math.max(...shares) - Math.min(...shares)).toBeLessThanOrEqual(1);
   for (const { id, members } of map.shards) {
-    const hosts = idsOf(cluster).filter((node) => cluster.node(node).host.knows(id));
+    const hosts = idsOf(cluster).filter((node) => cluster.node(node).host.has(id));
     expect(hosts).toEqual(members.map(({ node }) => node).sort());
     expect(hosts).toHaveLength(cluster.bootstrap.replicas!);
   }

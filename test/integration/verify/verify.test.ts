@@ -273,7 +273,7 @@ describe('a replica that is not there', () => {
   it('because it is damaged is named with the reason', async () => {
     const cluster = await filled({ shards: 1 });
     const victim = followerOf(cluster, 1);
-    cluster.replica(victim, 1).reportDamage(new Error('this row is not what was written'));
+    cluster.replica(victim, 1).reportReadError(new Error('this row is not what was written'));
     const view = await verified(cluster);
     expect(view.result).toBe('incomplete');
     expect(stateOf(view, 's1', victim)).toMatchObject({

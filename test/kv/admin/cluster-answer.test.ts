@@ -48,7 +48,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
   const reporter = new ClusterReporter({
     ...common,
     controller: caller,
-    host: { groups: () => [], unopened: () => [] },
+    host: { groups: () => [], unopenedGroups: () => [] },
     hello: { state: () => 'healthy', sinceMs: () => 0, waysTo: () => [] },
     room: { isNearlyFull: () => false },
     controllerNodes: () => ['n1'],

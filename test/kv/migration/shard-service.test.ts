@@ -25,9 +25,9 @@ describe('a page and Install in one breath', () => {
       leads: true,
       leaderNode: 'n2',
       machine: { clock_ms: 5 },
-      propose: (data: Buffer, to: { applied: (result: SlotAnswer, index: number) => void; refused: () => void }) => {
+      propose: (data: Buffer, to: { applied: (result: SlotAnswer, index: number) => void; rejected: () => void }) => {
         const result = results[proposed.push(data) - 1]!;
-        later.push(() => (result === 'refused' ? to.refused() : to.applied(result, 1)));
+        later.push(() => (result === 'refused' ? to.rejected() : to.applied(result, 1)));
       },
     };
     let changes = 0;

@@ -25,7 +25,7 @@ it('the logs of many groups together leave most of the heap to others, however s
     for (const replica of replicas) {
       const answered = (): void => undefined;
       for (let i = 0; i < 100; i++)
-        replica.propose(Buffer.from(`${i}`), { applied: answered, refused: answered, unknown: answered });
+        replica.propose(Buffer.from(`${i}`), { applied: answered, rejected: answered, unknown: answered });
     }
     const nowMs = world.scheduler.nowMs;
     await world.until(() => world.scheduler.nowMs >= nowMs + 1_000);

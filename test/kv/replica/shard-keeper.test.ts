@@ -40,7 +40,7 @@ async function kept(
       return shard.index;
     },
     settled: whileSettling,
-    reportDamage: (error: unknown) => errors.push(error),
+    reportReadError: (error: unknown) => errors.push(error),
     propose: (data: Buffer, { applied }: { applied: (result: unknown, index: number) => void }) => {
       const decoded = decodeCommand(data);
       if ('command' in decoded) proposed.push(decoded.command.kind);

@@ -70,7 +70,10 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
     ...replica,
   };
   new ForwardService({
-    host: { get: (group: number) => (group === 1 ? fake : undefined), unreadMs: () => 0 } as unknown as ReplicaHost,
+    host: {
+      get: (group: number) => (group === 1 ? fake : undefined),
+      maxMessageAgeMs: () => 0,
+    } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
     stampOf: () => ({ next: () => 123, holds }) as unknown as ProposalClock,
     load,
@@ -133,7 +136,7 @@ describe('the other end of forwarding', () => {
 
   it('tells a refusal, an unknown end and a result of the log apart', () => {
     const ends: [(waiter: ProposalWaiter) => void, object][] = [
-      [(waiter) => waiter.refused('overloaded'), { kind: 'refused', reason: 'overloaded' }],
+      [(waiter) => waiter.rejected('overloaded'), { kind: 'refused', reason: 'overloaded' }],
       [(waiter) => waiter.unknown(), { kind: 'unknown' }],
       [(waiter) => waiter.applied({ kind: 'missing' }, 1 as never), { kind: 'result', clock_ms: 77 }],
     ];
@@ -170,7 +173,7 @@ describe('the other end of forwarding', () => {
     const slot = slotOfKey(Buffer.from('k'));
     const { ask, proposed, reads, counted } = world();
     for (let i = 0; i < 3; i++) ask(Method.Write, encodeWriteRequest(1, slot, command()));
-    proposed[0]!.waiter.refused('disk_full');
+    proposed[0]!.waiter.rejected('disk_full');
     proposed[1]!.waiter.applied(NOT_SERVED, 1 as never);
     proposed[2]!.waiter.applied({ kind: 'stored', created: true, revision: 7, version: 1 }, 2 as never);
     ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: null, key: Buffer.from('k') }));

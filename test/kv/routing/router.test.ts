@@ -19,7 +19,7 @@ import {
   type LookupResult,
   type NotServing,
 } from '../../../src/kv/store/index.js';
-import type { ProposalRefusal, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
+import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { ALL_SLOTS, completed, type ShardMap, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf, get, put } from '../../support/sim-cluster.js';
@@ -109,14 +109,14 @@ class World {
   voters: readonly string[] = [];
   hosted = true;
   /** So old may be what arrives. */
-  unreadMs = 0;
+  maxMessageAgeMs = 0;
   readonly silent = new Set<string>();
   away = '';
 
   constructor(options: { readonly maxOperations?: number; readonly map?: ShardMap | null } = {}) {
     const host = {
       get: (group: number) => (this.hosted && group === SHARD ? this.replica : undefined),
-      unreadMs: () => this.unreadMs,
+      maxMessageAgeMs: () => this.maxMessageAgeMs,
     } as unknown as ReplicaHost;
     const rpc = {
       call: (to: string, method: Method, _body: Uint8Array, _timeoutMs: number, done: Call['done']) => {
@@ -206,13 +206,13 @@ describe('a write at its leader', () => {
     expect(errorOf(outcomes[0]!).code).toBe('conflict');
   });
 
-  it.each(['not_leader', 'transferring', 'superseded', 'overloaded'] as ProposalRefusal[])(
+  it.each(['not_leader', 'transferring', 'superseded', 'overloaded'] as ProposalRejection[])(
     'that is refused (%s) is sent again, also without an idempotency key',
     async (reason) => {
       const world = new World();
       world.replica.lead();
       const outcomes = world.execute(plain);
-      world.replica.proposed[0]!.waiter.refused(reason);
+      world.replica.proposed[0]!.waiter.rejected(reason);
       await world.run(50);
       expect(world.replica.proposed).toHaveLength(2);
       world.replica.proposed[1]!.waiter.applied(STORED, 2 as never);
@@ -355,7 +355,7 @@ describe('what a request is told at its deadline', () => {
     const outcomes = world.execute(idempotent, { timeoutMs: 2_500 });
     world.replica.proposed[0]!.waiter.unknown();
     await world.run(50);
-    world.replica.proposed[1]!.waiter.refused('not_leader');
+    world.replica.proposed[1]!.waiter.rejected('not_leader');
     world.replica.follow(null);
     await world.run(2_500);
     for (const call of world.calls) world.refuse(call, 'not_leader');
@@ -396,7 +396,7 @@ describe('what a request is told at its deadline', () => {
     world.replica.lead();
     const outcomes = world.execute(plain, { timeoutMs: 100 });
     for (let i = 0; i < 10; i++) {
-      for (const { waiter } of world.replica.proposed.splice(0)) waiter.refused('overloaded');
+      for (const { waiter } of world.replica.proposed.splice(0)) waiter.rejected('overloaded');
       await world.run(15);
     }
     expect(errorOf(outcomes[0]!).code).toBe('overloaded');
@@ -747,7 +747,7 @@ describe('a request that is not to be forwarded', () => {
     const world = new World();
     world.replica.lead();
     const outcomes = world.execute(idempotent, { noForward: true });
-    world.replica.proposed[0]!.waiter.refused('not_leader');
+    world.replica.proposed[0]!.waiter.rejected('not_leader');
     world.replica.follow('n2');
     world.router.wake();
     await world.run(0);
@@ -899,14 +899,14 @@ describe('the load of this node', () => {
     expect(world.load.counted).toHaveLength(4);
   });
 
-  it.each<ProposalRefusal>(['disk_full', 'overloaded'])(
+  it.each<ProposalRejection>(['disk_full', 'overloaded'])(
     'is not each attempt at a write that is refused again and again (%s)',
     async (reason) => {
       const world = new World();
       world.replica.lead();
       world.execute(plain);
       for (let i = 0; i < 10; i++) {
-        world.replica.proposed.at(-1)!.waiter.refused(reason);
+        world.replica.proposed.at(-1)!.waiter.rejected(reason);
         await world.run(1_000);
       }
       expect(world.replica.proposed.length).toBeGreaterThan(5);
@@ -936,7 +936,7 @@ describe('the load of this node', () => {
 it('a write that waited here while the process stood still is not sent, even if a leader is heard of before its deadline is looked at (F50)', async () => {
   const world = new World();
   const outcomes = world.execute(idempotent);
-  world.unreadMs = 900_000;
+  world.maxMessageAgeMs = 900_000;
   world.replica.lead();
   world.router.wake();
   await world.run(0);

@@ -92,7 +92,7 @@ describe('F35: a row that is streamed to another replica', () => {
   it('has no fault as long as it is what was written', async () => {
     const shard = await filled();
     for (const { key, value } of await shard.engine.range({ gte: Buffer.from([0x01]), lt: Buffer.from([0xff]) })) {
-      expect([key, shard.machine.rowFault(key, value)]).toEqual([key, null]);
+      expect([key, shard.machine.checkRow(key, value)]).toEqual([key, null]);
     }
   });
 
@@ -102,7 +102,7 @@ describe('F35: a row that is streamed to another replica', () => {
       const shard = await filled();
       for await (const flip of flips(shard, table)) {
         const [row] = await shard.engine.range({ gte: Buffer.from([table]), lt: Buffer.from([table + 1]), limit: 1 });
-        expect(shard.machine.rowFault(row!.key, row!.value), flip).toBeTypeOf('string');
+        expect(shard.machine.checkRow(row!.key, row!.value), flip).toBeTypeOf('string');
       }
     },
   );

@@ -81,7 +81,7 @@ describe('a source that restarts', () => {
     const shard = await exporting();
     await rot(shard, Table.Noted);
     await expect(shard.reopen()).rejects.toThrow(CorruptStateError);
-    expect(shard.machine.rowFault((await notes(shard))[0]!, Buffer.alloc(3))).toContain('checksum');
+    expect(shard.machine.checkRow((await notes(shard))[0]!, Buffer.alloc(3))).toContain('checksum');
   });
 });
 

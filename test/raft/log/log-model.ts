@@ -1,8 +1,8 @@
 /** What a log should hold, kept the plain way; and the engine driven step by step beside it. */
 import type { Entry, GroupId, Index, LogWrite, RecoveredGroup, Term } from '../../../src/raft/index.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
-import { SegmentedLog } from '../../../src/raft/log/segmented-log.js';
-import { type StoredGroup, toRecovered } from '../../../src/raft/log/stored-group.js';
+import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
+import { type StoredGroup, toRecovered } from '../../../src/raft/log/segments/stored-group.js';
 import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
 
 export type LogOp =

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
-import { SegmentedLog } from '../../../src/raft/log/segmented-log.js';
+import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';

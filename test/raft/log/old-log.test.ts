@@ -1,9 +1,9 @@
 /** Logs that have been written for years: segment numbers grow for ever. */
 import { describe, expect, it } from 'vitest';
 import { index, term } from '../../../src/raft/index.js';
-import { GroupTable } from '../../../src/raft/log/group-table.js';
-import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/record-codec.js';
-import { encodeOpening } from '../../../src/raft/log/segment-opening.js';
+import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
+import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
+import { encodeOpening } from '../../../src/raft/log/segments/segment-preamble.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';

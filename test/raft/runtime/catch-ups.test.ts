@@ -1,7 +1,7 @@
 /** What is kept of a log for followers that are sent a snapshot. */
 import { describe, expect, it } from 'vitest';
 import { index, type Progress } from '../../../src/raft/core/index.js';
-import { CatchUps } from '../../../src/raft/runtime/snapshot/catch-up-tracker.js';
+import { CatchUpTracker } from '../../../src/raft/runtime/snapshot/catch-up-tracker.js';
 
 const follower = (id: number, match: number): Progress => ({
   id,
@@ -16,7 +16,7 @@ const follower = (id: number, match: number): Progress => ({
 
 describe('what is kept for who gets a snapshot', () => {
   it('is what follows the snapshot, then what came in the last round', () => {
-    const catchUps = new CatchUps();
+    const catchUps = new CatchUpTracker();
     catchUps.begin(2, index(100));
     const floor = (match: number, written: number): number =>
       catchUps.floor([follower(2, match)], index(1), index(written), false);
@@ -24,13 +24,13 @@ describe('what is kept for who gets a snapshot', () => {
   });
 
   it('is nothing as soon as it is abreast; then there is nothing to be given up, but it is still looked after', () => {
-    const catchUps = new CatchUps();
+    const catchUps = new CatchUpTracker();
     catchUps.begin(2, index(100));
     catchUps.begin(3, index(120));
     const floor = (two: number, three: number, written: number): number =>
       catchUps.floor([follower(2, two), follower(3, three)], index(1), index(written), false);
     expect(floor(200, 110, 200)).toBe(120);
-    catchUps.giveUp(index(120));
+    catchUps.dropUpTo(index(120));
     expect(floor(200, 110, 200)).toBe(200);
     expect(floor(210, 110, 300)).toBe(200);
   });

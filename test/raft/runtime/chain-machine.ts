@@ -75,7 +75,7 @@ export class ChainMachine implements StateMachine {
     return this.#rows!.get(registerKey(name))?.toString() ?? null;
   }
 
-  rowFault(key: Buffer, value: Buffer): string | null {
+  checkRow(key: Buffer, value: Buffer): string | null {
     return key[0] === REGISTER ? (this.#options.registerFault?.(value) ?? null) : null;
   }
 

@@ -37,8 +37,8 @@ describe('F38 a replica whose state machine finds damage', () => {
     const { world, n2 } = await withDamaged('others');
     expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is not what was written' });
     await world.put(['b=1', 'c=1']);
-    expect(n2.propose('d=1').outcome).toEqual({ kind: 'refused', reason: 'not_leader' });
-    expect(n2.read(() => 0).refused).toBe(true);
+    expect(n2.propose('d=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
+    expect(n2.read(() => 0).rejected).toBe(true);
     expect(n2.replica.leaderNode).toBeNull();
     expect(n2.replica.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
     await world.end();
@@ -73,7 +73,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     const read = n1.read(() => 0);
     await world.until(() => n1.replica.damage !== null);
     expect(waiting.map(({ outcome }) => outcome?.kind)).toEqual(['unknown', 'unknown', 'unknown']);
-    expect(read.refused || read.value === 0).toBe(true);
+    expect(read.rejected || read.value === 0).toBe(true);
     await world.elected();
     const [, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     for (const node of [n2, n3]) expect(node.chain.chain).toBe(chainOf(['a=1', 'boom=1', 'b=1']));
@@ -196,18 +196,18 @@ describe('opening a replica', () => {
     await world.run(n2.start());
     expect(n2.host.get(GROUP)).toBeUndefined();
     expect(n2.host.damaged(GROUP)?.reason).toContain('a table fails its checksum');
-    expect(n2.host.knows(GROUP)).toBe(true);
+    expect(n2.host.has(GROUP)).toBe(true);
     const list = await n2.engines.list();
     await world.run(n2.host.create(GROUP, 2, [{ id: 2, node: 'n2' }], true));
     expect(await n2.engines.list()).toEqual(list);
     const pending = world.leader!.propose('b=1');
     await world.until(() => pending.outcome?.kind === 'applied');
     await world.run(n2.host.remove(GROUP));
-    expect(n2.host.knows(GROUP)).toBe(false);
+    expect(n2.host.has(GROUP)).toBe(false);
     expect(await n2.engines.list()).toEqual([]);
     n2.crash('kill');
     await world.run(n2.start());
-    expect(n2.host.knows(GROUP)).toBe(false);
+    expect(n2.host.has(GROUP)).toBe(false);
     for (const node of world.nodes) expect(node.fatals).toEqual([]);
   });
 
@@ -319,7 +319,7 @@ describe('one replica`s failing', () => {
     let applied = 0;
     n1.host.get(other)!.propose(Buffer.from('a=1'), {
       applied: () => applied++,
-      refused: () => expect.unreachable(),
+      rejected: () => expect.unreachable(),
       unknown: () => expect.unreachable(),
     });
     await world.until(() => applied === 1 && n2.host.get(other)!.applied === n1.host.get(other)!.applied);

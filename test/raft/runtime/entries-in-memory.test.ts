@@ -63,7 +63,7 @@ async function open(self: string, engines = new SimEngines()) {
 const put = (replica: Replica, data: Buffer): Promise<void> =>
   new Promise((resolve, reject) => {
     const unknown = (): void => reject(new Error('nobody knows what has become of it'));
-    replica.propose(data, { applied: () => resolve(), refused: reject, unknown });
+    replica.propose(data, { applied: () => resolve(), rejected: reject, unknown });
   });
 
 const leads = (host: ReplicaHost, group: GroupId): Promise<unknown> =>

@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import { index, type Message, MessageType } from '../../../src/raft/core/index.js';
 import { Channel } from '../../../src/raft/index.js';
 import { Freshness } from '../../../src/raft/runtime/read/freshness.js';
-import { Stamps } from '../../../src/raft/runtime/read/heartbeat-echoes.js';
-import { Pulse } from '../../../src/raft/runtime/read/pause-detector.js';
+import { HeartbeatEchoes } from '../../../src/raft/runtime/read/heartbeat-echoes.js';
+import { PauseDetector } from '../../../src/raft/runtime/read/pause-detector.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';
@@ -181,15 +181,15 @@ describe('a heartbeat that was long under way', () => {
   });
 
   it('of which it is not known what it came after says nothing', () => {
-    const stamps = new Stamps(new SimRandom(1));
-    const [first, second] = [stamps.take(10), stamps.take(20)];
+    const stamps = new HeartbeatEchoes(new SimRandom(1));
+    const [first, second] = [stamps.issue(10), stamps.issue(20)];
     expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([10, 20]);
     expect([0, first - 1, second + 1].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, null, null]);
-    for (let i = 0; i < 1_023; i++) stamps.take(30 + i);
+    for (let i = 0; i < 1_023; i++) stamps.issue(30 + i);
     expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, 20]);
     // Another process on the same node knows nothing of them.
-    const later = new Stamps(new SimRandom(2));
-    later.take(5);
+    const later = new HeartbeatEchoes(new SimRandom(2));
+    later.issue(5);
     expect(later.sentAtMs(second)).toBeNull();
   });
 });
@@ -370,7 +370,7 @@ describe('the pulse of a node', () => {
   const setUp = () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
-    const pulse = new Pulse(clock, 100);
+    const pulse = new PauseDetector(clock, 100);
     const tick = async (afterMs: number): Promise<number> => {
       await scheduler.runFor(afterMs);
       pulse.tick();

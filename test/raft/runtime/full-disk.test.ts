@@ -23,7 +23,7 @@ describe('F36 F37 a leader whose disk is full', () => {
     for (let i = 0; i < 10 && answers.at(-1) !== 'applied'; i++) {
       ledOther()?.propose(Buffer.from(`o${i}=1`), {
         applied: () => answers.push('applied'),
-        refused: (reason) => answers.push(reason),
+        rejected: (reason) => answers.push(reason),
         unknown: () => answers.push('unknown'),
       });
       await world.scheduler.runFor(1_000);
@@ -41,7 +41,7 @@ async function besideABusyGroup(world: World): Promise<void> {
   await world.until(() => n1.host.get(OTHER)!.isReadyLeader);
   const propose = (): void => {
     if (n1.life === null) return;
-    const waiter = { applied: () => undefined, refused: () => undefined, unknown: () => undefined };
+    const waiter = { applied: () => undefined, rejected: () => undefined, unknown: () => undefined };
     n1.host.get(OTHER)!.propose(Buffer.from('o=1'), waiter);
     n1.life.clock.after(20, propose);
   };

@@ -19,7 +19,7 @@ export class GroupBook {
   /** As the first replica that applied it had it, by index. */
   readonly #applied = new Map<number, { readonly text: string; readonly chain: number }>();
   readonly #indexOf = new Map<string, number>();
-  readonly #refused = new Set<string>();
+  readonly #rejected = new Set<string>();
   readonly #leaders = new Map<number, ReplicaId>();
   /** The highest index that a client was told of. */
   acknowledged = 0;
@@ -51,7 +51,7 @@ export class GroupBook {
       return;
     }
     if (this.#indexOf.has(text)) this.#fail(`${text} is applied at ${this.#indexOf.get(text)} and ${index}`);
-    if (this.#refused.has(text)) this.#fail(`${text} is applied at ${index}, and was refused`);
+    if (this.#rejected.has(text)) this.#fail(`${text} is applied at ${index}, and was rejected`);
     this.#applied.set(index, { text, chain });
     this.#indexOf.set(text, index);
   }
@@ -63,8 +63,8 @@ export class GroupBook {
   }
 
   refuse(text: string): void {
-    if (this.#indexOf.has(text)) this.#fail(`${text} was refused, and is applied`);
-    this.#refused.add(text);
+    if (this.#indexOf.has(text)) this.#fail(`${text} was rejected, and is applied`);
+    this.#rejected.add(text);
   }
 
   /** Election safety. */

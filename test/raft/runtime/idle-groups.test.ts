@@ -35,7 +35,7 @@ async function idleWork(): Promise<IdleWork> {
 
   const steps = world.scheduler.steps;
   const sends = world.nodes.map(({ life }) => vi.spyOn(life!.transport, 'send'));
-  const passes = world.nodes.flatMap(({ host }) => GROUPS.map((group) => vi.spyOn(host.get(group)!, 'pass')));
+  const passes = world.nodes.flatMap(({ host }) => GROUPS.map((group) => vi.spyOn(host.get(group)!, 'runTurn')));
   const disks = world.nodes.flatMap((node) => [vi.spyOn(node.life!.log, 'append'), vi.spyOn(node, 'engineDelayMs')]);
   await world.scheduler.runFor(SECONDS * 1_000);
 

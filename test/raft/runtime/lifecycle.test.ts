@@ -10,11 +10,11 @@ describe('create and remove', () => {
     await world.put(['a=1']);
     for (const node of world.nodes) await world.run(node.host.remove(GROUP));
     for (const node of world.nodes) {
-      expect(node.host.knows(GROUP)).toBe(false);
+      expect(node.host.has(GROUP)).toBe(false);
       expect(await node.engines.list()).toEqual([]);
       node.crash();
       await world.run(node.start());
-      expect(node.host.knows(GROUP)).toBe(false);
+      expect(node.host.has(GROUP)).toBe(false);
     }
     await world.create(world.nodes);
     await world.elected();
@@ -86,7 +86,7 @@ describe('close', () => {
       const settled = world.nodes.map((node) => node.replica.settled());
       for (const node of world.nodes) await world.run(node.stop());
       expect(pending.every(({ outcome }) => outcome !== null)).toBe(true);
-      expect(reads.every(({ value, refused }) => refused || value !== null)).toBe(true);
+      expect(reads.every(({ value, rejected }) => rejected || value !== null)).toBe(true);
       await world.run(Promise.all(settled));
       for (const node of world.nodes) await world.run(node.start());
       await world.elected();
@@ -102,7 +102,7 @@ describe('close', () => {
     const pending = Array.from({ length: 100 }, (_, i) => n1.propose(`k${i}=${'x'.repeat(1000)}`));
     await world.until(() => n1.life!.log.full);
     await world.run(n1.host.close(), 1000);
-    expect(pending.every(({ outcome }) => outcome?.kind === 'unknown' || outcome?.kind === 'refused')).toBe(true);
+    expect(pending.every(({ outcome }) => outcome?.kind === 'unknown' || outcome?.kind === 'rejected')).toBe(true);
   });
 
   it('lets those go who wait for the engine, also those who come later', async () => {
@@ -142,7 +142,7 @@ describe('an engine that fails or is slow', () => {
     for (let i = 0; i < MANY; i++) {
       const pending = n1.propose(`k${i}=${FAT}`);
       await world.scheduler.runFor(10);
-      if (pending.outcome?.kind === 'refused') {
+      if (pending.outcome?.kind === 'rejected') {
         expect(pending.outcome.reason).toBe('overloaded');
         overloaded++;
       }
@@ -165,8 +165,8 @@ describe('an engine that fails or is slow', () => {
       pending.push(n1.propose(`k${i}=${FAT}`));
       await world.scheduler.runFor(10);
     }
-    const refused = pending.filter(({ outcome }) => outcome?.kind === 'refused').length;
-    expect(refused).toBeGreaterThan(100);
+    const rejected = pending.filter(({ outcome }) => outcome?.kind === 'rejected').length;
+    expect(rejected).toBeGreaterThan(100);
     for (const node of slow) {
       const { lastIndex, applied } = node.replica.status();
       expect((lastIndex - applied) * FAT.length).toBeLessThan(5_000_000);

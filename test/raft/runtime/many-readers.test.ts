@@ -30,7 +30,7 @@ it('answers of large values leave time for heartbeats however many groups are re
       turnMs += READ_MS;
       answered();
     };
-    host.get(group)!.read({ ready, refused: () => expect.unreachable() });
+    host.get(group)!.read({ ready, rejected: () => expect.unreachable() });
   };
   // Its clients ask again and again.
   const [busiest, ...others] = groups as [number, ...number[]];

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { index, term } from '../../../src/raft/core/index.js';
-import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
+import { PendingProposals } from '../../../src/raft/runtime/apply/pending-proposals.js';
 
 /** Who waits, and what each was told. */
 class Waiters {
@@ -14,7 +14,7 @@ class Waiters {
     this.told.set(name, said);
     return {
       applied: (result: unknown) => said.push(`applied ${String(result)}`),
-      refused: (reason: string) => said.push(reason),
+      rejected: (reason: string) => said.push(reason),
       unknown: () => said.push('unknown'),
     };
   }

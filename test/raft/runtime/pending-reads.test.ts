@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest';
 import { index } from '../../../src/raft/core/index.js';
 import { PendingReads } from '../../../src/raft/runtime/read/pending-reads.js';
-import { ReadTime } from '../../../src/raft/runtime/read/read-budget.js';
+import { ReadBudget } from '../../../src/raft/runtime/read/read-budget.js';
 
 it('answers of large values leave time for heartbeats, and all come in their order (F44)', () => {
   const ANSWER_MS = 3;
   let nowMs = 0;
   let turns = 0;
   let scheduled = true;
-  const time = new ReadTime({ monotonicMs: () => nowMs });
+  const time = new ReadBudget({ monotonicMs: () => nowMs });
   const reads = new PendingReads(time, () => {
     scheduled = true;
   });
@@ -18,15 +18,15 @@ it('answers of large values leave time for heartbeats, and all come in their ord
       nowMs += ANSWER_MS;
       answered.push(i);
     };
-    reads.add({ ready, refused: () => expect.fail('nobody is refused') });
+    reads.add({ ready, rejected: () => expect.fail('nobody is rejected') });
   }
   while (scheduled) {
     scheduled = false;
     turns++;
     const beganMs = nowMs;
-    time.newTurn();
-    reads.askAll(() => true);
-    reads.answered([{ context: 1, index: index(1) }]);
+    time.reset();
+    reads.requestIndex(() => true);
+    reads.onReadStates([{ context: 1, index: index(1) }]);
     // More than once in a turn, as after each round of entries.
     reads.applied(index(1));
     reads.applied(index(1));

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { ProposalInbox } from '../../../src/raft/runtime/proposal-inbox.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
-const WAITER = { applied: () => {}, refused: () => {}, unknown: () => {} };
+const WAITER = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
 /** A leader that takes proposals as `Replica` does: when one comes and when the inbox asks for it. */
 class Leader {
@@ -115,7 +115,7 @@ describe('proposals on their way to the core', () => {
     expect(leader.appends).toEqual([32, 2]);
   });
 
-  it('leave nothing behind when they are refused: no timer, no bytes', async () => {
+  it('leave nothing behind when they are rejected: no timer, no bytes', async () => {
     const leader = await Leader.after(32);
     leader.propose(20);
     expect(leader.inbox.drain()).toHaveLength(20);

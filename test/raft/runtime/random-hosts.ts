@@ -148,7 +148,10 @@ export class RandomHosts {
         if (replica !== undefined) book.checkLeader(replica);
         const damaged = host.damaged(book.id);
         // What is to go from a full disk may have lost its state before its log forgets it.
-        if (damaged !== undefined && book.hosting.some(({ node, replica }) => node === id && host.is(book.id, replica)))
+        if (
+          damaged !== undefined &&
+          book.hosting.some(({ node, replica }) => node === id && host.matchesReplica(book.id, replica))
+        )
           this.#fail(`${id}: group ${book.id} is damaged: ${damaged.reason}`);
       }
     }
@@ -199,7 +202,7 @@ export class RandomHosts {
         this.counts.acknowledged++;
         ended(true);
       },
-      refused: () => {
+      rejected: () => {
         answered();
         book.refuse(text);
         ended(false);
@@ -222,7 +225,7 @@ export class RandomHosts {
         if (index < acknowledged) this.#fail(`${at.node.id} reads group ${book.id} at ${index}, not ${acknowledged}`);
         this.counts.reads++;
       },
-      refused: () => undefined,
+      rejected: () => undefined,
     });
   }
 
@@ -366,8 +369,8 @@ export class RandomHosts {
   #keep(node: WorldNode, { id, hosting, members, asFounded }: GroupBook): void {
     const { host } = node;
     const own = hosting.find((member) => member.node === node.id);
-    if (host.knows(id)) {
-      if (own === undefined || !host.is(id, own.replica)) this.#unlessGone(node, host.remove(id));
+    if (host.has(id)) {
+      if (own === undefined || !host.matchesReplica(id, own.replica)) this.#unlessGone(node, host.remove(id));
     } else if (own !== undefined) {
       const all = members.map((member) => ({ id: member.replica, node: member.node }));
       const founds = asFounded && members.includes(own);
@@ -386,7 +389,7 @@ export class RandomHosts {
       const ready = (): void => {
         if (book.change === change && replica.isReadyLeader) this.#takeStep(book, replica);
       };
-      replica.read({ ready, refused: () => undefined });
+      replica.read({ ready, rejected: () => undefined });
     }
   }
 
@@ -441,7 +444,7 @@ export class RandomHosts {
   }
 
   #isSettled(book: GroupBook, written: Map<GroupBook, boolean>): boolean {
-    const hosts = this.world.nodes.filter(({ host }) => host.knows(book.id));
+    const hosts = this.world.nodes.filter(({ host }) => host.has(book.id));
     if (book.change !== null && !book.retired) return false;
     const replicas = hosts.map(({ host }) => host.get(book.id));
     if (hosts.length !== book.hosting.length) return false;
@@ -475,7 +478,7 @@ export class RandomHosts {
     const lines = this.world.running.flatMap(({ id, host }) =>
       this.books.flatMap((book) => {
         const replica = host.get(book.id);
-        if (replica === undefined) return host.knows(book.id) ? [`${id} g${book.id} busy`] : [];
+        if (replica === undefined) return host.has(book.id) ? [`${id} g${book.id} busy`] : [];
         const { conf, progress, ...status } = replica.status();
         const ids = (members: readonly { id: number }[]): string => members.map((member) => member.id).join(',');
         const members = `voters=${ids(conf.voters)} outgoing=${ids(conf.outgoing)} learners=${ids(conf.learners)}`;

@@ -25,7 +25,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('that finds its row unreadable ends the replica; it and all that were asked with it are refused (F38)', async () => {
+  it('that finds its row unreadable ends the replica; it and all that were asked with it are rejected (F38)', async () => {
     const world = await World.ready('unreadable');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
@@ -36,24 +36,24 @@ describe('a read', () => {
     const behind = [register(n1, 'x'), register(n1, 'x')];
     await world.until(() => n1.replica.damage !== null);
     expect(n1.replica.damage).toBe('a block cannot be decoded');
-    expect(before).toEqual({ value: '1', refused: false });
-    for (const read of [unreadable, ...behind]) expect(read).toEqual({ value: null, refused: true });
+    expect(before).toEqual({ value: '1', rejected: false });
+    for (const read of [unreadable, ...behind]) expect(read).toEqual({ value: null, rejected: true });
     await world.put(['x=2']);
     await world.end();
   });
 
-  it('that reports its row as damaged has its answer; all that were asked with it are refused (F38)', async () => {
+  it('that reports its row as damaged has its answer; all that were asked with it are rejected (F38)', async () => {
     const world = await World.ready('reported');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
     const reporting = n1.read(() => {
-      n1.replica.reportDamage(new Error('not what was written'));
+      n1.replica.reportReadError(new Error('not what was written'));
       return 'reported';
     });
     const behind = [register(n1, 'x'), register(n1, 'x')];
     await world.until(() => n1.replica.damage !== null);
-    expect(reporting).toEqual({ value: 'reported', refused: false });
-    for (const read of behind) expect(read).toEqual({ value: null, refused: true });
+    expect(reporting).toEqual({ value: 'reported', rejected: false });
+    for (const read of behind) expect(read).toEqual({ value: null, rejected: true });
     await world.end();
   });
 
@@ -79,8 +79,8 @@ describe('a read', () => {
     const late = register(n1, 'x');
     await world.scheduler.runFor(3000);
     expect([early, late]).toEqual([
-      { value: null, refused: false },
-      { value: null, refused: false },
+      { value: null, rejected: false },
+      { value: null, rejected: false },
     ]);
     world.network.heal();
     await world.until(() => early.value !== null && late.value !== null);
@@ -127,7 +127,7 @@ describe('a read', () => {
           served++;
           expect(Number.parseInt(n3.chain.register('x') ?? '-1', 10)).toBeGreaterThanOrEqual(atLeast);
         },
-        refused: () => expect.unreachable(),
+        rejected: () => expect.unreachable(),
       });
       await world.scheduler.runFor(2);
       if (pending.outcome?.kind === 'applied') acknowledged = i;
@@ -164,17 +164,17 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('F42 is refused where too many wait already, and all are answered when the replica stops', async () => {
+  it('F42 is rejected where too many wait already, and all are answered when the replica stops', async () => {
     const world = await World.ready('many');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     world.network.split(['n1'], ['n2'], ['n3']);
-    let refused = 0;
-    const waiter = { ready: () => expect.unreachable(), refused: () => refused++ };
+    let rejected = 0;
+    const waiter = { ready: () => expect.unreachable(), rejected: () => rejected++ };
     for (let i = 0; i < 70_000; i++) n1.replica.read(waiter);
-    expect(refused).toBe(70_000 - 65_536);
+    expect(rejected).toBe(70_000 - 65_536);
     await world.scheduler.runFor(2000);
     await world.run(n1.stop());
-    expect(refused).toBe(70_000);
+    expect(rejected).toBe(70_000);
     expect(n2.fatals.concat(n3.fatals)).toEqual([]);
     await world.end();
   });

@@ -41,7 +41,7 @@ describe('three replicas', () => {
 
   it('refuse a proposal away from the leader', async () => {
     const world = await World.ready('not leader');
-    expect(world.nodes[1]!.propose('a=1').outcome).toEqual({ kind: 'refused', reason: 'not_leader' });
+    expect(world.nodes[1]!.propose('a=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     await world.end();
   });
 
@@ -59,7 +59,7 @@ describe('three replicas', () => {
     expect(lost.every(({ outcome }) => outcome === null)).toBe(true);
     world.network.heal();
     await world.agreed();
-    expect(lost.map(({ outcome }) => outcome)).toEqual(lost.map(() => ({ kind: 'refused', reason: 'superseded' })));
+    expect(lost.map(({ outcome }) => outcome)).toEqual(lost.map(() => ({ kind: 'rejected', reason: 'superseded' })));
     expect(n1!.chain.chain).toBe(chainOf(['a=1']));
     await world.end();
   });
@@ -73,7 +73,7 @@ describe('three replicas', () => {
     const late = n1!.propose('b=1');
     await world.run(n1!.stop());
     expect(pending.outcome).toEqual({ kind: 'unknown' });
-    expect(late.outcome).toEqual({ kind: 'refused', reason: 'not_leader' });
+    expect(late.outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     await world.end();
   });
 

@@ -43,7 +43,7 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
       const again = (): void => {
         if (!over) leader.life!.clock.after(1, () => write(group));
       };
-      leader.host.get(group)!.propose(value, { applied: again, refused: again, unknown: again });
+      leader.host.get(group)!.propose(value, { applied: again, rejected: again, unknown: again });
     };
     for (const group of busy) for (let i = 0; i < 24; i++) write(group);
     const quiet = leader.host.get(QUIET)!;
@@ -55,7 +55,7 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
         took.push(world.scheduler.nowMs - fromMs);
         leader.life!.clock.after(50, writeSmall);
       };
-      quiet.propose(Buffer.from('small=1'), { applied, refused: () => undefined, unknown: () => undefined });
+      quiet.propose(Buffer.from('small=1'), { applied, rejected: () => undefined, unknown: () => undefined });
     };
     writeSmall();
     const seen = new Set<string>();
@@ -67,7 +67,7 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
     });
     over = true;
     expect
-      .soft([...seen], `${line.rejected} frames refused`)
+      .soft([...seen], `${line.rejected} frames rejected`)
       .toEqual(['led by n1: true, n2 and n3 know n1,n1, 0 terms later']);
     took.sort((a, b) => a - b);
     expect(took[Math.floor(took.length / 2)], took.map(Math.round).join(' ')).toBeLessThan(200);
@@ -88,7 +88,7 @@ describe('a follower that was away', () => {
     let applied = 0;
     for (const group of busy) {
       for (let i = 0; i < mib; i++) {
-        leader.host.get(group)!.propose(value, { applied: () => applied++, refused: lost, unknown: lost });
+        leader.host.get(group)!.propose(value, { applied: () => applied++, rejected: lost, unknown: lost });
       }
     }
     await world.until(() => applied === groups * mib);

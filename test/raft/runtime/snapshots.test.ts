@@ -362,14 +362,14 @@ async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = 
   n3.engineDelayMs = (operation) => (operation === 'write' ? 200 : 0.2);
   await world.run(n3.start());
   let writes = 0;
-  let refused = 0;
+  let rejected = 0;
   let on = true;
   const write = (): void => {
     const { leader } = world;
     if (!on || leader === null) return;
     leader.replica.propose(Buffer.from(`b${writes++ % 50}=${BIG.slice(0, 2000)}`), {
       applied: () => undefined,
-      refused: () => refused++,
+      rejected: () => rejected++,
       unknown: () => undefined,
     });
     leader.life!.clock.after(8, write);
@@ -378,7 +378,7 @@ async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = 
   const stop = (): void => {
     on = false;
     expect(writes).toBeGreaterThan(100);
-    expect(refused).toBe(0);
+    expect(rejected).toBe(0);
   };
   return { world, n3, stop };
 }
@@ -523,7 +523,7 @@ describe('a host that is closed, or a group that is removed, while a snapshot co
       }
       await world.run(n3.stop());
       await world.run(n3.start());
-      if (step % 3 === 0) expect(n3.host.knows(GROUP)).toBe(false);
+      if (step % 3 === 0) expect(n3.host.has(GROUP)).toBe(false);
       else await world.agreed();
       await world.end();
     }

@@ -45,7 +45,7 @@ export interface Life {
 
 export type Outcome =
   | { readonly kind: 'applied'; readonly index: number; readonly chain: number }
-  | { readonly kind: 'refused'; readonly reason: string }
+  | { readonly kind: 'rejected'; readonly reason: string }
   | { readonly kind: 'unknown' };
 
 export class WorldNode {
@@ -180,22 +180,22 @@ export class WorldNode {
     };
     this.replica.propose(Buffer.from(text), {
       applied: (result, index) => settle({ kind: 'applied', index, chain: (result as { chain: number }).chain }),
-      refused: (reason) => settle({ kind: 'refused', reason }),
+      rejected: (reason) => settle({ kind: 'rejected', reason }),
       unknown: () => settle({ kind: 'unknown' }),
     });
     return pending;
   }
 
   /** What `look` sees at the moment the read may be served. */
-  read<T>(look: (machine: ChainMachine) => T): { value: T | null; refused: boolean } {
-    const pending: { value: T | null; refused: boolean } = { value: null, refused: false };
+  read<T>(look: (machine: ChainMachine) => T): { value: T | null; rejected: boolean } {
+    const pending: { value: T | null; rejected: boolean } = { value: null, rejected: false };
     const replica = this.replica;
     replica.read({
       ready: () => {
         pending.value = look(replica.machine as ChainMachine);
       },
-      refused: () => {
-        pending.refused = true;
+      rejected: () => {
+        pending.rejected = true;
       },
     });
     return pending;

@@ -2,17 +2,17 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
-  type Answer,
-  decodeAnswer,
+  checkIdentity,
+  checkTarget,
+  clusterIdStillMatches,
   decodeHello,
-  encodeAnswer,
+  decodeHelloResponse,
   encodeHello,
-  GreetingReader,
+  encodeHelloResponse,
+  HandshakeReader,
   type Hello,
-  REFUSALS,
-  refuseIdentity,
-  refuseTarget,
-  stillAgrees,
+  type HelloResponse,
+  REJECTIONS,
 } from '../../../src/raft/transport/handshake.js';
 import { MalformedFrame, parseAddress } from '../../../src/raft/transport/index.js';
 
@@ -24,11 +24,11 @@ const hello: fc.Arbitrary<Hello> = fc.record({
   incarnation: name,
   target: fc.option(name),
 });
-const answer: fc.Arbitrary<Answer> = fc.record({
+const answer: fc.Arbitrary<HelloResponse> = fc.record({
   clusterId: fc.option(name),
   node: name,
   incarnation: name,
-  refusal: fc.option(fc.record({ name: fc.constantFrom(...REFUSALS), detail: name })),
+  rejection: fc.option(fc.record({ name: fc.constantFrom(...REJECTIONS), detail: name })),
   maxFrameBytes: fc.nat(),
 });
 
@@ -40,9 +40,9 @@ describe('handshake', () => {
       fc.property(hello, answer, fc.nat(200), fc.uint8Array({ maxLength: 20 }), (h, a, cut, tail) => {
         for (const [bytes, check] of [
           [encodeHello(h), (body: Buffer) => expect(decodeHello(body)).toEqual(h)],
-          [encodeAnswer(a), (body: Buffer) => expect(decodeAnswer(body)).toEqual(a)],
+          [encodeHelloResponse(a), (body: Buffer) => expect(decodeHelloResponse(body)).toEqual(a)],
         ] as const) {
-          const reader = new GreetingReader();
+          const reader = new HandshakeReader();
           const at = cut % bytes.length;
           expect(reader.push(bytes.subarray(0, at))).toBeNull();
           const greeting = reader.push(Buffer.concat([bytes.subarray(at), tail]));
@@ -59,9 +59,9 @@ describe('handshake', () => {
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.boolean(), (raw, magic) => {
         const bytes = Buffer.from(magic ? [0x51, 0x52, 0x54, 0x4d, ...raw] : raw);
         for (const decode of [
-          () => new GreetingReader().push(bytes),
+          () => new HandshakeReader().push(bytes),
           () => decodeHello(bytes),
-          () => decodeAnswer(bytes),
+          () => decodeHelloResponse(bytes),
         ]) {
           try {
             decode();
@@ -75,43 +75,43 @@ describe('handshake', () => {
   });
 
   it('knows a stranger by the first bytes', () => {
-    expect(() => new GreetingReader().push(Buffer.from('G'))).toThrow(MalformedFrame);
+    expect(() => new HandshakeReader().push(Buffer.from('G'))).toThrow(MalformedFrame);
   });
 
   it('F28 matches cluster ids, none with any', () => {
-    expect(refuseIdentity(identity('a'), identity('a'), null)).toBeNull();
-    expect(refuseIdentity(identity('a'), identity(null), null)).toBeNull();
-    expect(refuseIdentity(identity(null), identity('b'), null)).toBeNull();
-    expect(refuseIdentity(identity('a'), identity('b'), null)?.name).toBe('wrong_cluster');
+    expect(checkIdentity(identity('a'), identity('a'), null)).toBeNull();
+    expect(checkIdentity(identity('a'), identity(null), null)).toBeNull();
+    expect(checkIdentity(identity(null), identity('b'), null)).toBeNull();
+    expect(checkIdentity(identity('a'), identity('b'), null)?.name).toBe('wrong_cluster');
   });
 
   it("is meant by its own name, and by nobody's", () => {
-    expect(refuseTarget('n1', 'n1')).toBeNull();
-    expect(refuseTarget('n1', null)).toBeNull();
-    expect(refuseTarget('n1', 'n2')?.name).toBe('wrong_node');
+    expect(checkTarget('n1', 'n1')).toBeNull();
+    expect(checkTarget('n1', null)).toBeNull();
+    expect(checkTarget('n1', 'n2')?.name).toBe('wrong_node');
   });
 
   it('takes no name that is empty', () => {
-    const bodyOf = (bytes: Buffer): Buffer => new GreetingReader().push(bytes)!.body;
+    const bodyOf = (bytes: Buffer): Buffer => new HandshakeReader().push(bytes)!.body;
     const nobody = { clusterId: null, node: '', incarnation: 'i' };
     expect(() => decodeHello(bodyOf(encodeHello({ ...nobody, target: null })))).toThrow(MalformedFrame);
-    expect(() => decodeAnswer(bodyOf(encodeAnswer({ ...nobody, refusal: null, maxFrameBytes: 1 })))).toThrow(
-      MalformedFrame,
-    );
+    expect(() =>
+      decodeHelloResponse(bodyOf(encodeHelloResponse({ ...nobody, rejection: null, maxFrameBytes: 1 }))),
+    ).toThrow(MalformedFrame);
   });
 
   it('F24 F25 takes the incarnation that is known, and any while none is', () => {
-    expect(refuseIdentity(identity('a'), identity('a', 'x'), 'x')).toBeNull();
-    expect(refuseIdentity(identity('a'), identity('a', 'x'), null)).toBeNull();
-    expect(refuseIdentity(identity('a'), identity('a', 'y'), 'x')?.name).toBe('wrong_incarnation');
+    expect(checkIdentity(identity('a'), identity('a', 'x'), 'x')).toBeNull();
+    expect(checkIdentity(identity('a'), identity('a', 'x'), null)).toBeNull();
+    expect(checkIdentity(identity('a'), identity('a', 'y'), 'x')?.name).toBe('wrong_incarnation');
   });
 
   it('F28 lets a connection live on after a join only if the peer had told that very cluster', () => {
-    expect(stillAgrees(null, null, null)).toBe(true);
-    expect(stillAgrees('a', null, 'a')).toBe(true);
-    expect(stillAgrees(null, 'a', 'a')).toBe(true);
-    expect(stillAgrees(null, 'b', 'a')).toBe(false);
-    expect(stillAgrees(null, null, 'a')).toBe(false);
+    expect(clusterIdStillMatches(null, null, null)).toBe(true);
+    expect(clusterIdStillMatches('a', null, 'a')).toBe(true);
+    expect(clusterIdStillMatches(null, 'a', 'a')).toBe(true);
+    expect(clusterIdStillMatches(null, 'b', 'a')).toBe(false);
+    expect(clusterIdStillMatches(null, null, 'a')).toBe(false);
   });
 
   it('reads addresses, IPv6 in brackets', () => {

@@ -1,7 +1,7 @@
 /** The protocol spoken by hand, to say to a transport what no transport would say, and to see exactly what one sends. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Channel } from '../../../src/raft/index.js';
-import { encodeAnswer, encodeHello, GreetingReader } from '../../../src/raft/transport/handshake.js';
+import { encodeHello, encodeHelloResponse, HandshakeReader } from '../../../src/raft/transport/handshake.js';
 import { FrameParser, writeFragment } from '../../../src/raft/transport/wire-frame.js';
 import { until } from './tcp-world.js';
 
@@ -72,7 +72,7 @@ export class RawServer {
   #accept(socket: Socket): void {
     this.sockets.push(socket);
     socket.on('error', () => {});
-    const reader = new GreetingReader();
+    const reader = new HandshakeReader();
     const parser = new FrameParser(64 * 1024 * 1024, (channel, frame) => {
       this.frames.push({ channel, bytes: frame.length });
     });
@@ -85,7 +85,9 @@ export class RawServer {
       } else if (reader.push(chunk) !== null) {
         greeted = true;
         const identity = { clusterId: 'c1', node: this.#node, incarnation: 'raw' };
-        socket.write(this.#greeting ?? encodeAnswer({ ...identity, refusal: null, maxFrameBytes: 64 * 1024 * 1024 }));
+        socket.write(
+          this.#greeting ?? encodeHelloResponse({ ...identity, rejection: null, maxFrameBytes: 64 * 1024 * 1024 }),
+        );
       }
     });
   }

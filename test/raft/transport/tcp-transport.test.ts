@@ -7,7 +7,12 @@ import { fileURLToPath } from 'node:url';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { Channel, type Transport } from '../../../src/raft/index.js';
-import { decodeAnswer, encodeAnswer, encodeHello, GreetingReader } from '../../../src/raft/transport/handshake.js';
+import {
+  decodeHelloResponse,
+  encodeHello,
+  encodeHelloResponse,
+  HandshakeReader,
+} from '../../../src/raft/transport/handshake.js';
 import { openTcpTransport, type TcpTransport, type TransportLimits } from '../../../src/raft/transport/index.js';
 import { fragment, RawClient, RawServer } from './raw-peer.js';
 import { systemClock, systemRandom } from './system-clock.js';
@@ -153,12 +158,18 @@ describe('TCP transport', () => {
     hello.writeUInt16LE(2, 4);
     peer.socket.write(hello);
     await peer.ended();
-    expect(new GreetingReader().push(peer.received)!.version).toBe(1);
+    expect(new HandshakeReader().push(peer.received)!.version).toBe(1);
     expect(reasons()).toEqual(['inbound_refused: unknown_version: n2 speaks protocol version 1, not 2']);
   });
 
   it('turns away from an acceptor of another protocol version by name', async () => {
-    const greeting = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrameBytes: 1 });
+    const greeting = encodeHelloResponse({
+      clusterId: 'c1',
+      node: 'raw',
+      incarnation: 'i',
+      rejection: null,
+      maxFrameBytes: 1,
+    });
     greeting.writeUInt16LE(9, 4);
     const raw = await server('raw', greeting);
     const a = await open('n1');
@@ -275,13 +286,13 @@ describe('TCP transport', () => {
     }
   });
 
-  it('survives a stranger whose names are too long to be given back in the refusal', async () => {
+  it('survives a stranger whose names are too long to be given back in the rejection', async () => {
     const a = await open('n1');
     const stranger = client(a);
     stranger.socket.write(encodeHello({ clusterId: 'c2', node: 'n'.repeat(4070), incarnation: 'raw', target: null }));
     await stranger.ended();
-    const { refusal } = decodeAnswer(new GreetingReader().push(stranger.received)!.body);
-    expect(refusal?.name).toBe('wrong_cluster');
+    const { rejection } = decodeHelloResponse(new HandshakeReader().push(stranger.received)!.body);
+    expect(rejection?.name).toBe('wrong_cluster');
   });
 
   it('says `lost` and `gone` after kill -9 of the peer', async () => {
@@ -309,11 +320,11 @@ describe('TCP transport', () => {
     await stranger.greet('n9', null);
     stranger.socket.write(fragment(Channel.Raft, Buffer.from('x')));
     await stranger.ended();
-    expect(decodeAnswer(new GreetingReader().push(stranger.received)!.body)).toEqual({
+    expect(decodeHelloResponse(new HandshakeReader().push(stranger.received)!.body)).toEqual({
       clusterId: 'c1',
       node: 'n2',
       incarnation: 'n2-first',
-      refusal: null,
+      rejection: null,
       maxFrameBytes: 1000,
     });
     expect(frames).toEqual([]);
@@ -326,7 +337,9 @@ describe('TCP transport', () => {
     const stranger = client(b);
     await stranger.greet('n9', null, 'c2');
     await stranger.ended();
-    expect(decodeAnswer(new GreetingReader().push(stranger.received)!.body).refusal?.name).toBe('wrong_cluster');
+    expect(decodeHelloResponse(new HandshakeReader().push(stranger.received)!.body).rejection?.name).toBe(
+      'wrong_cluster',
+    );
     expect(reasons()).toEqual(['inbound_refused: wrong_cluster: n9 belongs to cluster c2, n2 to c1']);
   });
 
@@ -353,7 +366,13 @@ describe('TCP transport', () => {
   });
 
   it('takes no answer that is broken or of another version for somebody, and says so', async () => {
-    const answer = encodeAnswer({ clusterId: 'c1', node: 'raw', incarnation: 'i', refusal: null, maxFrameBytes: 1 });
+    const answer = encodeHelloResponse({
+      clusterId: 'c1',
+      node: 'raw',
+      incarnation: 'i',
+      rejection: null,
+      maxFrameBytes: 1,
+    });
     const bad = Buffer.from(answer);
     bad[bad.length - 1]! ^= 1;
     const newer = Buffer.from(answer);

@@ -2,7 +2,7 @@
  * A replica can answer whomever it listens to, member of its configuration or not (dissertation, section 4.1): one that has missed a change of
  * members would else never tell its new leader what it lacks.
  */
-import { Peers } from '../../../src/raft/runtime/peers.js';
+import { GroupPeers } from '../../../src/raft/runtime/group-peers.js';
 import { standIn, withStandIns } from '../stand-in.js';
 
 export class AnswersHaveAWay {
@@ -16,10 +16,10 @@ export class AnswersHaveAWay {
     const failed = this.#failed;
     return withStandIns(run, [
       standIn(
-        Peers.prototype,
+        GroupPeers.prototype,
         'recognize',
         (recognize) =>
-          function (this: Peers, id, from) {
+          function (this: GroupPeers, id, from) {
             const listens = recognize.call(this, id, from);
             if (listens && this.nodeOf(id) !== from)
               failed(`answers have a way: replica ${id} on ${from} is listened to, and cannot be answered`);

@@ -4,7 +4,7 @@
  */
 import type { Replica } from '../../../src/raft/index.js';
 import { decodeMeta, META_KEY } from '../../../src/raft/runtime/apply/applied-state.js';
-import { isDamage } from '../../../src/raft/runtime/corruption.js';
+import { isCorruption } from '../../../src/raft/runtime/context/corruption.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from './invariant.js';
 
 /** Of the replica's engine: what a power cut leaves of this row at least. */
@@ -38,7 +38,7 @@ function indexOf(row: Buffer | undefined): number | null {
   try {
     return row === undefined ? 0 : decodeMeta(row).index;
   } catch (error) {
-    if (isDamage(error)) return null;
+    if (isCorruption(error)) return null;
     throw error;
   }
 }

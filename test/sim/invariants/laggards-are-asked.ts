@@ -1,6 +1,6 @@
 /** A follower who answers heartbeats and lacks entries is sent an Append again and again: all that is in flight may have been lost (F42). */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { TICKS_PER_HEARTBEAT } from '../../../src/raft/runtime/environment.js';
+import { TICKS_PER_HEARTBEAT } from '../../../src/raft/runtime/context/environment.js';
 import type { CoreListener } from './core-listener.js';
 
 const LIMIT_TICKS = 5 * TICKS_PER_HEARTBEAT;

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
 import { type Entry, EntryKind, type ProposalWaiter } from '../../../src/raft/index.js';
-import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
+import { PendingProposals } from '../../../src/raft/runtime/apply/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import {
   type ControllerCommand,
@@ -94,7 +94,7 @@ describe('a proposal that was refused', () => {
     };
     try {
       await refused.during(async () => {
-        const waiter = { refused: (reason: string) => told.push(reason) } as unknown as ProposalWaiter;
+        const waiter = { rejected: (reason: string) => told.push(reason) } as unknown as ProposalWaiter;
         Replica.prototype.propose.call({ group: 1 } as unknown as Replica, Buffer.alloc(0), waiter);
       });
     } finally {

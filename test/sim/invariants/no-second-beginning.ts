@@ -21,7 +21,7 @@ export class NoSecondBeginning {
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     function makes(this: ReplicaHost, group: GroupId, id: ReplicaId): void {
-      if (!this.knows(group)) self.made(group, id);
+      if (!this.has(group)) self.made(group, id);
     }
     return withStandIns(run, [
       before(ReplicaHost.prototype, 'create', makes),

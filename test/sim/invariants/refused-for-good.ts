@@ -3,8 +3,8 @@
  * missed since (F50). And nobody waits for an entry that the replica has gone past: whatever he was told later would be a guess. Listens
  * to all proposals while a simulation runs.
  */
-import type { GroupId, ProposalRefusal, ProposalWaiter } from '../../../src/raft/index.js';
-import { PendingProposals } from '../../../src/raft/runtime/pending-proposals.js';
+import type { GroupId, ProposalRejection, ProposalWaiter } from '../../../src/raft/index.js';
+import { PendingProposals } from '../../../src/raft/runtime/apply/pending-proposals.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { before, standIn, withStandIns } from '../stand-in.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from './invariant.js';
@@ -20,14 +20,14 @@ export type TermAt = (group: GroupId, index: number) => number | undefined;
 
 export class RefusedForGood implements Invariant {
   readonly name = 'proposals are answered in their turn';
-  readonly #onRefusal: (replica: Replica, reason: ProposalRefusal) => void;
+  readonly #onRefusal: (replica: Replica, reason: ProposalRejection) => void;
   /** Those that are not answered yet; `place` once they are in the log. */
   readonly #open = new Map<ProposalWaiter, { readonly replica: Replica; place: Place | null }>();
   readonly #refused: Place[] = [];
   /** Since the last look. */
   readonly #stopped: Replica[] = [];
 
-  constructor(onRefusal: (replica: Replica, reason: ProposalRefusal) => void) {
+  constructor(onRefusal: (replica: Replica, reason: ProposalRejection) => void) {
     this.#onRefusal = onRefusal;
   }
 
@@ -64,12 +64,12 @@ export class RefusedForGood implements Invariant {
         this.#open.delete(listener);
         waiter.applied(result, index);
       },
-      refused: (reason) => {
+      rejected: (reason) => {
         const place = this.#open.get(listener)?.place ?? null;
         this.#open.delete(listener);
         if (place !== null) this.#refused.push(place);
         this.#onRefusal(replica, reason);
-        waiter.refused(reason);
+        waiter.rejected(reason);
       },
       unknown: () => {
         this.#open.delete(listener);
@@ -81,9 +81,9 @@ export class RefusedForGood implements Invariant {
   }
 
   check({ replicas }: ClusterState): string | null {
-    const owing = this.#stopped.splice(0).find(({ unanswered }) => unanswered > 0);
+    const owing = this.#stopped.splice(0).find(({ pendingProposals: unanswered }) => unanswered > 0);
     if (owing !== undefined)
-      return `a replica of ${nameOf(owing.group)} has stopped, and ${owing.unanswered} wait for it`;
+      return `a replica of ${nameOf(owing.group)} has stopped, and ${owing.pendingProposals} wait for it`;
     for (const { replica, place } of this.#open.values()) {
       if (place === null || place.index > replica.applied || !isWhole(replica)) continue;
       const node = replicas.find((view) => view.replica === replica)?.node;

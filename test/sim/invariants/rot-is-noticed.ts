@@ -4,7 +4,7 @@
  */
 import type { GroupId, RecoveredGroup } from '../../../src/raft/index.js';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
-import { BATCH_HEADER_BYTES } from '../../../src/raft/log/record-codec.js';
+import { BATCH_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.js';
 import type { DiskCopy } from '../../support/disk.js';
 import type { SimRandom } from '../../support/random.js';
 import { recoverFrom } from '../../support/sim-log.js';

@@ -2,7 +2,7 @@
  * Each batch of the log says up to where its segment was synced before it, and by that recovery tells a torn tail from corruption (F34).
  * One that says too much does harm only if a power cut keeps it and tears what came before.
  */
-import { BATCH_HEADER_BYTES } from '../../../src/raft/log/record-codec.js';
+import { BATCH_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.js';
 
 /** In a batch's header (record-codec.ts). */
 const OFFSET_AT = 32;

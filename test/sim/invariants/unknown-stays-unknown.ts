@@ -43,9 +43,9 @@ export class UnknownStaysUnknown {
             propose.call(this, data, {
               applied: (result, index) => waiter.applied(result, index),
               unknown: () => waiter.unknown(),
-              refused: (reason) => {
+              rejected: (reason) => {
                 write.mayHaveEffect = false;
-                waiter.refused(reason);
+                waiter.rejected(reason);
               },
             });
           },

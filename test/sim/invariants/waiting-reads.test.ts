@@ -5,13 +5,13 @@ it('knows how many reads wait and since when, in whichever order they are answer
   const told: string[] = [];
   const reads = new WaitingReads(() => told.push('counted'));
   const ask = (atMs: number) =>
-    reads.add(atMs, { ready: () => told.push(`ready ${atMs}`), refused: () => told.push(`refused ${atMs}`) }, () =>
+    reads.add(atMs, { ready: () => told.push(`ready ${atMs}`), rejected: () => told.push(`refused ${atMs}`) }, () =>
       told.push(`served ${atMs}`),
     );
   const [first, second, third] = [ask(1), ask(2), ask(3)];
   second.ready();
   expect([reads.count, reads.oldestMs]).toEqual([2, 1]);
-  first.refused();
+  first.rejected();
   expect([reads.count, reads.oldestMs]).toEqual([1, 3]);
   third.ready();
   expect([reads.count, reads.oldestMs]).toEqual([0, null]);

@@ -59,9 +59,9 @@ class WaitingRead {
     this.#waiter.ready();
   }
 
-  refused(): void {
+  rejected(): void {
     this.#among.remove(this);
     this.#among.onRefused();
-    this.#waiter.refused();
+    this.#waiter.rejected();
   }
 }

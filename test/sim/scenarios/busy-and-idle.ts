@@ -4,7 +4,7 @@
  * The ordinary load writes too little for the one; and amid it no time passes while a segment is copied.
  */
 import type { KvRequest } from '../../../src/kv/api/index.js';
-import { RecordType, recordsOf } from '../../../src/raft/log/record-codec.js';
+import { RecordType, recordsOf } from '../../../src/raft/log/segments/record-codec.js';
 import type { ControllerStateMachine } from '../../../src/shardctrl/index.js';
 import type { DiskCopy } from '../../support/disk.js';
 import type { SimRandom } from '../../support/random.js';

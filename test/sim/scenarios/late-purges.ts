@@ -64,6 +64,6 @@ async function comeAgain(
   const command = encodeCommand(piece, machine.clock_ms);
   cluster
     .node(leader.node)
-    .clock!.run(() => leader.replica.propose(command, { applied, refused: over, unknown: over }));
+    .clock!.run(() => leader.replica.propose(command, { applied, rejected: over, unknown: over }));
   await until(() => answered, COMMIT_MS);
 }

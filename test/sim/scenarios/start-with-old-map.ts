@@ -34,7 +34,7 @@ export const startWithOldMap: Epilogue = {
       to === id ? without(frame, CONTROLLER_GROUP, ({ type }) => type === MessageType.Append) : frame,
     );
     await dismiss(stage, group, id);
-    if (await until(() => node.node?.host.knows(group) === false, REMOVAL_MS)) {
+    if (await until(() => node.node?.host.has(group) === false, REMOVAL_MS)) {
       node.crash(random.pick(['kill', 'power-cut'] as const));
       node.start();
       await until(() => false, START_MS);

@@ -11,7 +11,7 @@
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, Index, SnapshotMeta, Term } from '../../core/index.js';
 import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
-import { asError, EngineUnreadable, isDamage, ReplicaDamaged } from '../corruption.js';
+import { asError, EngineReadError, isCorruption, ReplicaCorruptError } from '../context/corruption.js';
 import { asBuffer, type RowScope } from './row-cache.js';
 
 /** First byte 0x00 belongs to the runtime; the rest of the key names the row. */
@@ -74,7 +74,7 @@ export function encodeMeta(meta: SnapshotMeta): Buffer {
 export function decodeMeta(row: Buffer): AppliedMeta {
   const body = row.subarray(4);
   if (row.length < 5 || row.readUInt32LE(0) !== crc32c(body))
-    throw new ReplicaDamaged('the row of the applied index is corrupt');
+    throw new ReplicaCorruptError('the row of the applied index is corrupt');
   const parsed = JSON.parse(body.toString()) as { v: number; index: Index; term: Term; conf: ConfState };
   if (parsed.v !== META_VERSION)
     throw new Error(`the applied state has format ${parsed.v}, this build knows ${META_VERSION}`);
@@ -155,8 +155,8 @@ export class AppliedState implements ViewableRows {
     try {
       return this.engine.get(key) ?? null;
     } catch (error) {
-      if (isDamage(error)) throw error;
-      throw new EngineUnreadable(asError(error).message, { cause: error });
+      if (isCorruption(error)) throw error;
+      throw new EngineReadError(asError(error).message, { cause: error });
     }
   }
 

@@ -4,10 +4,10 @@
  */
 import { type Entry, EntryKind } from '../../core/index.js';
 import type { StateEngine } from '../../ports.js';
-import type { PendingProposals } from '../pending-proposals.js';
-import type { ReplicaContext } from '../replica-context.js';
+import type { ReplicaContext } from '../context/replica-context.js';
 import { ApplyQueue } from './apply-queue.js';
 import type { OpenState } from './open-state.js';
+import type { PendingProposals } from './pending-proposals.js';
 
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;

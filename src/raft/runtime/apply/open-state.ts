@@ -1,8 +1,9 @@
 /** A state that a replica works on or may come to work on: an engine, the rows on their way into it, and a machine over both. */
 import type { GroupId } from '../../core/index.js';
 import type { StateEngine, StateMachine } from '../../ports.js';
-import type { ReplicaEnvironment } from '../environment.js';
+import type { ReplicaEnvironment } from '../context/environment.js';
 import { type AppliedMeta, AppliedState } from './applied-state.js';
+import type { RowCache } from './row-cache.js';
 
 export interface OpenState {
   readonly engineName: string;
@@ -24,10 +25,11 @@ const GATHER_ROWS_MS = 32;
 export function stateOn(
   base: StateBase,
   environment: ReplicaEnvironment,
+  rowCache: RowCache,
   group: GroupId,
   failed: (error: Error) => void,
 ): OpenState {
-  const { clock, rowCache } = environment;
+  const { clock } = environment;
   const pace = (write: () => void): void => {
     clock.after(GATHER_ROWS_MS, write);
   };

@@ -8,21 +8,21 @@ import type { Clock } from '../../ports.js';
 const PARTED_MS = 1_000;
 
 /** By how much the wall clock is ahead of the monotonic one: more by each sleep of the machine, or where the wall clock is set ahead. */
-export const clocksApartMs = (clock: Pick<Clock, 'wallMs' | 'monotonicMs'>): number =>
+export const wallClockOffsetMs = (clock: Pick<Clock, 'wallMs' | 'monotonicMs'>): number =>
   clock.wallMs() - clock.monotonicMs();
 
-export class ClockParting {
+export class ClockJumpDetector {
   readonly #clock: Clock;
   /** The wall clock minus the monotonic one, when they were last looked at. */
   #apartMs: number;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#apartMs = clocksApartMs(clock);
+    this.#apartMs = wallClockOffsetMs(clock);
   }
 
   /** By how much they have parted since the last look, in either direction; 0: they have not. */
-  look(monotonicMs: number): number {
+  poll(monotonicMs: number): number {
     const apartMs = this.#clock.wallMs() - monotonicMs;
     const partedMs = Math.abs(apartMs - this.#apartMs);
     this.#apartMs = apartMs;

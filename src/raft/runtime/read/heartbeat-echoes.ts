@@ -9,7 +9,7 @@ import type { Random } from '../../ports.js';
 const KEPT = 1024;
 const FIRST_MAX = 2 ** 48;
 
-export class Stamps {
+export class HeartbeatEchoes {
   readonly #sentMs = new Float64Array(KEPT);
   readonly #first: number;
   #next: number;
@@ -21,7 +21,7 @@ export class Stamps {
   }
 
   /** For an answer that goes now. */
-  take(nowMs: number): number {
+  issue(nowMs: number): number {
     this.#sentMs[this.#next % KEPT] = nowMs;
     return this.#next++;
   }

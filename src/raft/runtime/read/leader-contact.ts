@@ -4,16 +4,16 @@
  */
 import type { Index, RaftCore } from '../../core/index.js';
 import { Freshness } from './freshness.js';
-import type { Pulse } from './pause-detector.js';
+import type { PauseDetector } from './pause-detector.js';
 
 export class LeaderContact {
   readonly #core: RaftCore;
-  readonly #pulse: Pulse;
+  readonly #pulse: PauseDetector;
   readonly #freshness = new Freshness();
   /** On a leader: when a quorum confirmed it. */
   #seenMs = Number.NEGATIVE_INFINITY;
 
-  constructor(core: RaftCore, pulse: Pulse) {
+  constructor(core: RaftCore, pulse: PauseDetector) {
     this.#core = core;
     this.#pulse = pulse;
   }

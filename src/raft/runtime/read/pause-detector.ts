@@ -9,13 +9,13 @@
  * until it has been heard anew, which takes three heartbeats at most.
  */
 import type { Clock } from '../../ports.js';
-import { TICKS_PER_HEARTBEAT } from '../environment.js';
-import { ClockParting } from './clock-jump-detector.js';
+import { TICKS_PER_HEARTBEAT } from '../context/environment.js';
+import { ClockJumpDetector } from './clock-jump-detector.js';
 
 /** Of more ticks ago nothing is known: longer than any election timeout that makes sense. */
 const HISTORY = 256;
 
-export class Pulse {
+export class PauseDetector {
   readonly #clock: Clock;
   readonly #lateMs: number;
   /** When the last ticks were, one more than a heartbeat has. */
@@ -23,14 +23,14 @@ export class Pulse {
   /** As of when what came after a tick counts; by the number of the tick. */
   readonly #asOf = new Array<number>(HISTORY).fill(Number.NEGATIVE_INFINITY);
   #count = 0;
-  readonly #parting: ClockParting;
+  readonly #parting: ClockJumpDetector;
   /** By how much wall and monotonic clock have parted, in either direction, all in all. */
   #sleptMs = 0;
 
   constructor(clock: Clock, heartbeatMs: number) {
     this.#clock = clock;
     this.#lateMs = heartbeatMs;
-    this.#parting = new ClockParting(clock);
+    this.#parting = new ClockJumpDetector(clock);
     this.#ticks = [clock.monotonicMs()];
     this.#asOf[0] = this.#ticks[0]!;
   }
@@ -38,7 +38,7 @@ export class Pulse {
   /** Never goes back. Only to be compared with what `asOfMs` says. */
   nowMs(): number {
     const monotonicMs = this.#clock.monotonicMs();
-    this.#sleptMs += this.#parting.look(monotonicMs);
+    this.#sleptMs += this.#parting.poll(monotonicMs);
     return monotonicMs + this.#sleptMs;
   }
 
@@ -54,7 +54,7 @@ export class Pulse {
   }
 
   /** The last tick is one of those at which all leaders of the node send their heartbeats: together they are one frame for each peer. */
-  get beats(): boolean {
+  get isHeartbeatTick(): boolean {
     return this.#count % TICKS_PER_HEARTBEAT === 0;
   }
 

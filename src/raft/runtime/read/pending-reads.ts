@@ -4,7 +4,7 @@
  * "lost": then they are asked again. (Asking again by the clock would drop answers that are merely slow, for ever.)
  */
 import type { Index, ReadState } from '../../core/index.js';
-import type { ReadTime } from './read-budget.js';
+import type { ReadBudget } from './read-budget.js';
 
 export interface ReadWaiter {
   /**
@@ -13,7 +13,7 @@ export interface ReadWaiter {
    */
   ready(): void;
   /** The replica stops, or too many reads wait here already; ask elsewhere. */
-  refused(): void;
+  rejected(): void;
 }
 
 interface Asked {
@@ -30,7 +30,7 @@ interface Confirmed {
 const WAITING_MAX = 65_536;
 
 export class PendingReads {
-  readonly #time: ReadTime;
+  readonly #time: ReadBudget;
   /** Asks for another turn. */
   readonly #schedule: () => void;
   #fresh: ReadWaiter[] = [];
@@ -41,7 +41,7 @@ export class PendingReads {
   #context = 0;
   #abandoned = false;
 
-  constructor(time: ReadTime, schedule: () => void) {
+  constructor(time: ReadBudget, schedule: () => void) {
     this.#time = time;
     this.#schedule = schedule;
   }
@@ -60,7 +60,7 @@ export class PendingReads {
   }
 
   /** `ask` returns false where no leader is known: the reads stay and are asked again at the next tick. */
-  askAll(ask: (context: number) => boolean): void {
+  requestIndex(ask: (context: number) => boolean): void {
     if (this.#fresh.length === 0) return;
     const context = ++this.#context;
     if (!ask(context)) return;
@@ -68,7 +68,7 @@ export class PendingReads {
     this.#fresh = [];
   }
 
-  answered(states: readonly ReadState[]): void {
+  onReadStates(states: readonly ReadState[]): void {
     for (const { context, index } of states) {
       const at = this.#asked.findIndex((asked) => asked.context === context);
       if (at < 0) continue;
@@ -83,7 +83,7 @@ export class PendingReads {
     for (;;) {
       const at = this.#confirmed.findIndex((confirmed) => confirmed.index <= index);
       if (at < 0) return;
-      if (this.#time.isOver) return this.#schedule();
+      if (this.#time.exhausted) return this.#schedule();
       const [confirmed] = this.#confirmed.splice(at, 1) as [Confirmed];
       this.#serve(confirmed);
     }
@@ -97,13 +97,13 @@ export class PendingReads {
     let served = 0;
     this.#time.begin();
     try {
-      while (served < waiters.length && !this.#abandoned && !this.#time.isOver) {
+      while (served < waiters.length && !this.#abandoned && !this.#time.exhausted) {
         waiters[served]!.ready();
         served++;
-        this.#time.answered();
+        this.#time.charge();
       }
     } finally {
-      if (this.#abandoned) for (const waiter of waiters.slice(served)) waiter.refused();
+      if (this.#abandoned) for (const waiter of waiters.slice(served)) waiter.rejected();
       else {
         this.#size -= served;
         if (served < waiters.length) this.#confirmed.unshift({ index, waiters: waiters.slice(served) });
@@ -121,6 +121,6 @@ export class PendingReads {
     this.#asked = [];
     this.#confirmed = [];
     this.#size = 0;
-    for (const waiter of all) waiter.refused();
+    for (const waiter of all) waiter.rejected();
   }
 }

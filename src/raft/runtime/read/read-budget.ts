@@ -7,7 +7,7 @@ import type { Clock } from '../../ports.js';
  */
 const TURN_MS = 20;
 
-export class ReadTime {
+export class ReadBudget {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   #spentMs = 0;
   #sinceMs = 0;
@@ -16,11 +16,11 @@ export class ReadTime {
     this.#clock = clock;
   }
 
-  newTurn(): void {
+  reset(): void {
     this.#spentMs = 0;
   }
 
-  get isOver(): boolean {
+  get exhausted(): boolean {
     return this.#spentMs >= TURN_MS;
   }
 
@@ -30,7 +30,7 @@ export class ReadTime {
   }
 
   /** One has been given. */
-  answered(): void {
+  charge(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#spentMs += nowMs - this.#sinceMs;
     this.#sinceMs = nowMs;

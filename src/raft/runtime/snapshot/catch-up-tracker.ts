@@ -13,7 +13,7 @@ interface CatchUp {
   goal: number;
 }
 
-export class CatchUps {
+export class CatchUpTracker {
   readonly #followers = new Map<ReplicaId, CatchUp>();
 
   /** A stream begins; its state is of this index or a later one. */
@@ -22,12 +22,12 @@ export class CatchUps {
   }
 
   /** Of which index it is. */
-  streams(to: ReplicaId, at: Index): void {
+  setSnapshotIndex(to: ReplicaId, at: Index): void {
     if (this.#followers.has(to)) this.begin(to, at);
   }
 
   /** Those for whom nothing less than what follows `floor` would do. */
-  giveUp(floor: Index): void {
+  dropUpTo(floor: Index): void {
     for (const [id, { from }] of this.#followers) if (from <= floor) this.#followers.delete(id);
   }
 

@@ -5,21 +5,24 @@
  */
 import type { Index, RaftCore } from '../../core/index.js';
 import type { Applier } from '../apply/applier.js';
-import type { ReplicaContext } from '../replica-context.js';
-import { CatchUps } from './catch-up-tracker.js';
+import type { ReplicaContext } from '../context/replica-context.js';
+import { CatchUpTracker } from './catch-up-tracker.js';
+import type { LogReserve } from './log-reserve.js';
 
 export class LogCompaction {
   readonly #context: ReplicaContext;
   readonly #core: RaftCore;
   readonly #applier: Applier;
+  readonly #reserve: LogReserve;
   /** Followers that are being sent a snapshot. */
-  readonly catchUps = new CatchUps();
+  readonly catchUps = new CatchUpTracker();
   #running = false;
 
-  constructor(context: ReplicaContext, applier: Applier) {
+  constructor(context: ReplicaContext, applier: Applier, reserve: LogReserve) {
     this.#context = context;
     this.#core = context.core;
     this.#applier = applier;
+    this.#reserve = reserve;
   }
 
   /** Compacts if it is time for it. */
@@ -27,7 +30,7 @@ export class LogCompaction {
     const { environment, group, life } = this.#context;
     if (this.#running) return;
     const limit = environment.settings.snapshotLogBytes;
-    if (this.#core.logBytes <= 2 * limit) environment.logReserve.release(this);
+    if (this.#core.logBytes <= 2 * limit) this.#reserve.release(this);
     if (this.#core.logBytes <= limit) return;
     const { rows } = this.#applier.state;
     const target = this.#target(rows.written.index, limit);
@@ -54,13 +57,13 @@ export class LogCompaction {
    * is sent a snapshot gets what follows it, as long as the node's reserve suffices.
    */
   #target(written: Index, limit: number): Index {
-    const { life, environment } = this.#context;
+    const { life } = this.#context;
     if (this.#core.role !== 'leader' || !life.active) return written;
     const { progress } = this.#core.status();
     const over = this.#core.logBytes - 2 * limit;
     const floorNow = (): Index => this.catchUps.floor(progress, this.#core.firstIndex, written, over <= 0);
     const floor = floorNow();
-    if (over > 0 && floor < written && !environment.logReserve.take(this, over)) {
+    if (over > 0 && floor < written && !this.#reserve.take(this, over)) {
       this.#giveUp(floor);
       return floorNow();
     }
@@ -73,8 +76,8 @@ export class LogCompaction {
   }
 
   #giveUp(floor: Index): void {
-    this.catchUps.giveUp(floor);
-    this.#context.environment.logReserve.release(this);
+    this.catchUps.dropUpTo(floor);
+    this.#reserve.release(this);
     this.#context.event(
       'warn',
       `no more log is kept for who gets the snapshot at index ${floor}: it will need another one`,
@@ -84,6 +87,6 @@ export class LogCompaction {
   /** Nobody gets a snapshot from here any more. */
   forgetFollowers(): void {
     this.catchUps.clear();
-    this.#context.environment.logReserve.release(this);
+    this.#reserve.release(this);
   }
 }

@@ -8,7 +8,7 @@
 import { crc32c } from '@node-rs/crc32';
 import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
 import type { Clock, EngineOp, StateEngine, StateEngines, Timer } from '../../ports.js';
-import { asError } from '../corruption.js';
+import { asError } from '../context/corruption.js';
 import { encodeSnapshotFrame, type SnapshotFrame, WINDOW_FRAMES } from './snapshot-codec.js';
 
 export interface StagedSnapshot {

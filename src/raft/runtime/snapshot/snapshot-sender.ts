@@ -12,7 +12,7 @@ import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
 import type { Clock, EngineRow, EngineSnapshot, Timer } from '../../ports.js';
 import { ROWS_END } from '../apply/applied-state.js';
-import { asError, ReplicaDamaged } from '../corruption.js';
+import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import { encodeSnapshotFrame, type SnapshotFrame, type SnapshotRow, WINDOW_FRAMES } from './snapshot-codec.js';
 
 const PAGE_BYTES = 256 * 1024;
@@ -125,7 +125,8 @@ export class SnapshotSender {
     const page: SnapshotRow[] = [];
     for (const row of rows) {
       const fault = this.#options.fault(row);
-      if (fault !== null) return this.#fail(`a row of this replica is damaged: ${fault}`, new ReplicaDamaged(fault));
+      if (fault !== null)
+        return this.#fail(`a row of this replica is damaged: ${fault}`, new ReplicaCorruptError(fault));
       this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
       page.push([row.key, row.value]);
     }

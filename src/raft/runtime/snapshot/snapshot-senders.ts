@@ -2,7 +2,7 @@
 import { type GroupId, type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
 import type { Clock, EngineRow, EngineSnapshot, StateEngine } from '../../ports.js';
 import { type AppliedMeta, AppliedState } from '../apply/applied-state.js';
-import { asError } from '../corruption.js';
+import { asError } from '../context/corruption.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
 import { SnapshotSender } from './snapshot-sender.js';
 

@@ -2,8 +2,8 @@
  * Encodes what groups want written into one batch's bytes, with room for the batch header in front. Two buffers take
  * turns: one is being filled while the other one's bytes are on their way to the disk.
  */
-import type { Entry, HardState } from '../core/index.js';
-import type { SnapshotRecord } from '../ports.js';
+import type { Entry, HardState } from '../../core/index.js';
+import type { SnapshotRecord } from '../../ports.js';
 import {
   encodeSnapshotBody,
   encodeStateBody,

@@ -5,10 +5,10 @@
  * A hole is a place where records were lost. The chain of `seq` tells whose: a group whose next record follows on its
  * last one has lost nothing. After a loss, whatever later records say in full is good again (`trust`).
  */
-import { type HardState, index, type Term, term } from '../core/index.js';
-import type { SnapshotRecord } from '../ports.js';
+import { type HardState, index, type Term, term } from '../../core/index.js';
+import type { SnapshotRecord } from '../../ports.js';
 import { dropThrough, type Extent, placeExtent, truncateAfter } from './extents.js';
-import { type GroupCensus, NO_GROUPS, withGroup, withoutGroup } from './group-census.js';
+import { type GroupCensus, NO_GROUPS, withGroup, withoutGroup } from './group-digest.js';
 import {
   type GroupStateBody,
   type Position,

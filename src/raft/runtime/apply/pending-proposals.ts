@@ -2,18 +2,18 @@
  * Who waits for which log entry. A proposal is answered by what is committed at its index: its own entry (same term), or
  * another one, and then it certainly never will be (state machine safety).
  */
-import type { Index, Term } from '../core/index.js';
+import type { Index, Term } from '../../core/index.js';
 
 export interface ProposalWaiter {
   /** The entry was committed and applied here; `result` is the state machine's. */
   applied(result: unknown, index: Index): void;
   /** Certainly not applied, now or ever. */
-  refused(reason: ProposalRefusal): void;
+  rejected(reason: ProposalRejection): void;
   /** May or may not be applied some day; this replica will not know. */
   unknown(): void;
 }
 
-export type ProposalRefusal = 'not_leader' | 'transferring' | 'overloaded' | 'disk_full' | 'superseded';
+export type ProposalRejection = 'not_leader' | 'transferring' | 'overloaded' | 'disk_full' | 'superseded';
 
 /**
  * Those of one term of leadership, in the order of their indexes: a queue, from whose head committed ones leave. An array
@@ -94,7 +94,7 @@ export class PendingProposals {
       const waiter = queue.take(index);
       if (waiter === null) continue;
       if (queue.term === term) waiter.applied(result, index);
-      else waiter.refused('superseded');
+      else waiter.rejected('superseded');
     }
     if (term > this.#term) {
       this.#term = term;
@@ -107,7 +107,7 @@ export class PendingProposals {
     const superseded = this.#queues.filter((queue) => queue.term < term);
     if (superseded.length === 0) return;
     this.#queues = this.#queues.filter((queue) => queue.term >= term);
-    for (const queue of superseded) for (const waiter of queue.takeUpTo(LAST_INDEX)) waiter.refused('superseded');
+    for (const queue of superseded) for (const waiter of queue.takeUpTo(LAST_INDEX)) waiter.rejected('superseded');
   }
 
   /** A snapshot jumped over these indexes: what was committed there is not known any more. */

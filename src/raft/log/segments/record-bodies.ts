@@ -1,6 +1,6 @@
 /** The bodies of the log's records, read and written. The grammar is at the top of `record-codec.ts`. */
-import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../core/index.js';
-import type { SnapshotRecord } from '../ports.js';
+import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../../core/index.js';
+import type { SnapshotRecord } from '../../ports.js';
 import { LogCorruptError } from './log-error.js';
 import { ENTRIES_PREFIX_BYTES, ENTRY_BYTES_MAX } from './record-codec.js';
 

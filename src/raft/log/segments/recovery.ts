@@ -6,7 +6,7 @@
  * Not so where the one before it is gone: it was given up because this one's opening was safe, and is all there is now. If
  * nothing of that can be read, there is no telling which groups there were: an empty log would have them begun anew.
  */
-import { missingGroup, sameCensus } from './group-census.js';
+import { missingGroup, sameCensus } from './group-digest.js';
 import { GroupTable } from './group-table.js';
 import { LogCorruptError } from './log-error.js';
 import type { LogFile, LogFiles } from './log-files.js';
@@ -18,7 +18,7 @@ import {
   segmentName,
   segmentOfName,
 } from './record-codec.js';
-import { encodeOpening } from './segment-opening.js';
+import { encodeOpening } from './segment-preamble.js';
 import { type ScannedBatch, type SegmentScan, scanSegment } from './segment-scan.js';
 
 export interface OpenSegment {

@@ -5,17 +5,27 @@
  * another one that arrives meanwhile is dropped, and so is one that the core does not want (F8).
  */
 import { index, type Message, MessageType, NO_ENTRIES, type NodeId, type Ready, type Term } from '../../core/index.js';
-import type { Appends } from '../appends.js';
+import type { SnapshotRecord } from '../../ports.js';
 import type { Applier } from '../apply/applier.js';
 import { type OpenState, stateOn } from '../apply/open-state.js';
-import { asError } from '../corruption.js';
-import type { PendingProposals } from '../pending-proposals.js';
-import type { ReplicaContext } from '../replica-context.js';
+import type { PendingProposals } from '../apply/pending-proposals.js';
+import type { RowCache } from '../apply/row-cache.js';
+import { asError } from '../context/corruption.js';
+import type { ReplicaContext } from '../context/replica-context.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
 import { SnapshotReceiver, type StagedSnapshot } from './snapshot-receiver.js';
 
-export interface IncomingStateParts {
-  readonly appends: Appends;
+/** Writes the log record that switches a replica to a received snapshot. */
+export interface SwitchWriter {
+  /** True while that record is being written. */
+  readonly switching: boolean;
+  /** Persists `ready` together with `snapshot`, then calls `onDurable` before notifying the core. */
+  writeSwitch(ready: Ready, snapshot: SnapshotRecord, onDurable: () => void): void;
+}
+
+interface SnapshotInstallerParts {
+  readonly appends: SwitchWriter;
+  readonly rowCache: RowCache;
   readonly applier: Applier;
   readonly proposals: PendingProposals;
   /** Tells the core. */
@@ -30,15 +40,15 @@ interface Incoming {
   offered: boolean;
 }
 
-export class IncomingState {
+export class SnapshotInstaller {
   readonly #context: ReplicaContext;
-  readonly #parts: IncomingStateParts;
+  readonly #parts: SnapshotInstallerParts;
   readonly #receiver: SnapshotReceiver;
   #incoming: Incoming | null = null;
   /** Engines being opened, closed and removed beside everything else. Never rejects. */
   #background: Promise<unknown> = Promise.resolve();
 
-  constructor(context: ReplicaContext, parts: IncomingStateParts) {
+  constructor(context: ReplicaContext, parts: SnapshotInstallerParts) {
     this.#context = context;
     this.#parts = parts;
     const { environment, group, id, life, event } = context;
@@ -56,7 +66,7 @@ export class IncomingState {
   }
 
   /** Some of it is here, or all. */
-  get underWay(): boolean {
+  get inProgress(): boolean {
     return this.#incoming !== null || this.#receiver.receiving;
   }
 
@@ -71,7 +81,7 @@ export class IncomingState {
   #stage(staged: StagedSnapshot): Promise<void> {
     const { environment, group, life } = this.#context;
     if (this.#incoming !== null || !life.active) return this.#inBackground(this.#drop(staged));
-    const state = stateOn(staged, environment, group, (error) =>
+    const state = stateOn(staged, environment, this.#parts.rowCache, group, (error) =>
       this.#parts.applier.engineFailed(staged.engine, error),
     );
     const incoming = { staged, state, offered: false };

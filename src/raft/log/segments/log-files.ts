@@ -24,7 +24,7 @@ export interface LogFiles {
   remove(name: string): void;
   syncDirectory(): void;
   /** So little room is left that it is for others on the disk: the state engines can't wait for space as the log can. */
-  isShort?(): boolean;
+  isLowOnSpace?(): boolean;
 }
 
 /** The one I/O error from which a log comes back by itself (F36). */

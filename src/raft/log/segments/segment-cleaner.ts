@@ -1,5 +1,5 @@
 /** Copies live entries out of an old segment, so that a few entries of idle groups do not keep all of it. */
-import type { Entry } from '../core/index.js';
+import type { Entry } from '../../core/index.js';
 import type { BatchEncoder } from './batch-encoder.js';
 import { findExtent } from './extents.js';
 import type { GroupTable } from './group-table.js';

@@ -9,14 +9,15 @@ import {
   type Member,
   type Message,
   MessageType,
-  NOBODY,
+  NO_REPLICA,
   type NodeId,
   type RaftCore,
   type ReplicaId,
 } from '../core/index.js';
-import { Stamps } from './read/heartbeat-echoes.js';
+import type { ReplicaContext } from './context/replica-context.js';
+import { HeartbeatEchoes } from './read/heartbeat-echoes.js';
 import type { LeaderContact } from './read/leader-contact.js';
-import type { ReplicaContext } from './replica-context.js';
+import type { PauseDetector } from './read/pause-detector.js';
 
 /**
  * Of a leader that no quorum has confirmed for an election timeout: others may have committed since what it knows nothing of. Its
@@ -24,12 +25,13 @@ import type { ReplicaContext } from './replica-context.js';
  */
 const UNKNOWN_BOUND = index(Number.MAX_SAFE_INTEGER);
 
-export class Peers {
+export class GroupPeers {
   readonly #context: ReplicaContext;
   readonly #core: RaftCore;
   readonly #leaderContact: LeaderContact;
+  readonly #pauseDetector: PauseDetector;
   /** Of this replica's answers. */
-  readonly #stamps: Stamps;
+  readonly #stamps: HeartbeatEchoes;
   /** The last one that each member has put on an answer, for the next heartbeat to it. */
   readonly #stampOf = new Map<ReplicaId, Index>();
   #nodeOf = new Map<ReplicaId, NodeId>();
@@ -38,11 +40,12 @@ export class Peers {
   /** The last one that wrote to us and is not in our configuration: a newcomer's leader, before its first snapshot. */
   #stranger: Member | null = null;
 
-  constructor(context: ReplicaContext, leaderContact: LeaderContact) {
+  constructor(context: ReplicaContext, leaderContact: LeaderContact, pauseDetector: PauseDetector) {
     this.#context = context;
     this.#core = context.core;
     this.#leaderContact = leaderContact;
-    this.#stamps = new Stamps(context.environment.random);
+    this.#pauseDetector = pauseDetector;
+    this.#stamps = new HeartbeatEchoes(context.environment.random);
   }
 
   /** This replica among them. */
@@ -55,7 +58,7 @@ export class Peers {
     if (this.#conf !== this.#core.conf) {
       this.#conf = this.#core.conf;
       this.#nodeOf = new Map(this.members.map((member) => [member.id, member.node]));
-      if (this.#nodeOf.has(this.#stranger?.id ?? NOBODY)) this.#stranger = null;
+      if (this.#nodeOf.has(this.#stranger?.id ?? NO_REPLICA)) this.#stranger = null;
       for (const id of this.#stampOf.keys()) if (!this.#nodeOf.has(id)) this.#stampOf.delete(id);
     }
     return this.#nodeOf.get(id) ?? (this.#stranger?.id === id ? this.#stranger.node : undefined);
@@ -87,9 +90,9 @@ export class Peers {
   }
 
   #stamped(message: Message): Message {
-    const { pulse, settings } = this.#context.environment;
+    const { settings } = this.#context.environment;
     if (message.type === MessageType.HeartbeatResponse)
-      return { ...message, hint: index(this.#stamps.take(pulse.nowMs())) };
+      return { ...message, hint: index(this.#stamps.issue(this.#pauseDetector.nowMs())) };
     if (message.type !== MessageType.Heartbeat) return message;
     const vouches = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
     const hint = this.#stampOf.get(message.to) ?? index(0);

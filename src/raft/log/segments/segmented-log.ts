@@ -6,6 +6,7 @@
  * nothing but entries that anybody needs, and an idle group never loses its vote.
  */
 import { BatchEncoder } from './batch-encoder.js';
+import { WaitingWrites } from './blocked-writes.js';
 import { type GroupTable, type RecordPlace, SEGMENTS_MAX } from './group-table.js';
 import { LogFullError } from './log-error.js';
 import { isDiskFull, type LogFile, type LogFiles } from './log-files.js';
@@ -21,9 +22,8 @@ import {
 } from './record-codec.js';
 import { FIRST_SEGMENT, type OpenSegment, recover } from './recovery.js';
 import { SegmentCleaner } from './segment-cleaner.js';
-import { encodeOpening } from './segment-opening.js';
+import { encodeOpening } from './segment-preamble.js';
 import { type StoredGroup, takeStoredGroups } from './stored-group.js';
-import { WaitingWrites } from './waiting-writes.js';
 
 export interface SegmentedLogOptions {
   readonly segmentBytes: number;
@@ -175,7 +175,7 @@ export class SegmentedLog {
   /** False: there is no room for them. */
   #tryToWrite(batches: readonly Buffer[]): boolean {
     // What is left for others may be used for what gives much more back.
-    if (!this.#waiting.endsState && this.#files.isShort?.() === true) return false;
+    if (!this.#waiting.endsState && this.#files.isLowOnSpace?.() === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
     if (this.#mustRoll(bytes) && this.#roll(bytes) === 'full') return false;

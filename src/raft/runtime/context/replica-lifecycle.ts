@@ -3,10 +3,10 @@
  * alone, whoever found that; or the node's disk fails, and with it the node (F33). In each case it does nothing more, from
  * that moment on: it sends, votes, acknowledges and writes nothing, and everyone who waits is answered.
  */
-import { EngineUnreadable, isDamage } from './corruption.js';
+import { EngineReadError, isCorruption } from './corruption.js';
 import type { EventSink } from './environment.js';
 
-export interface LifeOptions {
+export interface LifecycleHooks {
   /** Nothing more may reach the engine. */
   readonly freeze: () => void;
   /** Whoever waits here must not wait any longer. */
@@ -17,13 +17,13 @@ export interface LifeOptions {
   readonly event: EventSink;
 }
 
-export class Life {
-  readonly #options: LifeOptions;
+export class ReplicaLifecycle {
+  readonly #options: LifecycleHooks;
   #damage: string | null = null;
   #stopped = false;
   #failed = false;
 
-  constructor(options: LifeOptions) {
+  constructor(options: LifecycleHooks) {
     this.#options = options;
   }
 
@@ -52,15 +52,15 @@ export class Life {
   }
 
   /** A turn broke off, or who read the rows beside it. Files that can't be read for want of handles are as good as ever: they must not count as damaged (F35). */
-  brokeOff(error: Error): void {
-    if (error instanceof EngineUnreadable) this.fatal(error);
+  fail(error: Error): void {
+    if (error instanceof EngineReadError) this.fatal(error);
     else this.markDamaged(error);
   }
 
   /** Of its engine: damaged files end this replica, any other failure is the disk's, and so the node's. */
   engineFailed(error: Error): void {
     if (!this.active) return;
-    if (isDamage(error)) this.markDamaged(error);
+    if (isCorruption(error)) this.markDamaged(error);
     else this.fatal(error);
   }
 

@@ -1,11 +1,6 @@
 /** What a replica is given by its host: the ports, the host's outgoing queues, and whom to tell. */
-import type { GroupId, Message, NodeId } from '../core/index.js';
-import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../ports.js';
-import type { RowCache } from './apply/row-cache.js';
-import type { Pulse } from './read/pause-detector.js';
-import type { ReadTime } from './read/read-budget.js';
-import type { Replica } from './replica.js';
-import type { LogReserve } from './snapshot/log-reserve.js';
+import type { GroupId, Message, NodeId } from '../../core/index.js';
+import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
 
 export interface RaftSettings {
   readonly heartbeatMs: number;
@@ -34,18 +29,12 @@ export interface ReplicaEnvironment {
   readonly log: LogStorage;
   readonly engines: StateEngines;
   readonly settings: RaftSettings;
-  readonly rowCache: RowCache;
-  readonly logReserve: LogReserve;
-  /** One for all replicas of the node: they tick together. */
-  readonly pulse: Pulse;
-  readonly readTime: ReadTime;
   readonly newMachine: (group: GroupId) => StateMachine;
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
   readonly sendSnapshot: (to: NodeId, frame: Buffer) => boolean;
-  readonly schedule: (replica: Replica) => void;
   readonly newEngineName: (group: GroupId) => string;
   /** The replica's role, leader or health has changed. */
-  readonly changed: (replica: Replica) => void;
+  readonly changed: (group: GroupId) => void;
   /** The node can't go on (F33). */
   readonly fatal: (error: Error) => void;
   readonly event: EventSink;

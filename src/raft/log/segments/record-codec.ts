@@ -28,7 +28,7 @@
  * empty batch that states it.
  */
 import { crc32c } from '@node-rs/crc32';
-import type { GroupCensus } from './group-census.js';
+import type { GroupCensus } from './group-digest.js';
 import { LogCorruptError } from './log-error.js';
 
 export const FORMAT_VERSION = 1;

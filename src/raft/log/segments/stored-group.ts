@@ -1,6 +1,6 @@
 /** A recovered group with its entries still encoded: what the worker hands to the main thread, without copying. */
-import { type Entry, type GroupId, type HardState, index } from '../core/index.js';
-import type { RecoveredGroup, SnapshotRecord } from '../ports.js';
+import { type Entry, type GroupId, type HardState, index } from '../../core/index.js';
+import type { RecoveredGroup, SnapshotRecord } from '../../ports.js';
 import type { GroupTable } from './group-table.js';
 import { type Position, readEntries } from './record-bodies.js';
 

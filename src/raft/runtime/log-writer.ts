@@ -7,18 +7,19 @@
  */
 import type { Message, Ready } from '../core/index.js';
 import type { SnapshotRecord } from '../ports.js';
-import { asError } from './corruption.js';
-import type { Peers } from './peers.js';
-import type { ReplicaContext } from './replica-context.js';
+import { asError } from './context/corruption.js';
+import type { ReplicaContext } from './context/replica-context.js';
+import type { GroupPeers } from './group-peers.js';
+import type { SwitchWriter } from './snapshot/snapshot-installer.js';
 
-export class Appends {
+export class LogWriter implements SwitchWriter {
   readonly #context: ReplicaContext;
-  readonly #peers: Peers;
+  readonly #peers: GroupPeers;
   #inFlight = 0;
   /** The switch to a received state is being recorded: settles when that state is in force. */
   #switching: Promise<void> | null = null;
 
-  constructor(context: ReplicaContext, peers: Peers) {
+  constructor(context: ReplicaContext, peers: GroupPeers) {
     this.#context = context;
     this.#peers = peers;
   }
