@@ -1,42 +1,42 @@
 /**
- * Reads the body of one PUT into one buffer, under two bounds: of a value, and of all bodies in flight together. The bytes
- * stay counted until the request is answered, for as long the log holds them. Where there is no room for more, bodies that hardly
- * come any further give way.
+ * Reads a request body into one buffer, limited both per body and across all bodies in flight. A body counts against
+ * the budget until its response is sent. When the budget is exhausted, stalled uploads are evicted.
  *
- * Once `Content-Length` bytes are here the body is whole, a turn of the event loop before the stream says so.
+ * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
 import { EMPTY_BODY } from './keys/request.js';
 
 /**
- * A body that has brought less than `STEP_BYTES` for so long gives way to others where there is no room: a few dozen clients that have gone
- * without a word, or send next to nothing, would have all writes of this node refused until `requestTimeout`.
+ * A transfer is stalled if it advances by less than `PROGRESS_BYTES` in this time. Without eviction, a few dozen dead
+ * or slow clients could block all writes on this node until `requestTimeout`.
  */
 export const STALLED_MS = 5_000;
 export const STEP_BYTES = 16_384;
 
-/** Whose bodies they are; null: there is only one, or it does not matter. */
+/** The shard that a body is charged to, or null if there is no per-shard limit. */
 export type Shard = number | null;
 
-/** A body of which a part is here. */
+/** A partly received body. */
 interface Arriving {
-  /** `performance.now()` of when it last came a step further. */
+  /** `performance.now()` at its last progress. */
   readonly stepMs: number;
   readonly shard: Shard;
-  /** What is here. */
+  /** Received so far. */
   readonly bytes: number;
   giveWay(): void;
 }
 
 /**
- * Bytes of bodies in flight, against a limit. Of several shards each may take as much as is left free, as in the router's `Admission`, but from the
- * first byte on: many large writes for a shard that answers nothing, sent again and again, must leave room to those of others (F44).
+ * Limits the bytes of bodies in flight. A shard may hold at most as much as remains free, so that large writes to an
+ * unresponsive shard cannot starve the others. The router's admission control applies the same rule, but only to
+ * complete requests.
  */
 export class BodyBudget {
   readonly limitBytes: number;
   #inflightBytes = 0;
   readonly #byShard = new Map<Shard, number>();
-  /** The one whose last step is longest ago comes first. Only of bodies that come in several pieces. */
+  /** Ordered by last progress, oldest first. */
   readonly #arriving = new Set<Arriving>();
 
   constructor(limitBytes: number) {
@@ -47,7 +47,7 @@ export class BodyBudget {
     return this.#inflightBytes;
   }
 
-  /** Whether there is room for so many bytes, if need be of bodies that have stalled. */
+  /** Returns whether `bytes` more fit, evicting stalled uploads if that makes them fit. */
   fits(bytes: number, shard: Shard): boolean {
     const missingBytes = this.#takenBy(shard) + bytes - (this.limitBytes - this.#inflightBytes);
     if (missingBytes <= 0) return true;
@@ -61,8 +61,8 @@ export class BodyBudget {
   }
 
   /**
-   * Bodies that make enough room together, or none: no client is to lose what it has sent for a write that is refused all the same.
-   * Nor for one of a shard that holds more than its own: that one is short of room by its own fault.
+   * Selects stalled uploads that together free `missingBytes`, or none if that is impossible. Never evicts in favour of
+   * a shard that already holds more than the victim's shard.
    */
   #stalledFor(missingBytes: number, shard: Shard): Arriving[] {
     const stalled: Arriving[] = [];
@@ -72,20 +72,19 @@ export class BodyBudget {
       if (body.stepMs > latestMs) break;
       if (body.shard !== null && this.#takenBy(body.shard) < this.#takenBy(shard)) continue;
       stalled.push(body);
-      // One of the same shard also counts no more for what that has taken.
+      // An upload to the same shard counts twice: it frees budget and lowers the shard's usage.
       leftBytes -= shard !== null && body.shard === shard ? 2 * body.bytes : body.bytes;
       if (leftBytes <= 0) return stalled;
     }
     return [];
   }
 
-  /** It has come a step further, and is not whole yet. */
   stepped(body: Arriving): void {
     this.#arriving.delete(body);
     this.#arriving.add(body);
   }
 
-  /** It is whole, or never will be. */
+  /** Stops tracking an upload that completed or failed. */
   ended(body: Arriving): void {
     this.#arriving.delete(body);
   }
@@ -97,20 +96,20 @@ export class BodyBudget {
 
   give(bytes: number, shard: Shard): void {
     this.take(-bytes, shard);
-    if (this.#inflightBytes < 0) throw new Error('invariant: more body bytes given back than taken');
+    if (this.#inflightBytes < 0) throw new Error('invariant: released more body bytes than were acquired');
   }
 }
 
-/** A piece costs some 400 bytes of memory, however few it brings: so many are put together. */
+/** Each chunk costs about 400 bytes of overhead, so every run of this many is concatenated. */
 const PIECES_MAX = 1_024;
 
 export type IntakeResult =
   | { readonly kind: 'whole'; readonly body: Buffer }
   | { readonly kind: 'too_large' }
   | { readonly kind: 'overloaded' }
-  /** It came so slowly that its room was given to others. */
+  /** Evicted to free budget for other uploads. */
   | { readonly kind: 'stalled' }
-  /** The client went away before the body was whole: there is nobody to answer. */
+  /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
 export interface IntakeLimits {
@@ -119,21 +118,21 @@ export interface IntakeLimits {
   readonly shard: Shard;
 }
 
-/** `Content-Length`, or null where the length is not declared (chunked). Node's parser has refused malformed ones. */
+/** Returns `Content-Length`, or null for a chunked body. Node.js has already rejected malformed values. */
 export function declaredLength(req: IncomingMessage): number | null {
   const declared = req.headers['content-length'];
   if (declared !== undefined) return Number(declared);
   return req.headers['transfer-encoding'] === undefined ? 0 : null;
 }
 
-/** The client waits for `100 Continue` before it sends the body. HTTP/1.0 knows no such thing; other expectations are refused before. */
+/** True if the client waits for `100 Continue`. Other `Expect` values have been rejected earlier. */
 export function expectsContinue(req: IncomingMessage): boolean {
   return req.headers.expect !== undefined && req.httpVersion === '1.1';
 }
 
 /**
- * Calls `done` exactly once. With `whole`, the body's bytes are taken from the budget and the caller gives them back; with
- * any other result nothing stays taken.
+ * Reads the body and calls `done` exactly once. After `whole`, the caller must release the body's bytes from the
+ * budget; other results hold none.
  */
 export function takeBody(
   req: IncomingMessage,
@@ -154,10 +153,10 @@ class BodyIntake implements Arriving {
   readonly #limits: IntakeLimits;
   readonly #done: (result: IntakeResult) => void;
   readonly #chunks: Buffer[] = [];
-  /** The first of `#chunks`: each was put together of `PIECES_MAX`. */
+  /** Number of leading `#chunks` that are already concatenated runs. */
   #joined = 0;
   bytes = 0;
-  /** So many bytes make the next step. */
+  /** The size at which progress is next recorded. */
   #nextStepBytes = 0;
   #finished = false;
   stepMs = 0;
@@ -180,7 +179,6 @@ class BodyIntake implements Arriving {
 
   listen(): void {
     this.#req.on('data', (chunk: Buffer) => this.#onChunk(chunk));
-    // The last chunk of a body without a declared length is known by the end only.
     if (this.#declaredBytes === null) this.#req.on('end', () => this.#finishWhole());
     this.#req.on('close', () => this.#fail('aborted'));
   }
@@ -192,7 +190,7 @@ class BodyIntake implements Arriving {
     } else if (!this.#limits.budget.fits(chunk.length, this.#limits.shard)) {
       this.#fail('overloaded');
     } else if (!this.#finished) {
-      // It may have been this one that has just given way.
+      // `fits` may have evicted this upload, hence the second check.
       this.#keep(chunk);
     }
   }

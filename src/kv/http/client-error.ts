@@ -1,6 +1,4 @@
-/**
- * What is not HTTP, or too much of it, still gets an answer that explains itself, and then the connection ends.
- */
+/** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { AnsweringSocket } from './connections.js';
@@ -14,13 +12,13 @@ import {
 import { KEY_BYTES_MAX } from './keys/key-text.js';
 import { isHeldUp } from './pipeline.js';
 
-/** What node keeps on a parser's error, and does not declare. */
+/** The error passed to the server's `clientError` event. */
 interface ParserError extends Error {
   readonly code?: string;
   readonly rawPacket?: Buffer;
 }
 
-/** Connections with an error that is answered, or will be. */
+/** Connections whose error is already being handled. */
 const broken = new WeakSet<Duplex>();
 
 export function answerGarbage(error: ParserError, socket: AnsweringSocket, epoch: () => number): void {
@@ -29,31 +27,31 @@ export function answerGarbage(error: ParserError, socket: AnsweringSocket, epoch
     return;
   }
   if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && !isLate(socket)) return;
-  // Node reads on, and makes an error with a copy of each read: none but the first may be kept while its answer waits.
+  // Node.js emits another error, holding a copy of the data, for every further read. Keep only the first.
   if (broken.has(socket)) return;
   broken.add(socket);
   afterAnswersBefore(socket, () => answerLast(socket, responseTo(error, epoch())));
 }
 
 /**
- * Node also counts from when a connection is made. Where nothing has come on it there is no request to be answered: a client that
- * keeps it for later would take the answer for that of the first one it sends. `server.timeout` ends it in silence.
+ * True if a request is really overdue. Node.js also times out connections that have sent nothing; a pooling client
+ * would mistake that 408 for the response to its first request. `server.timeout` closes those silently.
  */
 function isLate(socket: AnsweringSocket): boolean {
-  // While held up, the rest of that request may have come long ago: it is we who do not read.
+  // On a paused socket, the rest of the request may have arrived without being read.
   return socket.bytesRead !== 0 && !isHeldUp(socket);
 }
 
-/** CONNECT asks for a tunnel, for which Node hands over the bare socket: this is no proxy. */
+/** Rejects CONNECT, for which Node.js provides only the raw socket. */
 export function refuseConnect(req: IncomingMessage, socket: AnsweringSocket, epoch: () => number): void {
-  // Nobody else listens any more.
+  // Node.js has removed its own listeners.
   socket.on('error', () => socket.destroy());
   socket.on('timeout', () => socket.destroy());
   const refusal = refuseMethod(req.method ?? '', 'GET, HEAD, PUT, POST, DELETE');
   afterAnswersBefore(socket, () => answerLast(socket, refusalResponse(refusal, epoch())));
 }
 
-/** Pipelined requests before this one are still being answered: its answer must not be taken for one of theirs. */
+/** Waits for the responses to earlier pipelined requests, so that the error is not mistaken for one of them. */
 function afterAnswersBefore(socket: AnsweringSocket, answer: () => void): void {
   const pending = socket._httpMessage;
   if (pending?.req.complete === true) pending.once('close', () => afterAnswersBefore(socket, answer));
@@ -66,7 +64,7 @@ function answerLast(socket: AnsweringSocket, response: HttpResponse): void {
     return;
   }
   socket.end(rawResponse(response));
-  // A client that never ends its side must not keep the socket.
+  // Do not wait for the client to close its side.
   socket.once('finish', () => socket.destroy());
 }
 
@@ -81,28 +79,28 @@ function responseTo(error: ParserError, epoch: number): HttpResponse {
           epoch,
         );
       }
-      return problem('the headers are larger than this node reads', {
+      return problem('the request headers are too large', {
         status: 431,
         title: 'Request header fields too large',
       });
     case 'HPE_INVALID_URL': {
-      // Node's parser takes no byte above 0x7f here, as RFC 3986 has it; curl sends what it is given.
+      // Node.js rejects bytes above 0x7f (RFC 3986), and curl does not escape them.
       const detail = 'the path or query has a byte that must be percent-encoded, such as é as %C3%A9';
       return problemResponse({ code: namesKey(error.rawPacket) ? 'invalid_key' : 'invalid_argument', detail }, epoch);
     }
     case 'ERR_HTTP_REQUEST_TIMEOUT':
       return problem('the request did not arrive in time', { status: 408, title: 'Request timeout' });
     case 'HPE_CHUNK_EXTENSIONS_OVERFLOW':
-      return problem('the chunk extensions are larger than this node reads', {
+      return problem('the chunk extensions are too large', {
         status: 413,
         title: 'Content too large',
       });
     default:
-      return problem(`this is not a request of HTTP/1.1: ${error.message}`);
+      return problem(`malformed HTTP/1.1 request: ${error.message}`);
   }
 }
 
-/** The request line alone is longer than any key needs, and it names a key. Known only where the packet begins with it. */
+/** True if the packet starts with a request line for a key, longer than any valid key could make it. */
 function isOverlongKey(packet: Buffer | undefined): boolean {
   if (packet === undefined) return false;
   const lineEnd = packet.indexOf('\n');

@@ -1,23 +1,22 @@
 /**
- * The end of a server that lets its clients have what they asked for. Node's own `close` also ends connections that are idle, and
- * takes for idle one whose answer has been written but not sent: a slow reader would get a part of it.
+ * Tracks connections for graceful shutdown. `http.Server.close` is not enough: it treats a connection whose response is
+ * still buffered as idle, which truncates the response for a slow reader.
  */
 import type { Server, ServerResponse } from 'node:http';
 import { Server as TcpServer } from 'node:net';
 import type { Duplex } from 'node:stream';
 
-/** What node keeps on a server's socket, and does not declare. */
+/** A server socket, with the undeclared Node.js internals that this module uses. */
 export interface AnsweringSocket extends Duplex {
   readonly _httpMessage?: ServerResponse | null;
-  /** Of a `net.Socket`. */
   readonly bytesRead?: number;
-  /** What has been written and the system has not taken yet. */
+  /** `writeQueueSize`: bytes written but not yet accepted by the kernel. */
   readonly _handle?: { readonly writeQueueSize: number } | null;
 }
 
 /**
- * A client that works sends its next request as soon as it has an answer, so it may be on its way while its connection looks idle from here. Ended
- * then, nobody could tell it what became of a write. Whoever sends nothing for this long is at rest.
+ * Delay before idle connections are closed. A busy client's next write may already be in transit while its connection
+ * looks idle; closing then would leave the client unsure of the outcome.
  */
 const REST_MS = 500;
 
@@ -33,12 +32,12 @@ export class Connections {
     });
   }
 
-  /** Resolves when the last one is gone; what is left after `grace_ms` is cut off. */
+  /** Resolves when all connections are closed. Those still open after `graceMs` are destroyed. */
   close(graceMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.#cutOff(), graceMs);
       const rest = setTimeout(() => this.#endIdle(), Math.min(REST_MS, graceMs));
-      // This alone stops accepting, and ends nothing. Requests that still come are answered, each as the last of its connection.
+      // The TCP-level close only stops accepting. Further requests are served, with `Connection: close`.
       TcpServer.prototype.close.call(this.#server, (error) => {
         clearTimeout(timer);
         clearTimeout(rest);
@@ -49,7 +48,7 @@ export class Connections {
     });
   }
 
-  /** Node's own `closeAllConnections` passes over those that wanted a tunnel (CONNECT). */
+  /** Unlike `closeAllConnections`, includes sockets that sent CONNECT. */
   #cutOff(): void {
     for (const socket of this.#open) socket.destroy();
   }
@@ -60,7 +59,7 @@ export class Connections {
       answer.once('close', () => this.#endIdle());
       return;
     }
-    // Node takes a connection on which nothing has come yet for busy.
+    // Node.js considers a connection busy until its first request completes.
     for (const socket of this.#open) if (socket.bytesRead === 0) socket.destroy();
     this.#server.close();
   }

@@ -1,6 +1,6 @@
 /**
- * CORS (Fetch standard, section 3.2), off unless configured. Browsers of the listed origins may call everything here;
- * credentials are never allowed, so `*` is a legal entry.
+ * CORS headers and preflight responses (Fetch standard, section 3.2). Listed origins may call every route. Credentials
+ * are never allowed, so `*` is a valid origin.
  */
 import type { IncomingMessage } from 'node:http';
 import { epochText, type HttpResponse } from './http-response.js';
@@ -39,7 +39,7 @@ export class CorsPolicy {
     this.#origins = new Set(origins);
   }
 
-  /** Headers for an answer to `req`; `Vary` also where the origin is not allowed, or a cache would mix the two up. */
+  /** Appends the CORS headers. `Vary` is set for disallowed origins too, so that caches keep them apart. */
   decorate(req: IncomingMessage, headers: string[]): void {
     if (!this.#any) headers.push('Vary', 'Origin');
     const { origin } = req.headers;
@@ -47,7 +47,7 @@ export class CorsPolicy {
     headers.push('Access-Control-Allow-Origin', this.#any ? '*' : origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 
-  /** The answer to a preflight from an allowed origin (before `decorate`), or null where `req` is none. */
+  /** Returns the preflight response, or null unless `req` is a preflight from an allowed origin. */
   preflight(req: IncomingMessage, epoch: number): HttpResponse | null {
     if (req.method !== 'OPTIONS' || req.headers['access-control-request-method'] === undefined) return null;
     const { origin } = req.headers;

@@ -1,5 +1,6 @@
 /**
- * The server: `/v1/kv` goes to the hot path, all else to Express. Not listening yet; the composition root decides where.
+ * Creates the HTTP server. Requests under `/v1/kv` go straight to the key listener, because Express is too slow for the
+ * hot path; all others go to Express. The caller starts listening.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AdminService, KvService } from '../api/index.js';
@@ -19,41 +20,41 @@ export interface HttpApiOptions {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly config: {
-    /** Largest value. */
+    /** Maximum size of a value. */
     readonly valueBytes: number;
-    /** All bodies of unanswered writes together. */
+    /** Maximum total size of the bodies of writes in flight. */
     readonly inflightBytes: number;
     readonly cors: { readonly origins: readonly string[] } | null;
   };
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
-  /** Answers `/metrics`; without it that path is 404. */
+  /** Serves `/metrics`. If omitted, that path returns 404. */
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
 
 export interface HttpApi {
   readonly server: Server;
-  /** Bytes of bodies whose writes are not answered yet. */
+  /** Returns the total size of the bodies of writes in flight. */
   inflightBytes(): number;
   /**
-   * Stops accepting, lets requests in flight finish and ends their connections; what is left after `grace_ms` is cut off.
-   * Resolves when the last connection is gone.
+   * Stops accepting connections and lets requests in flight finish. Connections still open after `graceMs` are
+   * destroyed. Resolves when all are closed.
    */
   close(graceMs?: number): Promise<void>;
 }
 
-/** Idle connections live longer than those of common load balancers and client pools (60 s), so that it is they who close. */
+/** Longer than the idle timeout of common load balancers and client pools (60 s), so that they close first. */
 const KEEP_ALIVE_MS = 75_000;
-/** From a message's first byte to the end of its headers, and to the end of its body: against clients that trickle. */
+/** Time allowed for the headers, and for the whole request, to arrive. Protects against slow senders. */
 const HEADERS_MS = 20_000;
 const REQUEST_MS = 120_000;
-/** Longer than any request may wait. Who takes nothing of an answer for so long would keep it in memory for ever. */
+/** Socket inactivity timeout, longer than any request timeout. Frees responses that are never read. */
 const STALLED_MS = 120_000;
-/** Room for a key of 1,024 bytes as escapes, thrice over, and the headers of proxies. */
+/** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
 
-/** Node's server has it and `@types/node` does not. */
+/** A server property missing from `@types/node`. */
 interface HalfOpenServer {
   httpAllowHalfOpen: boolean;
 }
@@ -68,13 +69,13 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     headersTimeout: HEADERS_MS,
     requestTimeout: REQUEST_MS,
     maxHeaderSize: HEADER_BYTES_MAX,
-    // Checked below, with an answer that explains itself.
+    // Checked below, so that the response is a problem document.
     requireHostHeader: false,
   });
-  // Their size is what bounds headers. Node would drop all after the thousandth, and say nothing.
+  // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
   server.timeout = STALLED_MS;
-  // A client may end its side once it has sent its requests (`nc -N`), and still wants the answers.
+  // A client may half-close after sending its requests (`nc -N`) and still expect the responses.
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);
   const connections = new Connections(server);
@@ -108,17 +109,17 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const refuseRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
-  /** RFC 9112 section 6.1. Node undoes `chunked` and nothing else. */
+  /** RFC 9112 section 6.1. Node.js decodes only `chunked`. */
   const refuseCoding = (req: IncomingMessage, res: ServerResponse, coding: string): void => {
-    const detail = `Transfer-Encoding: ${coding} is not understood; chunked alone is`;
+    const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
     const response = problemResponse({ code: 'not_implemented', detail }, kv.epoch());
     responder.sendBeforeBody(invalidCall(req, res), response, 0);
   };
 
   server.on('request', route);
-  // Whether the body is asked for is decided where it is read.
+  // The code that reads the body decides whether to send `100 Continue`.
   server.on('checkContinue', route);
-  server.on('checkExpectation', (req, res) => refuseRequest(req, res, 'Expect is 100-continue or not given'));
+  server.on('checkExpectation', (req, res) => refuseRequest(req, res, 'Expect must be 100-continue'));
   server.on('connect', (req, socket) => refuseConnect(req, socket, () => kv.epoch()));
   server.on('clientError', (error, socket) => answerGarbage(error, socket, () => kv.epoch()));
 
@@ -136,7 +137,7 @@ function invalidCall(req: IncomingMessage, res: ServerResponse): Call {
   return { req, res, operation: 'invalid', requestId: requestIdOf(req.headers), began_ms: performance.now() };
 }
 
-/** RFC 9112 section 3.2.2: a server takes the absolute form too. Its authority means nothing here. */
+/** Strips the scheme and authority from a target in absolute form (RFC 9112 section 3.2.2). */
 function originForm(target: string): string {
   if (target.charCodeAt(0) === 0x2f) return target;
   const match = /^https?:\/\/[^/?#]*/i.exec(target);

@@ -1,25 +1,21 @@
-/**
- * An answer before any socket: status, headers as one flat array (what `writeHead` takes without a copy) and the body whole.
- * The listener sends it, the simulator's clients read it, so both see the same bytes.
- */
+/** Builds JSON and error responses as plain data, so that real sockets and simulated clients receive the same bytes. */
 import type { ApiError } from '../api/index.js';
 import { ERROR_MEANINGS } from './error-map.js';
 
 export interface HttpResponse {
   readonly status: number;
-  /** name, value, name, value, … Always with `X-Quorate-Epoch`. */
+  /** Alternating names and values, which `writeHead` accepts without copying. Includes `X-Quorate-Epoch`. */
   readonly headers: string[];
-  /** A string stands for its bytes in UTF-8. */
+  /** A string is sent as UTF-8. */
   readonly body: string | Buffer;
 }
 
-/** A refusal from before any service was asked. */
+/** An error found by the HTTP layer before it calls a service. */
 export interface Refusal {
   readonly ok: false;
   readonly error: ApiError;
-  /** Where HTTP has a status for it that is not the code's own. */
   readonly problem?: ProblemOptions;
-  /** name, value, … that HTTP wants beside the status, such as `Allow`. */
+  /** Extra headers such as `Allow`, as alternating names and values. */
   readonly headers?: readonly string[];
 }
 
@@ -28,14 +24,14 @@ export function refuse(code: ApiError['code'], detail: string): Refusal {
 }
 
 export function refuseMethod(method: string, allow: string): Refusal {
-  const detail = `${method} is not among ${allow}`;
+  const detail = `method ${method} is not allowed; use ${allow}`;
   return { ok: false, error: { code: 'method_not_allowed', detail }, headers: ['Allow', allow] };
 }
 
 let lastEpoch = -1;
 let lastEpochText = '';
 
-/** The epoch changes rarely and is on every answer. */
+/** Formats the epoch. Cached, because every response carries it and it rarely changes. */
 export function epochText(epoch: number): string {
   if (epoch !== lastEpoch) {
     lastEpoch = epoch;
@@ -57,14 +53,14 @@ export function jsonResponse(status: number, body: string | Buffer, epoch: numbe
 }
 
 export interface ProblemOptions {
-  /** Overrides the code's own status: for what HTTP itself refuses (408, 431). */
+  /** Overrides the error code's status, for protocol errors such as 408 and 431. */
   readonly status?: number;
   readonly title?: string;
-  /** Members beside those of the contract, e.g. `checks` of `/readyz`. */
+  /** Additional fields, such as `checks` of `/readyz`. */
   readonly extra?: Readonly<Record<string, unknown>>;
 }
 
-/** RFC 9457. `Retry-After` is in whole seconds; one is the shortest that can be said, elections take less. */
+/** Builds an RFC 9457 problem document. `Retry-After` is 1 s, the shortest delay it can express. */
 export function problemResponse(error: ApiError, epoch: number, options: ProblemOptions = {}): HttpResponse {
   const meaning = ERROR_MEANINGS[error.code];
   const status = options.status ?? meaning.status;
@@ -75,7 +71,7 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
     detail: error.detail,
     code: error.code,
     retryable: meaning.retryable,
-    // JSON.stringify leaves out what is undefined.
+    // JSON.stringify omits undefined fields.
     shard: error.shard,
     slot: error.slot,
     epoch: error.epoch,
@@ -101,7 +97,7 @@ export function refusalResponse(refusal: Refusal, epoch: number): HttpResponse {
   return response;
 }
 
-/** Header names in lower case, as node's client shows them. A repeated name cannot occur: no answer here repeats one. */
+/** Returns the headers by lower-case name. No response repeats a header. */
 export function headersRecord(response: HttpResponse): Record<string, string> {
   const record: Record<string, string> = {};
   for (let i = 0; i + 1 < response.headers.length; i += 2) {

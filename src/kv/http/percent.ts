@@ -1,6 +1,6 @@
 /**
- * Percent-encoding (RFC 3986 section 2.1) from and to bytes. `decodeURIComponent` cannot do it: keys are bytes, not text.
- * Node hands over the request target as Latin-1, one character a byte, so raw bytes above 0x7f come through literally.
+ * Percent-encoding of bytes (RFC 3986 section 2.1). `decodeURIComponent` is unsuitable because keys need not be UTF-8.
+ * Node.js delivers the request target as Latin-1, one character per byte.
  */
 const PERCENT = 0x25;
 const PLUS = 0x2b;
@@ -14,10 +14,7 @@ function hexDigit(code: number): number {
   return -1;
 }
 
-/**
- * The bytes of `text` from `from` to `to` (exclusive). Null where an escape is malformed, a `#` stands raw (it would begin a
- * fragment, which no request target has) or a character is no byte.
- */
+/** Decodes `text[from, to)`. Returns null for a malformed escape, an unescaped `#` or a character above 0xff. */
 export function decodePercent(text: string, from: number, to: number, plusIsSpace: boolean): Buffer | null {
   const out = Buffer.allocUnsafe(to - from);
   let length = 0;
@@ -49,7 +46,7 @@ function isUnreserved(code: number): boolean {
   return code === 0x2d || code === 0x2e || code === 0x5f || code === 0x7e;
 }
 
-/** Everything but the unreserved characters of RFC 3986 is escaped, `/` too: fit for a path and for a query. */
+/** Escapes all but the unreserved characters of RFC 3986, so the result is valid in a path or a query. */
 export function encodePercent(bytes: Uint8Array): string {
   let text = '';
   for (const byte of bytes) {

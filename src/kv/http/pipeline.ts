@@ -1,28 +1,27 @@
 /**
- * Pipelined requests are begun one after the other, each once the answer before it has been given: a read sees the write that
- * was sent before it, and writes of one key keep their order (RFC 9112 section 9.3.2). Node alone would begin them all at once
- * and only put the answers in order.
+ * Runs the pipelined requests of a connection one at a time, so that a read sees the write sent before it and writes
+ * keep their order (RFC 9112 section 9.3.2). Node.js would run them concurrently and order only the responses.
  *
- * While a request waits, its connection is not read: what one read has brought is all that can pile up.
+ * The socket is paused while requests are queued, which bounds the queue to one read.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
-/** How many requests of a connection wait; only connections that pipeline have an entry. */
+/** Number of queued requests, for connections that pipeline. */
 const waitingCounts = new WeakMap<Duplex, number>();
 
-/** Requests of this connection wait, and so it is not read. */
+/** True if the socket is paused because requests are queued. */
 export function isHeldUp(socket: Duplex): boolean {
   return (waitingCounts.get(socket) ?? 0) > 0;
 }
 
-/** Node gives a response its socket when the answers before it are out: at once, where nobody pipelines. */
+/** True if all earlier responses have been sent. Node.js assigns the socket to a response only then. */
 export function isItsTurn(res: ServerResponse): boolean {
   return res.socket !== null;
 }
 
-/** For a request whose turn it is not. `begin` is never called where the connection ends before: nobody could be answered. */
+/** Calls `begin` once all earlier responses have been sent, or never if the connection closes first. */
 export function whenItsTurnComes(req: IncomingMessage, res: ServerResponse, begin: () => void): void {
   const { socket } = req;
   const waiting = waitingCounts.get(socket) ?? 0;
@@ -38,12 +37,12 @@ export function whenItsTurnComes(req: IncomingMessage, res: ServerResponse, begi
       socket.off('resume', pause);
       socket.resume();
     }
-    // Node is still handing the socket over.
+    // Node.js has not finished assigning the socket.
     process.nextTick(begin);
   });
 }
 
-/** Node resumes a connection after each message. */
+/** Pauses the socket again: Node.js resumes it after each message. */
 function pause(this: Socket): void {
   this.pause();
 }

@@ -1,10 +1,8 @@
 /**
- * Writes answers to sockets: the one place where headers that belong to the connection (CORS, `Connection: close`) are
- * added, and where an answer is counted and logged.
+ * Writes responses to sockets, adds the common headers, and records each request in metrics and the log.
  *
- * Logging: every request at debug level; at info only what took longer than a second; at error what answered 500. Other
- * 5xx answers are the cluster's state, not this process's fault, and would flood the log just when there is no time for it;
- * those that waited for their deadline show up as slow anyway.
+ * Requests are logged at debug level, slow ones at info and status 500 at error. Other 5xx statuses reflect the state
+ * of the cluster and would flood the log during an outage.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { declaredLength, expectsContinue } from './body-intake.js';
@@ -15,19 +13,19 @@ import { requestIdOf } from './request-headers.js';
 import { LARGE_BYTES, UnreadAnswers } from './unread-answers.js';
 
 const SLOW_MS = 1_000;
-/** How much of a refused body is read and thrown away, so that the client gets to see the refusal. */
+/** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
 const LINGER_BYTES_MAX = 64 * 1_048_576;
 const LINGER_MS_MAX = 5_000;
 
-/** One request on its way to an answer. */
+/** A request being served. */
 export interface Call {
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly operation: ApiOperation;
   readonly requestId: string;
-  /** `performance.now()` as it came. */
+  /** `performance.now()` on arrival. */
   readonly began_ms: number;
-  /** It waits by design (a long poll): not slow however long it takes. */
+  /** Long polls are never logged as slow. */
   readonly waits?: boolean;
 }
 
@@ -44,12 +42,12 @@ export class Responder {
     this.#cors = cors;
   }
 
-  /** From now on every answer ends its connection. */
+  /** Makes every further response close its connection. */
   beginClosing(): void {
     this.#closing = true;
   }
 
-  /** Answers a CORS preflight; false where `req` is none that the policy answers. */
+  /** Responds to a CORS preflight. Returns false if `req` is not an allowed preflight. */
   sendPreflight(req: IncomingMessage, res: ServerResponse, epoch: number): boolean {
     const response = this.#cors?.preflight(req, epoch) ?? null;
     if (response === null) return false;
@@ -67,7 +65,7 @@ export class Responder {
     if (body.length < LARGE_BYTES) {
       res.end(body);
     } else {
-      // Of a text Node keeps a copy beside it, and the text in the heap, which has less room than the machine.
+      // Node.js would keep both the string, on the limited JavaScript heap, and an encoded copy.
       const bytes = typeof body === 'string' ? Buffer.from(body) : body;
       res.end(bytes);
       this.#unread.add(res, bytes.length);
@@ -75,14 +73,14 @@ export class Responder {
     this.#account(call, response.status);
   }
 
-  /** An answer after which the connection ends at once: the rest of the body was not asked for (`Expect`). */
+  /** Responds and closes the connection without reading the body. */
   sendAndClose(call: Call, response: HttpResponse): void {
     this.#writeHead(call, response, true);
     call.res.end(response.body);
     this.#account(call, response.status);
   }
 
-  /** An answer before the body is read. The connection goes on where that is declared, and no longer than `keep_bytes`. */
+  /** Responds without reading the body. Keeps the connection only if the declared length is at most `keepBytes`. */
   sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
     const declaredBytes = declaredLength(call.req);
     if (expectsContinue(call.req)) this.sendAndClose(call, response);
@@ -91,8 +89,8 @@ export class Responder {
   }
 
   /**
-   * An answer while the body is still coming. Closing with unread bytes makes the kernel send a reset, which can overtake the
-   * answer (RFC 9112 section 9.6); so the answer goes out whole, the rest is read and dropped within bounds, then it closes.
+   * Responds while the body is still arriving, discards a bounded amount of it, then closes. Closing with unread data
+   * makes the kernel send a reset, which can destroy the response (RFC 9112 section 9.6).
    */
   sendAndLinger(call: Call, response: HttpResponse): void {
     const { req, res } = call;
@@ -114,7 +112,7 @@ export class Responder {
     this.#account(call, response.status);
   }
 
-  /** Headers set by somebody else (the metrics handler) still need these. */
+  /** Sets the connection headers and accounting for a response that another handler writes. */
   prepare(call: Call): void {
     const headers: string[] = [];
     this.#cors?.decorate(call.req, headers);
@@ -132,10 +130,10 @@ export class Responder {
 
   #writeHead(call: Call, response: HttpResponse, close: boolean): void {
     const { headers } = response;
-    // Without a word on it a cache in between (a CDN, Varnish) may give a 200 or a 404 again for minutes (RFC 9111 section 4.2.2).
+    // Without this, a caching proxy may reuse a 200 or 404 for minutes (RFC 9111 section 4.2.2).
     headers.push('Cache-Control', 'no-cache');
     if (close) headers.push('Connection', 'close');
-    // An id is given back where the client sent one, or needs one to report an error.
+    // Return the id if the client sent one, or may need it to report an error.
     if (response.status >= 400 || call.req.headers['x-request-id'] !== undefined)
       headers.push('X-Request-Id', call.requestId);
     this.#cors?.decorate(call.req, headers);
@@ -152,9 +150,9 @@ export class Responder {
       method: call.req.method,
       url: call.req.url,
       status,
-      tookMs: Math.round(tookMs * 1_000) / 1_000,
+      took_ms: Math.round(tookMs * 1_000) / 1_000,
     };
-    if (status === 500) this.#log.error(fields, 'answered 500');
+    if (status === 500) this.#log.error(fields, 'responded with status 500');
     else if (slow) this.#log.info(fields, 'slow request');
     else this.#log.debug(fields, 'request');
   }

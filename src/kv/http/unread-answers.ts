@@ -1,13 +1,12 @@
 /**
- * Large answers that are on their way. Each is kept in memory until its client has taken it: a few hundred clients that ask for pages of
- * megabytes, and then do something else, would take all there is before `server.timeout` ends them. So one of which next to nothing is taken
- * gives way to others where they are too many, as a body does that hardly arrives.
+ * Limits the memory held by large responses that clients have not read. Above the limit, connections of stalled readers
+ * are destroyed; otherwise a few hundred of them could exhaust memory before the socket timeout.
  */
 import type { ServerResponse } from 'node:http';
 import { STALLED_MS, STEP_BYTES } from './body-intake.js';
 import type { AnsweringSocket } from './connections.js';
 
-/** Only these are counted: there are not so many connections that smaller ones matter. */
+/** Smaller responses are not tracked. */
 export const LARGE_BYTES = 65_536;
 const UNREAD_BYTES_MAX = 256 * 1_048_576;
 
@@ -15,7 +14,7 @@ interface Unread {
   readonly socket: AnsweringSocket;
   readonly bytes: number;
   leftBytes: number;
-  /** `performance.now()` of when it was last seen to come a step further. */
+  /** `performance.now()` at the last observed progress. */
   stepMs: number;
 }
 
@@ -23,7 +22,7 @@ export class UnreadAnswers {
   readonly #unread = new Set<Unread>();
   #bytes = 0;
 
-  /** `res` has just been ended with so many bytes, `LARGE_BYTES` at least. */
+  /** Tracks a response that has just been ended with a body of `bytes`. */
   add(res: ServerResponse, bytes: number): void {
     const socket: AnsweringSocket | null = res.socket;
     if (socket === null || res.destroyed) return;
