@@ -12,7 +12,8 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { metrics } from '@opentelemetry/api';
 import type { KvOutcome, KvService } from '../../src/kv/api/index.js';
-import { createHttpApi, createOtelApiMetrics } from '../../src/kv/http/index.js';
+import { createHttpApi } from '../../src/kv/http/http-api.js';
+import { createOtelApiMetrics } from '../../src/kv/telemetry/otel-api-metrics.js';
 import { FakeAdmin } from '../kv/http/fake-services.js';
 
 const VALUE = Buffer.alloc(64, 'v');

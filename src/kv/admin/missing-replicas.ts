@@ -12,7 +12,7 @@ import {
   type ShardMap,
   shardName,
 } from '../../shardctrl/index.js';
-import { durationText } from '../api/duration-text.js';
+import { formatDuration } from '../api/duration.js';
 import type { MissingReplicaView } from '../api/index.js';
 import type { MembersResponse, PlanShards } from '../cluster/controller-client.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
@@ -69,7 +69,7 @@ function inWords(outlook: Outlook): Words {
         reason: `it is next to be rebuilt elsewhere, ${DRIVER_DEFAULTS.rebuildsMax} at a time`,
       };
     case 'waiting': {
-      const limit = durationText(outlook.rebuildAfter_ms);
+      const limit = formatDuration(outlook.rebuildAfter_ms);
       return { state: 'waiting', reason: `it is rebuilt elsewhere once the node has been down for ${limit}` };
     }
     case 'draining':

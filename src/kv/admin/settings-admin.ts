@@ -1,6 +1,6 @@
 /** What operators set for the whole cluster, and what is set: both go through the controller. */
 
-import { durationText } from '../api/duration-text.js';
+import { formatDuration } from '../api/duration.js';
 import type { ApiError, Result, SettingsRequest, SettingsView } from '../api/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
 
@@ -45,5 +45,5 @@ export class SettingsAdmin {
 }
 
 const viewOf = (rebuildAfterMs: number | null): SettingsView => ({
-  rebuild_after: rebuildAfterMs === null ? null : durationText(rebuildAfterMs),
+  rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
 });

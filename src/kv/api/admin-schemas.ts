@@ -15,8 +15,7 @@ import {
   WEIGHT_MIN,
 } from '../../shardctrl/index.js';
 import { parseAddress } from '../config/config.js';
-import { refuse } from '../http/http-response.js';
-import type { Parsed } from '../http/query.js';
+import type { Parsed } from '../http/server/query.js';
 import { parseDuration } from './duration.js';
 import type {
   AddNodeRequest,
@@ -28,6 +27,7 @@ import type {
   SettingsRequest,
   VerifyRequest,
 } from './index.js';
+import { fail } from './result.js';
 
 /** As a node's configuration wants its id. */
 const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
@@ -226,13 +226,13 @@ export function parseVerify(body: unknown): Parsed<VerifyRequest> {
 /** The `{id}` of a path that names a node. */
 export function parseNodeId(id: string): Parsed<string> {
   if (NODE_ID.test(id)) return { ok: true, value: id };
-  return refuse('invalid_argument', `id: ${JSON.stringify(id)} is not the name of a node like "n1"`);
+  return fail('invalid_argument', `id: ${JSON.stringify(id)} is not the name of a node like "n1"`);
 }
 
 /** The `{id}` of a path that names a shard. */
 export function parseShardId(id: string): Parsed<string> {
   if (parseShardName(id) !== null) return { ok: true, value: id };
-  return refuse('invalid_argument', `id: ${JSON.stringify(id)} is not the name of a shard like "s1"`);
+  return fail('invalid_argument', `id: ${JSON.stringify(id)} is not the name of a shard like "s1"`);
 }
 
 /** In place of what zod would say of JavaScript's types, where a body lacks something or is no object at all. */
@@ -249,5 +249,5 @@ function parseBody<T>(schema: z.ZodType<T>, body: unknown): Parsed<T> {
     const where = issue.path.join('.');
     return where === '' ? issue.message : `${where}: ${issue.message}`;
   });
-  return refuse('invalid_body', issues.join('; '));
+  return fail('invalid_body', issues.join('; '));
 }

@@ -7,3 +7,5 @@ export const CLUSTER_SHARDS_MAX = 1024;
 export const CLUSTER_REPLICAS_MAX = 7;
 /** Characters of an address, and of a label's name and value. */
 export const CLUSTER_TEXT_MAX = 255;
+
+export const KEY_BYTES_MAX = 1_024;

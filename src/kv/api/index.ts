@@ -15,6 +15,7 @@ import type { VerifyRequest, VerifyRunsView, VerifyView } from './verification.j
 export type * from './balance.js';
 export type * from './cluster.js';
 export * from './cluster-limits.js';
+export type * from './errors.js';
 export type * from './keys.js';
 export type * from './map.js';
 export type * from './members.js';

@@ -1,34 +1,9 @@
-/**
- * What each request can end as: its answer, or the error that says why there is none. The map from codes to HTTP statuses
- * is in `kv/http`.
- */
-
-export type ErrorCode =
-  | 'key_not_found'
-  | 'not_found'
-  | 'method_not_allowed'
-  | 'invalid_key'
-  | 'invalid_argument'
-  | 'invalid_body'
-  | 'precondition_failed'
-  | 'value_too_large'
-  | 'key_too_large'
-  | 'wrong_shard'
-  | 'cross_slot'
-  | 'plan_impossible'
-  | 'conflict'
-  | 'unauthenticated'
-  | 'permission_denied'
-  | 'overloaded'
-  | 'no_leader'
-  | 'slot_moving'
-  | 'unavailable'
-  | 'outcome_unknown'
-  | 'internal'
-  | 'not_implemented';
+/** The result type of API calls: a value, or an error to report to the client. */
+import type { ErrorCode } from './errors.js';
 
 export interface ApiError {
   readonly code: ErrorCode;
+  /** A human-readable explanation. */
   readonly detail: string;
   readonly shard?: string;
   readonly slot?: number;
@@ -37,4 +12,13 @@ export interface ApiError {
   readonly phase?: string;
 }
 
-export type Result<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: ApiError };
+export interface Failure {
+  readonly ok: false;
+  readonly error: ApiError;
+}
+
+export type Result<T> = { readonly ok: true; readonly value: T } | Failure;
+
+export const ok = <T>(value: T): Result<T> => ({ ok: true, value });
+
+export const fail = (code: ErrorCode, detail: string): Failure => ({ ok: false, error: { code, detail } });

@@ -3,8 +3,14 @@
  * `settings-routes.ts` and `verify-routes.ts` hold the lines.
  */
 import type { AdminService, KvService, Result } from '../api/index.js';
-import { type HttpResponse, jsonResponse, problemResponse, type Refusal, refusalResponse } from './http-response.js';
-import type { Query } from './query.js';
+import type { Query } from './server/query.js';
+import {
+  type HttpResponse,
+  jsonResponse,
+  problemResponse,
+  type Rejection,
+  rejectionResponse,
+} from './server/response.js';
 
 export interface AdminRequest {
   readonly query: Query;
@@ -50,6 +56,6 @@ export function respondAlike<T extends object>(services: AdminServices, answer: 
   return jsonResponse(200, text, services.kv.epoch());
 }
 
-export async function refused(services: AdminServices, refusal: Refusal): Promise<HttpResponse> {
-  return refusalResponse(refusal, services.kv.epoch());
+export async function refused(services: AdminServices, refusal: Rejection): Promise<HttpResponse> {
+  return rejectionResponse(refusal, services.kv.epoch());
 }

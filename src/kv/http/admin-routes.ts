@@ -4,14 +4,16 @@
  */
 
 import { parseMove, parseNothing, parseReshard } from '../api/admin-schemas.js';
+import { KEY_BYTES_MAX } from '../api/cluster-limits.js';
 import type { PlanAction, Result } from '../api/index.js';
+import { fail } from '../api/result.js';
 import { type AdminRoute, type AdminServices, refused, respond, respondAlike } from './admin-route.js';
 import { BALANCE_ROUTES } from './balance-routes.js';
-import { type HttpResponse, jsonResponse, problemResponse, refuse } from './http-response.js';
-import { KEY_BYTES_MAX, keyMembers } from './keys/key-text.js';
+import { keyMembers, keyParameter } from './keys/key-text.js';
 import { MEMBER_ROUTES } from './member-routes.js';
 import { OPENAPI_DOCUMENT } from './openapi.js';
-import { encodingParameter, flagParameter, integerParameter, keyParameter, timeoutParameter } from './query.js';
+import { encodingParameter, flagParameter, integerParameter, timeoutParameter } from './server/query.js';
+import { type HttpResponse, jsonResponse, problemResponse } from './server/response.js';
 import { SETTINGS_ROUTES } from './settings-routes.js';
 import { VERIFY_ROUTES } from './verify-routes.js';
 
@@ -29,7 +31,7 @@ const map: AdminRoute['handle'] = async (services, { query }) => {
   const waitEpoch = integerParameter(query, 'wait_epoch', 0, Number.MAX_SAFE_INTEGER);
   if (!waitEpoch.ok) return refused(services, waitEpoch);
   if (epoch.value !== null && waitEpoch.value !== null) {
-    return refused(services, refuse('invalid_argument', 'epoch and wait_epoch exclude each other'));
+    return refused(services, fail('invalid_argument', 'epoch and wait_epoch exclude each other'));
   }
   return respondAlike(services, await services.admin.map(epoch.value, waitEpoch.value, timeout.value));
 };
@@ -41,7 +43,7 @@ const locate: AdminRoute['handle'] = async (services, { query }) => {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return refused(services, base64url);
   const decoded = keyParameter(query, 'key', base64url.value, KEY_BYTES_MAX);
-  if (decoded === null) return refused(services, refuse('invalid_key', 'key is missing or empty'));
+  if (decoded === null) return refused(services, fail('invalid_key', 'key is missing or empty'));
   if (!decoded.ok) return refused(services, decoded);
   const answer = services.admin.locate(decoded.key);
   if (!answer.ok) return problemResponse(answer.error, services.kv.epoch());
@@ -121,7 +123,7 @@ const openapi: AdminRoute['handle'] = async (services) => jsonResponse(200, OPEN
 
 function notImplemented(method: AdminRoute['method'], path: string): AdminRoute {
   const what = `${method} ${path.replace(/:(\w+)/g, '{$1}')}`;
-  const refusal = refuse('not_implemented', `${what} is part of the API and not implemented by this version`);
+  const refusal = fail('not_implemented', `${what} is part of the API and not implemented by this version`);
   // Whatever its parameters and its body are: none of them is wrong yet.
   return { path, method, parameters: null, ignoresBody: true, handle: (services) => refused(services, refusal) };
 }

@@ -2,9 +2,9 @@
 
 import { parseBalance, parseBalanceSettings } from '../api/admin-schemas.js';
 import type { HotReport, HotView } from '../api/index.js';
+import { encodedKey } from '../api/key-json.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { encodedKey } from './keys/key-text.js';
-import { integerParameter, timeoutParameter } from './query.js';
+import { integerParameter, timeoutParameter } from './server/query.js';
 
 type Handle = AdminRoute['handle'];
 

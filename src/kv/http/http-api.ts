@@ -4,17 +4,17 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AdminService, KvService } from '../api/index.js';
-import { answerGarbage, refuseConnect } from './client-error.js';
-import { Connections } from './connections.js';
-import { CorsPolicy } from './cors.js';
-import { createExpressApp } from './express-app.js';
-import { problemResponse } from './http-response.js';
+import type { ApiMetrics, RequestLog } from '../api/request-observers.js';
+import { createExpressApp } from './admin/express-app.js';
 import { targetKind } from './keys/exchange.js';
 import { KvListener } from './keys/listener.js';
-import { isItsTurn, whenItsTurnComes } from './pipeline.js';
-import type { ApiMetrics, RequestLog } from './ports.js';
-import { requestIdOf } from './request-headers.js';
-import { type Call, Responder } from './responder.js';
+import { handleClientError, rejectConnect } from './server/client-error.js';
+import { Connections } from './server/connections.js';
+import { CorsPolicy } from './server/cors.js';
+import { isFirstInPipeline, queueRequest } from './server/pipeline.js';
+import { requestIdOf } from './server/request-headers.js';
+import { type Call, Responder } from './server/responder.js';
+import { problemResponse } from './server/response.js';
 
 export interface HttpApiOptions {
   readonly kv: KvService;
@@ -49,7 +49,7 @@ const KEEP_ALIVE_MS = 75_000;
 const HEADERS_MS = 20_000;
 const REQUEST_MS = 120_000;
 /** Socket inactivity timeout, longer than any request timeout. Frees responses that are never read. */
-const STALLED_MS = 120_000;
+const SOCKET_TIMEOUT_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
 const HEADER_BYTES_MAX = 32_768;
 const GRACE_MS = 10_000;
@@ -74,24 +74,24 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   });
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
-  server.timeout = STALLED_MS;
+  server.timeout = SOCKET_TIMEOUT_MS;
   // A client may half-close after sending its requests (`nc -N`) and still expect the responses.
   const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
   Object.assign(server, halfOpen);
   const connections = new Connections(server);
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
-    if (!isItsTurn(res)) {
-      whenItsTurnComes(req, res, () => route(req, res));
+    if (!isFirstInPipeline(res)) {
+      queueRequest(req, res, () => route(req, res));
       return;
     }
     if (req.headers.host === undefined && req.httpVersion === '1.1') {
-      refuseRequest(req, res, 'Host is missing');
+      rejectRequest(req, res, 'Host is missing');
       return;
     }
     const coding = req.headers['transfer-encoding'];
     if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
-      refuseCoding(req, res, coding);
+      rejectCoding(req, res, coding);
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
@@ -106,11 +106,11 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       app(req, res);
     }
   };
-  const refuseRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
+  const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
   /** RFC 9112 section 6.1. Node.js decodes only `chunked`. */
-  const refuseCoding = (req: IncomingMessage, res: ServerResponse, coding: string): void => {
+  const rejectCoding = (req: IncomingMessage, res: ServerResponse, coding: string): void => {
     const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
     const response = problemResponse({ code: 'not_implemented', detail }, kv.epoch());
     responder.sendBeforeBody(invalidCall(req, res), response, 0);
@@ -119,9 +119,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.on('request', route);
   // The code that reads the body decides whether to send `100 Continue`.
   server.on('checkContinue', route);
-  server.on('checkExpectation', (req, res) => refuseRequest(req, res, 'Expect must be 100-continue'));
-  server.on('connect', (req, socket) => refuseConnect(req, socket, () => kv.epoch()));
-  server.on('clientError', (error, socket) => answerGarbage(error, socket, () => kv.epoch()));
+  server.on('checkExpectation', (req, res) => rejectRequest(req, res, 'Expect must be 100-continue'));
+  server.on('connect', (req, socket) => rejectConnect(req, socket, () => kv.epoch()));
+  server.on('clientError', (error, socket) => handleClientError(error, socket, () => kv.epoch()));
 
   return {
     server,
@@ -134,7 +134,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
 }
 
 function invalidCall(req: IncomingMessage, res: ServerResponse): Call {
-  return { req, res, operation: 'invalid', requestId: requestIdOf(req.headers), began_ms: performance.now() };
+  return { req, res, operation: 'invalid', requestId: requestIdOf(req.headers), startMs: performance.now() };
 }
 
 /** Strips the scheme and authority from a target in absolute form (RFC 9112 section 3.2.2). */

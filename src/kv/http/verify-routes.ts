@@ -5,7 +5,7 @@
 
 import { parseNothing, parseVerify } from '../api/admin-schemas.js';
 import { type AdminRoute, refused, respond } from './admin-route.js';
-import { timeoutParameter } from './query.js';
+import { timeoutParameter } from './server/query.js';
 
 type Handle = AdminRoute['handle'];
 

@@ -13,7 +13,7 @@ import {
   type TcpTransportOptions,
 } from '../../raft/index.js';
 import { type NodeConfig, parseAddress } from '../config/config.js';
-import { createHttpApi } from '../http/index.js';
+import { createHttpApi } from '../http/http-api.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
 import { QuietEvents } from '../telemetry/log-rate-limiter.js';

@@ -8,7 +8,7 @@
  *   quorate_http_request_duration{operation}  (ms)    histogram
  */
 import type { Attributes, Meter } from '@opentelemetry/api';
-import type { ApiMetrics, ApiOperation } from '../http/ports.js';
+import type { ApiMetrics, ApiOperation } from '../api/request-observers.js';
 
 const SAMPLE = 8;
 
@@ -33,7 +33,7 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
   });
   let turn = 0;
   return {
-    answered(operation, status, durationMs) {
+    recordRequest(operation, status, durationMs) {
       countedOf(byOperation, operation, status).count += 1;
       turn = (turn + 1) % SAMPLE;
       const hot = operation === 'get' || operation === 'put' || operation === 'delete' || operation === 'head';

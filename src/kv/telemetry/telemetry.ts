@@ -8,9 +8,10 @@ import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage } from '../../raft/index.js';
+import type { ApiMetrics } from '../api/request-observers.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
-import { type ApiMetrics, createOtelApiMetrics } from '../http/index.js';
 import type { ClusterNode } from '../node/cluster-node.js';
+import { createOtelApiMetrics } from './otel-api-metrics.js';
 
 export interface Telemetry {
   readonly requests: ApiMetrics;

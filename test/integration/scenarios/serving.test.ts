@@ -1,6 +1,6 @@
 /** What clients get while shards, sources of moves or whole groups are away. */
 import { describe, expect, it } from 'vitest';
-import { ERROR_MEANINGS } from '../../../src/kv/http/error-map.js';
+import { ERRORS } from '../../../src/kv/api/errors.js';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
 import { formatSlots, type ShardMap, slotOfKey } from '../../../src/shardctrl/index.js';
 import {
@@ -57,7 +57,7 @@ describe('a shard that is down', () => {
       for (const outcome of outcomes) {
         if (outcome.kind !== 'failed') throw new Error(`${id} answers ${JSON.stringify(outcome)}`);
         const { code, shard, detail } = outcome.error;
-        expect([ERROR_MEANINGS[code].status, shard]).toEqual([503, 's2']);
+        expect([ERRORS[code].status, shard]).toEqual([503, 's2']);
         expect(detail).toMatch(/s2/);
       }
     }

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { expect } from 'vitest';
-import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../src/kv/http/index.js';
+import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../src/kv/http/http-api.js';
 import { FakeAdmin, FakeKv } from './fake-services.js';
 
 export const VALUE_BYTES = 1_048_576;
@@ -47,7 +47,7 @@ export class ApiFixture {
       config: { valueBytes: VALUE_BYTES, inflightBytes: 64 * VALUE_BYTES, cors: null, ...config },
       log: { isLevelEnabled: () => this.debug, debug: line('debug'), info: line('info'), error: line('error') },
       metrics: {
-        answered: (operation, status, durationMs) => this.answered.push({ operation, status, durationMs }),
+        recordRequest: (operation, status, durationMs) => this.answered.push({ operation, status, durationMs }),
       },
       ...(prometheus === undefined ? {} : { prometheus }),
     });

@@ -6,7 +6,8 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import { describe, expect, it } from 'vitest';
-import { createOtelApiMetrics, type ExchangeResponse, handleApi, handleKv } from '../../../src/kv/http/index.js';
+import { type ExchangeResponse, handleApi, handleKv } from '../../../src/kv/http/keys/exchange.js';
+import { createOtelApiMetrics } from '../../../src/kv/telemetry/otel-api-metrics.js';
 import { ApiFixture } from './api-fixture.js';
 import { FakeKv } from './fake-services.js';
 
@@ -46,9 +47,9 @@ describe('createOtelApiMetrics', () => {
     const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
     const provider = new MeterProvider({ readers: [reader] });
     const metrics = createOtelApiMetrics(provider.getMeter('test'));
-    for (let i = 0; i < 20; i++) metrics.answered('get', 200, 2);
-    metrics.answered('get', 404, 2);
-    metrics.answered('admin', 202, 30);
+    for (let i = 0; i < 20; i++) metrics.recordRequest('get', 200, 2);
+    metrics.recordRequest('get', 404, 2);
+    metrics.recordRequest('admin', 202, 30);
     await reader.forceFlush();
     const found = exporter.getMetrics()[0]!.scopeMetrics[0]!.metrics;
     const counter = found.find(({ descriptor }) => descriptor.name === 'quorate_http_requests')!;

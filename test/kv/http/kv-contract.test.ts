@@ -1,7 +1,7 @@
 /** `/v1/kv/{key}` over a real server: the rows of http-api.md's table, conditions, errors. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { ERRORS } from '../../../src/kv/api/errors.js';
 import type { ApiError, ErrorCode, KvRequest } from '../../../src/kv/api/index.js';
-import { ERROR_MEANINGS } from '../../../src/kv/http/index.js';
 import { ApiFixture } from './api-fixture.js';
 
 let api: ApiFixture;
@@ -314,18 +314,18 @@ describe('Idempotency-Key', () => {
 });
 
 describe('errors of the service', () => {
-  it.each(Object.keys(ERROR_MEANINGS) as ErrorCode[])('%s keeps its members', async (code) => {
+  it.each(Object.keys(ERRORS) as ErrorCode[])('%s keeps its members', async (code) => {
     const error: ApiError = { code, detail: 'why', shard: 's2', slot: 9, epoch: 6, leader: 'n3', phase: 'copy' };
     api.kv.scripted = { kind: 'failed', error };
     const reply = await api.call('GET', '/v1/kv/a');
-    const body = await expectProblem(reply, ERROR_MEANINGS[code].status, code);
+    const body = await expectProblem(reply, ERRORS[code].status, code);
     expect(body).toMatchObject({ detail: 'why', shard: 's2', slot: 9, epoch: 6, leader: 'n3', phase: 'copy' });
     if (reply.status === 503) expect(reply.headers['retry-after']).toMatch(/^[0-9]+$/);
     expect(reply.headers['x-request-id']).toMatch(/./);
   });
 
   it('statuses are those of the contract', () => {
-    const statuses = Object.fromEntries(Object.entries(ERROR_MEANINGS).map(([code, { status }]) => [code, status]));
+    const statuses = Object.fromEntries(Object.entries(ERRORS).map(([code, { status }]) => [code, status]));
     expect(statuses).toEqual({
       key_not_found: 404,
       not_found: 404,

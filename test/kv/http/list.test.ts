@@ -2,7 +2,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ListedItem } from '../../../src/kv/api/index.js';
-import { encodePercent, handleApi } from '../../../src/kv/http/index.js';
+import { handleApi } from '../../../src/kv/http/keys/exchange.js';
+import { encodePercent } from '../../../src/kv/http/server/percent.js';
 import { FakeKv } from './fake-services.js';
 
 interface Page {

@@ -1,7 +1,8 @@
 /** Keys as bytes: what a socket may carry in a request line, and what must never happen to it. */
 import fc from 'fast-check';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { decodePercent, encodePercent, handleApi } from '../../../src/kv/http/index.js';
+import { handleApi } from '../../../src/kv/http/keys/exchange.js';
+import { decodePercent, encodePercent } from '../../../src/kv/http/server/percent.js';
 import { ApiFixture } from './api-fixture.js';
 import { FakeKv } from './fake-services.js';
 

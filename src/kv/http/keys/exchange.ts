@@ -3,7 +3,13 @@
  * and for tests.
  */
 import type { KvOutcome, KvService } from '../../api/index.js';
-import { type HttpResponse, headersRecord, problemResponse, type Refusal, refusalResponse } from '../http-response.js';
+import {
+  type HttpResponse,
+  headersRecord,
+  problemResponse,
+  type Rejection,
+  rejectionResponse,
+} from '../server/response.js';
 import { type ListHead, parseListHead } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
 import { EMPTY_BODY, KV_PATH, type KvHead, kvRequestOf, parseKvHead, valueTooLarge } from './request.js';
@@ -69,9 +75,9 @@ export function handleKv(
   }
   const head = parseKvHead(exchange.method, exchange.url, lowerCaseNames(exchange.headers));
   if (!head.ok) {
-    finish(refusalResponse(head, kv.epoch()));
+    finish(rejectionResponse(head, kv.epoch()));
   } else if (head.method === 'PUT' && exchange.body.length > options.valueBytes) {
-    finish(refusalResponse(valueTooLarge(options.valueBytes), kv.epoch()));
+    finish(rejectionResponse(valueTooLarge(options.valueBytes), kv.epoch()));
   } else {
     runKv(kv, head, head.method === 'PUT' ? exchange.body : EMPTY_BODY, finish);
   }
@@ -86,8 +92,8 @@ export function handleApi(
   if (targetKind(exchange.url) !== 'list') {
     return new Promise((resolve) => handleKv(kv, exchange, resolve, options));
   }
-  const head: ListHead | Refusal = parseListHead(exchange.method, exchange.url, lowerCaseNames(exchange.headers));
-  const response = head.ok ? runList(kv, head) : Promise.resolve(refusalResponse(head, kv.epoch()));
+  const head: ListHead | Rejection = parseListHead(exchange.method, exchange.url, lowerCaseNames(exchange.headers));
+  const response = head.ok ? runList(kv, head) : Promise.resolve(rejectionResponse(head, kv.epoch()));
   return response.then((answer) => exchangeResponse(exchange.method, answer));
 }
 

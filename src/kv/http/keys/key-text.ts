@@ -1,11 +1,14 @@
 /**
  * Keys on their way in (percent-encoded or base64url) and out (JSON text with its encoding).
  */
-import { isUtf8 } from 'node:buffer';
-import { type Refusal, refuse } from '../http-response.js';
-import { decodePercent } from '../percent.js';
 
-export const KEY_BYTES_MAX = 1_024;
+import { isUtf8 } from 'node:buffer';
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { fail } from '../../api/result.js';
+import { decodePercent } from '../server/percent.js';
+import type { Query } from '../server/query.js';
+import type { Rejection } from '../server/response.js';
+
 /** The successor of the longest key is one byte longer and a legal bound of a range. */
 export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
 
@@ -24,7 +27,7 @@ export function decodeBase64url(text: string): Buffer | null {
   return bytes.toString('base64url') === digits ? bytes : null;
 }
 
-export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Refusal;
+export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
 /** `base64url`: the bytes behind the percent-encoding are base64url text. `what` names the part in errors. */
 export function decodeKey(
@@ -42,24 +45,18 @@ export function decodeKey(
   if (to - from > source.bytesMax * 4 + 8) return tooLarge(source.what, source.bytesMax);
   let key = decodePercent(text, from, to, source.plusIsSpace);
   if (key === null) {
-    return refuse('invalid_key', `${source.what} has a malformed percent-escape, or a raw # (write %23)`);
+    return fail('invalid_key', `${source.what} has a malformed percent-escape, or a raw # (write %23)`);
   }
   if (source.base64url) {
     key = decodeBase64url(key.toString('latin1'));
-    if (key === null) return refuse('invalid_key', `${source.what} is not base64url (RFC 4648 section 5)`);
+    if (key === null) return fail('invalid_key', `${source.what} is not base64url (RFC 4648 section 5)`);
   }
   if (key.length > source.bytesMax) return tooLarge(source.what, source.bytesMax);
   return { ok: true, key };
 }
 
-function tooLarge(what: string, bytesMax: number): Refusal {
-  return refuse('key_too_large', `${what} is longer than ${bytesMax} bytes`);
-}
-
-/** As JSON shows a key. */
-export function encodedKey(key: Buffer): { readonly key: string; readonly key_encoding: 'utf8' | 'base64' } {
-  const encoding = isUtf8(key) ? 'utf8' : 'base64';
-  return { key: key.toString(encoding), key_encoding: encoding };
+function tooLarge(what: string, bytesMax: number): Rejection {
+  return fail('key_too_large', `${what} is longer than ${bytesMax} bytes`);
 }
 
 /** `"key":…,"key_encoding":…` without braces. */
@@ -72,4 +69,11 @@ export function keyMembers(key: Buffer): string {
 export function valueMembers(value: Buffer): string {
   if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
   return `"value":"${value.toString('base64')}","encoding":"base64"`;
+}
+
+/** Decodes a key in a query parameter. Returns null if the parameter is absent or empty. */
+export function keyParameter(query: Query, name: string, base64url: boolean, bytesMax: number): KeyDecoding | null {
+  const raw = query.get(name) ?? '';
+  if (raw === '') return null;
+  return decodeKey(raw, 0, raw.length, { plusIsSpace: true, base64url, what: name, bytesMax });
 }

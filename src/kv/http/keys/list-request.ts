@@ -2,21 +2,21 @@
  * `GET /v1/kv?prefix=&start=&end=&limit=&cursor=&keys_only=`: prefix, start and end are one range of bytes, their intersection.
  */
 import type { ListRangeRequest, RequestContext } from '../../api/index.js';
-import { type Refusal, refuse, refuseMethod } from '../http-response.js';
+import { fail } from '../../api/result.js';
 import {
   encodingParameter,
   flagParameter,
   integerParameter,
-  keyParameter,
   type Parsed,
   parseQuery,
   pathEnd,
   type Query,
   textParameter,
   withoutEmpty,
-} from '../query.js';
-import type { RequestHeaders } from '../request-headers.js';
-import { BOUND_BYTES_MAX } from './key-text.js';
+} from '../server/query.js';
+import type { RequestHeaders } from '../server/request-headers.js';
+import { methodNotAllowed, type Rejection } from '../server/response.js';
+import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
 import { type Bounds, decodeCursor } from './list-cursor.js';
 import { parseContext, parseReadMode } from './request.js';
 
@@ -36,8 +36,8 @@ export interface ListHead {
   readonly context: RequestContext;
 }
 
-export function parseListHead(method: string, target: string, headers: RequestHeaders): ListHead | Refusal {
-  if (method !== 'GET' && method !== 'HEAD') return refuseMethod(method, LIST_ALLOW);
+export function parseListHead(method: string, target: string, headers: RequestHeaders): ListHead | Rejection {
+  if (method !== 'GET' && method !== 'HEAD') return methodNotAllowed(method, LIST_ALLOW);
   const parsed = parseQuery(target, pathEnd(target), PARAMETERS);
   if (!parsed.ok) return parsed;
   const query = withoutEmpty(parsed.value, MAY_BE_EMPTY);
@@ -72,7 +72,7 @@ function parseStart(query: Query, bounds: Bounds): Parsed<Buffer> {
   if (!cursor.ok) return cursor;
   if (cursor.value === null || cursor.value === '') return { ok: true, value: bounds.start };
   const decoded = decodeCursor(cursor.value, bounds);
-  return decoded.ok ? { ok: true, value: decoded.next } : refuse('invalid_argument', decoded.detail);
+  return decoded.ok ? { ok: true, value: decoded.next } : fail('invalid_argument', decoded.detail);
 }
 
 function parseBounds(query: Query): Parsed<Bounds> {

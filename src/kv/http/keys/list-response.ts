@@ -2,7 +2,7 @@
  * A page of a list as JSON. The page ends early at 4 MiB of keys and values; only a missing `cursor` means the end.
  */
 import type { ListedItem, ListOutcome } from '../../api/index.js';
-import { type HttpResponse, jsonResponse, problemResponse } from '../http-response.js';
+import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers, valueMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';

@@ -4,18 +4,19 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { KvService } from '../../api/index.js';
+import type { ApiOperation } from '../../api/request-observers.js';
+import { fail } from '../../api/result.js';
 import {
   BodyBudget,
+  type BodyResult,
   declaredLength,
   expectsContinue,
-  type IntakeResult,
+  readBody,
   type Shard,
-  takeBody,
-} from '../body-intake.js';
-import { type HttpResponse, problemResponse, type Refusal, refusalResponse, refuse } from '../http-response.js';
-import type { ApiOperation } from '../ports.js';
-import { requestIdOf } from '../request-headers.js';
-import type { Call, Responder } from '../responder.js';
+} from '../server/body-reader.js';
+import { requestIdOf } from '../server/request-headers.js';
+import type { Call, Responder } from '../server/responder.js';
+import { type HttpResponse, problemResponse, type Rejection, rejectionResponse } from '../server/response.js';
 import { runKv, runList } from './exchange.js';
 import { parseListHead } from './list-request.js';
 import { EMPTY_BODY, type KvHead, parseKvHead, valueTooLarge } from './request.js';
@@ -41,7 +42,7 @@ export class KvListener {
   }
 
   get inflight_bytes(): number {
-    return this.#budget.inflight_bytes;
+    return this.#budget.inflightBytes;
   }
 
   onKey(req: IncomingMessage, res: ServerResponse, target: string): void {
@@ -56,7 +57,7 @@ export class KvListener {
       res,
       operation: OPERATIONS[head.method],
       requestId: head.context.requestId,
-      began_ms: beganMs,
+      startMs: beganMs,
     };
     if (head.method === 'PUT') this.#put(call, head);
     else this.#run(call, head, EMPTY_BODY, null);
@@ -69,15 +70,15 @@ export class KvListener {
       this.#refuse(callOf(req, res, 'invalid', beganMs), head);
       return;
     }
-    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, began_ms: beganMs };
+    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, startMs: beganMs };
     runList(this.#kv, head).then(
       (response) => this.#responder.send(call, response),
       (error: unknown) => this.#failed(call, error),
     );
   }
 
-  #refuse(call: Call, refusal: Refusal): void {
-    this.#responder.sendBeforeBody(call, refusalResponse(refusal, this.#kv.epoch()), this.#valueBytes);
+  #refuse(call: Call, refusal: Rejection): void {
+    this.#responder.sendBeforeBody(call, rejectionResponse(refusal, this.#kv.epoch()), this.#valueBytes);
   }
 
   #put(call: Call, head: KvHead): void {
@@ -91,18 +92,18 @@ export class KvListener {
       this.#refuse(call, OVERLOADED);
     } else {
       if (expectsContinue(call.req)) call.res.writeContinue();
-      takeBody(call.req, declaredBytes, { valueBytes, budget, shard }, (result) =>
+      readBody(call.req, declaredBytes, { valueBytes, budget, shard }, (result) =>
         this.#onBody(call, head, result, shard),
       );
     }
   }
 
-  #onBody(call: Call, head: KvHead, result: IntakeResult, shard: Shard): void {
+  #onBody(call: Call, head: KvHead, result: BodyResult, shard: Shard): void {
     if (result.kind === 'whole') {
       this.#run(call, head, result.body, shard);
     } else if (result.kind !== 'aborted') {
       const refusals = { too_large: valueTooLarge(this.#valueBytes), overloaded: OVERLOADED, stalled: STALLED };
-      this.#responder.sendAndLinger(call, refusalResponse(refusals[result.kind], this.#kv.epoch()));
+      this.#responder.sendAndLinger(call, rejectionResponse(refusals[result.kind], this.#kv.epoch()));
     }
   }
 
@@ -111,7 +112,7 @@ export class KvListener {
     const answer = (response: HttpResponse): void => {
       if (answered) throw new Error('invariant: a request was answered twice');
       answered = true;
-      if (body.length > 0) this.#budget.give(body.length, shard);
+      if (body.length > 0) this.#budget.release(body.length, shard);
       try {
         this.#responder.send(call, response);
       } catch (error) {
@@ -122,13 +123,13 @@ export class KvListener {
       runKv(this.#kv, head, body, answer);
     } catch (error) {
       if (answered) throw error;
-      this.#responder.failed(call, error);
+      this.#responder.logFailure(call, error);
       answer(this.#internal());
     }
   }
 
   #failed(call: Call, error: unknown): void {
-    this.#responder.failed(call, error);
+    this.#responder.logFailure(call, error);
     if (!call.res.headersSent) this.#responder.send(call, this.#internal());
   }
 
@@ -140,16 +141,16 @@ export class KvListener {
   }
 }
 
-const OVERLOADED = refuse(
+const OVERLOADED = fail(
   'overloaded',
   'this node holds as many bytes of unfinished writes as it may, in all or for this shard; retry a little later',
 );
 
-const STALLED = refuse(
+const STALLED = fail(
   'overloaded',
   'the value came so slowly that its room was given to other writes: this node holds as many bytes of unfinished ones as it may',
 );
 
 function callOf(req: IncomingMessage, res: ServerResponse, operation: ApiOperation, beganMs: number): Call {
-  return { req, res, operation, requestId: requestIdOf(req.headers), began_ms: beganMs };
+  return { req, res, operation, requestId: requestIdOf(req.headers), startMs: beganMs };
 }

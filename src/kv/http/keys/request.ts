@@ -3,9 +3,10 @@
  * come (so that a bad request is refused before a byte of it is read), then the body.
  */
 import { createHash } from 'node:crypto';
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { Consistency, KvRequest, RequestContext } from '../../api/index.js';
+import { fail } from '../../api/result.js';
 import type { Condition, Idempotency } from '../../store/index.js';
-import { type Refusal, refuse, refuseMethod } from '../http-response.js';
 import {
   durationParameter,
   encodingParameter,
@@ -17,19 +18,20 @@ import {
   TTL_MS_MAX,
   textParameter,
   timeoutParameter,
-} from '../query.js';
+} from '../server/query.js';
 import {
   CONTENT_TYPE_DEFAULT,
+  checkBodyHeaders,
   headerText,
   parseCondition,
   parseContentType,
   parseIdempotencyKey,
   parseNoForward,
   type RequestHeaders,
-  refuseOtherThanValue,
   requestIdOf,
-} from '../request-headers.js';
-import { decodeKey, KEY_BYTES_MAX } from './key-text.js';
+} from '../server/request-headers.js';
+import { methodNotAllowed, type Rejection } from '../server/response.js';
+import { decodeKey } from './key-text.js';
 
 export const KV_PATH = '/v1/kv/';
 export const KV_ALLOW = 'GET, HEAD, PUT, DELETE';
@@ -68,8 +70,8 @@ function isKvMethod(method: string): method is KvMethod {
 }
 
 /** `target` in origin form (`/v1/kv/…?…`), exactly as it came: nothing is normalised. */
-export function parseKvHead(method: string, target: string, headers: RequestHeaders): KvHead | Refusal {
-  if (!isKvMethod(method)) return refuseMethod(method, KV_ALLOW);
+export function parseKvHead(method: string, target: string, headers: RequestHeaders): KvHead | Rejection {
+  if (!isKvMethod(method)) return methodNotAllowed(method, KV_ALLOW);
   const end = pathEnd(target);
   const query = parseQuery(target, end, PARAMETERS[method]);
   if (!query.ok) return query;
@@ -78,7 +80,7 @@ export function parseKvHead(method: string, target: string, headers: RequestHead
   const source = base64url.value ? KEY_BASE64URL : KEY_LITERAL;
   const decoded = decodeKey(target, KV_PATH.length, end, source);
   if (!decoded.ok) return decoded;
-  if (decoded.key.length === 0) return refuse('invalid_key', 'the key is empty; a key is 1 to 1,024 bytes');
+  if (decoded.key.length === 0) return fail('invalid_key', 'the key is empty; a key is 1 to 1,024 bytes');
   const context = parseContext(query.value, headers);
   if (!context.ok) return context;
   return method === 'GET' || method === 'HEAD'
@@ -119,13 +121,13 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
       return { ok: true, value: { consistency: 'stale', maxStaleness_ms: staleness.value } };
     case 'lease':
     case 'session':
-      return refuse('not_implemented', `consistency=${level.value} is not implemented; linearizable and stale are`);
+      return fail('not_implemented', `consistency=${level.value} is not implemented; linearizable and stale are`);
     case null:
     case 'linearizable':
       if (staleness.value === null) return LINEARIZABLE;
-      return refuse('invalid_argument', 'max_staleness goes with consistency=stale only');
+      return fail('invalid_argument', 'max_staleness goes with consistency=stale only');
     default:
-      return refuse('invalid_argument', 'consistency is linearizable, lease, session or stale');
+      return fail('invalid_argument', 'consistency is linearizable, lease, session or stale');
   }
 }
 
@@ -135,11 +137,11 @@ function parseRead(
   query: Query,
   headers: RequestHeaders,
   context: RequestContext,
-): KvHead | Refusal {
+): KvHead | Rejection {
   const mode = parseReadMode(query);
   if (!mode.ok) return mode;
   if (headers['if-match'] !== undefined) {
-    return refuse('invalid_argument', 'If-Match is for PUT and DELETE; a read takes If-None-Match');
+    return fail('invalid_argument', 'If-Match is for PUT and DELETE; a read takes If-None-Match');
   }
   return {
     ok: true,
@@ -162,8 +164,8 @@ function parseWrite(
   query: Query,
   headers: RequestHeaders,
   context: RequestContext,
-): KvHead | Refusal {
-  const refusal = method === 'PUT' ? refuseOtherThanValue(headers) : null;
+): KvHead | Rejection {
+  const refusal = method === 'PUT' ? checkBodyHeaders(headers) : null;
   if (refusal !== null) return refusal;
   const ttl = durationParameter(query, 'ttl', TTL_MS_MAX, '36500d');
   if (!ttl.ok) return ttl;
@@ -230,6 +232,6 @@ export function kvRequestOf(head: KvHead, body: Buffer): KvRequest {
 
 export const EMPTY_BODY = Buffer.alloc(0);
 
-export function valueTooLarge(valueBytes: number): Refusal {
-  return refuse('value_too_large', `a value is at most ${valueBytes} bytes`);
+export function valueTooLarge(valueBytes: number): Rejection {
+  return fail('value_too_large', `a value is at most ${valueBytes} bytes`);
 }

@@ -2,8 +2,8 @@
  * From a `KvOutcome` to the answer that http-api.md promises.
  */
 import type { KvOutcome } from '../../api/index.js';
-import { epochText, type HttpResponse, jsonResponse, problemResponse } from '../http-response.js';
-import { CONTENT_TYPE_DEFAULT, noneMatchHolds } from '../request-headers.js';
+import { CONTENT_TYPE_DEFAULT, matchesRevision } from '../server/request-headers.js';
+import { epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers } from './key-text.js';
 import { EMPTY_BODY, type KvHead } from './request.js';
 
@@ -29,7 +29,7 @@ export function renderKvOutcome(head: KvHead, outcome: KvOutcome, epoch: number)
 
 function renderFound(head: KvHead, outcome: KvOutcome & { kind: 'found' }, epoch: number): HttpResponse {
   const revision = String(outcome.revision);
-  const notModified = head.ifNoneMatch !== null && noneMatchHolds(head.ifNoneMatch, revision);
+  const notModified = head.ifNoneMatch !== null && matchesRevision(head.ifNoneMatch, revision);
   const { contentType } = outcome;
   const headers = [
     'ETag',

@@ -1,5 +1,5 @@
 /** How each refusal is described: a problem, whatever its status. */
-import { ERROR_MEANINGS } from '../error-map.js';
+import { ERRORS } from '../../api/errors.js';
 import { integer, type Json, object, ref, text } from './json-schema.js';
 
 export const problem: Json = {
@@ -14,7 +14,7 @@ export const problemSchemas: Json = {
       title: text,
       status: integer,
       detail: text,
-      code: { enum: Object.keys(ERROR_MEANINGS) },
+      code: { enum: Object.keys(ERRORS) },
       retryable: { type: 'boolean' },
       shard: text,
       slot: integer,

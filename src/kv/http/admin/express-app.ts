@@ -10,16 +10,17 @@ import express, {
   type RequestHandler,
   type Response,
 } from 'express';
-import type { AdminService, KvService } from '../api/index.js';
-import type { AdminRoute } from './admin-route.js';
-import { ADMIN_ROUTES } from './admin-routes.js';
-import { BodyBudget, declaredLength, expectsContinue, takeBody } from './body-intake.js';
-import { type HttpResponse, problemResponse, refusalResponse, refuse, refuseMethod } from './http-response.js';
-import { noSuchPath } from './keys/exchange.js';
-import type { ApiOperation } from './ports.js';
-import { parseQuery, pathEnd } from './query.js';
-import { requestIdOf } from './request-headers.js';
-import type { Call, Responder } from './responder.js';
+import type { AdminService, KvService } from '../../api/index.js';
+import type { ApiOperation } from '../../api/request-observers.js';
+import { fail } from '../../api/result.js';
+import type { AdminRoute } from '../admin-route.js';
+import { ADMIN_ROUTES } from '../admin-routes.js';
+import { noSuchPath } from '../keys/exchange.js';
+import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
+import { parseQuery, pathEnd } from '../server/query.js';
+import { requestIdOf } from '../server/request-headers.js';
+import type { Call, Responder } from '../server/responder.js';
+import { type HttpResponse, methodNotAllowed, problemResponse, rejectionResponse } from '../server/response.js';
 
 export interface ExpressAppOptions {
   readonly kv: KvService;
@@ -75,8 +76,8 @@ function beginCall({ kv, responder }: ExpressAppOptions): RequestHandler {
     try {
       decodeURIComponent(req.originalUrl.slice(0, pathEnd(req.originalUrl)));
     } catch {
-      const refusal = refuse('invalid_argument', 'the path has a malformed percent-escape');
-      responder.send(callOf(res, req), refusalResponse(refusal, kv.epoch()));
+      const refusal = fail('invalid_argument', 'the path has a malformed percent-escape');
+      responder.send(callOf(res, req), rejectionResponse(refusal, kv.epoch()));
       return;
     }
     next();
@@ -90,8 +91,8 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
     res,
     operation,
     requestId: locals.requestId ?? requestIdOf(req.headers),
-    began_ms: locals.began_ms ?? performance.now(),
-    waits,
+    startMs: locals.began_ms ?? performance.now(),
+    longPoll: waits,
   };
 }
 
@@ -103,7 +104,7 @@ const JSON_LIMITS = { valueBytes: JSON_BYTES_MAX, budget: new BodyBudget(Number.
  * charset, and calls a body too large only after it has read all of it.
  */
 function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
-  const refusal = (detail: string): HttpResponse => refusalResponse(refuse('invalid_body', detail), kv.epoch());
+  const refusal = (detail: string): HttpResponse => rejectionResponse(fail('invalid_body', detail), kv.epoch());
   const tooLarge = (): HttpResponse => refusal(`the body is larger than ${JSON_BYTES_MAX} bytes`);
   return (req, res, next) => {
     const declaredBytes = declaredLength(req);
@@ -112,9 +113,9 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
       return;
     }
     if (expectsContinue(req)) res.writeContinue();
-    takeBody(req, declaredBytes, JSON_LIMITS, (result) => {
+    readBody(req, declaredBytes, JSON_LIMITS, (result) => {
       if (result.kind === 'whole') {
-        JSON_LIMITS.budget.give(result.body.length, null);
+        JSON_LIMITS.budget.release(result.body.length, null);
         const parsed = parseJson(result.body);
         if (parsed === null) {
           responder.send(callOf(res, req), refusal('the body is not JSON'));
@@ -157,7 +158,7 @@ function mount(app: Express, path: string, routes: readonly AdminRoute[], option
   }
   const allow = routes.map((entry) => (entry.method === 'GET' ? 'GET, HEAD' : entry.method)).join(', ');
   route.all((req, res) => {
-    responder.send(callOf(res, req), refusalResponse(refuseMethod(req.method, allow), kv.epoch()));
+    responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, allow), kv.epoch()));
   });
 }
 
@@ -173,7 +174,7 @@ function runRoute(entry: AdminRoute, options: ExpressAppOptions): RequestHandler
       const request = { query: query.value, id: typeof id === 'string' ? id : '', body: req.body as unknown };
       response = await entry.handle(options, request);
     } else {
-      response = refusalResponse(query, options.kv.epoch());
+      response = rejectionResponse(query, options.kv.epoch());
     }
     options.responder.send(call, response);
   };
@@ -192,7 +193,7 @@ function mountMetrics(
   const route = app.route(METRICS_PATH);
   route.get(handle).head(handle);
   route.all((req, res) => {
-    responder.send(callOf(res, req), refusalResponse(refuseMethod(req.method, 'GET, HEAD'), kv.epoch()));
+    responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, 'GET, HEAD'), kv.epoch()));
   });
 }
 
@@ -200,7 +201,7 @@ function mountMetrics(
 function errorHandler({ kv, responder }: ExpressAppOptions): ErrorRequestHandler {
   return (error: unknown, req, res, _next) => {
     const call = callOf(res, req);
-    responder.failed(call, error);
+    responder.logFailure(call, error);
     if (res.headersSent) {
       res.destroy();
       return;

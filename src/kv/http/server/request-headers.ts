@@ -1,7 +1,9 @@
 /** Parses request headers: conditions, idempotency key, content type and request id. */
-import type { Condition } from '../store/index.js';
-import { type Refusal, refuse } from './http-response.js';
+
+import { fail } from '../../api/result.js';
+import type { Condition } from '../../store/index.js';
 import type { Parsed } from './query.js';
+import type { Rejection } from './response.js';
 
 /** Headers by lower-case name, as in `http.IncomingHttpHeaders`. */
 export type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
@@ -28,15 +30,15 @@ export function parseCondition(headers: RequestHeaders): Parsed<Condition> {
   const noneMatch = headerText(headers, 'if-none-match');
   if (match === undefined && noneMatch === undefined) return NONE;
   if (match !== undefined && noneMatch !== undefined) {
-    return refuse('invalid_argument', 'If-Match and If-None-Match are mutually exclusive');
+    return fail('invalid_argument', 'If-Match and If-None-Match are mutually exclusive');
   }
   if (noneMatch !== undefined) {
-    return noneMatch === '*' ? ABSENT : refuse('invalid_argument', 'If-None-Match must be * on a write');
+    return noneMatch === '*' ? ABSENT : fail('invalid_argument', 'If-None-Match must be * on a write');
   }
   if (match === '*') return EXISTS;
   const digits = REVISION_TAG.exec(match ?? '')?.[1];
   if (digits === undefined) {
-    return refuse('invalid_argument', 'If-Match must be * or one quoted revision, such as "42"');
+    return fail('invalid_argument', 'If-Match must be * or one quoted revision, such as "42"');
   }
   // No key has a revision this large. Clamping it yields a 412 with the current revision.
   return { ok: true, value: { kind: 'revision', revision: Math.min(Number(digits), Number.MAX_SAFE_INTEGER) } };
@@ -47,32 +49,28 @@ export function parseIdempotencyKey(headers: RequestHeaders): Parsed<string | nu
   const key = headerText(headers, 'idempotency-key');
   if (key === undefined) return { ok: true, value: null };
   if (VISIBLE_1_128.test(key)) return { ok: true, value: key };
-  return refuse('invalid_argument', 'Idempotency-Key must be 1 to 128 visible ASCII characters');
+  return fail('invalid_argument', 'Idempotency-Key must be 1 to 128 visible ASCII characters');
 }
 
 export function parseContentType(headers: RequestHeaders): Parsed<string> {
   const type = headerText(headers, 'content-type');
   if (type === undefined || type === '') return { ok: true, value: CONTENT_TYPE_DEFAULT };
   if (type.length > CONTENT_TYPE_LENGTH_MAX || !VISIBLE_AND_SPACE.test(type)) {
-    return refuse('invalid_argument', `Content-Type must be at most ${CONTENT_TYPE_LENGTH_MAX} visible ASCII characters`);
+    return fail('invalid_argument', `Content-Type must be at most ${CONTENT_TYPE_LENGTH_MAX} visible ASCII characters`);
   }
   return { ok: true, value: type };
 }
 
 /** Rejects a partial or encoded body, which would be stored as if it were the value. Returns null otherwise. */
-export function refuseOtherThanValue(headers: RequestHeaders): Refusal | null {
+export function checkBodyHeaders(headers: RequestHeaders): Rejection | null {
   if (headers['content-range'] !== undefined) {
-    return refuse(
-      'invalid_argument',
-      'Content-Range is not supported; send the whole value',
-    );
+    return fail('invalid_argument', 'Content-Range is not supported; send the whole value');
   }
   const encoding = headerText(headers, 'content-encoding');
   if (encoding === undefined || encoding === '' || encoding.toLowerCase() === 'identity') return null;
-  const detail =
-    'Content-Encoding is not supported: values are stored and returned unchanged; omit the header';
+  const detail = 'Content-Encoding is not supported: values are stored and returned unchanged; omit the header';
   return {
-    ...refuse('invalid_argument', detail),
+    ...fail('invalid_argument', detail),
     problem: { status: 415, title: 'Unsupported content encoding' },
     headers: ['Accept-Encoding', 'identity'],
   };
@@ -81,13 +79,11 @@ export function refuseOtherThanValue(headers: RequestHeaders): Refusal | null {
 export function parseNoForward(headers: RequestHeaders): Parsed<boolean> {
   const text = headerText(headers, 'x-quorate-no-forward');
   if (text === undefined || text === '0') return { ok: true, value: false };
-  return text === '1'
-    ? { ok: true, value: true }
-    : refuse('invalid_argument', 'X-Quorate-No-Forward must be 0 or 1');
+  return text === '1' ? { ok: true, value: true } : fail('invalid_argument', 'X-Quorate-No-Forward must be 0 or 1');
 }
 
 /** True if a read's `If-None-Match` is `*` or lists the revision, compared weakly (RFC 9110 section 13.1.2). */
-export function noneMatchHolds(noneMatch: string, revision: string): boolean {
+export function matchesRevision(noneMatch: string, revision: string): boolean {
   if (noneMatch === '*') return true;
   for (const part of noneMatch.split(',')) {
     const tag = part.trim();

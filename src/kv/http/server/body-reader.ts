@@ -5,26 +5,26 @@
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
-import { EMPTY_BODY } from './keys/request.js';
+import { EMPTY_BODY } from '../keys/request.js';
 
 /**
  * A transfer is stalled if it advances by less than `PROGRESS_BYTES` in this time. Without eviction, a few dozen dead
  * or slow clients could block all writes on this node until `requestTimeout`.
  */
 export const STALLED_MS = 5_000;
-export const STEP_BYTES = 16_384;
+export const PROGRESS_BYTES = 16_384;
 
 /** The shard that a body is charged to, or null if there is no per-shard limit. */
 export type Shard = number | null;
 
 /** A partly received body. */
-interface Arriving {
+interface Upload {
   /** `performance.now()` at its last progress. */
-  readonly stepMs: number;
+  readonly lastProgressMs: number;
   readonly shard: Shard;
   /** Received so far. */
   readonly bytes: number;
-  giveWay(): void;
+  evict(): void;
 }
 
 /**
@@ -37,26 +37,26 @@ export class BodyBudget {
   #inflightBytes = 0;
   readonly #byShard = new Map<Shard, number>();
   /** Ordered by last progress, oldest first. */
-  readonly #arriving = new Set<Arriving>();
+  readonly #uploads = new Set<Upload>();
 
   constructor(limitBytes: number) {
     this.limitBytes = limitBytes;
   }
 
-  get inflight_bytes(): number {
+  get inflightBytes(): number {
     return this.#inflightBytes;
   }
 
   /** Returns whether `bytes` more fit, evicting stalled uploads if that makes them fit. */
   fits(bytes: number, shard: Shard): boolean {
-    const missingBytes = this.#takenBy(shard) + bytes - (this.limitBytes - this.#inflightBytes);
+    const missingBytes = this.#usedBy(shard) + bytes - (this.limitBytes - this.#inflightBytes);
     if (missingBytes <= 0) return true;
-    const stalled = this.#stalledFor(missingBytes, shard);
-    for (const body of stalled) body.giveWay();
+    const stalled = this.#selectVictims(missingBytes, shard);
+    for (const body of stalled) body.evict();
     return stalled.length > 0;
   }
 
-  #takenBy(shard: Shard): number {
+  #usedBy(shard: Shard): number {
     return shard === null ? 0 : (this.#byShard.get(shard) ?? 0);
   }
 
@@ -64,13 +64,13 @@ export class BodyBudget {
    * Selects stalled uploads that together free `missingBytes`, or none if that is impossible. Never evicts in favour of
    * a shard that already holds more than the victim's shard.
    */
-  #stalledFor(missingBytes: number, shard: Shard): Arriving[] {
-    const stalled: Arriving[] = [];
+  #selectVictims(missingBytes: number, shard: Shard): Upload[] {
+    const stalled: Upload[] = [];
     const latestMs = performance.now() - STALLED_MS;
     let leftBytes = missingBytes;
-    for (const body of this.#arriving) {
-      if (body.stepMs > latestMs) break;
-      if (body.shard !== null && this.#takenBy(body.shard) < this.#takenBy(shard)) continue;
+    for (const body of this.#uploads) {
+      if (body.lastProgressMs > latestMs) break;
+      if (body.shard !== null && this.#usedBy(body.shard) < this.#usedBy(shard)) continue;
       stalled.push(body);
       // An upload to the same shard counts twice: it frees budget and lowers the shard's usage.
       leftBytes -= shard !== null && body.shard === shard ? 2 * body.bytes : body.bytes;
@@ -79,31 +79,31 @@ export class BodyBudget {
     return [];
   }
 
-  stepped(body: Arriving): void {
-    this.#arriving.delete(body);
-    this.#arriving.add(body);
+  recordProgress(body: Upload): void {
+    this.#uploads.delete(body);
+    this.#uploads.add(body);
   }
 
   /** Stops tracking an upload that completed or failed. */
-  ended(body: Arriving): void {
-    this.#arriving.delete(body);
+  untrack(body: Upload): void {
+    this.#uploads.delete(body);
   }
 
-  take(bytes: number, shard: Shard): void {
+  acquire(bytes: number, shard: Shard): void {
     this.#inflightBytes += bytes;
     if (shard !== null) this.#byShard.set(shard, (this.#byShard.get(shard) ?? 0) + bytes);
   }
 
-  give(bytes: number, shard: Shard): void {
-    this.take(-bytes, shard);
+  release(bytes: number, shard: Shard): void {
+    this.acquire(-bytes, shard);
     if (this.#inflightBytes < 0) throw new Error('invariant: released more body bytes than were acquired');
   }
 }
 
 /** Each chunk costs about 400 bytes of overhead, so every run of this many is concatenated. */
-const PIECES_MAX = 1_024;
+const CHUNKS_MAX = 1_024;
 
-export type IntakeResult =
+export type BodyResult =
   | { readonly kind: 'whole'; readonly body: Buffer }
   | { readonly kind: 'too_large' }
   | { readonly kind: 'overloaded' }
@@ -112,7 +112,7 @@ export type IntakeResult =
   /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
-export interface IntakeLimits {
+export interface BodyLimits {
   readonly valueBytes: number;
   readonly budget: BodyBudget;
   readonly shard: Shard;
@@ -134,38 +134,38 @@ export function expectsContinue(req: IncomingMessage): boolean {
  * Reads the body and calls `done` exactly once. After `whole`, the caller must release the body's bytes from the
  * budget; other results hold none.
  */
-export function takeBody(
+export function readBody(
   req: IncomingMessage,
   declaredBytes: number | null,
-  limits: IntakeLimits,
-  done: (result: IntakeResult) => void,
+  limits: BodyLimits,
+  done: (result: BodyResult) => void,
 ): void {
   if (declaredBytes === 0) {
     done({ kind: 'whole', body: EMPTY_BODY });
     return;
   }
-  new BodyIntake(req, declaredBytes, limits, done).listen();
+  new BodyReader(req, declaredBytes, limits, done).listen();
 }
 
-class BodyIntake implements Arriving {
+class BodyReader implements Upload {
   readonly #req: IncomingMessage;
   readonly #declaredBytes: number | null;
-  readonly #limits: IntakeLimits;
-  readonly #done: (result: IntakeResult) => void;
+  readonly #limits: BodyLimits;
+  readonly #done: (result: BodyResult) => void;
   readonly #chunks: Buffer[] = [];
   /** Number of leading `#chunks` that are already concatenated runs. */
   #joined = 0;
   bytes = 0;
   /** The size at which progress is next recorded. */
-  #nextStepBytes = 0;
+  #nextProgressBytes = 0;
   #finished = false;
-  stepMs = 0;
+  lastProgressMs = 0;
 
   constructor(
     req: IncomingMessage,
     declaredBytes: number | null,
-    limits: IntakeLimits,
-    done: (result: IntakeResult) => void,
+    limits: BodyLimits,
+    done: (result: BodyResult) => void,
   ) {
     this.#req = req;
     this.#declaredBytes = declaredBytes;
@@ -191,36 +191,36 @@ class BodyIntake implements Arriving {
       this.#fail('overloaded');
     } else if (!this.#finished) {
       // `fits` may have evicted this upload, hence the second check.
-      this.#keep(chunk);
+      this.#append(chunk);
     }
   }
 
-  #keep(chunk: Buffer): void {
-    this.#limits.budget.take(chunk.length, this.#limits.shard);
+  #append(chunk: Buffer): void {
+    this.#limits.budget.acquire(chunk.length, this.#limits.shard);
     this.bytes += chunk.length;
     this.#chunks.push(chunk);
-    if (this.#chunks.length - this.#joined === PIECES_MAX) {
+    if (this.#chunks.length - this.#joined === CHUNKS_MAX) {
       this.#chunks.push(Buffer.concat(this.#chunks.splice(this.#joined)));
       this.#joined++;
     }
     if (this.bytes === this.#declaredBytes) this.#finishWhole();
-    else if (this.bytes >= this.#nextStepBytes) this.#step();
+    else if (this.bytes >= this.#nextProgressBytes) this.#recordProgress();
   }
 
-  #step(): void {
-    this.#nextStepBytes = this.bytes + STEP_BYTES;
-    this.stepMs = performance.now();
-    this.#limits.budget.stepped(this);
+  #recordProgress(): void {
+    this.#nextProgressBytes = this.bytes + PROGRESS_BYTES;
+    this.lastProgressMs = performance.now();
+    this.#limits.budget.recordProgress(this);
   }
 
-  giveWay(): void {
+  evict(): void {
     this.#fail('stalled');
   }
 
   #finishWhole(): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#limits.budget.ended(this);
+    this.#limits.budget.untrack(this);
     const body = this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks, this.bytes);
     this.#chunks.length = 0;
     this.#done({ kind: 'whole', body });
@@ -229,9 +229,9 @@ class BodyIntake implements Arriving {
   #fail(kind: 'too_large' | 'overloaded' | 'stalled' | 'aborted'): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#limits.budget.ended(this);
+    this.#limits.budget.untrack(this);
     this.#chunks.length = 0;
-    this.#limits.budget.give(this.bytes, this.#limits.shard);
+    this.#limits.budget.release(this.bytes, this.#limits.shard);
     this.#done({ kind });
   }
 }

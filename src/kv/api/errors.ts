@@ -1,19 +1,16 @@
-/**
- * The total map from error codes to what HTTP says about them: a code without a status does not compile.
- */
-import type { ErrorCode } from '../api/index.js';
+/** The API's error codes, each with its HTTP status and title. */
 
-export interface ErrorMeaning {
+interface ErrorDefinition {
   readonly status: number;
   readonly title: string;
   /**
-   * Whether the very same request may be sent again and can then succeed, without risk of a second effect. `outcome_unknown`
-   * is not: the client alone knows whether its idempotency key or condition makes it safe.
+   * The request had no effect and may succeed if sent again. False for `outcome_unknown`: only the client can tell
+   * whether an idempotency key or a condition makes the retry safe.
    */
   readonly retryable: boolean;
 }
 
-export const ERROR_MEANINGS: Readonly<Record<ErrorCode, ErrorMeaning>> = {
+export const ERRORS = {
   key_not_found: { status: 404, title: 'Key not found', retryable: false },
   not_found: { status: 404, title: 'Not found', retryable: false },
   method_not_allowed: { status: 405, title: 'Method not allowed', retryable: false },
@@ -36,4 +33,6 @@ export const ERROR_MEANINGS: Readonly<Record<ErrorCode, ErrorMeaning>> = {
   outcome_unknown: { status: 504, title: 'Outcome unknown', retryable: false },
   internal: { status: 500, title: 'Internal error', retryable: false },
   not_implemented: { status: 501, title: 'Not implemented', retryable: false },
-};
+} satisfies Record<string, ErrorDefinition>;
+
+export type ErrorCode = keyof typeof ERRORS;

@@ -1,16 +1,16 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import type { AnsweringSocket } from './connections.js';
+import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import type { ServerSocket } from './connections.js';
+import { hasQueuedRequests } from './pipeline.js';
 import {
   type HttpResponse,
+  methodNotAllowed,
   type ProblemOptions,
   problemResponse,
-  refusalResponse,
-  refuseMethod,
-} from './http-response.js';
-import { KEY_BYTES_MAX } from './keys/key-text.js';
-import { isHeldUp } from './pipeline.js';
+  rejectionResponse,
+} from './response.js';
 
 /** The error passed to the server's `clientError` event. */
 interface ParserError extends Error {
@@ -21,7 +21,7 @@ interface ParserError extends Error {
 /** Connections whose error is already being handled. */
 const broken = new WeakSet<Duplex>();
 
-export function answerGarbage(error: ParserError, socket: AnsweringSocket, epoch: () => number): void {
+export function handleClientError(error: ParserError, socket: ServerSocket, epoch: () => number): void {
   if (error.code === 'ECONNRESET') {
     socket.destroy();
     return;
@@ -30,35 +30,35 @@ export function answerGarbage(error: ParserError, socket: AnsweringSocket, epoch
   // Node.js emits another error, holding a copy of the data, for every further read. Keep only the first.
   if (broken.has(socket)) return;
   broken.add(socket);
-  afterAnswersBefore(socket, () => answerLast(socket, responseTo(error, epoch())));
+  afterEarlierResponses(socket, () => respondAndClose(socket, responseTo(error, epoch())));
 }
 
 /**
  * True if a request is really overdue. Node.js also times out connections that have sent nothing; a pooling client
  * would mistake that 408 for the response to its first request. `server.timeout` closes those silently.
  */
-function isLate(socket: AnsweringSocket): boolean {
+function isLate(socket: ServerSocket): boolean {
   // On a paused socket, the rest of the request may have arrived without being read.
-  return socket.bytesRead !== 0 && !isHeldUp(socket);
+  return socket.bytesRead !== 0 && !hasQueuedRequests(socket);
 }
 
 /** Rejects CONNECT, for which Node.js provides only the raw socket. */
-export function refuseConnect(req: IncomingMessage, socket: AnsweringSocket, epoch: () => number): void {
+export function rejectConnect(req: IncomingMessage, socket: ServerSocket, epoch: () => number): void {
   // Node.js has removed its own listeners.
   socket.on('error', () => socket.destroy());
   socket.on('timeout', () => socket.destroy());
-  const refusal = refuseMethod(req.method ?? '', 'GET, HEAD, PUT, POST, DELETE');
-  afterAnswersBefore(socket, () => answerLast(socket, refusalResponse(refusal, epoch())));
+  const rejection = methodNotAllowed(req.method ?? '', 'GET, HEAD, PUT, POST, DELETE');
+  afterEarlierResponses(socket, () => respondAndClose(socket, rejectionResponse(rejection, epoch())));
 }
 
 /** Waits for the responses to earlier pipelined requests, so that the error is not mistaken for one of them. */
-function afterAnswersBefore(socket: AnsweringSocket, answer: () => void): void {
+function afterEarlierResponses(socket: ServerSocket, respond: () => void): void {
   const pending = socket._httpMessage;
-  if (pending?.req.complete === true) pending.once('close', () => afterAnswersBefore(socket, answer));
-  else answer();
+  if (pending?.req.complete === true) pending.once('close', () => afterEarlierResponses(socket, respond));
+  else respond();
 }
 
-function answerLast(socket: AnsweringSocket, response: HttpResponse): void {
+function respondAndClose(socket: ServerSocket, response: HttpResponse): void {
   if (!socket.writable || socket._httpMessage?.headersSent === true) {
     socket.destroy();
     return;
@@ -86,7 +86,10 @@ function responseTo(error: ParserError, epoch: number): HttpResponse {
     case 'HPE_INVALID_URL': {
       // Node.js rejects bytes above 0x7f (RFC 3986), and curl does not escape them.
       const detail = 'the path or query has a byte that must be percent-encoded, such as é as %C3%A9';
-      return problemResponse({ code: namesKey(error.rawPacket) ? 'invalid_key' : 'invalid_argument', detail }, epoch);
+      return problemResponse(
+        { code: isKeyRequest(error.rawPacket) ? 'invalid_key' : 'invalid_argument', detail },
+        epoch,
+      );
     }
     case 'ERR_HTTP_REQUEST_TIMEOUT':
       return problem('the request did not arrive in time', { status: 408, title: 'Request timeout' });
@@ -105,10 +108,10 @@ function isOverlongKey(packet: Buffer | undefined): boolean {
   if (packet === undefined) return false;
   const lineEnd = packet.indexOf('\n');
   if (lineEnd >= 0 && lineEnd < KEY_BYTES_MAX * 8) return false;
-  return namesKey(packet);
+  return isKeyRequest(packet);
 }
 
-function namesKey(packet: Buffer | undefined): boolean {
+function isKeyRequest(packet: Buffer | undefined): boolean {
   return packet !== undefined && /^[A-Z]+ \/v1\/kv\//.test(packet.toString('latin1', 0, 64));
 }
 

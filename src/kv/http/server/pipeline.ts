@@ -12,17 +12,17 @@ import type { Duplex } from 'node:stream';
 const waitingCounts = new WeakMap<Duplex, number>();
 
 /** True if the socket is paused because requests are queued. */
-export function isHeldUp(socket: Duplex): boolean {
+export function hasQueuedRequests(socket: Duplex): boolean {
   return (waitingCounts.get(socket) ?? 0) > 0;
 }
 
 /** True if all earlier responses have been sent. Node.js assigns the socket to a response only then. */
-export function isItsTurn(res: ServerResponse): boolean {
+export function isFirstInPipeline(res: ServerResponse): boolean {
   return res.socket !== null;
 }
 
 /** Calls `begin` once all earlier responses have been sent, or never if the connection closes first. */
-export function whenItsTurnComes(req: IncomingMessage, res: ServerResponse, begin: () => void): void {
+export function queueRequest(req: IncomingMessage, res: ServerResponse, begin: () => void): void {
   const { socket } = req;
   const waiting = waitingCounts.get(socket) ?? 0;
   waitingCounts.set(socket, waiting + 1);

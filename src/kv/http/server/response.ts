@@ -1,6 +1,7 @@
 /** Builds JSON and error responses as plain data, so that real sockets and simulated clients receive the same bytes. */
-import type { ApiError } from '../api/index.js';
-import { ERROR_MEANINGS } from './error-map.js';
+
+import { ERRORS } from '../../api/errors.js';
+import type { ApiError, Failure } from '../../api/index.js';
 
 export interface HttpResponse {
   readonly status: number;
@@ -11,19 +12,13 @@ export interface HttpResponse {
 }
 
 /** An error found by the HTTP layer before it calls a service. */
-export interface Refusal {
-  readonly ok: false;
-  readonly error: ApiError;
+export interface Rejection extends Failure {
   readonly problem?: ProblemOptions;
   /** Extra headers such as `Allow`, as alternating names and values. */
   readonly headers?: readonly string[];
 }
 
-export function refuse(code: ApiError['code'], detail: string): Refusal {
-  return { ok: false, error: { code, detail } };
-}
-
-export function refuseMethod(method: string, allow: string): Refusal {
+export function methodNotAllowed(method: string, allow: string): Rejection {
   const detail = `method ${method} is not allowed; use ${allow}`;
   return { ok: false, error: { code: 'method_not_allowed', detail }, headers: ['Allow', allow] };
 }
@@ -62,15 +57,15 @@ export interface ProblemOptions {
 
 /** Builds an RFC 9457 problem document. `Retry-After` is 1 s, the shortest delay it can express. */
 export function problemResponse(error: ApiError, epoch: number, options: ProblemOptions = {}): HttpResponse {
-  const meaning = ERROR_MEANINGS[error.code];
-  const status = options.status ?? meaning.status;
+  const definition = ERRORS[error.code];
+  const status = options.status ?? definition.status;
   const body = JSON.stringify({
     type: `urn:quorate:error:${error.code}`,
-    title: options.title ?? meaning.title,
+    title: options.title ?? definition.title,
     status,
     detail: error.detail,
     code: error.code,
-    retryable: meaning.retryable,
+    retryable: definition.retryable,
     // JSON.stringify omits undefined fields.
     shard: error.shard,
     slot: error.slot,
@@ -91,9 +86,9 @@ export function problemResponse(error: ApiError, epoch: number, options: Problem
   return { status, headers, body };
 }
 
-export function refusalResponse(refusal: Refusal, epoch: number): HttpResponse {
-  const response = problemResponse(refusal.error, epoch, refusal.problem);
-  if (refusal.headers !== undefined) response.headers.push(...refusal.headers);
+export function rejectionResponse(rejection: Rejection, epoch: number): HttpResponse {
+  const response = problemResponse(rejection.error, epoch, rejection.problem);
+  if (rejection.headers !== undefined) response.headers.push(...rejection.headers);
   return response;
 }
 

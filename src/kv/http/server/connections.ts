@@ -7,7 +7,7 @@ import { Server as TcpServer } from 'node:net';
 import type { Duplex } from 'node:stream';
 
 /** A server socket, with the undeclared Node.js internals that this module uses. */
-export interface AnsweringSocket extends Duplex {
+export interface ServerSocket extends Duplex {
   readonly _httpMessage?: ServerResponse | null;
   readonly bytesRead?: number;
   /** `writeQueueSize`: bytes written but not yet accepted by the kernel. */
@@ -18,11 +18,11 @@ export interface AnsweringSocket extends Duplex {
  * Delay before idle connections are closed. A busy client's next write may already be in transit while its connection
  * looks idle; closing then would leave the client unsure of the outcome.
  */
-const REST_MS = 500;
+const IDLE_DELAY_MS = 500;
 
 export class Connections {
   readonly #server: Server;
-  readonly #open = new Set<AnsweringSocket>();
+  readonly #open = new Set<ServerSocket>();
 
   constructor(server: Server) {
     this.#server = server;
@@ -35,12 +35,12 @@ export class Connections {
   /** Resolves when all connections are closed. Those still open after `graceMs` are destroyed. */
   close(graceMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => this.#cutOff(), graceMs);
-      const rest = setTimeout(() => this.#endIdle(), Math.min(REST_MS, graceMs));
+      const timer = setTimeout(() => this.#destroyAll(), graceMs);
+      const idleTimer = setTimeout(() => this.#closeIdle(), Math.min(IDLE_DELAY_MS, graceMs));
       // The TCP-level close only stops accepting. Further requests are served, with `Connection: close`.
       TcpServer.prototype.close.call(this.#server, (error) => {
         clearTimeout(timer);
-        clearTimeout(rest);
+        clearTimeout(idleTimer);
         const code = error && 'code' in error ? error.code : undefined;
         if (error === undefined || code === 'ERR_SERVER_NOT_RUNNING') resolve();
         else reject(error);
@@ -49,14 +49,14 @@ export class Connections {
   }
 
   /** Unlike `closeAllConnections`, includes sockets that sent CONNECT. */
-  #cutOff(): void {
+  #destroyAll(): void {
     for (const socket of this.#open) socket.destroy();
   }
 
-  #endIdle(): void {
-    for (const { _httpMessage: answer } of this.#open) {
-      if (answer?.writableEnded !== true) continue;
-      answer.once('close', () => this.#endIdle());
+  #closeIdle(): void {
+    for (const { _httpMessage: response } of this.#open) {
+      if (response?.writableEnded !== true) continue;
+      response.once('close', () => this.#closeIdle());
       return;
     }
     // Node.js considers a connection busy until its first request completes.

@@ -16,5 +16,5 @@ export type ApiOperation = 'get' | 'head' | 'put' | 'delete' | 'list' | 'admin' 
 
 export interface ApiMetrics {
   /** Called once per answered request, on the hot path: must be cheap and must not throw. */
-  answered(operation: ApiOperation, status: number, durationMs: number): void;
+  recordRequest(operation: ApiOperation, status: number, durationMs: number): void;
 }

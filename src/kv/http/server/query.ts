@@ -2,17 +2,17 @@
  * Query strings, strictly: a parameter that the call does not know, or one given twice, is 400 `invalid_argument`. A
  * misspelt `tll=5s` that were passed over would store a key that never expires.
  */
-import { parseDuration } from '../api/duration.js';
-import { type Refusal, refuse } from './http-response.js';
-import { decodeKey, type KeyDecoding } from './keys/key-text.js';
+import { parseDuration } from '../../api/duration.js';
+import { fail } from '../../api/result.js';
 import { decodePercent } from './percent.js';
+import type { Rejection } from './response.js';
 
 /** A hundred years; a time of expiry stays far below 2^53. */
 export const TTL_MS_MAX = 36_500 * 86_400_000;
 export const TIMEOUT_MS_DEFAULT = 8_000;
 export const TIMEOUT_MS_MAX = 60_000;
 
-export type Parsed<T> = { readonly ok: true; readonly value: T } | Refusal;
+export type Parsed<T> = { readonly ok: true; readonly value: T } | Rejection;
 
 /** Values still percent-encoded, by name; null where a name stands without `=`. */
 export type Query = ReadonlyMap<string, string | null>;
@@ -35,15 +35,15 @@ export function parseQuery(target: string, from: number, known: ReadonlySet<stri
     if (pair === '') continue;
     const equals = pair.indexOf('=');
     const name = decodeText(equals < 0 ? pair : pair.slice(0, equals));
-    if (name === null) return refuse('invalid_argument', 'a query parameter has a malformed name');
+    if (name === null) return fail('invalid_argument', 'a query parameter has a malformed name');
     if (known !== null && !known.has(name)) {
       const names = [...known].join(', ');
-      return refuse(
+      return fail(
         'invalid_argument',
         `unknown query parameter ${JSON.stringify(name)}; this call knows ${names || 'none'}`,
       );
     }
-    if (values.has(name)) return refuse('invalid_argument', `query parameter ${JSON.stringify(name)} is given twice`);
+    if (values.has(name)) return fail('invalid_argument', `query parameter ${JSON.stringify(name)} is given twice`);
     values.set(name, equals < 0 ? null : pair.slice(equals + 1));
   }
   return { ok: true, value: values };
@@ -59,7 +59,7 @@ export function textParameter(query: Query, name: string): Parsed<string | null>
   const raw = query.get(name);
   if (raw === undefined) return { ok: true, value: null };
   const text = decodeText(raw ?? '');
-  if (text === null) return refuse('invalid_argument', `${name} has a malformed percent-escape`);
+  if (text === null) return fail('invalid_argument', `${name} has a malformed percent-escape`);
   return { ok: true, value: text };
 }
 
@@ -69,9 +69,9 @@ export function durationParameter(query: Query, name: string, maxMs: number, max
   if (text.value === null) return NOT_GIVEN;
   const durationMs = parseDuration(text.value);
   if (durationMs === null) {
-    return refuse('invalid_argument', `${name} is a whole number from 1 on with ms, s, m, h or d, such as 500ms or 8s`);
+    return fail('invalid_argument', `${name} is a whole number from 1 on with ms, s, m, h or d, such as 500ms or 8s`);
   }
-  if (durationMs > maxMs) return refuse('invalid_argument', `${name} is at most ${maxText}`);
+  if (durationMs > maxMs) return fail('invalid_argument', `${name} is at most ${maxText}`);
   return { ok: true, value: durationMs };
 }
 
@@ -87,7 +87,7 @@ export function integerParameter(query: Query, name: string, min: number, max: n
   if (text.value === null) return NOT_GIVEN;
   const number = /^(0|[1-9][0-9]*)$/.test(text.value) ? Number(text.value) : Number.NaN;
   if (!(number >= min && number <= max))
-    return refuse('invalid_argument', `${name} is a whole number from ${min} to ${max}`);
+    return fail('invalid_argument', `${name} is a whole number from ${min} to ${max}`);
   return { ok: true, value: number };
 }
 
@@ -105,7 +105,7 @@ export function flagParameter(query: Query, name: string): Parsed<boolean> {
     case '1':
       return { ok: true, value: true };
     default:
-      return refuse('invalid_argument', `${name} is true or false`);
+      return fail('invalid_argument', `${name} is true or false`);
   }
 }
 
@@ -119,12 +119,5 @@ export function encodingParameter(query: Query): Parsed<boolean> {
   const raw = query.get('enc');
   if (raw === undefined) return { ok: true, value: false };
   if (raw === 'b64url') return { ok: true, value: true };
-  return refuse('invalid_argument', 'enc is b64url or not given');
-}
-
-/** The bytes of a key in a query; not given or empty: null. */
-export function keyParameter(query: Query, name: string, base64url: boolean, bytesMax: number): KeyDecoding | null {
-  const raw = query.get(name) ?? '';
-  if (raw === '') return null;
-  return decodeKey(raw, 0, raw.length, { plusIsSpace: true, base64url, what: name, bytesMax });
+  return fail('invalid_argument', 'enc is b64url or not given');
 }

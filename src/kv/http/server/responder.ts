@@ -5,12 +5,12 @@
  * of the cluster and would flood the log during an outage.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { declaredLength, expectsContinue } from './body-intake.js';
+import type { ApiMetrics, ApiOperation, RequestLog } from '../../api/request-observers.js';
+import { declaredLength, expectsContinue } from './body-reader.js';
 import type { CorsPolicy } from './cors.js';
-import type { HttpResponse } from './http-response.js';
-import type { ApiMetrics, ApiOperation, RequestLog } from './ports.js';
 import { requestIdOf } from './request-headers.js';
-import { LARGE_BYTES, UnreadAnswers } from './unread-answers.js';
+import type { HttpResponse } from './response.js';
+import { LARGE_BYTES, UnreadResponses } from './unread-responses.js';
 
 const SLOW_MS = 1_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -24,16 +24,16 @@ export interface Call {
   readonly operation: ApiOperation;
   readonly requestId: string;
   /** `performance.now()` on arrival. */
-  readonly began_ms: number;
+  readonly startMs: number;
   /** Long polls are never logged as slow. */
-  readonly waits?: boolean;
+  readonly longPoll?: boolean;
 }
 
 export class Responder {
   readonly #log: RequestLog;
   readonly #metrics: ApiMetrics;
   readonly #cors: CorsPolicy | null;
-  readonly #unread = new UnreadAnswers();
+  readonly #unread = new UnreadResponses();
   #closing = false;
 
   constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null) {
@@ -52,7 +52,7 @@ export class Responder {
     const response = this.#cors?.preflight(req, epoch) ?? null;
     if (response === null) return false;
     this.send(
-      { req, res, operation: 'probe', requestId: requestIdOf(req.headers), began_ms: performance.now() },
+      { req, res, operation: 'probe', requestId: requestIdOf(req.headers), startMs: performance.now() },
       response,
     );
     return true;
@@ -121,7 +121,7 @@ export class Responder {
     call.res.once('close', () => this.#account(call, call.res.statusCode));
   }
 
-  failed(call: Call, error: unknown): void {
+  logFailure(call: Call, error: unknown): void {
     this.#log.error(
       { err: error, request_id: call.requestId, method: call.req.method, url: call.req.url },
       'request failed',
@@ -141,9 +141,9 @@ export class Responder {
   }
 
   #account(call: Call, status: number): void {
-    const tookMs = performance.now() - call.began_ms;
-    this.#metrics.answered(call.operation, status, tookMs);
-    const slow = tookMs > SLOW_MS && call.waits !== true;
+    const tookMs = performance.now() - call.startMs;
+    this.#metrics.recordRequest(call.operation, status, tookMs);
+    const slow = tookMs > SLOW_MS && call.longPoll !== true;
     if (!slow && status !== 500 && !this.#log.isLevelEnabled('debug')) return;
     const fields = {
       request_id: call.requestId,
