@@ -8,7 +8,7 @@ export * from './membership/rebuild.js';
 export { PlanDriver, type PlanDriverOptions } from './migration/plan-driver.js';
 export * from './model/balance-settings.js';
 export * from './model/driver-settings.js';
-export { completed, type OwnerChange } from './model/map-delta.js';
+export { type OwnerChange, withMapDefaults } from './model/map-delta.js';
 export * from './model/member-change.js';
 export * from './model/plan.js';
 export * from './model/settings.js';

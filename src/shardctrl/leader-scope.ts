@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from '../raft/index.js';
 import type { DriverSettings } from './model/driver-settings.js';
-import { isOver, type PlanId, type PlanState } from './model/plan.js';
+import { isFinished, type PlanId, type PlanState } from './model/plan.js';
 import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
 import type { ControllerCommand, ControllerResult } from './state/commands.js';
 import type { ControllerPort, DriverEvents } from './state/driver-ports.js';
@@ -86,7 +86,7 @@ export class LeaderScope {
 
   /** Waiting time before attempt `attempt` + 1. */
   backOffMs(attempt: number): number {
-    const { backOffFirstMs, backOffLastMs } = this.settings;
+    const { backoffMinMs: backOffFirstMs, backoffMaxMs: backOffLastMs } = this.settings;
     return Math.min(backOffLastMs, backOffFirstMs * 2 ** Math.min(attempt - 1, 30));
   }
 
@@ -155,7 +155,7 @@ export class LeaderScope {
   /** The plan, if it still runs. */
   planOf(id: PlanId): PlanState | null {
     const plan = this.controller.state().runningPlan();
-    return plan === null || plan.id !== id || isOver(plan) ? null : plan;
+    return plan === null || plan.id !== id || isFinished(plan) ? null : plan;
   }
 
   /** True once the plan starts nothing more: it failed, was cancelled, or is over. */

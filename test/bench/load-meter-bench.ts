@@ -27,12 +27,12 @@ measure('nothing', (i) => {
   sum += slots[i]!;
 });
 measure('a read, without its key', (i) => {
-  if (meter.read(slots[i]!)) sum++;
+  if (meter.countRead(slots[i]!)) sum++;
 });
 measure('a read, one key in sixteen', (i) => {
-  if (meter.read(slots[i]!)) meter.note(keys[i]!);
+  if (meter.countRead(slots[i]!)) meter.sampleKey(keys[i]!);
 });
-measure('every key', (i) => meter.note(keys[i]!));
+measure('every key', (i) => meter.sampleKey(keys[i]!));
 measure('slotOfKey', (i) => {
   sum += slotOfKey(keys[i]!);
 });

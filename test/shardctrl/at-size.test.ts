@@ -4,7 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import type { EngineRange } from '../../src/raft/index.js';
-import { assess } from '../../src/shardctrl/balance/balance.js';
+import { assessBalance } from '../../src/shardctrl/balance/balance.js';
 import {
   ControllerStateMachine,
   countSlots,
@@ -88,7 +88,7 @@ it('weighing a thousand shards', () => {
     const carriers = Array.from({ length: shards }, (_, i) => {
       return { id: i + 1, slots: [[i * each, (i + 1) * each - 1]] as const, weight: 1 };
     });
-    assess(carriers, carried, 0.3);
+    assessBalance(carriers, carried, 0.3);
   };
   const [fewMs, manyMs] = [quickestMs(() => weigh(128)), quickestMs(() => weigh(1_024))];
   expect(manyMs).toBeLessThan(70 * fewMs);
@@ -172,7 +172,7 @@ it('how fast a plan of thousands of batches went', async () => {
   }
   controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
   expect(controller.latest).toMatchObject({ status: 'done', receipts: 8_192 });
-  const look = (): void => expect(controller.machine.pace()).toMatchObject({ plan: 'p1', pause_ms: 7 });
+  const look = (): void => expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', pause_ms: 7 });
   const firstMs = cpuMs(look);
   const againMs = quickestMs(look);
   expect(againMs).toBeLessThan(firstMs / 2);

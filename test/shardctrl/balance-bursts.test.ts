@@ -1,7 +1,7 @@
 /** A short burst is not an overload that lasts; a wall clock that is hours off does not stop the watch. */
 import { afterEach, expect, it } from 'vitest';
 import { LoadMeter } from '../../src/kv/load/load-meter.js';
-import { BalanceDriver, type ControllerProposed, SLOT_COUNT } from '../../src/shardctrl/index.js';
+import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimRandom } from '../support/random.js';
 import { carryOut, MemoryController } from './memory-controller.js';
@@ -22,9 +22,9 @@ async function world() {
         return { load, bytes: new Float64Array(SLOT_COUNT), silent: [] };
       },
     },
-    shards: { commits: async () => {}, takesIn: async () => {} },
+    shards: { probeCommit: async () => {}, probeWritable: async () => {} },
     state: () => controller.machine,
-    propose: async (command): Promise<ControllerProposed> => {
+    propose: async (command): Promise<ControllerProposalOutcome> => {
       const result = controller.apply(command, scheduler.nowMs + 1e12);
       return { kind: 'applied', result, index: controller.index };
     },
@@ -39,10 +39,10 @@ async function world() {
   /** 4 requests a second on each of 90 slots, 30 a shard, and `burst` more on those of s1; `huge` on another one of s3. */
   const run = async (seconds: number, burst = 0, huge = 0): Promise<void> => {
     for (let s = 0; s < seconds; s++) {
-      for (let i = 0; i < huge; i++) meter.read(13_000);
+      for (let i = 0; i < huge; i++) meter.countRead(13_000);
       for (const slot of SLOTS) {
         const n = 4 + (slot < 5000 ? burst : 0);
-        for (let i = 0; i < n; i++) meter.read(slot);
+        for (let i = 0; i < n; i++) meter.countRead(slot);
       }
       await scheduler.runFor(1_000);
     }
@@ -75,7 +75,7 @@ it('nor does it where another shard is overloaded for good', async () => {
   await run(150, 0, 600);
   carryOut(controller);
   await run(600, 0, 600);
-  expect(driver.last).toMatchObject({ assessment: { worst: { shard: 3 }, moves: [] } });
+  expect(driver.lastStatus).toMatchObject({ assessment: { worst: { shard: 3 }, moves: [] } });
   await run(30, 200, 600);
   await run(300, 0, 600);
   expect(controller.machine.history()).toHaveLength(1);

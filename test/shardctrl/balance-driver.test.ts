@@ -3,10 +3,10 @@ import { afterEach, describe, expect, it } from 'vitest';
 import {
   AUTO_PAUSE_MS,
   BalanceDriver,
-  type ControllerProposed,
+  type ControllerProposalOutcome,
   eachSlot,
-  isHeld,
-  type Measured,
+  isSustained,
+  type LoadMeasurement,
   ShardUnavailable,
   SLOT_COUNT,
 } from '../../src/shardctrl/index.js';
@@ -40,9 +40,9 @@ class World {
     this.driver = new BalanceDriver({
       clock: this.clock,
       loads: { measure: async () => this.#measured() },
-      shards: { commits: (shard) => this.#commits(shard), takesIn: (shard) => this.#commits(shard) },
+      shards: { probeCommit: (shard) => this.#commits(shard), probeWritable: (shard) => this.#commits(shard) },
       state: () => controller.machine,
-      propose: async (command): Promise<ControllerProposed> => {
+      propose: async (command): Promise<ControllerProposalOutcome> => {
         this.proposals.push(command.kind);
         const result = controller.apply(command, this.clock.wallMs());
         return { kind: 'applied', result, index: controller.index };
@@ -65,7 +65,7 @@ class World {
     return world;
   }
 
-  #measured(): Measured {
+  #measured(): LoadMeasurement {
     this.looks++;
     const load = new Float64Array(SLOT_COUNT);
     for (const [slot, rate] of Object.entries(this.load)) load[Number(slot)] = rate;
@@ -92,27 +92,27 @@ describe('the watch over the balance', () => {
   it('counts an overload only once it has lasted as long as the settings say', async () => {
     world = await World.make();
     await world.run(30);
-    expect(world.driver.last).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
     world.load = HOT;
     await world.run(100);
-    expect(isHeld(world.driver.last!)).toBe(false);
+    expect(isSustained(world.driver.lastStatus!)).toBe(false);
     await world.run(40);
-    expect(isHeld(world.driver.last!)).toBe(true);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
     world.load = EVEN;
     await world.run(10);
     world.load = HOT;
     await world.run(100);
-    expect(isHeld(world.driver.last!)).toBe(false);
+    expect(isSustained(world.driver.lastStatus!)).toBe(false);
     world.controller.apply({ kind: 'balance_settings', hold_s: 20 });
     await world.run(10);
-    expect(isHeld(world.driver.last!)).toBe(true);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
   });
 
   it('only shows what should be done unless it is told to do it by itself', async () => {
     world = await World.make();
     world.load = HOT;
     await world.run(1_000);
-    expect(world.driver.last!.assessment!.moves).toHaveLength(1);
+    expect(world.driver.lastStatus!.assessment!.moves).toHaveLength(1);
     expect([world.plans, world.proposals]).toEqual([0, []]);
     world.auto(true);
     await world.run(10);
@@ -130,7 +130,7 @@ describe('the watch over the balance', () => {
     carryOut(world.controller);
     await world.run(3_600);
     expect([world.plans, world.proposals]).toEqual([1, ['balance']]);
-    expect(world.driver.last).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
   });
 
   it('lets a burst last as long as ever while another shard is overloaded for good', async () => {
@@ -138,8 +138,8 @@ describe('the watch over the balance', () => {
     world.auto(true);
     world.load = STUCK;
     await world.run(600);
-    expect(isHeld(world.driver.last!)).toBe(true);
-    expect(world.driver.last!.assessment!.moves).toEqual([]);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
+    expect(world.driver.lastStatus!.assessment!.moves).toEqual([]);
     world.load = BURST;
     await world.run(30);
     world.load = STUCK;
@@ -161,7 +161,7 @@ describe('the watch over the balance', () => {
     world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'asked for' }, world.clock.wallMs());
     await world.run(600);
     expect(world.looks - before).toBe(10);
-    expect(world.driver.last).toMatchObject({ overloaded_ms: null });
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null });
     carryOut(world.controller);
     await world.run(60);
     expect(world.looks - before).toBe(16);
@@ -176,7 +176,7 @@ describe('the watch over the balance', () => {
     carryOut(world.controller);
     world.load = HOT;
     await world.run(AUTO_PAUSE_MS / 1_000 - 20);
-    expect(isHeld(world.driver.last!)).toBe(true);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
     expect(world.plans).toBe(1);
     await world.run(40);
     expect(world.plans).toBe(2);
@@ -239,8 +239,8 @@ describe('the watch over the balance', () => {
     world.load = HOT;
     await world.run(115);
     world.driver.stop();
-    expect(world.driver.last).toBeNull();
-    expect(await world.driver.look(1_000)).toBeNull();
+    expect(world.driver.lastStatus).toBeNull();
+    expect(await world.driver.check(1_000)).toBeNull();
     world.auto(true);
     world.driver.start();
     await world.run(100);
@@ -255,6 +255,6 @@ describe('the watch over the balance', () => {
     carryOut(world.controller);
     world.silent = [3];
     await world.run(20);
-    expect(world.driver.last!.silent).toEqual([]);
+    expect(world.driver.lastStatus!.silent).toEqual([]);
   });
 });

@@ -2,18 +2,18 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   type Assessment,
-  assess,
+  assessBalance,
   BYTES_MIN,
-  type Carried,
-  type Carrier,
   countSlots,
   eachSlot,
   LOAD_MIN_PER_S,
   SLOT_COUNT,
   type SlotRanges,
+  type SlotUsage,
   shardName,
   subtractSlots,
   unionSlots,
+  type WeightedShard,
 } from '../../src/shardctrl/index.js';
 
 const LIMIT = 0.3;
@@ -26,16 +26,17 @@ function byIndex(amounts: Amounts): Float64Array {
   return all;
 }
 
-const carried = (load: Amounts, bytes: Amounts = {}): Carried => ({ load: byIndex(load), bytes: byIndex(bytes) });
+const carried = (load: Amounts, bytes: Amounts = {}): SlotUsage => ({ load: byIndex(load), bytes: byIndex(bytes) });
 
 /** Shards s1, s2, … with these slots. */
-const carriers = (...slots: SlotRanges[]): Carrier[] => slots.map((own, i) => ({ id: i + 1, slots: own, weight: 1 }));
+const carriers = (...slots: SlotRanges[]): WeightedShard[] =>
+  slots.map((own, i) => ({ id: i + 1, slots: own, weight: 1 }));
 
 /** `0,5 s1→s2`. */
 const movesOf = ({ moves }: Assessment): string[] =>
   moves.map(({ from, to, slots }) => `${[...eachSlot(slots)]} ${shardName(from)}→${shardName(to)}`);
 
-function carriedOut(before: readonly Carrier[], { moves }: Assessment): Carrier[] {
+function carriedOut(before: readonly WeightedShard[], { moves }: Assessment): WeightedShard[] {
   return before.map((carrier) => {
     let { slots } = carrier;
     for (const move of moves) {
@@ -61,7 +62,7 @@ const HALVES = carriers([[0, 8191]], [[8192, 16_383]]);
 
 describe('a balance of load', () => {
   it('is left alone as long as no shard has more than the limit above its fair share', () => {
-    const assessment = assess(HALVES, carried({ 0: 40, 1: 25, 9000: 35 }), LIMIT);
+    const assessment = assessBalance(HALVES, carried({ 0: 40, 1: 25, 9000: 35 }), LIMIT);
     expect(assessment).toMatchObject({ worst: null, rest: null, moves: [], hot: [] });
     expect(assessment.shards).toMatchObject([
       { id: 1, load: 65, loadShare: about(0.65), fairShare: 0.5 },
@@ -71,7 +72,7 @@ describe('a balance of load', () => {
 
   it('is brought about by the fewest slots that take away what is too much, and no more', () => {
     const load = { 0: 40, 1: 20, 2: 10, 3: 1, 9000: 29 };
-    const assessment = assess(HALVES, carried(load), LIMIT);
+    const assessment = assessBalance(HALVES, carried(load), LIMIT);
     expect(assessment.worst).toEqual({ shard: 1, resource: 'load', share: about(0.71), fairShare: 0.5 });
     // 16 of 100 are to go for s1 to have 55. What comes next is more than that, and more than s2 should take.
     expect(movesOf(assessment)).toEqual(['2,3 s1→s2']);
@@ -79,30 +80,33 @@ describe('a balance of load', () => {
   });
 
   it('takes a larger slot where the smaller ones do not do', () => {
-    const assessment = assess(HALVES, carried({ 0: 45, 1: 28, 9000: 27 }), LIMIT);
+    const assessment = assessBalance(HALVES, carried({ 0: 45, 1: 28, 9000: 27 }), LIMIT);
     expect(movesOf(assessment)).toEqual(['1 s1→s2']);
     expect(assessment.rest).toBeNull();
   });
 
   it('is not for a few requests, or a few megabytes', () => {
     const few = LOAD_MIN_PER_S - 1;
-    expect(assess(HALVES, carried({ 0: few }), LIMIT).worst).toBeNull();
-    expect(assess(HALVES, carried({}, { 0: BYTES_MIN - 1 }), LIMIT).worst).toBeNull();
-    expect(assess(HALVES, carried({}, { 0: BYTES_MIN }), LIMIT).worst).toMatchObject({ resource: 'bytes', share: 1 });
+    expect(assessBalance(HALVES, carried({ 0: few }), LIMIT).worst).toBeNull();
+    expect(assessBalance(HALVES, carried({}, { 0: BYTES_MIN - 1 }), LIMIT).worst).toBeNull();
+    expect(assessBalance(HALVES, carried({}, { 0: BYTES_MIN }), LIMIT).worst).toMatchObject({
+      resource: 'bytes',
+      share: 1,
+    });
   });
 
   it('cannot be had from a slot that alone is too much, and says which; what else is there goes', () => {
-    const lone = assess(HALVES, carried({ 5: 80, 9000: 20 }), LIMIT);
+    const lone = assessBalance(HALVES, carried({ 5: 80, 9000: 20 }), LIMIT);
     expect(lone.hot).toEqual([{ slot: 5, shard: 1, resource: 'load', share: about(0.8) }]);
     expect([lone.moves, lone.rest]).toEqual([[], lone.worst]);
-    const beside = assess(HALVES, carried({ 5: 70, 6: 20, 9000: 10 }), LIMIT);
+    const beside = assessBalance(HALVES, carried({ 5: 70, 6: 20, 9000: 10 }), LIMIT);
     expect(movesOf(beside)).toEqual(['6 s1→s2']);
     expect(beside.rest).toMatchObject({ shard: 1, share: about(0.7) });
     expect(beside.hot).toMatchObject([{ slot: 5 }]);
   });
 
   it('is not worth moves that hardly help', () => {
-    const assessment = assess(HALVES, carried({ 5: 78, 6: 1, 7: 1, 9000: 20 }), LIMIT);
+    const assessment = assessBalance(HALVES, carried({ 5: 78, 6: 1, 7: 1, 9000: 20 }), LIMIT);
     expect(assessment.moves).toEqual([]);
     expect(assessment.rest).toMatchObject({ shard: 1, resource: 'load', share: about(0.8) });
   });
@@ -112,13 +116,13 @@ describe('a balance of load', () => {
     const load = { 0: 60, 1: 30, 100: 5, 200: 5 };
     // s2 has next to no load, and all the bytes that it may.
     const bytes = { 0: 25 * BYTES_MIN, 1: 2 * BYTES_MIN, 100: 42 * BYTES_MIN, 200: 31 * BYTES_MIN };
-    const assessment = assess(thirds, carried(load, bytes), LIMIT);
+    const assessment = assessBalance(thirds, carried(load, bytes), LIMIT);
     expect(movesOf(assessment)).toEqual(['1 s1→s3']);
   });
 
   it('is one of bytes as well', () => {
     const mib = 1024 * 1024;
-    const assessment = assess(HALVES, carried({}, { 0: 60 * mib, 1: 30 * mib, 9000: 10 * mib }), LIMIT);
+    const assessment = assessBalance(HALVES, carried({}, { 0: 60 * mib, 1: 30 * mib, 9000: 10 * mib }), LIMIT);
     expect(assessment.worst).toMatchObject({ shard: 1, resource: 'bytes', share: about(0.9) });
     expect(movesOf(assessment)).toEqual(['1 s1→s2']);
   });
@@ -128,14 +132,14 @@ describe('a balance of load', () => {
       { id: 1, slots: [[0, 8191]] as SlotRanges, weight: 3 },
       { id: 2, slots: [[8192, 16_383]] as SlotRanges, weight: 1 },
     ];
-    expect(assess(weighted, carried({ 0: 40, 1: 35, 9000: 25 }), LIMIT).worst).toBeNull();
-    const assessment = assess(weighted, carried({ 0: 50, 9000: 30, 9001: 20 }), LIMIT);
+    expect(assessBalance(weighted, carried({ 0: 40, 1: 35, 9000: 25 }), LIMIT).worst).toBeNull();
+    const assessment = assessBalance(weighted, carried({ 0: 50, 9000: 30, 9001: 20 }), LIMIT);
     expect(assessment.worst).toMatchObject({ shard: 2, fairShare: 0.25 });
     expect(movesOf(assessment)).toEqual(['9001 s2→s1']);
   });
 
   it('leaves shards without slots alone: a reshard fills or retires them', () => {
-    const assessment = assess([...HALVES, { id: 3, slots: [], weight: 1 }], carried({ 0: 60, 9000: 40 }), LIMIT);
+    const assessment = assessBalance([...HALVES, { id: 3, slots: [], weight: 1 }], carried({ 0: 60, 9000: 40 }), LIMIT);
     expect(assessment.shards.map(({ id }) => id)).toEqual([1, 2]);
     expect(assessment.worst).toBeNull();
   });
@@ -145,12 +149,12 @@ describe('a balance of load', () => {
       { id: 1, slots: [[0, 9]] as SlotRanges, weight: 9 },
       { id: 2, slots: [[10, 10]] as SlotRanges, weight: 1 },
     ];
-    const assessment = assess(lone, carried({ 0: 50, 10: 50 }), LIMIT);
+    const assessment = assessBalance(lone, carried({ 0: 50, 10: 50 }), LIMIT);
     expect([assessment.worst?.shard, assessment.moves]).toEqual([2, []]);
   });
 
   it('has nobody to share with where there is one shard', () => {
-    const assessment = assess(carriers([[0, SLOT_COUNT - 1]]), carried({ 0: 1_000 }), LIMIT);
+    const assessment = assessBalance(carriers([[0, SLOT_COUNT - 1]]), carried({ 0: 1_000 }), LIMIT);
     expect([assessment.worst, assessment.moves, assessment.hot]).toEqual([null, [], []]);
   });
 });
@@ -177,7 +181,7 @@ describe('whatever shards carry', () => {
   function build({ shards, load, bytes, owners, weights }: World) {
     const slots: [number, number][][] = Array.from({ length: shards }, () => []);
     for (const [slot, owner] of owners.entries()) slots[owner % shards]!.push([slot * 2, slot * 2]);
-    const all = slots.map((own, i): Carrier => ({ id: i + 1, slots: own, weight: weights[i]! }));
+    const all = slots.map((own, i): WeightedShard => ({ id: i + 1, slots: own, weight: weights[i]! }));
     const spread = (list: readonly number[], unit: number): Amounts =>
       Object.fromEntries(list.map((amount, slot) => [slot * 2, amount * unit]));
     return { all, what: carried(spread(load, 1), spread(bytes, 1024 * 1024)) };
@@ -187,7 +191,7 @@ describe('whatever shards carry', () => {
     fc.assert(
       fc.property(world, (drawn) => {
         const { all, what } = build(drawn);
-        const assessment = assess(all, what, drawn.limit);
+        const assessment = assessBalance(all, what, drawn.limit);
         if (assessment.worst === null) expect(assessment.moves).toEqual([]);
         const burden = new Map(assessment.shards.map((shard) => [shard.id, shard]));
         const over = (id: number): boolean => {
@@ -210,9 +214,9 @@ describe('whatever shards carry', () => {
     fc.assert(
       fc.property(world, (drawn) => {
         const { all, what } = build(drawn);
-        const first = assess(all, what, drawn.limit);
+        const first = assessBalance(all, what, drawn.limit);
         if (first.moves.length === 0) return;
-        const second = assess(carriedOut(all, first), what, drawn.limit);
+        const second = assessBalance(carriedOut(all, first), what, drawn.limit);
         expect(second.moves).toEqual([]);
         expect(excess(second, drawn.limit)).toBeLessThan(excess(first, drawn.limit));
         expect(second.worst === null).toBe(first.rest === null);
@@ -233,9 +237,9 @@ describe('whatever shards carry', () => {
           for (let slot = 0; slot < size * shards; slot++) load[slot] = 1 + heat[Math.floor(slot / size)]!;
           const what = { load, bytes: new Float64Array(SLOT_COUNT) };
           const all = carriers(...own);
-          const first = assess(all, what, LIMIT);
+          const first = assessBalance(all, what, LIMIT);
           expect(first.rest).toBeNull();
-          const second = assess(carriedOut(all, first), what, LIMIT);
+          const second = assessBalance(carriedOut(all, first), what, LIMIT);
           first.shards.forEach(({ loadShare, fairShare }, i) => {
             if (loadShare <= fairShare * (1 + LIMIT)) return;
             expect(second.shards[i]!.loadShare).toBeLessThanOrEqual(fairShare * (1 + LIMIT / 3) + 0.001);

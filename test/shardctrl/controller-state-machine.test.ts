@@ -8,7 +8,7 @@ import {
   formatSlots,
   isMoved,
 } from '../../src/shardctrl/index.js';
-import { completedSettings } from '../../src/shardctrl/model/settings.js';
+import { withSettingsDefaults } from '../../src/shardctrl/model/settings.js';
 import { carryOut, expectWhole, MemoryController, nodeOf, nodesOf, receiptOf } from './memory-controller.js';
 
 const shares = (controller: MemoryController): number[] =>
@@ -417,9 +417,9 @@ describe('the state', () => {
     const controller = await MemoryController.cluster(3, 1);
     controller.apply({ kind: 'reshard', shards: 1 }, 9_000);
     controller.apply({ kind: 'reshard', shards: 1 }, 5);
-    expect(controller.machine.clock_ms).toBe(9_000);
+    expect(controller.machine.clockMs).toBe(9_000);
     expect(controller.latest.created_ms).toBe(9_000);
-    expect((await controller.reopened()).machine.clock_ms).toBe(9_000);
+    expect((await controller.reopened()).machine.clockMs).toBe(9_000);
   });
 
   it('F38: refuses to open over a corrupt row, and names it', async () => {
@@ -486,7 +486,7 @@ describe('the balance of shards', () => {
     const balance = { auto: true, limit_percent: 50, hold_s: 60 };
     expect((await again.reopened()).machine.settings()).toEqual({ rebuildAfter_ms: 60_000, balance });
     // As a build wrote them that knew of no balance.
-    expect(completedSettings({ rebuildAfter_ms: 5_000 }).balance).toEqual({
+    expect(withSettingsDefaults({ rebuildAfter_ms: 5_000 }).balance).toEqual({
       ...balance,
       auto: false,
       limit_percent: 30,

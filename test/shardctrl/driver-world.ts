@@ -1,27 +1,27 @@
 /** A controller, fake shards and drivers in simulated time, with a network that loses, repeats and delays as told. */
 import type { GroupId } from '../../src/raft/index.js';
 import {
+  type ChangeCursor,
   type ControllerCommand,
   type ControllerPort,
-  type ControllerProposed,
+  type ControllerProposalOutcome,
   type ControllerView,
-  type CopyAnswer,
-  type CopyMark,
-  type CopyOrder,
-  type CutOverAnswer,
-  type CutOverOrder,
+  type CopyRequest,
+  type CopyResponse,
+  type CutoverRequest,
+  type CutoverResponse,
   countSlots,
   type DriverSettings,
   eachSlot,
-  isOver,
+  isFinished,
   PlanDriver,
   type PlanState,
   SETTINGS_DEFAULT,
   type ShardPort,
   ShardUnavailable,
-  type SlotAnswer,
   type SlotCommand,
   type SlotRanges,
+  type SlotResponse,
   SlotState,
   type SlotStats,
 } from '../../src/shardctrl/index.js';
@@ -56,7 +56,7 @@ export interface DriverHandle {
 
 /** Of a copy that was asked for. */
 export interface CopyRecord {
-  readonly since: CopyMark | null;
+  readonly since: ChangeCursor | null;
   readonly began_ms: number;
   readonly takesMs: number;
   readonly keys: number;
@@ -69,7 +69,7 @@ interface Install {
   readonly command: SlotCommand;
   readonly withinMs: number;
 }
-type Answered = { readonly kind: 'answered'; readonly answer: SlotAnswer };
+type Answered = { readonly kind: 'answered'; readonly answer: SlotResponse };
 
 export class DriverWorld {
   readonly scheduler = new SimScheduler();
@@ -99,7 +99,7 @@ export class DriverWorld {
   readonly silent = new Set<string>();
   leader: DriverHandle | null = null;
   readonly #settings: Partial<DriverSettings>;
-  readonly #cutOvers = new Map<string, Promise<CutOverAnswer>>();
+  readonly #cutOvers = new Map<string, Promise<CutoverResponse>>();
   #number = 0;
 
   private constructor(controller: MemoryController, seed: number, settings: Partial<DriverSettings>) {
@@ -200,10 +200,10 @@ export class DriverWorld {
       state: () => handle.cutOff ?? this.controller.machine,
       onChange: (listener) => this.controller.machine.onChange(() => handle.cutOff === null && listener()),
       propose: (command) =>
-        new Promise<ControllerProposed>((resolve) => {
+        new Promise<ControllerProposalOutcome>((resolve) => {
           const fate = this.#fateOf(`propose ${command.kind}`, 0, handle);
           const timer = this.scheduler.after(500, () => resolve({ kind: 'unknown' }));
-          const answer = (proposed: ControllerProposed): void => {
+          const answer = (proposed: ControllerProposalOutcome): void => {
             timer.cancel();
             resolve(proposed);
           };
@@ -269,7 +269,7 @@ export class DriverWorld {
     return {
       slotCommand: (shard, command, timeoutMs) =>
         this.#call(handle, command.kind, shard, timeoutMs, () => this.#command(shard, command)),
-      copy: async (order, timeoutMs) => (await this.#copy(handle, order, null, timeoutMs)) as CopyAnswer,
+      copy: async (order, timeoutMs) => (await this.#copy(handle, order, null, timeoutMs)) as CopyResponse,
       cutOver: (order, timeoutMs) =>
         this.#call(handle, 'cut_over', order.from, timeoutMs, () => this.#cutOver(handle, order)).then((end) => end),
       slotStats: (shard, slots, timeoutMs) =>
@@ -277,8 +277,8 @@ export class DriverWorld {
       purged: (shard, slots, timeoutMs) =>
         this.#call(handle, 'purged', shard, timeoutMs, () => shards.isPurged(shard, slots)),
       ready: (shard, timeoutMs) => this.#call(handle, 'ready', shard, timeoutMs, () => undefined),
-      commits: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
-      takesIn: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
+      probeCommit: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
+      probeWritable: (shard, timeoutMs) => this.#call(handle, 'takes_in', shard, timeoutMs, () => undefined),
       reclaim: (shard, run, timeoutMs) => {
         this.reclaimRuns.push(run);
         return this.#call(handle, 'reclaim', shard, timeoutMs, () => {
@@ -288,8 +288,8 @@ export class DriverWorld {
       // The driver of plans asks for neither.
       membership: () => Promise.reject(new ShardUnavailable('no members here')),
       memberStep: () => Promise.reject(new ShardUnavailable('no members here')),
-      sound: () => Promise.resolve(null),
-      remains: async (shard, members) => {
+      isReplicaHealthy: () => Promise.resolve(null),
+      leftoverReplicas: async (shard, members) => {
         const nodes = shards.all.has(shard) ? members.map(({ node }) => node) : [];
         return {
           hosting: nodes.filter((node) => !this.silent.has(node)),
@@ -299,7 +299,7 @@ export class DriverWorld {
     };
   }
 
-  #command(shard: GroupId, command: SlotCommand): SlotAnswer {
+  #command(shard: GroupId, command: SlotCommand): SlotResponse {
     const answer = this.shards.command(shard, command);
     if (command.kind === 'delete' && answer.kind === 'ok') {
       const purge = (): void => {
@@ -321,14 +321,14 @@ export class DriverWorld {
   }
 
   /** As the source's leader does it, and keeps its answer. */
-  #cutOver(handle: DriverHandle, order: CutOverOrder): Promise<CutOverAnswer> {
+  #cutOver(handle: DriverHandle, order: CutoverRequest): Promise<CutoverResponse> {
     const name = `${order.from} ${order.move} ${order.round}`;
     const answer = this.#cutOvers.get(name) ?? this.#cutOverOnce(handle, order);
     this.#cutOvers.set(name, answer);
     return answer;
   }
 
-  async #cutOverOnce(handle: DriverHandle, order: CutOverOrder): Promise<CutOverAnswer> {
+  async #cutOverOnce(handle: DriverHandle, order: CutoverRequest): Promise<CutoverResponse> {
     const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
     const beganMs = this.clock.monotonicMs();
     const passedMs = (): number => this.clock.monotonicMs() - beganMs;
@@ -339,7 +339,7 @@ export class DriverWorld {
     const { digest, revision, clock_ms: clockMs } = frozen;
     const command: SlotCommand = { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs };
     const withinMs = maxPauseMs - passedMs();
-    const late: CutOverAnswer = { kind: 'late', frozen, mark: since };
+    const late: CutoverResponse = { kind: 'late', frozen, mark: since };
     try {
       const copy = { from, to, move, slots, since, maxRate: null, notesMax: null };
       const copied = await this.#copy(handle, copy, { command, withinMs }, withinMs + 2 * passedMs());
@@ -356,16 +356,16 @@ export class DriverWorld {
 
   #copy(
     handle: DriverHandle,
-    { from, to, move, slots, since, maxRate }: CopyOrder,
+    { from, to, move, slots, since, maxRate }: CopyRequest,
     install: Install | null,
     timeoutMs: number,
-  ): Promise<CopyAnswer | Answered> {
+  ): Promise<CopyResponse | Answered> {
     const note = since === null || since.by === this.exporter ? (since?.note ?? null) : 0;
     const source = this.shards.all.get(from);
     const keys =
       source === undefined ? 0 : note === null ? source.sums(slots).keys : this.shards.notedAfter(from, slots, note);
     // What changes while it is under way is left.
-    const begin = (): (() => CopyAnswer | Answered) => {
+    const begin = (): (() => CopyResponse | Answered) => {
       if (this.down.has(from) || !this.shards.all.has(from)) throw new ShardUnavailable(`s${from} does not answer`);
       const upTo = note === null ? 0 : this.shards.shard(from).newestNote;
       const page = this.shards.page(from, move, slots, note);
@@ -375,7 +375,7 @@ export class DriverWorld {
       }
       return () => deliver(upTo, page);
     };
-    const deliver = (upTo: number, page: FakePage | null): CopyAnswer | Answered => {
+    const deliver = (upTo: number, page: FakePage | null): CopyResponse | Answered => {
       // Nothing is left to go with it, and it goes all the same.
       if (page === null && install !== null) return { kind: 'answered', answer: this.#command(to, install.command) };
       if (page === null) return { kind: 'refused', answer: { kind: 'stale' } };
@@ -410,7 +410,7 @@ export class DriverWorld {
   /** Runs until the plan is over; throws if it does not end within ten simulated minutes. */
   async untilOver(): Promise<PlanState> {
     const id = this.plan.id;
-    await this.until(() => isOver(this.plan), `plan ${id} does not end`);
+    await this.until(() => isFinished(this.plan), `plan ${id} does not end`);
     // What was sent late arrives, too.
     await this.scheduler.runFor(10_000);
     return this.plan;

@@ -7,11 +7,11 @@ import type { GroupId } from '../../src/raft/index.js';
 import {
   eachSlot,
   MoveOutcome,
-  type SlotAnswer,
   type SlotCommand,
   type SlotRanges,
+  type SlotResponse,
   SlotState,
-  type SlotSums,
+  type SlotTotals,
 } from '../../src/shardctrl/index.js';
 
 interface FakeRecord {
@@ -67,13 +67,13 @@ class FakeSlot {
 
 /** One slot's word on a command, and what it would do. */
 interface Verdict {
-  readonly answer: SlotAnswer;
+  readonly answer: SlotResponse;
   readonly effect: ((slot: FakeSlot) => void) | null;
 }
 
-const yes = (answer: SlotAnswer, effect: ((slot: FakeSlot) => void) | null = null): Verdict => ({ answer, effect });
-const OK: SlotAnswer = { kind: 'ok' };
-const STALE: SlotAnswer = { kind: 'stale' };
+const yes = (answer: SlotResponse, effect: ((slot: FakeSlot) => void) | null = null): Verdict => ({ answer, effect });
+const OK: SlotResponse = { kind: 'ok' };
+const STALE: SlotResponse = { kind: 'stale' };
 
 export class FakeShard {
   readonly id: GroupId;
@@ -101,7 +101,7 @@ export class FakeShard {
     return state === SlotState.Own || state === SlotState.Exporting;
   }
 
-  sums(slots: SlotRanges): SlotSums {
+  sums(slots: SlotRanges): SlotTotals {
     let [keys, digest] = [0, 0];
     for (const number of eachSlot(slots)) {
       for (const [key, record] of this.slots.get(number)?.records ?? []) {
@@ -162,7 +162,7 @@ export class FakeShards {
   }
 
   /** All slots of a command or none: those of one batch share their fate. */
-  command(id: GroupId, command: SlotCommand): SlotAnswer {
+  command(id: GroupId, command: SlotCommand): SlotResponse {
     const shard = this.shard(id);
     shard.index++;
     const sums = command.kind === 'install' ? shard.sums(command.slots) : NO_RECEIPT;
@@ -195,7 +195,7 @@ export class FakeShards {
     return first.answer;
   }
 
-  #judge(shard: FakeShard, number: number, command: SlotCommand, sums: SlotSums): Verdict {
+  #judge(shard: FakeShard, number: number, command: SlotCommand, sums: SlotTotals): Verdict {
     const slot = shard.slot(number);
     const { state, move, floor, outcome } = slot;
     const m = command.move;
@@ -288,7 +288,7 @@ export class FakeShards {
   }
 
   /** null: merged. */
-  mergePage(to: GroupId, move: number, page: FakePage): SlotAnswer | null {
+  mergePage(to: GroupId, move: number, page: FakePage): SlotResponse | null {
     const shard = this.shard(to);
     for (const number of page.keys()) {
       const slot = shard.slot(number);
@@ -377,6 +377,6 @@ export class FakeShards {
 
 const NO_RECEIPT = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0, revision: 0, clock_ms: 0, index: 0 };
 /** Filled in where they are answered. */
-const FROZEN: SlotAnswer = { kind: 'frozen', receipt: NO_RECEIPT };
-const THAWED: SlotAnswer = { kind: 'thawed' };
-const INSTALLED: SlotAnswer = { kind: 'installed', index: 0, sums: NO_RECEIPT };
+const FROZEN: SlotResponse = { kind: 'frozen', receipt: NO_RECEIPT };
+const THAWED: SlotResponse = { kind: 'thawed' };
+const INSTALLED: SlotResponse = { kind: 'installed', index: 0, sums: NO_RECEIPT };

@@ -1,5 +1,5 @@
 /** Shard maps for tests of what is decided by them: shards by their members' nodes. */
-import { ALL_SLOTS, completed, type ShardMap } from '../../src/shardctrl/index.js';
+import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../src/shardctrl/index.js';
 
 export interface MapOptions {
   readonly labels?: Readonly<Record<string, Readonly<Record<string, string>>>>;
@@ -15,7 +15,7 @@ export function mapOf(
   options: MapOptions = {},
 ): ShardMap {
   const members = (list: readonly string[]) => list.map((node, i) => ({ node, replica: i + 1 }));
-  const map = completed({
+  const map = withMapDefaults({
     clusterId: 'c',
     epoch: 1,
     shards: shards.map((list, i) => ({ id: i + 1, slots: ALL_SLOTS, members: members(list) })),

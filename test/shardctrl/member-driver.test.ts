@@ -5,14 +5,14 @@ import { LEADER_ENDS } from './leader-ends.js';
 import { type MemberCall, MemberWorld } from './member-world.js';
 
 const SETTINGS: Partial<DriverSettings> = {
-  repairEveryMs: 200,
+  repairIntervalMs: 200,
   memberPollMs: 100,
   callTimeoutMs: 400,
-  newcomerPatienceMs: 1_000,
-  spreadEveryMs: 1_000,
-  backOffLastMs: 400,
-  newcomerBackOffMs: 5_000,
-  catchUpPatienceMs: 4_000,
+  learnerTimeoutMs: 1_000,
+  groupCheckIntervalMs: 1_000,
+  backoffMaxMs: 400,
+  placementBackoffMs: 5_000,
+  catchUpTimeoutMs: 4_000,
 };
 const LIMIT_MS = 1_000;
 /** What is sent late has arrived by then. */
@@ -123,7 +123,7 @@ describe('the driver of members', () => {
   });
 
   it('goes elsewhere where a node answers and makes no replica that works, and tries that one again after a while', async () => {
-    const world = await MemberWorld.make(3, 1, 2, { ...SETTINGS, newcomerBackOffMs: 60_000 });
+    const world = await MemberWorld.make(3, 1, 2, { ...SETTINGS, placementBackoffMs: 60_000 });
     // It carries the least, and always will.
     world.broken.add('n4');
     world.elect();
@@ -163,7 +163,7 @@ describe('the driver of members', () => {
   });
 
   it('does not spread replicas again and again to a node that makes none that work', async () => {
-    const world = await MemberWorld.make(3, 4, 1, { ...SETTINGS, newcomerBackOffMs: 60_000 });
+    const world = await MemberWorld.make(3, 4, 1, { ...SETTINGS, placementBackoffMs: 60_000 });
     world.broken.add('n4');
     world.elect();
     await world.scheduler.runFor(50_000);
@@ -187,7 +187,7 @@ describe('the driver of members', () => {
       (ageMs: number) => ({ match: 0, behind: 100, frames: Math.floor((ageMs % 700) / 50) }),
     ],
   ])('goes elsewhere where a newcomer is there and %s', async (_, progress) => {
-    const world = await MemberWorld.make(3, 2, 2, { ...SETTINGS, newcomerBackOffMs: 60_000 });
+    const world = await MemberWorld.make(3, 2, 2, { ...SETTINGS, placementBackoffMs: 60_000 });
     world.filled = (node, ageMs) => (node === 'n4' ? progress(ageMs) : FULL);
     world.elect();
     world.apply({ kind: 'drain_node', node: 'n3' });

@@ -17,20 +17,20 @@ import {
 import {
   type ControllerCommand,
   type ControllerPort,
-  type ControllerProposed,
+  type ControllerProposalOutcome,
   type ControllerView,
   type DriverSettings,
   groupOf,
   groupsOf,
+  type LearnerProgress,
+  type LeftoverReplicas,
   MemberDriver,
   type MemberStep,
+  type MemberStepResponse,
   type Membership,
-  type NewcomerProgress,
-  type Remains,
   type ShardMember,
   type ShardPort,
   ShardUnavailable,
-  type StepAnswer,
 } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimRandom } from '../support/random.js';
@@ -96,7 +96,7 @@ export class MemberWorld {
   /** A majority of the group knows of its configuration for good. */
   settled: (group: GroupId) => boolean = () => true;
   /** How far a sound replica is that was made so long ago; it has caught up when it is not behind. */
-  filled: (node: NodeId, ageMs: number) => Omit<NewcomerProgress, 'id'> = (_, ageMs) =>
+  filled: (node: NodeId, ageMs: number) => Omit<LearnerProgress, 'id'> = (_, ageMs) =>
     ageMs < FILL_MS ? { match: 0, behind: 100, frames: 0 } : { match: 100, behind: 0, frames: 0 };
   readonly #settings: Partial<DriverSettings>;
   readonly #downSinceMs = new Map<NodeId, number>();
@@ -219,7 +219,7 @@ export class MemberWorld {
   }
 
   /** An order that an earlier driver has sent under the present configuration arrives. */
-  order(id: GroupId, step: MemberStep): StepAnswer | null {
+  order(id: GroupId, step: MemberStep): MemberStepResponse | null {
     return this.#step(id, this.groups.get(id)!.confIndex, step);
   }
 
@@ -244,16 +244,16 @@ export class MemberWorld {
     };
   }
 
-  #filled(group: GroupId, member: { readonly node: NodeId; readonly id: ReplicaId }): Omit<NewcomerProgress, 'id'> {
+  #filled(group: GroupId, member: { readonly node: NodeId; readonly id: ReplicaId }): Omit<LearnerProgress, 'id'> {
     const replica = this.#replicaOf(group, member);
     if (replica === null) return { match: 0, behind: 100, frames: 0 };
     return this.filled(member.node, this.scheduler.nowMs - replica.sinceMs);
   }
 
-  #step(id: GroupId, seenAt: number, step: MemberStep): StepAnswer | null {
+  #step(id: GroupId, seenAt: number, step: MemberStep): MemberStepResponse | null {
     const group = this.#led(id);
     if (group === null) return null;
-    const refused = (detail: string): StepAnswer => {
+    const refused = (detail: string): MemberStepResponse => {
       this.#tell(`group ${id} refuses ${step.kind}: ${detail}`);
       return { kind: 'refused', detail };
     };
@@ -379,8 +379,8 @@ export class MemberWorld {
       state: () => office.cutOff ?? this.controller.machine,
       onChange: (listener) => this.controller.machine.onChange(() => office.cutOff === null && listener()),
       propose: (command) => {
-        const unknown: ControllerProposed = { kind: 'unknown' };
-        const work = (): ControllerProposed => {
+        const unknown: ControllerProposalOutcome = { kind: 'unknown' };
+        const work = (): ControllerProposalOutcome => {
           if (office.cutOff !== null) return { kind: 'refused' };
           return { kind: 'applied', result: this.apply(command), index: this.controller.index };
         };
@@ -433,17 +433,17 @@ export class MemberWorld {
       slotStats: none,
       purged: none,
       ready: none,
-      commits: none,
-      takesIn: none,
+      probeCommit: none,
+      probeWritable: none,
       reclaim: none,
       membership: (group, timeoutMs) =>
         this.#askGroup(office, 'membership', group, timeoutMs, () => this.#membership(group)),
       memberStep: (group, seenAt, step, timeoutMs) =>
         this.#askGroup(office, `step ${step.kind}`, group, timeoutMs, () => this.#step(group, seenAt, step)),
-      sound: (group, member, timeoutMs) =>
+      isReplicaHealthy: (group, member, timeoutMs) =>
         this.#call<boolean | null>(office, 'sound', group, timeoutMs, () => this.#isSound(group, member), null),
-      remains: (group, members, timeoutMs) => {
-        const silent: Remains = { hosting: [], silent: members.map(({ node }) => node) };
+      leftoverReplicas: (group, members, timeoutMs) => {
+        const silent: LeftoverReplicas = { hosting: [], silent: members.map(({ node }) => node) };
         return this.#call(office, 'remains', group, timeoutMs, () => this.#remains(group, members), silent);
       },
     };
@@ -455,7 +455,7 @@ export class MemberWorld {
     return held?.id === replica && held.sound;
   }
 
-  #remains(group: GroupId, members: readonly ShardMember[]): Remains {
+  #remains(group: GroupId, members: readonly ShardMember[]): LeftoverReplicas {
     const nodes = members.map(({ node }) => node);
     const up = nodes.filter((node) => this.isUp(node));
     return {

@@ -1,6 +1,12 @@
 /** A plan that an operator paused over night tells nothing of how long the next one takes. */
 import { expect, it } from 'vitest';
-import { DRIVER_DEFAULTS, figuresOf, forecastOf, PACE_DEFAULT, SlotSizes } from '../../src/shardctrl/index.js';
+import {
+  DRIVER_DEFAULTS,
+  forecastOf,
+  SlotSizes,
+  snapshotSlotStats,
+  THROUGHPUT_DEFAULT,
+} from '../../src/shardctrl/index.js';
 import { MemoryController, receiptOf } from './memory-controller.js';
 
 const NIGHT_MS = 12 * 3_600_000;
@@ -26,10 +32,16 @@ it('the forecast of the next plan does not hold the night against it', async () 
   const { controller, id } = await pausedOverNight();
   controller.apply({ kind: 'plan_control', plan: id, action: 'cancel' }, NIGHT_MS);
   controller.apply({ kind: 'plan_finished', plan: id, warnings: [] }, NIGHT_MS + 10);
-  const sizes = new SlotSizes(figuresOf(1, [{ slot: 12, keys: 10, bytes: 100 }], []));
+  const sizes = new SlotSizes(snapshotSlotStats(1, [{ slot: 12, keys: 10, bytes: 100 }], []));
   const moves = [{ from: 1, to: 2, slots: [[12, 12]] as const }];
-  const forecast = forecastOf(moves, sizes, controller.machine.pace() ?? PACE_DEFAULT, DRIVER_DEFAULTS, FREE)!;
-  expect(forecast.time_ms).toBeLessThan(60_000);
+  const forecast = forecastOf(
+    moves,
+    sizes,
+    controller.machine.throughput() ?? THROUGHPUT_DEFAULT,
+    DRIVER_DEFAULTS,
+    FREE,
+  )!;
+  expect(forecast.durationMs).toBeLessThan(60_000);
 });
 
 it.each([
@@ -47,6 +59,6 @@ it.each([
   controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, begunMs + 1_100);
   controller.apply({ kind: 'plan_finished', plan: id, warnings: [] }, begunMs + 1_200 + afterMs);
   expect(controller.latest.status).toBe('done');
-  expect(controller.machine.pace()).toMatchObject({ plan: id });
-  expect(controller.machine.pace()!.around_ms).toBeLessThan(60_000);
+  expect(controller.machine.throughput()).toMatchObject({ plan: id });
+  expect(controller.machine.throughput()!.around_ms).toBeLessThan(60_000);
 });

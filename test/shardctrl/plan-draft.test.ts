@@ -2,18 +2,18 @@
 import { describe, expect, it } from 'vitest';
 import {
   ALL_SLOTS,
-  completed,
   countSlots,
-  type Drafted,
+  type DraftResult,
   draftMove,
   draftReshard,
-  figuresOf,
   type PlanDraft,
   type ReshardSpec,
   SHARDS_MAX,
   type ShardEntry,
   type ShardMap,
   type SlotRanges,
+  snapshotSlotStats,
+  withMapDefaults,
 } from '../../src/shardctrl/index.js';
 import { nodesOf } from './memory-controller.js';
 
@@ -29,15 +29,15 @@ const shard = (id: number, slots: SlotRanges, nodes: number, weight = 1): ShardE
   weight,
 });
 const mapOf = (shards: readonly ShardEntry[], nodes = 5): ShardMap =>
-  completed({ clusterId: 'c', epoch: 7, shards, nodes: nodesOf(nodes) });
+  withMapDefaults({ clusterId: 'c', epoch: 7, shards, nodes: nodesOf(nodes) });
 
-function draftOf(drafted: Drafted): PlanDraft {
+function draftOf(drafted: DraftResult): PlanDraft {
   if (!drafted.ok) throw new Error(drafted.missing);
   return drafted.draft;
 }
-const reshard = (map: ShardMap, shards: number, replicas: number | null = null): Drafted =>
+const reshard = (map: ShardMap, shards: number, replicas: number | null = null): DraftResult =>
   draftReshard(map, 20, { shards, replicas });
-const missing = (drafted: Drafted): string => (drafted.ok ? 'nothing' : drafted.missing);
+const missing = (drafted: DraftResult): string => (drafted.ok ? 'nothing' : drafted.missing);
 const moved = ({ moves }: PlanDraft) => moves.map(({ from, to, slots }) => [from, to, countSlots(slots)]);
 
 const one = mapOf([shard(1, ALL_SLOTS, 3)]);
@@ -108,14 +108,14 @@ describe('a reshard', () => {
 
 /** So many bytes in each of these slots, and as many keys as tens of bytes. */
 const holding = (...held: readonly (readonly [first: number, last: number, bytes: number])[]) =>
-  figuresOf(
+  snapshotSlotStats(
     7,
     held.flatMap(([first, last, bytes]) =>
       Array.from({ length: last - first + 1 }, (_, i) => ({ slot: first + i, keys: bytes / 10, bytes })),
     ),
     [],
   );
-const wish = (map: ShardMap, shards: number, more: Partial<ReshardSpec>): Drafted =>
+const wish = (map: ShardMap, shards: number, more: Partial<ReshardSpec>): DraftResult =>
   draftReshard(map, 20, { shards, replicas: null, ...more });
 const two = mapOf([shard(1, [[0, 8_191]], 3), shard(2, [[8_192, 16_383]], 3)]);
 

@@ -164,7 +164,7 @@ describe('the driver', () => {
   ])(
     'F63: a destination that goes away at its %s for long (%s) has its source note changes only for a while',
     async (step) => {
-      const world = await DriverWorld.make(2, 1, { destinationPatienceMs: 10_000 });
+      const world = await DriverWorld.make(2, 1, { destinationTimeoutMs: 10_000 });
       world.fill([[4, 4]], 100);
       world.writers([4], 20);
       world.fate = (call) => {
@@ -434,7 +434,7 @@ describe('the driver', () => {
   });
 
   it('gives a batch up whose notes of changes would grow and grow, and says so', async () => {
-    const world = await DriverWorld.make(2, 1, { notesMax: 20, attemptsMax: 2, drainedAt: 2 });
+    const world = await DriverWorld.make(2, 1, { dirtyKeysMax: 20, attemptsMax: 2, cutoverThreshold: 2 });
     world.fill([[4, 4]], 100);
     world.copyMs = 10;
     world.elect();

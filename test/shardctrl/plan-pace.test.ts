@@ -2,17 +2,17 @@
 import { expect, it } from 'vitest';
 import {
   DRIVER_DEFAULTS,
-  figuresOf,
   forecastOf,
-  PACE_DEFAULT,
   SLOT_COUNT,
   SlotSizes,
+  snapshotSlotStats,
+  THROUGHPUT_DEFAULT,
 } from '../../src/shardctrl/index.js';
 import { MemoryController, receiptOf } from './memory-controller.js';
 
 /** A million keys of 1 KiB. */
 const stats = Array.from({ length: SLOT_COUNT }, (_, slot) => ({ slot, keys: 61, bytes: 61 * 1024 }));
-const sizes = new SlotSizes(figuresOf(1, stats, []));
+const sizes = new SlotSizes(snapshotSlotStats(1, stats, []));
 const moves = [{ from: 1, to: 2, slots: [[0, SLOT_COUNT / 2 - 1]] as const }];
 const FREE = { max_pause_ms: null, maxRate: null };
 
@@ -27,10 +27,11 @@ async function forecastAfter(maxRate: number | null, batchMs: number, keys: numb
   controller.apply({ kind: 'publish', move: started.move, receipt }, 10_000 + batchMs);
   controller.apply({ kind: 'batch_done', move: started.move, pause_ms: 7 }, 10_100 + batchMs);
   controller.apply({ kind: 'plan_finished', plan: plan.id, warnings: [] }, 10_100 + batchMs);
-  return forecastOf(moves, sizes, controller.machine.pace() ?? PACE_DEFAULT, DRIVER_DEFAULTS, FREE)!.time_ms;
+  return forecastOf(moves, sizes, controller.machine.throughput() ?? THROUGHPUT_DEFAULT, DRIVER_DEFAULTS, FREE)!
+    .durationMs;
 }
 
-const usual = forecastOf(moves, sizes, PACE_DEFAULT, DRIVER_DEFAULTS, FREE)!.time_ms;
+const usual = forecastOf(moves, sizes, THROUGHPUT_DEFAULT, DRIVER_DEFAULTS, FREE)!.durationMs;
 
 it('after a plan that was held to 100 KiB/s', async () => {
   // 1,000 keys of 1 KiB at 100 KiB/s: ten seconds.

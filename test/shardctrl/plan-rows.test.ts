@@ -4,16 +4,16 @@ import { describe, expect, it } from 'vitest';
 import {
   type ControllerCommand,
   countSlots,
-  figuresOf,
-  type SlotFigures,
+  type SlotStatsSnapshot,
+  snapshotSlotStats,
   unionSlots,
 } from '../../src/shardctrl/index.js';
 import { RowKind } from '../../src/shardctrl/state/controller-rows.js';
 import { carryOut, expectWhole, MemoryController, MemoryRows, receiptOf } from './memory-controller.js';
 
 /** A hundred slots of the first shard hold something. */
-const figures = (epoch = 1): SlotFigures =>
-  figuresOf(
+const figures = (epoch = 1): SlotStatsSnapshot =>
+  snapshotSlotStats(
     epoch,
     Array.from({ length: 100 }, (_, slot) => ({ slot, keys: 1, bytes: 50 })),
     [],
@@ -38,7 +38,7 @@ describe('a plan by what slots hold', () => {
       [0, 2_500],
     ]);
     const other = await controller.reopened();
-    for (const replica of [controller, other]) expect(replica.machine.figures('p1')).toEqual(figures());
+    for (const replica of [controller, other]) expect(replica.machine.slotStats('p1')).toEqual(figures());
     expect(other.latest).toEqual(controller.latest);
     carryOut(controller);
     for (let i = 0; i < 101; i++) {
@@ -46,24 +46,24 @@ describe('a plan by what slots hold', () => {
       carryOut(controller);
     }
     expect(controller.machine.plan('p1')).toMatchObject({ forgotten: true, by: 'bytes' });
-    expect(controller.machine.figures('p1')).toBeNull();
+    expect(controller.machine.slotStats('p1')).toBeNull();
     expect([...controller.rows.byHex.keys()].some((key) => key.startsWith(RowKind.Figures.toString(16)))).toBe(false);
-    expect(controller.machine.figures('p999')).toBeNull();
+    expect(controller.machine.slotStats('p999')).toBeNull();
   });
 
   it('keeps none where it does not need any', async () => {
     const controller = await MemoryController.cluster(3, 2);
     controller.apply({ kind: 'reshard', shards: 3 });
-    expect(controller.machine.figures('p1')).toBeNull();
+    expect(controller.machine.slotStats('p1')).toBeNull();
     expect(controller.latest.by).toBe('slots');
   });
 
   it('does not keep those of a plan with nothing to do whose place it takes', async () => {
     const controller = await MemoryController.cluster(3, 2);
-    controller.apply(byBytes({ figures: figuresOf(1, [], []) }));
-    expect(controller.machine.figures('p1')).not.toBeNull();
+    controller.apply(byBytes({ figures: snapshotSlotStats(1, [], []) }));
+    expect(controller.machine.slotStats('p1')).not.toBeNull();
     expect(controller.apply({ kind: 'reshard', shards: 2 })).toMatchObject({ plan: 'p1', done: true });
-    expect(controller.machine.figures('p1')).toBeNull();
+    expect(controller.machine.slotStats('p1')).toBeNull();
     expect((await controller.reopened()).machine.stateHash()).toBe(controller.machine.stateHash());
   });
 
@@ -210,11 +210,11 @@ describe('a plan that is ended', () => {
     controller.apply({ kind: 'publish', move, receipt: receiptOf({ keys: 1_000 }) });
     controller.apply({ kind: 'batch_done', move, pause_ms: 9 });
     expect(controller.machine.receipts('p1')).toMatchObject([{ started_ms: 2_000, published_ms: 2_500, pause_ms: 9 }]);
-    expect(controller.machine.pace()).toMatchObject({ plan: 'p1', batches: 1, pause_ms: 9 });
+    expect(controller.machine.throughput()).toMatchObject({ plan: 'p1', batches: 1, pause_ms: 9 });
     // A plan that moves nothing tells nothing.
     controller.apply({ kind: 'plan_finished', plan: 'p1', warnings: [] });
     controller.apply({ kind: 'reshard', shards: 2 });
-    expect(controller.machine.pace()).toMatchObject({ plan: 'p1' });
+    expect(controller.machine.throughput()).toMatchObject({ plan: 'p1' });
   });
 });
 
@@ -268,7 +268,7 @@ describe('rows of earlier builds', () => {
       [1, []],
       [1, []],
     ]);
-    expect(steady.machine.pace()).toBeNull();
+    expect(steady.machine.throughput()).toBeNull();
     for (const command of [
       { kind: 'batch_done', move: started.move, pause_ms: 4 },
       { kind: 'plan_control', plan: 'p1', action: 'cancel' },

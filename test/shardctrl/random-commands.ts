@@ -7,7 +7,7 @@ import {
   countSlots,
   eachSlot,
   groupsOf,
-  isOver,
+  isFinished,
   type SlotRanges,
   slotsOf,
 } from '../../src/shardctrl/index.js';
@@ -31,7 +31,7 @@ export class RandomCommands {
 
   next(): ControllerCommand {
     const plan = this.#controller.machine.latestPlan();
-    const runs = plan !== null && !isOver(plan);
+    const runs = plan !== null && !isFinished(plan);
     if (runs && this.#random.chance(0.5)) return this.#ofDriver();
     return this.#random.pick([this.#ofPlans, this.#ofMembers, this.#ofNodes]).call(this);
   }

@@ -38,7 +38,9 @@ const next = (map: ShardMap, scene: Scene) => nextRebuild(see(map, scene));
 
 /** What becomes of each lost replica, by `group/node`. */
 const outlooks = (map: ShardMap, scene: Scene) =>
-  Object.fromEntries(lostReplicas(see(map, scene)).map(({ group, node, outlook }) => [`${group}/${node}`, outlook]));
+  Object.fromEntries(
+    lostReplicas(see(map, scene)).map(({ group, node, status: outlook }) => [`${group}/${node}`, outlook]),
+  );
 
 const change = (map: ShardMap, group: number, out: string, into: string | null, more: Partial<MemberChange> = {}) => {
   const before = map.shards.find(({ id }) => id === group)!.members;

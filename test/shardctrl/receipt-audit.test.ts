@@ -126,7 +126,7 @@ const withSecond = (more: Partial<StoredReceipt>): AuditedReceipt[] =>
 
 describe('receipts of a plan', () => {
   it('that are in order have no fault, and say what is gone from where, and how far logs have come', () => {
-    const { faults, unchecked, gone, reached, audit } = audited({});
+    const { faults, unchecked, vacatedSlots: gone, highestIndexes: reached, audit } = audited({});
     expect([faults, unchecked]).toEqual([[], []]);
     expect([...gone]).toEqual([[1, [[0, 9]]]]);
     expect([...reached]).toEqual([
@@ -223,9 +223,9 @@ describe('slots that have moved', () => {
 
   it('may have gone on, and come back', () => {
     const on = audited({ map: mapOf([[5, 9]], [[0, 4]]), later: [later(2, 3, [[0, 4]])] });
-    expect([on.faults, [...on.gone]]).toEqual([[], [[1, [[0, 9]]]]]);
+    expect([on.faults, [...on.vacatedSlots]]).toEqual([[], [[1, [[0, 9]]]]]);
     const back = audited({ map: mapOf([[5, 9]]), later: [later(2, 1, [[0, 4]])] });
-    expect([back.faults, [...back.gone]]).toEqual([[], [[1, [[5, 9]]]]]);
+    expect([back.faults, [...back.vacatedSlots]]).toEqual([[], [[1, [[5, 9]]]]]);
   });
 
   it('and are with whom nobody has brought them to are named', () => {
@@ -256,7 +256,7 @@ describe('slots that have moved', () => {
     const map = mapOf([[0, 16_383]], [], []);
     const without: ShardMap = { ...map, shards: map.shards.filter(({ id }) => id !== 1) };
     const all = { slots: ALL_SLOTS, moved: [[0, 9]] as SlotRanges };
-    expect([...audited({ plan: planOf({}, all), map: without }).gone]).toEqual([]);
+    expect([...audited({ plan: planOf({}, all), map: without }).vacatedSlots]).toEqual([]);
   });
 });
 

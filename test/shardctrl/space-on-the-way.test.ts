@@ -14,7 +14,7 @@ it.each<[string, ControllerCommand]>([
   ['of one that gives away all', { kind: 'move', slots: [[0, SLOTS - 1]], to: 2 }],
 ])('a plan gives space back on the way, %s', async (_, command) => {
   const grows = command.kind === 'reshard';
-  const world = await DriverWorld.make(grows ? 1 : 2, 1, { batchSlots: 128, spaceLeastBytes: LEAST_BYTES });
+  const world = await DriverWorld.make(grows ? 1 : 2, 1, { batchSlots: 128, reclaimMinBytes: LEAST_BYTES });
   world.fill([[0, SLOTS - 1]], 1);
   world.elect();
   const held = (): number => countSlots(world.controller.map.shards.find(({ id }) => id === 1)!.slots) * KEY_BYTES;

@@ -5,7 +5,7 @@ import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
 import { MemberWorld } from './member-world.js';
 
 /** With the time that its questions take. */
-const ROUND_MS = DRIVER_DEFAULTS.spreadEveryMs + 300;
+const ROUND_MS = DRIVER_DEFAULTS.groupCheckIntervalMs + 300;
 
 async function atRest(shards = 64): Promise<MemberWorld> {
   const world = await MemberWorld.make(3, shards, 0);

@@ -1,11 +1,11 @@
 /** What operators ask about the load of slots and keys, and about the balance of shards. */
 import type { NodeId } from '../../raft/index.js';
 import {
+  type BalanceStatus,
   type ControllerCommand,
   type PlanLimits,
   type ShardMap,
   type SlotMove,
-  type Standing,
   shardName,
 } from '../../shardctrl/index.js';
 import type {
@@ -20,7 +20,7 @@ import type {
 } from '../api/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { BalanceService } from '../load/balance-service.js';
-import { balanceSentence, balanceView } from '../load/balance-view.js';
+import { balanceView, describeBalance } from '../load/balance-view.js';
 import { hotReport } from '../load/hot-view.js';
 import type { LoadService } from '../load/load-service.js';
 import { limitsOf, type PlanDrafts } from './plan-drafts.js';
@@ -58,23 +58,23 @@ export class BalanceAdmin {
   }
 
   async balance(timeoutMs: number): Promise<Result<BalanceView>> {
-    const standing = await this.#options.balance.ask(timeoutMs);
+    const standing = await this.#options.balance.fetchStatus(timeoutMs);
     if (standing === null) return AWAY;
     const plan = await this.#draft(standing, limitsOf({}), timeoutMs);
     return plan.ok ? { ok: true, value: balanceView(standing, plan.value) } : plan;
   }
 
   /** As a dry run shows it; `warnings` say why there is nothing to move. */
-  #draft(standing: Standing, limits: PlanLimits, timeoutMs: number): Promise<Result<PlanView>> {
+  #draft(standing: BalanceStatus, limits: PlanLimits, timeoutMs: number): Promise<Result<PlanView>> {
     const moves = movesOf(standing);
-    const warnings = moves.length === 0 ? [`nothing to move: ${balanceSentence(standing)}`] : [];
+    const warnings = moves.length === 0 ? [`nothing to move: ${describeBalance(standing)}`] : [];
     return this.#options.drafts.balance(moves, warnings, limits, timeoutMs);
   }
 
   async start(request: PlanRequest, timeoutMs: number): Promise<Result<PlanView>> {
-    const standing = await this.#options.balance.ask(timeoutMs);
+    const standing = await this.#options.balance.fetchStatus(timeoutMs);
     if (standing === null) return AWAY;
-    if (standing.assessment === null) return fail('unavailable', `${balanceSentence(standing)}: try again`);
+    if (standing.assessment === null) return fail('unavailable', `${describeBalance(standing)}: try again`);
     const moves = movesOf(standing);
     const limits = limitsOf(request);
     if (request.dry_run || moves.length === 0) return this.#draft(standing, limits, timeoutMs);
@@ -98,4 +98,4 @@ export class BalanceAdmin {
   }
 }
 
-const movesOf = ({ assessment }: Standing): readonly SlotMove[] => assessment?.moves ?? [];
+const movesOf = ({ assessment }: BalanceStatus): readonly SlotMove[] => assessment?.moves ?? [];

@@ -68,7 +68,7 @@ export interface ClusterReporterOptions {
   readonly rpc: Rpc;
   readonly maps: Pick<ShardMapCache, 'shard' | 'map'>;
   readonly meter: Pick<LoadMeter, 'sum'>;
-  readonly balance: Pick<BalanceService, 'last'>;
+  readonly balance: Pick<BalanceService, 'lastStatus'>;
   readonly controllerNodes: () => readonly NodeId[];
   readonly failed: (error: unknown) => void;
 }
@@ -98,7 +98,7 @@ export class ClusterReporter {
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
     const { maps, meter, balance } = this.#options;
-    const standing = group === CONTROLLER && replica.isReadyLeader ? balance.last : null;
+    const standing = group === CONTROLLER && replica.isReadyLeader ? balance.lastStatus : null;
     const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
     return {
       reads_per_s: reads,

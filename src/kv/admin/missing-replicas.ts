@@ -4,9 +4,9 @@ import {
   CONTROLLER_GROUP,
   DRIVER_DEFAULTS,
   groupsOf,
-  isOver,
+  isFinished,
   lostReplicas,
-  type Outlook,
+  type RebuildStatus,
   rebuildView,
   SETTINGS_DEFAULT,
   type ShardMap,
@@ -34,7 +34,7 @@ export function missingReplicas(
   const view = rebuildView({
     map: answer?.map ?? map,
     changes: answer?.changes ?? [],
-    plan: plan === null || isOver(plan) ? null : plan,
+    plan: plan === null || isFinished(plan) ? null : plan,
     settings: answer?.settings ?? SETTINGS_DEFAULT,
     healthy: (node) => node === self || hello.isThere(node),
     downForMs: (node) => (node === self ? null : hello.downForMs(node)),
@@ -42,7 +42,7 @@ export function missingReplicas(
   const lost = lostReplicas(view);
   // Once for each node: what is computed twice may differ by a millisecond, and look like two events.
   const times = new Map(lost.map(({ node }) => [node, new Date(hello.sinceMs(node)).toISOString()]));
-  return lost.map(({ group, node, outlook }) => {
+  return lost.map(({ group, node, status: outlook }) => {
     const { state, reason } = answer === null && outlook.kind === 'not_allowed' ? UNKNOWN : inWords(outlook);
     const since = times.get(node)!;
     return { group: group === CONTROLLER_GROUP ? 'controller' : shardName(group), node, since, state, reason };
@@ -56,7 +56,7 @@ const UNKNOWN: Words = {
   reason: 'the controller does not answer: nothing is rebuilt before it does',
 };
 
-function inWords(outlook: Outlook): Words {
+function inWords(outlook: RebuildStatus): Words {
   switch (outlook.kind) {
     case 'rebuilding':
       return {

@@ -5,25 +5,25 @@
 import type { Clock, NodeId } from '../../raft/index.js';
 import {
   DRIVER_DEFAULTS,
-  type Drafted,
+  type DraftResult,
   draftBalance,
   draftMove,
   draftReshard,
   forecastOf,
   intersectSlots,
   MAX_PAUSE_DEFAULT_MS,
-  PACE_DEFAULT,
   type PlanLimits,
   parseShardName,
   type ReshardSpec,
   type ShardMap,
   type ShardPort,
   type ShareBy,
-  type SlotFigures,
   type SlotMove,
   type SlotRanges,
   SlotSizes,
+  type SlotStatsSnapshot,
   shardName,
+  THROUGHPUT_DEFAULT,
 } from '../../shardctrl/index.js';
 import type { ApiError, PlanRequest, PlanView, ReshardRequest, Result } from '../api/index.js';
 import type { ControllerClient, MapResponse } from '../cluster/controller-client.js';
@@ -76,7 +76,7 @@ export function wishOf(request: ReshardRequest): Result<ReshardSpec> {
 /** What a draft is made from, beside what is asked for. */
 interface Basis {
   readonly map: ShardMap;
-  readonly figures: SlotFigures;
+  readonly figures: SlotStatsSnapshot;
   readonly limits: PlanLimits;
 }
 
@@ -144,7 +144,7 @@ export class PlanDrafts {
   }
 
   /** What goes with the command that starts the plan; null: it does not go by what slots hold. */
-  async figures(wish: ReshardSpec, timeoutMs: number): Promise<Result<SlotFigures | null>> {
+  async figures(wish: ReshardSpec, timeoutMs: number): Promise<Result<SlotStatsSnapshot | null>> {
     const { by = 'slots' } = wish;
     if (by === 'slots') return ok(null);
     const deadlineMs = this.#deadlineMs(timeoutMs);
@@ -164,18 +164,18 @@ export class PlanDrafts {
   }
 
   /** The rest of the time is for what comes after it. */
-  #census(map: ShardMap, deadlineMs: number, by: ShareBy): Promise<SlotFigures> {
+  #census(map: ShardMap, deadlineMs: number, by: ShareBy): Promise<SlotStatsSnapshot> {
     const { clock, shards } = this.#options;
     const halfMs = this.#leftMs(deadlineMs) / 2;
     return takeCensus({ clock, shards }, map, by === 'slots' ? Math.min(halfMs, PATIENCE_MS) : halfMs);
   }
 
-  async #view(drafted: Drafted, { map, figures, limits }: Basis, deadlineMs: number): Promise<Result<PlanView>> {
+  async #view(drafted: DraftResult, { map, figures, limits }: Basis, deadlineMs: number): Promise<Result<PlanView>> {
     if (!drafted.ok) return fail({ code: 'plan_impossible', detail: drafted.missing });
     const { draft } = drafted;
     const { controller, clock } = this.#options;
     const sizes = new SlotSizes(figures);
-    const pace = (await controller.pace(Math.min(PATIENCE_MS, this.#leftMs(deadlineMs)))) ?? PACE_DEFAULT;
+    const pace = (await controller.pace(Math.min(PATIENCE_MS, this.#leftMs(deadlineMs)))) ?? THROUGHPUT_DEFAULT;
     const forecast = forecastOf(draft.moves, sizes, pace, DRIVER_DEFAULTS, limits);
     return ok(draftView(draft, { map, sizes, pace, limits, forecast, nowMs: clock.wallMs() }));
   }
@@ -190,7 +190,7 @@ function stillDue(map: ShardMap, moves: readonly SlotMove[]): SlotMove[] {
 }
 
 /** null: all have told that matter. */
-function whoIsSilent(map: ShardMap, wish: ReshardSpec, { unknown }: SlotFigures): ReturnType<typeof fail> | null {
+function whoIsSilent(map: ShardMap, wish: ReshardSpec, { unknown }: SlotStatsSnapshot): ReturnType<typeof fail> | null {
   const { by = 'slots', excludeShards = [] } = wish;
   const silent = map.shards
     .filter(({ id, slots }) => !excludeShards.includes(id) && intersectSlots(slots, unknown).length > 0)

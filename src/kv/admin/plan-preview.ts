@@ -4,7 +4,7 @@ import {
   type PlacedShard,
   type PlanForecast,
   type PlanLimits,
-  type PlanPace,
+  type PlanThroughput,
   type ShardBalance,
   type ShardMap,
   shardName,
@@ -46,7 +46,7 @@ const MIB = 1024 * 1024;
 /** `forecast` null: it is not known what the slots hold. */
 export function predictedView(
   forecast: PlanForecast | null,
-  pace: PlanPace,
+  pace: PlanThroughput,
   { maxRate }: Pick<PlanLimits, 'maxRate'>,
 ): PredictedView {
   const held = maxRate === null ? '' : `; copies are held to ${(maxRate / MIB).toFixed(1)} MiB/s`;
@@ -56,7 +56,7 @@ export function predictedView(
     const from = `not known: some shards did not tell what their slots hold; ${source}`;
     return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
   }
-  const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches } = forecast;
+  const { durationMs: timeMs, medianPauseMs: pauseMs, maxPauseMs: pause_ms_max, batches } = forecast;
   return {
     time_ms: timeMs,
     pause_ms: Math.round(pauseMs),
@@ -74,7 +74,7 @@ function sourceOf({
   batch_ms: batchMs,
   keys_per_s: keysPerSecond,
   bytes_per_s: bytesPerSecond,
-}: PlanPace): string {
+}: PlanThroughput): string {
   const rates = [
     `${Math.round(batchMs)} ms a batch`,
     `${Math.round(keysPerSecond)} keys/s`,

@@ -8,9 +8,9 @@ import {
   type PlanForecast,
   type PlanLimits,
   type PlanMove,
-  type PlanPace,
   type PlanState,
   type PlanSummary,
+  type PlanThroughput,
   type ShardMap,
   type SlotSizes,
   type StoredReceipt,
@@ -53,7 +53,7 @@ export function planView(report: PlanReport & { readonly plan: PlanState }, nowM
 export interface DraftContext {
   readonly map: ShardMap;
   readonly sizes: SlotSizes;
-  readonly pace: PlanPace;
+  readonly pace: PlanThroughput;
   readonly limits: PlanLimits;
   /** null: it is not known what the slots hold. */
   readonly forecast: PlanForecast | null;

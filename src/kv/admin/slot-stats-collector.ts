@@ -5,15 +5,15 @@
 import type { Clock } from '../../raft/index.js';
 import {
   countSlots,
-  figuresOf,
   firstSlots,
   NO_SLOTS,
   type ShardEntry,
   type ShardMap,
   type ShardPort,
   ShardUnavailable,
-  type SlotFigures,
   type SlotStats,
+  type SlotStatsSnapshot,
+  snapshotSlotStats,
   subtractSlots,
   unionSlots,
 } from '../../shardctrl/index.js';
@@ -30,7 +30,7 @@ export async function takeCensus(
   { clock, shards }: CensusOptions,
   map: ShardMap,
   timeoutMs: number,
-): Promise<SlotFigures> {
+): Promise<SlotStatsSnapshot> {
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   const told: SlotStats[] = [];
   let unknown = NO_SLOTS;
@@ -49,5 +49,5 @@ export async function takeCensus(
     }
   };
   await Promise.all(map.shards.map(ask));
-  return figuresOf(map.epoch, told, unknown);
+  return snapshotSlotStats(map.epoch, told, unknown);
 }

@@ -9,20 +9,20 @@ import {
   type ClusterSettings,
   CONTROLLER_GROUP,
   type ControllerCommand,
-  type ControllerProposed,
+  type ControllerProposalOutcome,
   type ControllerResult,
   type ControllerStateMachine,
-  completedSettings,
   decodeControllerCommand,
   encodeControllerCommand,
   isNormalized,
   type MemberChange,
-  type PlanPace,
   type PlanState,
+  type PlanThroughput,
   type ShardMap,
   type SlotRanges,
   type StoredReceipt,
   WEIGHT_DEFAULT,
+  withSettingsDefaults,
 } from '../../shardctrl/index.js';
 import type { PlanReport } from '../admin/plan-view.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
@@ -168,7 +168,7 @@ export class ControllerClient {
     const answer = await this.#ask({ op: 'members' }, timeoutMs);
     if (answer === null || !answer.ok || answer.value === null) return null;
     const { map, changes, settings } = answer.value as Partial<MembersResponse> & Omit<MembersResponse, 'settings'>;
-    return { map, changes, settings: completedSettings(settings) };
+    return { map, changes, settings: withSettingsDefaults(settings) };
   }
 
   async plan(id: string | null, timeoutMs: number): Promise<PlanReport | null> {
@@ -189,9 +189,9 @@ export class ControllerClient {
   }
 
   /** How fast the newest plan went; null: none has moved anything yet, or nobody says so in time. */
-  async pace(timeoutMs: number): Promise<PlanPace | null> {
+  async pace(timeoutMs: number): Promise<PlanThroughput | null> {
     const answer = await this.#ask({ op: 'pace' }, timeoutMs);
-    return answer === null || !answer.ok ? null : (answer.value as PlanPace | null);
+    return answer === null || !answer.ok ? null : (answer.value as PlanThroughput | null);
   }
 
   /** For the verification of a plan; null: no answer in time. */
@@ -261,7 +261,7 @@ export class ControllerClient {
       const receipts = machine.receipts(request.id, request.after, request.limit);
       return { ok: true, value: { plan: machine.plan(request.id), receipts } satisfies ReceiptsResponse };
     }
-    if (request.op === 'pace') return { ok: true, value: machine.pace() };
+    if (request.op === 'pace') return { ok: true, value: machine.throughput() };
     if (request.op === 'audit') return { ok: true, value: auditOf(machine, request.plan) };
     if (request.op === 'audited_receipts') {
       return { ok: true, value: machine.auditedReceipts(request.plan, request.first, request.limit) };
@@ -285,9 +285,9 @@ export async function proposeToController(
   replica: Replica,
   stamp: ProposalClock,
   command: ControllerCommand,
-): Promise<ControllerProposed> {
+): Promise<ControllerProposalOutcome> {
   const machine = replica.machine as ControllerStateMachine;
-  const data = encodeControllerCommand(command, stamp.next(machine.clock_ms));
+  const data = encodeControllerCommand(command, stamp.next(machine.clockMs));
   const read = decodeControllerCommand(data);
   if (!read.ok) {
     return { kind: 'applied', result: { kind: 'malformed', detail: read.detail }, index: replica.applied };

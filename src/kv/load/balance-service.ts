@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 import type { Clock, ReplicaHost } from '../../raft/index.js';
-import { type BalanceDriver, ShardUnavailable, type Standing } from '../../shardctrl/index.js';
+import { type BalanceDriver, type BalanceStatus, ShardUnavailable } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import { type LeaderResponse, leaderAnswers } from '../replica/shard-methods.js';
@@ -40,15 +40,15 @@ export class BalanceService {
   }
 
   /** As this node saw it last, if it leads the controller. */
-  get last(): Standing | null {
-    return this.#options.driver()?.last ?? null;
+  get lastStatus(): BalanceStatus | null {
+    return this.#options.driver()?.lastStatus ?? null;
   }
 
   /** null: no answer in time. */
-  async ask(timeoutMs: number): Promise<Standing | null> {
+  async fetchStatus(timeoutMs: number): Promise<BalanceStatus | null> {
     const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
-    const here = (): Promise<LeaderResponse<Standing>> => this.#here(request.measure_ms);
+    const here = (): Promise<LeaderResponse<BalanceStatus>> => this.#here(request.measure_ms);
     try {
       return await caller.ask(
         CONTROLLER,
@@ -66,12 +66,12 @@ export class BalanceService {
   }
 
   /** After a barrier: what has just been set must be seen, and a leader that has been deposed must not speak. */
-  async #here(measureMs: number): Promise<LeaderResponse<Standing>> {
+  async #here(measureMs: number): Promise<LeaderResponse<BalanceStatus>> {
     const { clock, host, driver } = this.#options;
     const replica = host.get(CONTROLLER);
     const own = driver();
     if (own !== null && replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS))) {
-      const standing = await own.look(measureMs);
+      const standing = await own.check(measureMs);
       if (standing !== null) return { ok: true, value: standing };
     }
     return { ok: false, leader: replica?.leaderNode ?? null };

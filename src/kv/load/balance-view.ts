@@ -1,5 +1,12 @@
 /** The balance of shards in words and in the JSON shapes of the API. */
-import { type Assessment, countSlots, isHeld, type Resource, type Standing, shardName } from '../../shardctrl/index.js';
+import {
+  type Assessment,
+  type BalanceStatus,
+  countSlots,
+  isSustained,
+  type Resource,
+  shardName,
+} from '../../shardctrl/index.js';
 import type { BalanceLine, BalanceState, BalanceView } from '../api/index.js';
 
 /** Two digits, where there are many shards: a part of 1.4 % is no fair one of 1 %. */
@@ -9,16 +16,16 @@ const plural = (count: number, one: string): string => `${count} ${one}${count =
 const names = (shards: readonly number[]): string => shards.map(shardName).join(', ');
 const RESOURCES: Readonly<Record<Resource, string>> = { load: 'the load', bytes: 'the bytes' };
 
-function stateOf(standing: Standing): BalanceState {
+function stateOf(standing: BalanceStatus): BalanceState {
   const { assessment } = standing;
   if (assessment === null) return 'unknown';
   if (assessment.worst === null) return 'balanced';
-  if (!isHeld(standing)) return 'watching';
+  if (!isSustained(standing)) return 'watching';
   return assessment.moves.length === 0 ? 'stuck' : 'unbalanced';
 }
 
 /** One sentence for a person. */
-export function balanceSentence(standing: Standing): string {
+export function describeBalance(standing: BalanceStatus): string {
   const { settings, assessment, silent } = standing;
   if (assessment === null)
     return `${names(silent)} did not say what ${silent.length === 1 ? 'it carries' : 'they carry'}`;
@@ -28,9 +35,9 @@ export function balanceSentence(standing: Standing): string {
   return `${carries}${sinceWhen(standing)}: ${remedy(assessment)}`;
 }
 
-function sinceWhen(standing: Standing): string {
+function sinceWhen(standing: BalanceStatus): string {
   const { settings, overloaded_ms: overloadedMs } = standing;
-  if (isHeld(standing)) return '';
+  if (isSustained(standing)) return '';
   if (overloadedMs === null) return ' while slots are on the move';
   return ` for ${Math.round(overloadedMs / 1_000)} s, which counts from ${settings.hold_s} s on`;
 }
@@ -52,11 +59,11 @@ function remedy({ moves, hot, rest }: Assessment): string {
   return parts.join('; ');
 }
 
-export function balanceLine(standing: Standing): BalanceLine {
-  return { auto: standing.settings.auto, state: stateOf(standing), detail: balanceSentence(standing) };
+export function balanceLine(standing: BalanceStatus): BalanceLine {
+  return { auto: standing.settings.auto, state: stateOf(standing), detail: describeBalance(standing) };
 }
 
-export function balanceView(standing: Standing, plan: BalanceView['plan']): BalanceView {
+export function balanceView(standing: BalanceStatus, plan: BalanceView['plan']): BalanceView {
   const { settings, assessment, silent, overloaded_ms: overloadedMs } = standing;
   return {
     ...balanceLine(standing),

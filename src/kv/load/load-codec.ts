@@ -79,7 +79,7 @@ export const loadRequestSchema = z.object({
   sizes: z.boolean(),
 });
 
-export interface LoadAnswer {
+export interface LoadResponse {
   readonly rates: Uint8Array;
   /** The shards that it leads. */
   readonly leads: readonly { readonly shard: number; readonly term: number; readonly sizes: Uint8Array }[];
@@ -95,7 +95,7 @@ export interface LoadAnswer {
 const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 const rate = z.number().min(0);
 
-export const loadAnswerSchema: z.ZodType<LoadAnswer> = z.object({
+export const loadResponseSchema: z.ZodType<LoadResponse> = z.object({
   rates: bytes.refine(soundRates, 'no table of rates'),
   leads: z.array(
     z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(soundSizes, 'no table of sizes') }),

@@ -28,9 +28,9 @@ const RATE_MIN = 0.001;
 
 /** Counts requests; each answer is whether `note` should be told of its key. */
 export interface RequestCounter {
-  read(slot: number): boolean;
-  wrote(slot: number): boolean;
-  note(key: Uint8Array): void;
+  countRead(slot: number): boolean;
+  countWrite(slot: number): boolean;
+  sampleKey(key: Uint8Array): void;
 }
 
 export interface SlotRate {
@@ -78,12 +78,12 @@ export class LoadMeter implements RequestCounter {
     this.#timer = clock.after(BEAT_MS, () => this.#beat());
   }
 
-  read(slot: number): boolean {
+  countRead(slot: number): boolean {
     this.#reads[slot]! += this.#weight;
     return this.#isSampled();
   }
 
-  wrote(slot: number): boolean {
+  countWrite(slot: number): boolean {
     this.#writes[slot]! += this.#weight;
     return this.#isSampled();
   }
@@ -95,7 +95,7 @@ export class LoadMeter implements RequestCounter {
     return true;
   }
 
-  note(key: Uint8Array): void {
+  sampleKey(key: Uint8Array): void {
     const bytes = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
     this.#keys.add(bytes.toString('latin1'), SAMPLE * this.#weight);
   }

@@ -3,7 +3,7 @@
  * not answer are left out, and the shards that nobody said it leads are named: nobody should conclude anything from them.
  */
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
-import { type LoadPort, type Measured, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
+import { type LoadMeasurement, type LoadPort, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { callJson, handleJson } from '../rpc/typed-rpc.js';
@@ -13,9 +13,9 @@ import {
   eachSize,
   encodeRates,
   encodeSizes,
-  type LoadAnswer,
-  loadAnswerSchema,
+  type LoadResponse,
   loadRequestSchema,
+  loadResponseSchema,
 } from './load-codec.js';
 import type { LoadMeter } from './load-meter.js';
 
@@ -60,13 +60,13 @@ export class LoadService implements LoadPort {
     handleJson(rpc, Method.Load, loadRequestSchema, async ({ sizes }) => this.#own(sizes), failed);
   }
 
-  #own(sizes: boolean): LoadAnswer {
+  #own(sizes: boolean): LoadResponse {
     const { meter } = this.#options;
     const { keys, floor } = meter.keys();
     return { rates: encodeRates(meter.slots()), leads: this.#led(sizes), keys, floor };
   }
 
-  #led(sizes: boolean): LoadAnswer['leads'] {
+  #led(sizes: boolean): LoadResponse['leads'] {
     const { host } = this.#options;
     return host.groups().flatMap((shard) => {
       const replica = host.get(shard);
@@ -77,7 +77,7 @@ export class LoadService implements LoadPort {
     });
   }
 
-  async measure(map: ShardMap, timeoutMs: number): Promise<Measured> {
+  async measure(map: ShardMap, timeoutMs: number): Promise<LoadMeasurement> {
     const { reads, writes, bytes, silentShards } = await this.gather(map, { sizes: true }, timeoutMs);
     return { load: reads.map((rate, slot) => rate + writes[slot]!), bytes, silent: silentShards };
   }
@@ -85,11 +85,11 @@ export class LoadService implements LoadPort {
   /** Waits for nobody longer than `timeout_ms`. */
   async gather(map: ShardMap, wanted: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
     const { self, rpc, down } = this.#options;
-    const answers = new Map<NodeId, LoadAnswer>();
+    const answers = new Map<NodeId, LoadResponse>();
     const ask = async (node: NodeId): Promise<void> => {
       if (node === self) answers.set(node, this.#own(wanted.sizes));
       else if (!down(node)) {
-        const called = await callJson(rpc, node, Method.Load, { sizes: wanted.sizes }, loadAnswerSchema, timeoutMs);
+        const called = await callJson(rpc, node, Method.Load, { sizes: wanted.sizes }, loadResponseSchema, timeoutMs);
         if (called.kind === 'answer') answers.set(node, called.value);
       }
     };
@@ -99,7 +99,7 @@ export class LoadService implements LoadPort {
   }
 }
 
-function merged(map: ShardMap, answers: readonly LoadAnswer[], silentNodes: readonly NodeId[]): ClusterLoad {
+function merged(map: ShardMap, answers: readonly LoadResponse[], silentNodes: readonly NodeId[]): ClusterLoad {
   const reads = new Float64Array(SLOT_COUNT);
   const writes = new Float64Array(SLOT_COUNT);
   for (const { rates } of answers) {
@@ -120,8 +120,8 @@ function merged(map: ShardMap, answers: readonly LoadAnswer[], silentNodes: read
 }
 
 /** Of two that say so of one shard, the one of the later term is right. */
-function leadersOf(answers: readonly LoadAnswer[]): ReadonlyMap<GroupId, LoadAnswer['leads'][number]> {
-  const leaders = new Map<GroupId, LoadAnswer['leads'][number]>();
+function leadersOf(answers: readonly LoadResponse[]): ReadonlyMap<GroupId, LoadResponse['leads'][number]> {
+  const leaders = new Map<GroupId, LoadResponse['leads'][number]>();
   for (const leading of answers.flatMap(({ leads }) => leads)) {
     const known = leaders.get(leading.shard);
     if (known === undefined || known.term < leading.term) leaders.set(leading.shard, leading);
@@ -130,7 +130,7 @@ function leadersOf(answers: readonly LoadAnswer[]): ReadonlyMap<GroupId, LoadAns
 }
 
 /** A key that one node tells of may have been asked for at another as often as the least that is told of there. */
-function mergedKeys(answers: readonly LoadAnswer[]): KeyLoad[] {
+function mergedKeys(answers: readonly LoadResponse[]): KeyLoad[] {
   const sums = new Map<string, { rate: number; excess: number; variance: number }>();
   const floors = answers.reduce((sum, { floor }) => sum + floor, 0);
   for (const { keys, floor } of answers) {

@@ -3,7 +3,7 @@
  * which confirms it once it is committed there. Repeating a page, or all of them, changes nothing: at the destination a
  * record wins only by a higher revision, and a removal is remembered.
  */
-import type { MoveId, SlotAnswer, SlotRanges } from '../../shardctrl/index.js';
+import type { MoveId, SlotRanges, SlotResponse } from '../../shardctrl/index.js';
 import { type ExportCursor, type ExportPage, encodeCommand, type KvStateMachine } from '../store/index.js';
 
 /** Small: a page is applied in one go, at every replica of the destination, and what else they serve waits for it. */
@@ -20,7 +20,7 @@ export interface CopyJob {
   /** Resolves when everything applied so far can be read through the engine. */
   readonly settled: () => Promise<void>;
   /** Sends one page command until the destination answers it; rejects with `ShardUnavailable` when it must give up. */
-  readonly send: (page: Buffer) => Promise<SlotAnswer>;
+  readonly send: (page: Buffer) => Promise<SlotResponse>;
   /** How many pages may be on their way now; the first goes alone, since it may be refused. */
   readonly atOnce: () => number;
   /** Asked after a copy of all records: resolves when it is a good time to go on. Rejects as `send` does. */
@@ -36,7 +36,7 @@ export interface Installer {
    * Sends the last page (null: there is none) and Install behind it, once all others are confirmed; resolves with the
    * answer to Install, or to a page that was not taken.
    */
-  readonly send: (page: Buffer | null) => Promise<SlotAnswer>;
+  readonly send: (page: Buffer | null) => Promise<SlotResponse>;
 }
 
 export type Copied =
@@ -49,8 +49,8 @@ export type Copied =
       /** How many keys and idempotency records that is now. More than `notesMax`: not all has been copied. */
       readonly left: number;
     }
-  | { readonly kind: 'refused'; readonly answer: SlotAnswer }
-  | { readonly kind: 'answered'; readonly answer: SlotAnswer };
+  | { readonly kind: 'refused'; readonly answer: SlotResponse }
+  | { readonly kind: 'answered'; readonly answer: SlotResponse };
 
 /** The first page of a copy of all records goes even if it is empty: it opens the import. Other empty pages do not. */
 export async function copySlots(job: CopyJob): Promise<Copied> {
@@ -89,7 +89,7 @@ class PagesUnderWay {
   readonly #send: CopyJob['send'];
   readonly #flying = new Set<Promise<void>>();
   #failure: unknown = null;
-  refusal: SlotAnswer | null = null;
+  refusal: SlotResponse | null = null;
 
   constructor(send: CopyJob['send']) {
     this.#send = send;

@@ -5,12 +5,12 @@
  */
 import type { Clock, GroupId } from '../../raft/index.js';
 import {
-  type CutOverOrder,
+  type CutoverRequest,
   eachSlot,
   type MoveId,
   ShardUnavailable,
-  type SlotAnswer,
   type SlotCommand,
+  type SlotResponse,
   SlotState,
   slotsOf,
 } from '../../shardctrl/index.js';
@@ -44,7 +44,7 @@ export interface OrphanedMovesOptions {
   readonly failed: (error: unknown) => void;
 }
 
-type Frozen = Pick<CutOverOrder, 'from' | 'to' | 'move' | 'round' | 'slots'>;
+type Frozen = Pick<CutoverRequest, 'from' | 'to' | 'move' | 'round' | 'slots'>;
 /** Whoever has frozen or copied them knew for which shard. */
 type Orphan = Omit<Frozen, 'to'>;
 
@@ -210,7 +210,7 @@ export class OrphanedMoves {
   }
 
   /** null: it does not answer. */
-  async #wordOf(shard: GroupId, command: Buffer): Promise<SlotAnswer['kind'] | null> {
+  async #wordOf(shard: GroupId, command: Buffer): Promise<SlotResponse['kind'] | null> {
     try {
       return (await this.#options.caller.page(shard, [command], WORD_MS)).kind;
     } catch (error) {

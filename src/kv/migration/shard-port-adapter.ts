@@ -2,21 +2,21 @@
 import * as z from 'zod';
 import type { Clock, GroupId, Index, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
-  type CopyAnswer,
-  type CopyOrder,
-  type CutOverAnswer,
-  type CutOverOrder,
+  type CopyRequest,
+  type CopyResponse,
+  type CutoverRequest,
+  type CutoverResponse,
+  type LeftoverReplicas,
   type MemberStep,
+  type MemberStepResponse,
   type Membership,
-  type Remains,
   type ShardMember,
   type ShardPort,
   ShardUnavailable,
-  type SlotAnswer,
   type SlotCommand,
   type SlotRanges,
+  type SlotResponse,
   type SlotStats,
-  type StepAnswer,
 } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -66,7 +66,7 @@ export class ShardPortAdapter implements ShardPort {
     );
   }
 
-  slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotAnswer> {
+  slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse> {
     const request = { shard, command };
     return this.#options.caller.ask(
       shard,
@@ -79,7 +79,7 @@ export class ShardPortAdapter implements ShardPort {
     );
   }
 
-  copy(order: CopyOrder, timeoutMs: number): Promise<CopyAnswer> {
+  copy(order: CopyRequest, timeoutMs: number): Promise<CopyResponse> {
     // A copy rests as long as its time allows: a leader that is found late has only what is left of it.
     const request = (leftMs: number) => ({ ...order, timeout_ms: Math.round(leftMs) });
     return this.#options.caller.ask(
@@ -92,7 +92,7 @@ export class ShardPortAdapter implements ShardPort {
     );
   }
 
-  cutOver(order: CutOverOrder, timeoutMs: number): Promise<CutOverAnswer> {
+  cutOver(order: CutoverRequest, timeoutMs: number): Promise<CutoverResponse> {
     return this.#options.caller.ask(
       order.from,
       Method.CutOver,
@@ -117,13 +117,13 @@ export class ShardPortAdapter implements ShardPort {
     await this.#query({ kind: 'ready', shard }, leaderAnswers.done, timeoutMs);
   }
 
-  async commits(shard: GroupId, timeoutMs: number): Promise<void> {
+  async probeCommit(shard: GroupId, timeoutMs: number): Promise<void> {
     await this.#query({ kind: 'mark', shard, token: NOBODYS_MARK }, leaderAnswers.index, timeoutMs);
   }
 
-  async takesIn(shard: GroupId, timeoutMs: number): Promise<void> {
+  async probeWritable(shard: GroupId, timeoutMs: number): Promise<void> {
     if (!this.#options.room.acceptsWrites(shard)) throw new ShardUnavailable(`the disks of s${shard} are nearly full`);
-    await this.commits(shard, timeoutMs);
+    await this.probeCommit(shard, timeoutMs);
   }
 
   /**
@@ -185,14 +185,14 @@ export class ShardPortAdapter implements ShardPort {
     return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeoutMs, ATTEMPT_MS);
   }
 
-  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<StepAnswer> {
+  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<MemberStepResponse> {
     const { caller, members } = this.#options;
-    const here = async (): Promise<LeaderResponse<StepAnswer>> => members.step(group, seenAt, step);
+    const here = async (): Promise<LeaderResponse<MemberStepResponse>> => members.step(group, seenAt, step);
     const request = () => ({ kind: 'step', group, seenAt, step });
     return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeoutMs, ATTEMPT_MS);
   }
 
-  async sound(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
+  async isReplicaHealthy(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
     const status = await this.#status(node, group, timeoutMs);
     return status === null ? null : status.sound === replica;
   }
@@ -203,7 +203,11 @@ export class ShardPortAdapter implements ShardPort {
     return { hosted: host.has(group), sound: replica?.damage === null ? replica.id : null };
   }
 
-  async remains(shard: GroupId, members: readonly ShardMember[], timeoutMs: number): Promise<Remains> {
+  async leftoverReplicas(
+    shard: GroupId,
+    members: readonly ShardMember[],
+    timeoutMs: number,
+  ): Promise<LeftoverReplicas> {
     const hosting: NodeId[] = [];
     const silent: NodeId[] = [];
     const ask = async ({ node }: ShardMember): Promise<void> => {

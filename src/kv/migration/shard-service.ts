@@ -6,12 +6,12 @@ import type { z } from 'zod';
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
 import {
   CONTROLLER_GROUP,
-  type CopyAnswer,
-  type CutOverAnswer,
-  type CutOverOrder,
+  type CopyResponse,
+  type CutoverRequest,
+  type CutoverResponse,
   ShardUnavailable,
-  type SlotAnswer,
   type SlotCommand,
+  type SlotResponse,
   SlotState,
 } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
@@ -78,7 +78,7 @@ type Answered = Extract<Copied, { kind: 'answered' }>;
 export class ShardService {
   readonly #options: ShardServiceOptions;
   readonly #reclaims = new LastWork<true>();
-  readonly #cutOvers = new LastWork<CutOverAnswer>();
+  readonly #cutOvers = new LastWork<CutoverResponse>();
   readonly #orphans: OrphanedMoves;
   readonly #lulls: Lulls;
 
@@ -98,14 +98,14 @@ export class ShardService {
     handleJson(rpc, Method.ShardQuery, queryRequestSchema, (request) => this.query(request), failed);
   }
 
-  async slotCommand(request: SlotRequest): Promise<LeaderResponse<SlotAnswer>> {
+  async slotCommand(request: SlotRequest): Promise<LeaderResponse<SlotResponse>> {
     const answer = await this.#propose(request.shard, encodeCommand(request.command, 0));
     this.#options.slotsChanged();
     return answer;
   }
 
   /** Of one turn: they share a commit. The answer is the last one's, or that of a page that was not taken. */
-  async page({ shard, commands }: PageRequest): Promise<LeaderResponse<SlotAnswer>> {
+  async page({ shard, commands }: PageRequest): Promise<LeaderResponse<SlotResponse>> {
     // What comes with its Install goes: frozen slots wait for it.
     if (commands.every(addsData) && !this.#options.room.acceptsWrites(shard)) return this.#elsewhere(shard);
     const answers = await Promise.all(commands.map((command) => this.#propose(shard, Buffer.from(command))));
@@ -119,7 +119,7 @@ export class ShardService {
   }
 
   /** Every command here is idempotent: an unknown outcome is told as "not (known to be) done here", and asked again. */
-  async #propose(shard: GroupId, command: Buffer): Promise<LeaderResponse<SlotAnswer>> {
+  async #propose(shard: GroupId, command: Buffer): Promise<LeaderResponse<SlotResponse>> {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     const machine = replica.machine as KvStateMachine;
@@ -132,7 +132,7 @@ export class ShardService {
     return { ok: true, value: result };
   }
 
-  async copy(request: CopyRequest): Promise<LeaderResponse<CopyAnswer>> {
+  async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
     this.#orphans.copyAsked(request);
     const copied = await this.#copy(request, null);
     if (!copied.ok) return copied;
@@ -140,7 +140,7 @@ export class ShardService {
     return { ok: true, value: copied.value };
   }
 
-  async #copy(request: CopyRequest, install: InstallOrder | null): Promise<LeaderResponse<CopyAnswer | Answered>> {
+  async #copy(request: CopyRequest, install: InstallOrder | null): Promise<LeaderResponse<CopyResponse | Answered>> {
     const replica = this.#leading(request.from);
     if (replica === null) return this.#elsewhere(request.from);
     const { clock, host, rpc } = this.#options;
@@ -189,7 +189,7 @@ export class ShardService {
     pace: CopyPace,
     page: Buffer,
     deadline: number,
-  ): Promise<SlotAnswer> {
+  ): Promise<SlotResponse> {
     const { clock } = this.#options;
     if (request.since === null) await this.nothingFrozen();
     const beganMs = clock.monotonicMs();
@@ -215,13 +215,13 @@ export class ShardService {
     };
   }
 
-  cutOver(order: CutOverOrder): Promise<LeaderResponse<CutOverAnswer>> {
+  cutOver(order: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
     return this.#cutOvers.ask(order.from, `${order.move}/${order.round}`, () =>
       this.#orphans.afterCutOver(order, () => this.#cutOver(order)),
     );
   }
 
-  async #cutOver(order: CutOverOrder): Promise<LeaderResponse<CutOverAnswer>> {
+  async #cutOver(order: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
     const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
     const machine = this.#leading(from)?.machine as KvStateMachine | undefined;
     const begins = machine?.stateOf(slots[0]![0]) === SlotState.Exporting;
@@ -258,7 +258,7 @@ export class ShardService {
     replica: Replica,
     commands: readonly Buffer[],
     deadline: number,
-  ): Promise<SlotAnswer> {
+  ): Promise<SlotResponse> {
     const { caller, clock } = this.#options;
     for (let waitMs = PAGE_MS; ; waitMs *= 2) {
       mustLead(replica, from);
@@ -371,7 +371,7 @@ async function reclaimed(replica: Replica): Promise<true> {
   return true;
 }
 
-const SLOT_ANSWERS: ReadonlySet<string> = new Set<SlotAnswer['kind']>([
+const SLOT_ANSWERS: ReadonlySet<string> = new Set<SlotResponse['kind']>([
   'ok',
   'frozen',
   'installed',
@@ -385,4 +385,4 @@ const SLOT_ANSWERS: ReadonlySet<string> = new Set<SlotAnswer['kind']>([
   'busy',
 ]);
 
-const isSlotAnswer = (result: KvResult): result is SlotAnswer => SLOT_ANSWERS.has(result.kind);
+const isSlotAnswer = (result: KvResult): result is SlotResponse => SLOT_ANSWERS.has(result.kind);

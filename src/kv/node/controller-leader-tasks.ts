@@ -7,7 +7,7 @@ import {
   BalanceDriver,
   type ControllerCommand,
   type ControllerPort,
-  type ControllerProposed,
+  type ControllerProposalOutcome,
   type ControllerResult,
   type ControllerStateMachine,
   controllerMembers,
@@ -19,7 +19,7 @@ import {
 } from '../../shardctrl/index.js';
 import { CONTROLLER, proposeToController } from '../cluster/controller-client.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
-import { balanceSentence } from '../load/balance-view.js';
+import { describeBalance } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { readBarrier } from '../rpc/waiting.js';
@@ -177,7 +177,7 @@ export class ControllerLeaderTasks {
     return disagreement !== null;
   }
 
-  #propose(replica: Replica, command: ControllerCommand): Promise<ControllerProposed> {
+  #propose(replica: Replica, command: ControllerCommand): Promise<ControllerProposalOutcome> {
     return proposeToController(replica, this.#options.stamp, command);
   }
 
@@ -207,8 +207,8 @@ export class ControllerLeaderTasks {
       event,
       healthy,
       confirm,
-      explain: (standing) => `by itself: ${balanceSentence(standing)}`,
-      nowMs: () => this.#options.stamp.next((replica.machine as ControllerStateMachine).clock_ms),
+      explain: (standing) => `by itself: ${describeBalance(standing)}`,
+      nowMs: () => this.#options.stamp.next((replica.machine as ControllerStateMachine).clockMs),
     });
     this.#balance.start();
   }

@@ -3,9 +3,19 @@
  * core judges each step: one at a time, no newcomer that has not caught up, nothing that was found due under another
  * configuration.
  */
-import type { Clock, ConfChange, GroupId, NodeId, Replica, ReplicaHost, ReplicaId } from '../../raft/index.js';
-import { type Index, index, term } from '../../raft/index.js';
-import type { MemberStep, Membership, NewcomerProgress, StepAnswer } from '../../shardctrl/index.js';
+import {
+  type Clock,
+  type ConfChange,
+  type GroupId,
+  type Index,
+  index,
+  type NodeId,
+  type Replica,
+  type ReplicaHost,
+  type ReplicaId,
+  term,
+} from '../../raft/index.js';
+import type { LearnerProgress, MemberStep, MemberStepResponse, Membership } from '../../shardctrl/index.js';
 import { Method, type Rpc } from '../rpc/rpc.js';
 import { handleJson } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
@@ -45,7 +55,7 @@ export class MembersService {
     return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), newcomers, silent } };
   }
 
-  step(group: GroupId, seenAt: Index, step: MemberStep): LeaderResponse<StepAnswer> {
+  step(group: GroupId, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {
     const replica = this.#options.host.get(group);
     if (replica?.isReadyLeader !== true) return { ok: false, leader: replica?.leaderNode ?? null };
     if (step.kind === 'transfer') {
@@ -61,7 +71,7 @@ export class MembersService {
   }
 }
 
-function newcomersOf(replica: Replica): NewcomerProgress[] {
+function newcomersOf(replica: Replica): LearnerProgress[] {
   const { progress, commit } = replica.status();
   return progress
     .filter(({ learner }) => learner)
@@ -91,5 +101,8 @@ function staysInQuorum(replica: Replica, { steps }: ConfChange): boolean {
   return there.length * 2 > after.size;
 }
 
-const BEGUN: LeaderResponse<StepAnswer> = { ok: true, value: { kind: 'begun' } };
-const refused = (detail: string): LeaderResponse<StepAnswer> => ({ ok: true, value: { kind: 'refused', detail } });
+const BEGUN: LeaderResponse<MemberStepResponse> = { ok: true, value: { kind: 'begun' } };
+const refused = (detail: string): LeaderResponse<MemberStepResponse> => ({
+  ok: true,
+  value: { kind: 'refused', detail },
+});

@@ -4,7 +4,7 @@
  */
 import type { z } from 'zod';
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
-import { ShardUnavailable, type SlotAnswer } from '../../shardctrl/index.js';
+import { ShardUnavailable, type SlotResponse } from '../../shardctrl/index.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardService } from '../migration/shard-service.js';
@@ -85,7 +85,7 @@ export class ShardClient {
   }
 
   /** Puts commands into the shard's log one behind the other: a page, Install, or both. */
-  page(shard: GroupId, commands: readonly Buffer[], timeoutMs: number): Promise<SlotAnswer> {
+  page(shard: GroupId, commands: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> {
     const request = { shard, commands: commands.map((command) => new Uint8Array(command)) };
     return this.ask(
       shard,

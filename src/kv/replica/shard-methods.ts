@@ -1,15 +1,15 @@
 /** Schemas of what nodes ask of each other's shard leaders (methods SlotCommand, Copy, CutOver, Page, ShardQuery). */
 import * as z from 'zod';
 import {
-  type CutOverAnswer,
+  type BalanceStatus,
+  type CutoverResponse,
+  type MemberStepResponse,
   type Membership,
   SLOT_COUNT,
-  type SlotAnswer,
   type SlotCommand,
   type SlotRanges,
+  type SlotResponse,
   type SlotStats,
-  type Standing,
-  type StepAnswer,
 } from '../../shardctrl/index.js';
 import { COMMAND_HEAD_BYTES } from '../store/index.js';
 
@@ -40,7 +40,7 @@ export const slotCommandSchema: z.ZodType<SlotCommand> = z.discriminatedUnion('k
 const frozen = sums.extend({ revision: count, clock_ms: z.number(), index: count });
 const installed = z.object({ kind: z.literal('installed'), index: count, sums });
 
-const slotAnswerSchema: z.ZodType<SlotAnswer> = z.discriminatedUnion('kind', [
+const slotAnswerSchema: z.ZodType<SlotResponse> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('ok') }),
   z.object({ kind: z.literal('frozen'), receipt: frozen }),
   installed,
@@ -82,7 +82,7 @@ const copyAnswerSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('copied'), records: count, bytes: count, mark, left: count }),
   z.object({ kind: z.literal('refused'), answer: slotAnswerSchema }),
 ]);
-const cutOverAnswerSchema: z.ZodType<CutOverAnswer> = z.discriminatedUnion('kind', [
+const cutOverAnswerSchema: z.ZodType<CutoverResponse> = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('installed'), frozen, installed, pause_ms: z.number().nullable() }),
   z.object({ kind: z.literal('late'), frozen, mark }),
   z.object({ kind: z.literal('mismatch'), frozen, sums }),
@@ -166,7 +166,7 @@ const burden = z.object({
 });
 
 /** Of the controller's leader: how the balance of shards stands. */
-const standingSchema: z.ZodType<Standing> = z.object({
+const standingSchema: z.ZodType<BalanceStatus> = z.object({
   settings: z.object({ auto: z.boolean(), limit_percent: z.number(), hold_s: z.number() }),
   assessment: z
     .object({
@@ -203,6 +203,6 @@ export const leaderAnswers = {
   done: leaderAnswer(z.literal(true)),
   index: leaderAnswer(count),
   membership: leaderAnswer(membership as unknown as z.ZodType<Membership>),
-  step: leaderAnswer<StepAnswer>(stepAnswer),
+  step: leaderAnswer<MemberStepResponse>(stepAnswer),
   standing: leaderAnswer(standingSchema),
 };

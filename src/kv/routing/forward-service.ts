@@ -110,15 +110,15 @@ export class ForwardService {
     const { load } = this.#options;
     const machine = replica.machine as KvStateMachine;
     const result = machine.lookup(key);
-    if (result.kind !== 'not_serving' && load.read(slotOfKey(key))) load.note(key);
+    if (result.kind !== 'not_serving' && load.countRead(slotOfKey(key))) load.sampleKey(key);
     return encodeResultReply(machine.clock_ms, encodeLookup(result));
   }
 
   #countWrite(slot: number, command: Buffer): void {
     const { load } = this.#options;
-    if (!load.wrote(slot)) return;
+    if (!load.countWrite(slot)) return;
     const target = writeTarget(command);
-    if (target !== null) load.note(target.key);
+    if (target !== null) load.sampleKey(target.key);
   }
 }
 

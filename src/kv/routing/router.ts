@@ -277,7 +277,7 @@ export class Router implements AttemptOwner {
   #lookUp(replica: Replica, { request, slot }: Operation): LookupResult {
     const { load } = this.#options;
     const result = (replica.machine as KvStateMachine).lookup(request.key);
-    if (result.kind !== 'not_serving' && load.read(slot)) load.note(request.key);
+    if (result.kind !== 'not_serving' && load.countRead(slot)) load.sampleKey(request.key);
     return result;
   }
 
@@ -343,7 +343,7 @@ export class Router implements AttemptOwner {
   /** Not before: what a full disk or an overloaded engine refuses is sent again and again, and no load of the slot's. */
   #countWrite({ slot, request }: Operation): void {
     const { load } = this.#options;
-    if (load.wrote(slot)) load.note(request.key);
+    if (load.countWrite(slot)) load.sampleKey(request.key);
   }
 
   /** `clock_ms` 0: of this node's own replica, not asked for. */

@@ -13,7 +13,7 @@ import {
   type SlotRanges,
   SlotState,
   type SlotStats,
-  type SlotSums,
+  type SlotTotals,
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
@@ -211,7 +211,7 @@ export class KvStateMachine implements StateMachine {
     return stats;
   }
 
-  sums(ranges: SlotRanges): SlotSums {
+  sums(ranges: SlotRanges): SlotTotals {
     return this.#opened.slots.sums(ranges);
   }
 

@@ -2,7 +2,7 @@
  * Pure comparisons of what replicas of one shard have said of the same mark. Where most of them agree, the others are named;
  * where no majority of those that answered agrees, all are, since nobody can say which of them is right.
  */
-import { type SlotRanges, type SlotSums, slotsOf } from '../../shardctrl/index.js';
+import { type SlotRanges, type SlotTotals, slotsOf } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 import type { Finding, ListedRecord, RecordListing, ViewReport } from '../store/index.js';
 import { difference, names } from './difference.js';
@@ -56,7 +56,7 @@ export interface Compared {
   readonly blocks: readonly number[];
 }
 
-const sumsText = ({ keys, bytes, digest, idempotencyRecords }: SlotSums): string =>
+const sumsText = ({ keys, bytes, digest, idempotencyRecords }: SlotTotals): string =>
   `${keys}/${bytes}/${idempotencyRecords}/${digest}`;
 
 /** Reports of one index. */
@@ -79,7 +79,7 @@ export function compareReports(all: readonly Reported[]): Compared {
 /** The slots of one block. Slots in which the same replicas part in the same way are one difference. */
 export function compareSlots(
   block: number,
-  all: readonly Said<readonly SlotSums[]>[],
+  all: readonly Said<readonly SlotTotals[]>[],
 ): { readonly differences: readonly VerifyDifference[]; readonly slots: SlotRanges } {
   const found = new Map<string, { readonly parts: Parting; readonly slots: number[]; readonly detail: string }>();
   for (let i = 0; i < SLOTS_IN_BLOCK; i++) {
@@ -102,7 +102,7 @@ export function compareSlots(
   return { differences, slots: slotsOf([...found.values()].flatMap(({ slots }) => slots)) };
 }
 
-function slotDetail(slot: number, all: readonly Said<readonly SlotSums[]>[], i: number): string {
+function slotDetail(slot: number, all: readonly Said<readonly SlotTotals[]>[], i: number): string {
   const said = all.map(({ node, said: sums }) => {
     const { keys, bytes, idempotencyRecords, digest } = sums[i]!;
     const more = idempotencyRecords === 0 ? '' : ` and ${idempotencyRecords} idempotency records`;

@@ -6,9 +6,9 @@ import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import {
   type AuditResult,
   equalSlots,
+  type LeftoverReplicas,
   NO_SLOTS,
   ReceiptAudit,
-  type Remains,
   type ShardMember,
   type SlotRanges,
   shardName,
@@ -30,7 +30,7 @@ const PAUSE_MS = 200;
 export interface PlanVerificationOptions {
   readonly clock: Clock;
   readonly controller: Pick<ControllerClient, 'audit' | 'auditedReceipts'>;
-  readonly remains: (shard: GroupId, members: readonly ShardMember[], timeoutMs: number) => Promise<Remains>;
+  readonly remains: (shard: GroupId, members: readonly ShardMember[], timeoutMs: number) => Promise<LeftoverReplicas>;
 }
 
 /** A plan that is there and over, while no other one is under way. */
@@ -69,7 +69,7 @@ export class PlanVerification {
 
   /** Slots of which nothing must be left in a shard. */
   goneFrom(shard: GroupId): SlotRanges {
-    return this.#result?.gone.get(shard) ?? NO_SLOTS;
+    return this.#result?.vacatedSlots.get(shard) ?? NO_SLOTS;
   }
 
   async readReceipts(): Promise<void> {
@@ -129,7 +129,7 @@ export class PlanVerification {
   /** What the replicas of a shard have said, against the map and the receipts. */
   judgeShard(shard: GroupId, reports: readonly Reported[]): void {
     const owned = this.#before.map.shards.find(({ id }) => id === shard)?.slots ?? NO_SLOTS;
-    const reached = this.#result?.reached.get(shard) ?? 0;
+    const reached = this.#result?.highestIndexes.get(shard) ?? 0;
     for (const { node, said } of reports) {
       const name = shardName(shard);
       if (!equalSlots(said.served, owned)) {

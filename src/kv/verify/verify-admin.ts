@@ -42,7 +42,7 @@ export interface VerifyAdminOptions {
   readonly maps: ShardMapCache;
   readonly controller: ControllerClient;
   readonly caller: ShardClient;
-  readonly shards: Pick<ShardPort, 'remains'>;
+  readonly shards: Pick<ShardPort, 'leftoverReplicas'>;
   /** Of this node. */
   readonly views: ViewService;
   readonly down: (node: NodeId) => boolean;
@@ -105,7 +105,7 @@ export class VerifyAdmin {
       down,
       ask: (node, call, limitMs) => this.#ask(node, call, limitMs),
       mark: (shard, token, limitMs) => this.#mark(shard, token, limitMs),
-      remains: (shard, members, limitMs) => port.remains(shard, members, limitMs),
+      remains: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
     });
     return { ok: true, value: run };
   }

@@ -1,6 +1,6 @@
 /** What a verification asks of each replica's node (method View), and what it is answered. */
 import * as z from 'zod';
-import { isNormalized, type SlotRanges, type SlotSums } from '../../shardctrl/index.js';
+import { isNormalized, type SlotRanges, type SlotTotals } from '../../shardctrl/index.js';
 import type { RecordListing, ViewReport } from '../store/index.js';
 
 const count = z.number().int().nonnegative();
@@ -35,7 +35,7 @@ export const viewRequestSchema = z.discriminatedUnion('op', [
 ]);
 export type ViewCall = z.infer<typeof viewRequestSchema>;
 
-const sums: z.ZodType<SlotSums> = z.object({
+const sums: z.ZodType<SlotTotals> = z.object({
   keys: count,
   bytes: count,
   digest: z.string(),

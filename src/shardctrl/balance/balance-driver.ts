@@ -15,18 +15,18 @@ import type { ShardMap } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
 import type { SlotMove } from '../planner/planner.js';
 import type { ControllerCommand } from '../state/commands.js';
-import type { ControllerProposed, DriverEvents } from '../state/driver-ports.js';
-import { type Assessment, assess, type Carried, type Carrier, isAnyOverloaded } from './balance.js';
+import type { ControllerProposalOutcome, DriverEvents } from '../state/driver-ports.js';
+import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage, type WeightedShard } from './balance.js';
 
 /** What all slots carry, as far as it is known. */
-export interface Measured extends Carried {
+export interface LoadMeasurement extends SlotUsage {
   /** Shards that have not said what they carry. */
   readonly silent: readonly GroupId[];
 }
 
 export interface LoadPort {
   /** Never rejects: who does not answer within `timeout_ms` is silent. */
-  measure(map: ShardMap, timeoutMs: number): Promise<Measured>;
+  measure(map: ShardMap, timeoutMs: number): Promise<LoadMeasurement>;
 }
 
 /** The local replica's state; `ControllerStateMachine` is one. */
@@ -42,22 +42,22 @@ export interface BalanceControllerView {
 export interface BalanceDriverOptions {
   readonly clock: Clock;
   readonly loads: LoadPort;
-  readonly shards: Pick<ShardPort, 'commits' | 'takesIn'>;
+  readonly shards: Pick<ShardPort, 'probeCommit' | 'probeWritable'>;
   /** Of this node, which leads the controller and has applied an entry of its own term. */
   readonly state: () => BalanceControllerView;
-  readonly propose: (command: ControllerCommand) => Promise<ControllerProposed>;
+  readonly propose: (command: ControllerCommand) => Promise<ControllerProposalOutcome>;
   readonly event: DriverEvents;
   readonly healthy: (node: NodeId) => boolean;
   /** Makes sure that this node still leads the controller. */
   readonly confirm: () => Promise<boolean>;
   /** In words, for the plan that comes of it. */
-  readonly explain: (standing: Standing) => string;
+  readonly explain: (standing: BalanceStatus) => string;
   /** The cluster's time, which plans are stamped with: this node's own may be hours off. */
   readonly nowMs: () => number;
 }
 
 /** How things stood when somebody looked last. */
-export interface Standing {
+export interface BalanceStatus {
   readonly settings: BalanceSettings;
   /** null: some shards have not said what they carry. */
   readonly assessment: Assessment | null;
@@ -78,7 +78,8 @@ const isLong = (lastedMs: number | null, { hold_s: holdSeconds }: BalanceSetting
   lastedMs !== null && lastedMs >= holdSeconds * 1_000;
 
 /** Overloaded for long enough that it counts. */
-export const isHeld = ({ settings, overloaded_ms: overloadedMs }: Standing): boolean => isLong(overloadedMs, settings);
+export const isSustained = ({ settings, overloaded_ms: overloadedMs }: BalanceStatus): boolean =>
+  isLong(overloadedMs, settings);
 
 /** Without a break, on the monotonic clock. */
 interface Overloaded {
@@ -90,7 +91,8 @@ interface Overloaded {
   readonly helpedSinceMs: number | null;
 }
 
-const carriersOf = (map: ShardMap): Carrier[] => map.shards.map(({ id, slots, weight }) => ({ id, slots, weight }));
+const carriersOf = (map: ShardMap): WeightedShard[] =>
+  map.shards.map(({ id, slots, weight }) => ({ id, slots, weight }));
 
 export class BalanceDriver {
   readonly #options: BalanceDriverOptions;
@@ -101,8 +103,8 @@ export class BalanceDriver {
   /** Of the last half-life, and one of before; the oldest first. */
   #seen: { readonly atMs: number; readonly load: Float64Array }[] = [];
   /** What the rates remember of before taken off. */
-  #lately: Carried | null = null;
-  #last: Standing | null = null;
+  #lately: SlotUsage | null = null;
+  #last: BalanceStatus | null = null;
   /** When `#last` was found. */
   #lookedMs = 0;
 
@@ -127,7 +129,7 @@ export class BalanceDriver {
   }
 
   /** null: nobody has looked yet. */
-  get last(): Standing | null {
+  get lastStatus(): BalanceStatus | null {
     return this.#last;
   }
 
@@ -153,7 +155,7 @@ export class BalanceDriver {
 
   async #round(office: number): Promise<void> {
     if (this.#restsBesidePlan()) return;
-    const standing = await this.look(MEASURE_MS);
+    const standing = await this.check(MEASURE_MS);
     if (!this.#isIn(office) || standing === null) return;
     const moves = this.#due(standing);
     if (moves === null || !(await this.#canMove(moves)) || !(await this.#options.confirm())) return;
@@ -176,8 +178,8 @@ export class BalanceDriver {
     const takers = [...new Set(moves.map(({ to }) => to))];
     try {
       await Promise.all([
-        ...givers.map((shard) => shards.commits(shard, MEASURE_MS)),
-        ...takers.map((shard) => shards.takesIn(shard, MEASURE_MS)),
+        ...givers.map((shard) => shards.probeCommit(shard, MEASURE_MS)),
+        ...takers.map((shard) => shards.probeWritable(shard, MEASURE_MS)),
       ]);
       return true;
     } catch (error) {
@@ -197,7 +199,7 @@ export class BalanceDriver {
   }
 
   /** How things stand now; null: there is no cluster yet, or this driver does not run. */
-  async look(timeoutMs: number): Promise<Standing | null> {
+  async check(timeoutMs: number): Promise<BalanceStatus | null> {
     const { clock, loads, state } = this.#options;
     const office = this.#office;
     const map = state().map();
@@ -211,7 +213,7 @@ export class BalanceDriver {
     const limit = settings.limit_percent / 100;
     const carriers = carriersOf(map);
     this.#lately = this.#withoutPast(measured);
-    const assessment = silent.length > 0 ? null : assess(carriers, measured, limit);
+    const assessment = silent.length > 0 ? null : assessBalance(carriers, measured, limit);
     const nowMs = clock.monotonicMs();
     // While slots are on their way nothing is said that will be true when they have arrived.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
@@ -230,7 +232,7 @@ export class BalanceDriver {
   }
 
   /** What has been asked for in about the last half-life, without what is left in the rates of before. */
-  #withoutPast({ load, bytes }: Measured): Carried {
+  #withoutPast({ load, bytes }: LoadMeasurement): SlotUsage {
     const nowMs = this.#options.clock.monotonicMs();
     const last = this.#seen.at(-1);
     if (last === undefined || nowMs - last.atMs >= LOOK_EVERY_MS / 2) this.#seen.push({ atMs: nowMs, load });
@@ -242,7 +244,7 @@ export class BalanceDriver {
   }
 
   /** The moves that are to be carried out without being asked for; null: none, or not now. */
-  #due(standing: Standing): readonly SlotMove[] | null {
+  #due(standing: BalanceStatus): readonly SlotMove[] | null {
     const { settings, assessment } = standing;
     if (!settings.auto || assessment === null || assessment.moves.length === 0) return null;
     const sinceMs = this.#overloaded?.helpedSinceMs ?? null;
@@ -255,7 +257,7 @@ export class BalanceDriver {
   #helpsStill({ limit_percent }: BalanceSettings): boolean {
     const map = this.#options.state().map();
     if (map === null || this.#lately === null || this.#overloaded === null) return false;
-    if (assess(carriersOf(map), this.#lately, limit_percent / 100).moves.length > 0) return true;
+    if (assessBalance(carriersOf(map), this.#lately, limit_percent / 100).moves.length > 0) return true;
     this.#overloaded = { ...this.#overloaded, helpedSinceMs: null };
     return false;
   }

@@ -21,14 +21,14 @@ export const LOAD_MIN_PER_S = 50;
 export const BYTES_MIN = 64 * 1024 * 1024;
 
 /** By slot. */
-export interface Carried {
+export interface SlotUsage {
   /** Requests a second. */
   readonly load: Float64Array;
   /** Stored. */
   readonly bytes: Float64Array;
 }
 
-export interface Carrier {
+export interface WeightedShard {
   readonly id: GroupId;
   readonly slots: SlotRanges;
   /** Above 0; fair shares are in proportion. */
@@ -36,7 +36,7 @@ export interface Carrier {
 }
 
 /** Shares are fractions of what all shards carry. */
-export interface ShardBurden {
+export interface ShardUsage {
   readonly id: GroupId;
   readonly load: number;
   readonly bytes: number;
@@ -62,7 +62,7 @@ export interface HotSlot {
 
 export interface Assessment {
   /** Those that own slots, in the order given. */
-  readonly shards: readonly ShardBurden[];
+  readonly shards: readonly ShardUsage[];
   /** The worst there is; null: no shard is overloaded. */
   readonly worst: Overload | null;
   /** The worst there would be after `moves`. */
@@ -73,9 +73,9 @@ export interface Assessment {
 }
 
 /** `limit`: 0.3 is 30 % above the fair share. */
-export function assess(carriers: readonly Carrier[], carried: Carried, limit: number): Assessment {
+export function assessBalance(carriers: readonly WeightedShard[], carried: SlotUsage, limit: number): Assessment {
   const { shards, shares, scales } = weigh(carriers, carried);
-  const burdens = shards.map(({ id, slots }, i): ShardBurden => {
+  const burdens = shards.map(({ id, slots }, i): ShardUsage => {
     const { fair, load, bytes } = scales[i]!;
     const sums = { load: sumOf(carried.load, slots), bytes: sumOf(carried.bytes, slots) };
     return { id, ...sums, loadShare: load, bytesShare: bytes, fairShare: fair };
@@ -90,18 +90,18 @@ export function assess(carriers: readonly Carrier[], carried: Carried, limit: nu
 }
 
 /** As `assess` finds it, without looking for a remedy. */
-export function isAnyOverloaded(carriers: readonly Carrier[], carried: Carried, limit: number): boolean {
+export function isAnyOverloaded(carriers: readonly WeightedShard[], carried: SlotUsage, limit: number): boolean {
   return worstOf(weigh(carriers, carried).scales, limit) !== null;
 }
 
 interface Weighed {
   /** Those that own slots; `scales` in the same order. */
-  readonly shards: readonly Carrier[];
+  readonly shards: readonly WeightedShard[];
   readonly shares: SlotShares;
   readonly scales: readonly Scale[];
 }
 
-function weigh(carriers: readonly Carrier[], carried: Carried): Weighed {
+function weigh(carriers: readonly WeightedShard[], carried: SlotUsage): Weighed {
   const shards = carriers.filter(({ slots }) => slots.length > 0);
   const shares = sharesOf(shards, carried);
   const weights = shards.reduce((sum, { weight }) => sum + weight, 0);
@@ -111,7 +111,7 @@ function weigh(carriers: readonly Carrier[], carried: Carried): Weighed {
   return { shards, shares, scales };
 }
 
-function sharesOf(shards: readonly Carrier[], carried: Carried): SlotShares {
+function sharesOf(shards: readonly WeightedShard[], carried: SlotUsage): SlotShares {
   const fractions = (amounts: Float64Array, least: number): Float64Array => {
     const total = shards.reduce((sum, { slots }) => sum + sumOf(amounts, slots), 0);
     return total < least ? new Float64Array(SLOT_COUNT) : amounts.map((amount) => amount / total);
@@ -126,7 +126,7 @@ function sumOf(amounts: Float64Array, slots: SlotRanges): number {
 }
 
 /** 0: nobody's. */
-function ownersOf(shards: readonly Carrier[]): Int32Array {
+function ownersOf(shards: readonly WeightedShard[]): Int32Array {
   const owner = new Int32Array(SLOT_COUNT);
   for (const { id, slots } of shards) for (const [first, last] of slots) owner.fill(id, first, last + 1);
   return owner;
@@ -144,7 +144,12 @@ function worstOf(shards: readonly Scale[], limit: number): Overload | null {
   return worst;
 }
 
-function hotSlots(shards: readonly Carrier[], scales: readonly Scale[], shares: SlotShares, limit: number): HotSlot[] {
+function hotSlots(
+  shards: readonly WeightedShard[],
+  scales: readonly Scale[],
+  shares: SlotShares,
+  limit: number,
+): HotSlot[] {
   const most = Math.max(...scales.map(({ fair }) => fair)) * (1 + limit);
   const hot: HotSlot[] = [];
   shards.forEach(({ id, slots }, i) => {

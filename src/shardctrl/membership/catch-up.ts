@@ -3,7 +3,7 @@
  * snapshot over a slow link takes as long as it takes. Only time in which somebody looked counts: a group that had no leader
  * for a while has told nothing.
  */
-import type { NewcomerProgress } from '../model/member-change.js';
+import type { LearnerProgress } from '../model/member-change.js';
 
 /** The most that one look adds. */
 const BETWEEN_LOOKS_MAX_MS = 2_000;
@@ -11,7 +11,7 @@ const BETWEEN_LOOKS_MAX_MS = 2_000;
 const ATTEMPTS_MAX = 5;
 
 export class CatchUp {
-  #seen: NewcomerProgress | null = null;
+  #seen: LearnerProgress | null = null;
   #term = 0;
   #lookedMs: number | null = null;
   /** Counts what passed between looks. */
@@ -23,7 +23,7 @@ export class CatchUp {
   #mostFrames = 0;
   #attempts = 0;
 
-  note(seen: NewcomerProgress, term: number, nowMs: number): void {
+  note(seen: LearnerProgress, term: number, nowMs: number): void {
     this.#nowMs += Math.min(BETWEEN_LOOKS_MAX_MS, nowMs - (this.#lookedMs ?? nowMs));
     this.#lookedMs = nowMs;
     const before = this.#seen;

@@ -12,14 +12,14 @@ import type { Clock, GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import { type Asker, FOREVER, LeaderScope, TenureOver, type TenureParts } from '../leader-scope.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from '../model/driver-settings.js';
 import {
+  addedMembers,
   type MemberChange,
   type MemberStep,
   type Membership,
-  newcomersOf,
   nextMemberStep,
 } from '../model/member-change.js';
 import { CONTROLLER_GROUP, groupOf, groupsOf, type ShardMap, type ShardMember, shardName } from '../model/shard-map.js';
-import type { ShardPort, StepAnswer } from '../model/shard-port.js';
+import type { MemberStepResponse, ShardPort } from '../model/shard-port.js';
 import {
   emptied,
   hasMajority,
@@ -167,7 +167,7 @@ class Office {
       } catch (error) {
         if (error instanceof TenureOver || this.#tenure.over) return;
         this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
-        await this.#tenure.sleep(this.#tenure.settings.backOffLastMs);
+        await this.#tenure.sleep(this.#tenure.settings.backoffMaxMs);
       }
     }
   }
@@ -232,7 +232,7 @@ class Office {
   }
 
   /** null: no answer in time. */
-  #ask(group: GroupId, { confIndex }: Membership, step: MemberStep): Promise<StepAnswer | null> {
+  #ask(group: GroupId, { confIndex }: Membership, step: MemberStep): Promise<MemberStepResponse | null> {
     const order = (timeoutMs: number) => this.#tenure.shards.memberStep(group, confIndex, step, timeoutMs);
     return this.#tenure.ask(NOBODY_WAITS, order, { untilMs: this.#soonMs(), enough: () => false });
   }
@@ -255,13 +255,13 @@ class Office {
   #watchNewcomers(change: MemberChange, { newcomers = [], term }: Membership, { catchUps }: Course): void {
     const { clock, settings } = this.#tenure;
     const late: NodeId[] = [];
-    for (const { node, replica } of change.givenUp === null ? newcomersOf(change) : []) {
+    for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
       const progress = newcomers.find(({ id }) => id === replica);
       if (progress === undefined) continue;
       const catchUp = catchUps.get(replica) ?? new CatchUp();
       catchUps.set(replica, catchUp);
       catchUp.note(progress, term, clock.monotonicMs());
-      if (catchUp.isLagging(settings.newcomerPatienceMs)) late.push(node);
+      if (catchUp.isLagging(settings.learnerTimeoutMs)) late.push(node);
     }
     if (late.length > 0) this.#lagging.set(change.group, late);
     else this.#lagging.delete(change.group);
@@ -274,12 +274,12 @@ class Office {
   async #hopeless(change: MemberChange, { silent = [] }: Membership, course: Course): Promise<Hopeless | null> {
     const { clock, settings, controller, shards } = this.#tenure;
     if (change.givenUp !== null) return null;
-    const newcomers = newcomersOf(change);
+    const newcomers = addedMembers(change);
     const leaving = newcomers.filter(({ node }) => controller.state().map()?.draining.includes(node) === true);
     if (leaving.length > 0) return { reason: `${namesOf(leaving)} is to leave the cluster`, shun: [] };
     const asked = newcomers.map(async (member) => {
       const there = this.#options.healthy(member.node);
-      return there && (await shards.sound(change.group, member, settings.callTimeoutMs)) === true;
+      return there && (await shards.isReplicaHealthy(change.group, member, settings.callTimeoutMs)) === true;
     });
     const sound = await Promise.all(asked);
     this.#tenure.check();
@@ -293,8 +293,8 @@ class Office {
       return this.#stuck(newcomers, course);
     }
     course.awaySinceMs ??= clock.monotonicMs();
-    if (clock.monotonicMs() - course.awaySinceMs < settings.newcomerPatienceMs) return null;
-    const lasted = `for ${settings.newcomerPatienceMs / 1000} s`;
+    if (clock.monotonicMs() - course.awaySinceMs < settings.learnerTimeoutMs) return null;
+    const lasted = `for ${settings.learnerTimeoutMs / 1000} s`;
     if (failed.length === 0) {
       const reason = `those who would be left had no majority ${lasted}: ${namesOf(away)} did not answer`;
       return { reason, shun: [], putOff: away.some(({ node }) => this.#options.healthy(node)) };
@@ -306,7 +306,7 @@ class Office {
 
   /** It is there, and gets nothing of what it needs. */
   #stuck(newcomers: readonly ShardMember[], { catchUps }: Course): Hopeless | null {
-    const { catchUpPatienceMs } = this.#tenure.settings;
+    const { catchUpTimeoutMs: catchUpPatienceMs } = this.#tenure.settings;
     const stuck = newcomers.filter(({ replica }) => catchUps.get(replica)?.isStuck(catchUpPatienceMs) === true);
     if (stuck.length === 0) return null;
     const reason = `${namesOf(stuck)} got no further with catching up for ${catchUpPatienceMs / 1000} s`;
@@ -317,7 +317,7 @@ class Office {
     const { clock, settings, event } = this.#tenure;
     const { group, cause } = change;
     event('warn', 'a change of members is given up', { group, cause, reason, notAgainSoon: shun });
-    const untilMs = clock.monotonicMs() + settings.newcomerBackOffMs;
+    const untilMs = clock.monotonicMs() + settings.placementBackoffMs;
     for (const node of shun) this.#shunnedUntilMs.set(node, untilMs);
     if (putOff) this.#putOffUntilMs.set(group, untilMs);
     await this.#tenure.propose({ kind: 'give_up_members', change: change.id, reason });
@@ -333,7 +333,7 @@ class Office {
 
   async #repairForEver(): Promise<void> {
     for (;;) {
-      await this.#tenure.sleep(this.#tenure.settings.repairEveryMs);
+      await this.#tenure.sleep(this.#tenure.settings.repairIntervalMs);
       await this.#repair();
     }
   }
@@ -379,7 +379,7 @@ class Office {
   async #tend(view: RepairView): Promise<void> {
     const nowMs = this.#tenure.clock.monotonicMs();
     if (nowMs < this.#nextSpreadMs) return;
-    this.#nextSpreadMs = nowMs + this.#tenure.settings.spreadEveryMs;
+    this.#nextSpreadMs = nowMs + this.#tenure.settings.groupCheckIntervalMs;
     const wish = nextLeaderWish(view);
     if (wish !== null) await this.#tenure.propose({ kind: 'prefer_leader', ...wish, pinned: false });
     for (const [group, entry] of this.#spotChecks.due(this.#tenure.controller.state().map() ?? view.map)) {
@@ -443,7 +443,7 @@ class Office {
     if (passedMs < before.pause_ms || !(await this.#options.confirm())) return false;
     const answer = await this.#ask(shard, seen, { kind: 'transfer', to: to.node });
     if (answer?.kind !== 'begun') return false;
-    const pauseMs = Math.min(Math.max(settings.handOverPauseMs, 2 * before.pause_ms), HAND_OVER_PAUSE_MS_MAX);
+    const pauseMs = Math.min(Math.max(settings.transferBackoffMs, 2 * before.pause_ms), HAND_OVER_PAUSE_MS_MAX);
     this.#handOvers.set(shard, { heir: to.replica, atMs: clock.monotonicMs(), pause_ms: pauseMs });
     return true;
   }
@@ -451,7 +451,9 @@ class Office {
   /** Once it has left nobody tells it anything any more: so it removes its replicas first, unless it is away. */
   async #letGo(map: ShardMap, node: NodeId): Promise<void> {
     const { shards, settings } = this.#tenure;
-    const asked = groupsOf(map).map(([group]) => shards.remains(group, [{ node, replica: 0 }], settings.callTimeoutMs));
+    const asked = groupsOf(map).map(([group]) =>
+      shards.leftoverReplicas(group, [{ node, replica: 0 }], settings.callTimeoutMs),
+    );
     const remains = await Promise.all(asked);
     this.#tenure.check();
     if (remains.some(({ hosting, silent }) => hosting.length > 0 || (silent.length > 0 && this.#options.healthy(node))))

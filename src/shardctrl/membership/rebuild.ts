@@ -7,7 +7,7 @@
  * is counted as ever. Groups whose majority is away are left alone: nobody could agree on a change of them.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { type MemberChange, newcomersOf } from '../model/member-change.js';
+import { addedMembers, type MemberChange } from '../model/member-change.js';
 import type { PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import { type GroupMembers, groupOf, groupsOf, type ShardMap } from '../model/shard-map.js';
@@ -63,7 +63,7 @@ export function rebuildView(seen: {
 }
 
 /** What becomes of a replica whose node is down. */
-export type Outlook =
+export type RebuildStatus =
   /** It leaves the group as soon as those have caught up who come for it. */
   | { readonly kind: 'rebuilding'; readonly to: readonly NodeId[] }
   /** Next, or as soon as others have been rebuilt. */
@@ -81,7 +81,7 @@ export type Outlook =
 export interface LostReplica {
   readonly group: GroupId;
   readonly node: NodeId;
-  readonly outlook: Outlook;
+  readonly status: RebuildStatus;
 }
 
 /** Members on nodes that are down, the controller's first. */
@@ -90,7 +90,7 @@ export function lostReplicas(seen: RebuildView): LostReplica[] {
   return groupsOf(view.map).flatMap(([group, members]) =>
     nodesOf(members).flatMap((node) => {
       const downForMs = view.downForMs(node);
-      return downForMs === null ? [] : [{ group, node, outlook: outlookOf(view, group, members, node, downForMs) }];
+      return downForMs === null ? [] : [{ group, node, status: outlookOf(view, group, members, node, downForMs) }];
     }),
   );
 }
@@ -101,7 +101,13 @@ const atOneMoment = (view: RebuildView): RebuildView => ({
   downForMs: eachOnce(view.downForMs),
 });
 
-function outlookOf(view: RebuildView, group: GroupId, members: GroupMembers, node: NodeId, downForMs: number): Outlook {
+function outlookOf(
+  view: RebuildView,
+  group: GroupId,
+  members: GroupMembers,
+  node: NodeId,
+  downForMs: number,
+): RebuildStatus {
   const { map, healthy, rebuildAfter_ms: rebuildAfterMs } = view;
   const all = nodesOf(members);
   if (!hasMajority(all, healthy)) {
@@ -109,7 +115,7 @@ function outlookOf(view: RebuildView, group: GroupId, members: GroupMembers, nod
   }
   const change = view.changes.find((one) => one.group === group);
   if (change?.target.every((member) => member.node !== node) === true) {
-    return { kind: 'rebuilding', to: newcomersOf(change).map((member) => member.node) };
+    return { kind: 'rebuilding', to: addedMembers(change).map((member) => member.node) };
   }
   if (map.draining.includes(node)) return { kind: 'draining' };
   if (rebuildAfterMs === null) return { kind: 'not_allowed' };
@@ -124,7 +130,7 @@ function outlookOf(view: RebuildView, group: GroupId, members: GroupMembers, nod
 export function nextRebuild(seen: RebuildView): MemberWish | null {
   const view = atOneMoment(seen);
   let best: { readonly wish: MemberWish; readonly spare: number } | null = null;
-  for (const { group, node, outlook } of lostReplicas(view)) {
+  for (const { group, node, status: outlook } of lostReplicas(view)) {
     if (outlook.kind !== 'due') continue;
     const spare = spareOf(view, group);
     if (best !== null && best.spare <= spare) continue;

@@ -16,16 +16,16 @@ import { type Asker, FOREVER, type LeaderScope, type Patience } from '../leader-
 import type { Batch, BatchReceipt, PlanState } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type {
-  CopyAnswer,
-  CopyMark,
-  CopyOrder,
-  CutOverAnswer,
-  CutOverOrder,
+  ChangeCursor,
+  CopyRequest,
+  CopyResponse,
+  CutoverRequest,
+  CutoverResponse,
   FreezeReceipt,
   Installed,
-  SlotAnswer,
   SlotCommand,
-  SlotSums,
+  SlotResponse,
+  SlotTotals,
 } from '../model/shard-port.js';
 import { formatSlots } from '../model/slot-ranges.js';
 import type { FrozenGate } from './cutover-lock.js';
@@ -40,23 +40,23 @@ type Forward =
 type Round =
   | Forward
   /** The source serves again. `mark` null: everything has to be copied anew. */
-  | { readonly kind: 'thawed'; readonly mark: CopyMark | null }
+  | { readonly kind: 'thawed'; readonly mark: ChangeCursor | null }
   /** It was not frozen: one of the shards did not answer in time. */
-  | { readonly kind: 'not_frozen'; readonly mark: CopyMark }
+  | { readonly kind: 'not_frozen'; readonly mark: ChangeCursor }
   /** Nor then: what it takes to install would not have fitted into the pause just now. */
-  | { readonly kind: 'deferred'; readonly mark: CopyMark };
+  | { readonly kind: 'deferred'; readonly mark: ChangeCursor };
 
 /** What is to be thawed, once others may freeze. */
 interface ToThaw {
   readonly kind: 'to_thaw';
   readonly receipt: FreezeReceipt;
-  readonly mark: CopyMark | null;
+  readonly mark: ChangeCursor | null;
 }
 
 type GiveUp = Extract<Forward, { kind: 'give_up' }>;
 
 /** What a copy came to: done up to the mark, or why the batch is given up, or out of time. */
-type CopyStep = Extract<CopyAnswer, { kind: 'copied' }> | GiveUp | null;
+type CopyStep = Extract<CopyResponse, { kind: 'copied' }> | GiveUp | null;
 
 const giveUp = (reason: string): GiveUp => ({ kind: 'give_up', reason });
 
@@ -122,8 +122,8 @@ export class BatchRun implements Asker {
     const begun = await this.#settle(this.#command('begin_export'), from, wanted, this.#untilWoundUp);
     if (begun === null) return PLAN_ENDS;
     if (begun.kind !== 'ok') return giveUp(`${shardName(from)} answered ${begun.kind} to BeginExport`);
-    let mark: CopyMark | null = null;
-    const { freezesMax, turnsMax } = this.#tenure.settings;
+    let mark: ChangeCursor | null = null;
+    const { freezesMax, notReadyMax: turnsMax } = this.#tenure.settings;
     let turns = 0;
     for (let round = 1; round <= freezesMax; ) {
       const ended = await this.#round(round, mark);
@@ -149,8 +149,8 @@ export class BatchRun implements Asker {
   }
 
   /** Everything that can be copied while the source serves; then, when it is this batch's turn, the rest. */
-  async #round(round: number, since: CopyMark | null): Promise<Round> {
-    const copied = await this.#catchUp(since, this.#untilWoundUp, this.#tenure.settings.drainsMax);
+  async #round(round: number, since: ChangeCursor | null): Promise<Round> {
+    const copied = await this.#catchUp(since, this.#untilWoundUp, this.#tenure.settings.catchUpPassesMax);
     if (copied === null) return PLAN_ENDS;
     if (copied.kind === 'give_up') return copied;
     // A copy of nothing asks nothing of the destination: as long as it is away, others of this source have their turn.
@@ -161,7 +161,7 @@ export class BatchRun implements Asker {
     return ended.kind === 'to_thaw' ? this.#thaw(round, ended.receipt, ended.mark) : ended;
   }
 
-  async #whenItsTurn(round: number, since: CopyMark): Promise<Round | ToThaw> {
+  async #whenItsTurn(round: number, since: ChangeCursor): Promise<Round | ToThaw> {
     const leave = await this.#gate.enter(this.#batch.from);
     try {
       // Nobody waits long for his turn because of a shard that does not answer; and nothing is frozen for one that is away.
@@ -184,7 +184,7 @@ export class BatchRun implements Asker {
 
   /** A few changes took about as long as Freeze will, and Install behind the next ones. Some times it is worth a wait. */
   #defers({ records }: { readonly records: number }, tookMs: number, pauseMs: number): boolean {
-    const { deferralsMax, drainedAt } = this.#tenure.settings;
+    const { deferralsMax, cutoverThreshold: drainedAt } = this.#tenure.settings;
     const slow = records > 0 && records <= drainedAt && 2 * tookMs > pauseMs;
     if (!slow || this.#deferrals >= deferralsMax) return false;
     this.#deferrals++;
@@ -207,17 +207,18 @@ export class BatchRun implements Asker {
   async #untilThere(): Promise<GiveUp | null> {
     const { to, plan } = this.#batch;
     const { settings, shards } = this.#tenure;
-    const { destinationPatienceMs } = settings;
+    const { destinationTimeoutMs: destinationPatienceMs } = settings;
     const patience = soonerOf(this.#untilWoundUp, this.#in(destinationPatienceMs));
-    if ((await this.#tenure.ask(this, (timeoutMs) => shards.takesIn(to, timeoutMs), patience)) !== null) return null;
+    if ((await this.#tenure.ask(this, (timeoutMs) => shards.probeWritable(to, timeoutMs), patience)) !== null)
+      return null;
     if (this.#tenure.windingUp(plan)) return PLAN_ENDS;
     const silent = `${shardName(to)} took nothing in for ${destinationPatienceMs / 1000} s`;
     return giveUp(`${silent}: it has no leader, or its disks are full`);
   }
 
   /** Drains until little is left, or it does not get less: then a frozen slot, which changes no more, has to do. */
-  async #catchUp(since: CopyMark | null, patience: Patience, drainsMax: number): Promise<CopyStep> {
-    const { drainedAt, notesMax } = this.#tenure.settings;
+  async #catchUp(since: ChangeCursor | null, patience: Patience, drainsMax: number): Promise<CopyStep> {
+    const { cutoverThreshold: drainedAt, dirtyKeysMax: notesMax } = this.#tenure.settings;
     let mark = since;
     for (let drains = 1; ; drains++) {
       const copied = await this.#copy(mark, patience);
@@ -230,15 +231,15 @@ export class BatchRun implements Asker {
   }
 
   /** null: patience has run out. All records of a huge slot take as long as they take: the time for it doubles. */
-  async #copy(since: CopyMark | null, patience: Patience): Promise<CopyStep> {
+  async #copy(since: ChangeCursor | null, patience: Patience): Promise<CopyStep> {
     const { from, to, move, slots } = this.#batch;
     // What clients change has to be kept up with, whatever the rate.
-    const { notesMax } = this.#tenure.settings;
+    const { dirtyKeysMax: notesMax } = this.#tenure.settings;
     const limits = since === null ? { maxRate: this.#maxRate, notesMax } : { maxRate: null, notesMax: null };
-    const order: CopyOrder = { from, to, move, slots, since, ...limits };
+    const order: CopyRequest = { from, to, move, slots, since, ...limits };
     let timeoutMs = since === null ? this.#bulkMs : this.#tenure.settings.callTimeoutMs;
     for (let attempt = 1; ; attempt++) {
-      const call = (limitMs: number): Promise<CopyAnswer> => this.#tenure.shards.copy(order, limitMs);
+      const call = (limitMs: number): Promise<CopyResponse> => this.#tenure.shards.copy(order, limitMs);
       // A plan's rate is for all of its copies together.
       const leave = order.maxRate === null ? null : await this.#gate.enter(ALL_COPIES);
       const endMs = this.#in(timeoutMs);
@@ -277,11 +278,11 @@ export class BatchRun implements Asker {
     return this.#nowMs + delayMs;
   }
 
-  async #cutOver(plan: PlanState, round: number, since: CopyMark): Promise<Round | ToThaw> {
+  async #cutOver(plan: PlanState, round: number, since: ChangeCursor): Promise<Round | ToThaw> {
     const { from, to, move, slots } = this.#batch;
     const { max_pause_ms: maxPauseMs } = plan;
-    const order: CutOverOrder = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
-    const call = (limitMs: number): Promise<CutOverAnswer> => this.#tenure.shards.cutOver(order, limitMs);
+    const order: CutoverRequest = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
+    const call = (limitMs: number): Promise<CutoverResponse> => this.#tenure.shards.cutOver(order, limitMs);
     this.#frozeMs = this.#nowMs;
     // Without an answer it is asked again: only what is known to be frozen can be thawed, and to go on is the shorter way.
     const timeoutMs = Math.min(CUT_OVER_PAUSES * maxPauseMs, this.#tenure.settings.callTimeoutMs);
@@ -303,7 +304,7 @@ export class BatchRun implements Asker {
     }
   }
 
-  #mismatched(frozen: FreezeReceipt, { digest }: SlotSums): ToThaw | GiveUp {
+  #mismatched(frozen: FreezeReceipt, { digest }: SlotTotals): ToThaw | GiveUp {
     const { from, to } = this.#batch;
     if (++this.#copies >= this.#tenure.settings.copiesMax)
       return giveUp(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
@@ -313,7 +314,7 @@ export class BatchRun implements Asker {
   }
 
   /** Only after the destination has barred the round may the source serve again: an Install may be on its way yet. */
-  async #thaw(round: number, receipt: FreezeReceipt, mark: CopyMark | null): Promise<Round> {
+  async #thaw(round: number, receipt: FreezeReceipt, mark: ChangeCursor | null): Promise<Round> {
     const { from, to } = this.#batch;
     const barred = await this.#gate.owed(to, this.#settle({ ...this.#command('bar'), round }, to, null));
     if (barred?.kind === 'installed') return this.#publish(receipt, barred);
@@ -415,8 +416,8 @@ export class BatchRun implements Asker {
     const { shards, settings } = this.#tenure;
     const beganMs = this.#nowMs;
     while ((await this.#tenure.ask(this, (timeoutMs) => shards.purged(from, slots, timeoutMs))) !== true) {
-      const waitMs = Math.max(settings.purgePollMs, (this.#nowMs - beganMs) * PURGE_POLL_SHARE);
-      await this.#tenure.sleep(Math.min(waitMs, settings.purgePollLastMs));
+      const waitMs = Math.max(settings.purgePollMinMs, (this.#nowMs - beganMs) * PURGE_POLL_SHARE);
+      await this.#tenure.sleep(Math.min(waitMs, settings.purgePollMaxMs));
     }
   }
 
@@ -426,7 +427,7 @@ export class BatchRun implements Asker {
     return { kind, move: this.#batch.move, slots: this.#batch.slots };
   }
 
-  #ask(command: SlotCommand, shard: number, patience: Patience): Promise<SlotAnswer | null> {
+  #ask(command: SlotCommand, shard: number, patience: Patience): Promise<SlotResponse | null> {
     return this.#tenure.ask(this, (timeoutMs) => this.#tenure.shards.slotCommand(shard, command, timeoutMs), patience);
   }
 
@@ -438,9 +439,9 @@ export class BatchRun implements Asker {
   async #settle(
     command: SlotCommand,
     shard: number,
-    wanted: readonly SlotAnswer['kind'][] | null,
+    wanted: readonly SlotResponse['kind'][] | null,
     patience: Patience = FOREVER,
-  ): Promise<SlotAnswer | null> {
+  ): Promise<SlotResponse | null> {
     for (let attempt = 1; ; attempt++) {
       const answer = await this.#ask(command, shard, patience);
       if (answer === null) return null;

@@ -129,7 +129,7 @@ class Office {
     } catch (error) {
       if (error instanceof TenureOver || this.#tenure.over) return;
       this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
-      await this.#tenure.sleep(this.#tenure.settings.backOffLastMs);
+      await this.#tenure.sleep(this.#tenure.settings.backoffMaxMs);
     }
     ended();
     this.#wake();
@@ -199,7 +199,7 @@ class Office {
     }
     const patience: Patience = { ...FOREVER, enough: () => this.#tenure.windingUp(plan.id) };
     await this.#space.whereDue(plan.id, move.from, start, patience);
-    const takesIn = (timeoutMs: number) => shards.takesIn(move.to, timeoutMs);
+    const takesIn = (timeoutMs: number) => shards.probeWritable(move.to, timeoutMs);
     if ((await this.#tenure.ask(start, takesIn, patience)) === null) return;
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
@@ -209,7 +209,7 @@ class Office {
     const slots = packBatch(window, stats, limits, move.failures);
     const result = await this.#tenure.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
     // Refused: paused, ended, or taken meanwhile. The state tells; look again, but not at once.
-    if (result.kind !== 'batch_started') await this.#tenure.sleep(settings.backOffFirstMs);
+    if (result.kind !== 'batch_started') await this.#tenure.sleep(settings.backoffMinMs);
   }
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {

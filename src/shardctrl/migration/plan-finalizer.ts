@@ -6,7 +6,7 @@
 import type { Asker, LeaderScope } from '../leader-scope.js';
 import type { PlanState, Tombstone } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
-import type { Remains } from '../model/shard-port.js';
+import type { LeftoverReplicas } from '../model/shard-port.js';
 import { WARNINGS_MAX } from '../state/commands.js';
 
 const NOBODY_WAITS: Asker = { stalled: () => {} };
@@ -14,13 +14,13 @@ const NOBODY_WAITS: Asker = { stalled: () => {} };
 /** Resolves when the plan is over, or when it turned out that it is not due yet. */
 export async function windUp(tenure: LeaderScope, plan: PlanState): Promise<void> {
   await reclaim(tenure, plan);
-  if (!(await retire(tenure, plan))) return tenure.sleep(tenure.settings.backOffLastMs);
+  if (!(await retire(tenure, plan))) return tenure.sleep(tenure.settings.backoffMaxMs);
   const warnings = await untilRemoved(tenure, plan);
   const result = await tenure.propose({ kind: 'plan_finished', plan: plan.id, warnings });
   if (result.kind === 'ok') {
     tenure.event('info', 'a plan has ended', { plan: plan.id, status: plan.ending?.outcome ?? 'done' });
   } else {
-    await tenure.sleep(tenure.settings.backOffLastMs);
+    await tenure.sleep(tenure.settings.backoffMaxMs);
   }
 }
 
@@ -56,7 +56,11 @@ async function retire(tenure: LeaderScope, plan: PlanState): Promise<boolean> {
 
 /** Until nothing is left of the retired shards, or patience has run out. Warnings, where nodes will have to do it later. */
 async function untilRemoved(tenure: LeaderScope, plan: PlanState): Promise<readonly string[]> {
-  const { removalPatienceMs, silencePatienceMs, purgePollMs } = tenure.settings;
+  const {
+    removalTimeoutMs: removalPatienceMs,
+    unreachableRemovalTimeoutMs: silencePatienceMs,
+    purgePollMinMs: purgePollMs,
+  } = tenure.settings;
   const begunMs = tenure.clock.monotonicMs();
   let left = retiredOf(tenure, plan);
   for (;;) {
@@ -69,7 +73,7 @@ async function untilRemoved(tenure: LeaderScope, plan: PlanState): Promise<reado
   }
 }
 
-interface Retired extends Tombstone, Remains {}
+interface Retired extends Tombstone, LeftoverReplicas {}
 
 function retiredOf(tenure: LeaderScope, plan: PlanState): readonly Retired[] {
   return plan.retiring.flatMap((shard) => {
@@ -82,7 +86,7 @@ async function stillThere(tenure: LeaderScope, shards: readonly Retired[]): Prom
   const { callTimeoutMs } = tenure.settings;
   const asked = await Promise.all(
     shards.map(async (retired): Promise<Retired> => {
-      const remains = await tenure.shards.remains(retired.shard, retired.members, callTimeoutMs);
+      const remains = await tenure.shards.leftoverReplicas(retired.shard, retired.members, callTimeoutMs);
       return { ...retired, ...remains };
     }),
   );

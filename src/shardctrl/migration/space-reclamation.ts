@@ -43,9 +43,9 @@ export class SpaceReturn {
     const leftBytes = this.#leftBy(plan, source);
     const before = this.#last.get(source);
     const last = before?.plan === plan ? before : { plan, leftBytes: 0, dueBytes: null };
-    if (leftBytes - last.leftBytes < settings.spaceLeastBytes) return;
+    if (leftBytes - last.leftBytes < settings.reclaimMinBytes) return;
     const dueBytes =
-      last.dueBytes ?? last.leftBytes + (await this.#heldBy(source, asker, patience)) * settings.spacePart;
+      last.dueBytes ?? last.leftBytes + (await this.#heldBy(source, asker, patience)) * settings.reclaimFraction;
     this.#last.set(source, { ...last, dueBytes });
     if (leftBytes < dueBytes) return;
     const call = (timeoutMs: number): Promise<true> =>

@@ -19,47 +19,47 @@ export interface DriverSettings {
   /** How often a batch is frozen before it is given up because its last changes did not fit into the pause. */
   readonly freezesMax: number;
   /** How often a batch has its turn and is not frozen, since a shard does not answer in time, before it is given up. */
-  readonly turnsMax: number;
+  readonly notReadyMax: number;
   /** How often a freeze of a batch is put off because it would take too long just then. */
   readonly deferralsMax: number;
   /** So few changes left to copy are worth a freeze; and how often they are copied before it is tried all the same. */
-  readonly drainedAt: number;
-  readonly drainsMax: number;
+  readonly cutoverThreshold: number;
+  readonly catchUpPassesMax: number;
   /** So many changes waiting to be copied are too many: the source keeps a note of each. */
-  readonly notesMax: number;
+  readonly dirtyKeysMax: number;
   /** How long a destination may be without a leader before what is being copied to it is undone. */
-  readonly destinationPatienceMs: number;
+  readonly destinationTimeoutMs: number;
   readonly callTimeoutMs: number;
   readonly reclaimTimeoutMs: number;
   /** What has left a source gives its space back before the plan ends once it is at least so much, and such a part of what is left there. */
-  readonly spaceLeastBytes: number;
-  readonly spacePart: number;
+  readonly reclaimMinBytes: number;
+  readonly reclaimFraction: number;
   /** Waiting time after a failure: doubles from the first to the last. */
-  readonly backOffFirstMs: number;
-  readonly backOffLastMs: number;
+  readonly backoffMinMs: number;
+  readonly backoffMaxMs: number;
   /** Between two questions whether a purge has ended: at first, and at most. */
-  readonly purgePollMs: number;
-  readonly purgePollLastMs: number;
+  readonly purgePollMinMs: number;
+  readonly purgePollMaxMs: number;
   /** How long a plan waits for nodes that answer to remove the data of its retired shards. */
-  readonly removalPatienceMs: number;
+  readonly removalTimeoutMs: number;
   /** Between two looks at a change of members that waits for something. */
   readonly memberPollMs: number;
   /** How long a newcomer may be away before its change is given up. */
-  readonly newcomerPatienceMs: number;
+  readonly learnerTimeoutMs: number;
   /** How many replicas of nodes that stay away are made anew at once, groups that do not answer not counted. */
   readonly rebuildsMax: number;
   /** How often the driver looks whether a change of members is due by itself. */
-  readonly repairEveryMs: number;
+  readonly repairIntervalMs: number;
   /** How often it looks whether shards are led by whom they should be. */
-  readonly spreadEveryMs: number;
+  readonly groupCheckIntervalMs: number;
   /** Between two attempts to have a shard led by whom it should be. */
-  readonly handOverPauseMs: number;
+  readonly transferBackoffMs: number;
   /** The same for nodes that do not answer: they do it when they come back. */
-  readonly silencePatienceMs: number;
+  readonly unreachableRemovalTimeoutMs: number;
   /** How long nothing is placed on a node that answered and made no replica that works. */
-  readonly newcomerBackOffMs: number;
+  readonly placementBackoffMs: number;
   /** How long a newcomer may get nothing, or nothing but beginnings, before its change is given up. */
-  readonly catchUpPatienceMs: number;
+  readonly catchUpTimeoutMs: number;
 }
 
 export const DRIVER_DEFAULTS: DriverSettings = {
@@ -73,28 +73,28 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   attemptsMax: 10,
   copiesMax: 3,
   freezesMax: 5,
-  turnsMax: 20,
+  notReadyMax: 20,
   deferralsMax: 5,
-  drainedAt: 16,
-  drainsMax: 10,
-  notesMax: 100_000,
-  destinationPatienceMs: 60_000,
+  cutoverThreshold: 16,
+  catchUpPassesMax: 10,
+  dirtyKeysMax: 100_000,
+  destinationTimeoutMs: 60_000,
   callTimeoutMs: 2_000,
   reclaimTimeoutMs: 60_000,
-  spaceLeastBytes: 64 * 1024 * 1024,
-  spacePart: 1 / 4,
-  backOffFirstMs: 50,
-  backOffLastMs: 2_000,
-  purgePollMs: 50,
-  purgePollLastMs: 500,
+  reclaimMinBytes: 64 * 1024 * 1024,
+  reclaimFraction: 1 / 4,
+  backoffMinMs: 50,
+  backoffMaxMs: 2_000,
+  purgePollMinMs: 50,
+  purgePollMaxMs: 500,
   memberPollMs: 100,
-  newcomerPatienceMs: 30_000,
+  learnerTimeoutMs: 30_000,
   rebuildsMax: 2,
-  repairEveryMs: 1_000,
-  spreadEveryMs: 5_000,
-  handOverPauseMs: 60_000,
-  removalPatienceMs: 60_000,
-  silencePatienceMs: 10_000,
-  newcomerBackOffMs: 600_000,
-  catchUpPatienceMs: 120_000,
+  repairIntervalMs: 1_000,
+  groupCheckIntervalMs: 5_000,
+  transferBackoffMs: 60_000,
+  removalTimeoutMs: 60_000,
+  unreachableRemovalTimeoutMs: 10_000,
+  placementBackoffMs: 600_000,
+  catchUpTimeoutMs: 120_000,
 };

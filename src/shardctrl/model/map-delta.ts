@@ -55,7 +55,7 @@ type EarlierMap = Omit<ShardMap, 'controller' | 'draining' | 'gone' | 'shards'> 
   };
 
 /** The map with all that an earlier version left out. */
-export function completed(map: EarlierMap): ShardMap {
+export function withMapDefaults(map: EarlierMap): ShardMap {
   const founders = controllerMembers(map.nodes.map((node) => node.id));
   return {
     ...map,

@@ -48,12 +48,12 @@ export interface Membership {
   readonly leader: ReplicaId;
   readonly term: Term;
   /** How far learners are. Left out by earlier builds. */
-  readonly newcomers?: readonly NewcomerProgress[];
+  readonly newcomers?: readonly LearnerProgress[];
   /** Voters that the leader does not hear, whatever their nodes say to others. Left out by earlier builds. */
   readonly silent?: readonly ReplicaId[];
 }
 
-export interface NewcomerProgress {
+export interface LearnerProgress {
   readonly id: ReplicaId;
   /** Up to where it has the log. */
   readonly match: number;
@@ -117,5 +117,5 @@ export function nextMemberStep(
 const asMember = ({ node, replica }: ShardMember) => ({ node, id: replica });
 
 /** Who is to be a member and was not. */
-export const newcomersOf = ({ before, target }: Pick<MemberChange, 'before' | 'target'>): readonly ShardMember[] =>
+export const addedMembers = ({ before, target }: Pick<MemberChange, 'before' | 'target'>): readonly ShardMember[] =>
   target.filter(({ replica }) => !before.some((member) => member.replica === replica));

@@ -196,10 +196,11 @@ export interface Tombstone {
   readonly retired_ms: number;
 }
 
-export const isOver = ({ status }: Pick<PlanState, 'status'>): boolean => status !== 'running' && status !== 'paused';
+export const isFinished = ({ status }: Pick<PlanState, 'status'>): boolean =>
+  status !== 'running' && status !== 'paused';
 
 /** There is nothing to change, or was none. */
-export const isIdle = (plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] }): boolean =>
+export const isNoop = (plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] }): boolean =>
   plan.moves.length + plan.newShards.length + plan.retiring.length === 0;
 
 /** Slots of the move that no batch has taken up yet. */

@@ -11,7 +11,7 @@ export interface ClusterSettings {
 export const SETTINGS_DEFAULT: ClusterSettings = { rebuildAfter_ms: null, balance: BALANCE_DEFAULTS };
 
 /** Settings as they were written by a version that knew fewer, or never. */
-export const completedSettings = (settings: Partial<ClusterSettings> | undefined): ClusterSettings => ({
+export const withSettingsDefaults = (settings: Partial<ClusterSettings> | undefined): ClusterSettings => ({
   ...SETTINGS_DEFAULT,
   ...settings,
 });

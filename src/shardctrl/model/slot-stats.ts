@@ -9,7 +9,7 @@ import { eachSlot, intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from '
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
 export type ShareBy = (typeof SHARE_BY)[number];
 
-export interface SlotFigures {
+export interface SlotStatsSnapshot {
   /** Of the map by which leaders were asked. */
   readonly epoch: number;
   /** Slots that hold anything. */
@@ -21,13 +21,13 @@ export interface SlotFigures {
   readonly unknown: SlotRanges;
 }
 
-export interface Held {
+export interface DataSize {
   readonly keys: number;
   readonly bytes: number;
 }
 
 /** `stats`: each slot once, in any order; slots without are empty, unless they are `unknown`. */
-export function figuresOf(epoch: number, stats: readonly SlotStats[], unknown: SlotRanges): SlotFigures {
+export function snapshotSlotStats(epoch: number, stats: readonly SlotStats[], unknown: SlotRanges): SlotStatsSnapshot {
   const sorted = [...stats].sort((a, b) => a.slot - b.slot);
   return {
     epoch,
@@ -44,7 +44,7 @@ export class SlotSizes {
   readonly #keys = new Float64Array(SLOT_COUNT);
   readonly #bytes = new Float64Array(SLOT_COUNT);
 
-  constructor({ slots, keys, bytes, unknown }: SlotFigures) {
+  constructor({ slots, keys, bytes, unknown }: SlotStatsSnapshot) {
     this.unknown = unknown;
     let i = 0;
     for (const slot of eachSlot(slots)) {
@@ -60,7 +60,7 @@ export class SlotSizes {
   }
 
   /** null: part of it is not known. */
-  sum(slots: SlotRanges): Held | null {
+  sum(slots: SlotRanges): DataSize | null {
     if (intersectSlots(slots, this.unknown).length > 0) return null;
     let [keys, bytes] = [0, 0];
     for (const slot of eachSlot(slots)) {
@@ -70,7 +70,7 @@ export class SlotSizes {
     return { keys, bytes };
   }
 
-  of(slot: number): Held {
+  of(slot: number): DataSize {
     return { keys: this.#keys[slot]!, bytes: this.#bytes[slot]! };
   }
 }

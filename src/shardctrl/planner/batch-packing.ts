@@ -1,7 +1,7 @@
 /** How many slots make a batch: few enough to be frozen for a short time, enough to be worth the round trips. */
 import type { SlotStats } from '../model/shard-port.js';
 import { eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
-import type { Held } from '../model/slot-stats.js';
+import type { DataSize } from '../model/slot-stats.js';
 
 export interface BatchLimits {
   readonly keys: number;
@@ -35,7 +35,7 @@ export function packBatch(
 }
 
 /** How many batches `packBatch` would make of all these slots, one after the other, where none fails. */
-export function countBatches(slots: SlotRanges, sizeOf: (slot: number) => Held, limits: BatchLimits): number {
+export function countBatches(slots: SlotRanges, sizeOf: (slot: number) => DataSize, limits: BatchLimits): number {
   let count = 0;
   let left = { keys: -1, bytes: -1, slots: -1 };
   for (const slot of eachSlot(slots)) {

@@ -3,7 +3,7 @@ import type { GroupId } from '../../raft/index.js';
 import type { ShardBalance } from '../model/plan.js';
 import type { ShardMap } from '../model/shard-map.js';
 import { countSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from '../model/slot-ranges.js';
-import type { Held, SlotSizes } from '../model/slot-stats.js';
+import type { DataSize, SlotSizes } from '../model/slot-stats.js';
 import type { SlotMove } from './planner.js';
 import { WEIGHT_DEFAULT } from './reshard-spec.js';
 
@@ -35,9 +35,9 @@ export function balanceOf(
 }
 
 const pairOf = (
-  before: Held | null,
-  after: Held | null,
-  what: keyof Held,
+  before: DataSize | null,
+  after: DataSize | null,
+  what: keyof DataSize,
 ): readonly [before: number, after: number] | null =>
   before === null || after === null ? null : [before[what], after[what]];
 

@@ -6,7 +6,7 @@ import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardBalance } from '../model/plan.js';
 import { type ShardMap, shardName } from '../model/shard-map.js';
 import { countSlots, intersectSlots, type SlotRanges } from '../model/slot-ranges.js';
-import { type ShareBy, type SlotFigures, SlotSizes } from '../model/slot-stats.js';
+import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 import { type PlacedShard, type Placement, placeShards } from './placement.js';
 import { balanceOf } from './plan-balance.js';
 import { planShares, type SlotMove } from './planner.js';
@@ -34,13 +34,13 @@ export interface PlanDraft {
   readonly balance: readonly ShardBalance[];
 }
 
-export type Drafted =
+export type DraftResult =
   | { readonly ok: true; readonly draft: PlanDraft }
   /** What is missing, in words for whoever asked. */
   | { readonly ok: false; readonly missing: string };
 
 /** `nextShard`: the lowest id that was never used. */
-export function draftReshard(map: ShardMap, nextShard: GroupId, asked: ReshardSpec): Drafted {
+export function draftReshard(map: ShardMap, nextShard: GroupId, asked: ReshardSpec): DraftResult {
   const wish = completedWish(asked);
   if (wish.shards < 1) return { ok: false, missing: 'at least one shard must be left to own the slots' };
   if (wish.shards > SHARDS_MAX) {
@@ -117,8 +117,8 @@ export function draftMove(
   slots: SlotRanges,
   to: GroupId,
   down: readonly NodeId[],
-  figures: SlotFigures | null = null,
-): Drafted {
+  figures: SlotStatsSnapshot | null = null,
+): DraftResult {
   if (!map.shards.some((shard) => shard.id === to)) {
     const known = map.shards.map((shard) => shardName(shard.id)).join(', ');
     return { ok: false, missing: `there is no shard ${shardName(to)}; there are ${known}` };
@@ -136,7 +136,7 @@ export function draftOfMoves(
   map: ShardMap,
   moves: readonly SlotMove[],
   down: readonly NodeId[],
-  figures: SlotFigures | null,
+  figures: SlotStatsSnapshot | null,
 ): PlanDraft {
   const sizes = figures === null ? null : new SlotSizes(figures);
   return {

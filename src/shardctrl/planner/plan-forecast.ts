@@ -9,7 +9,7 @@ import type { SlotSizes } from '../model/slot-stats.js';
 import { countBatches } from './batch-packing.js';
 import type { SlotMove } from './planner.js';
 
-export interface PlanPace {
+export interface PlanThroughput {
   /** Whose receipts tell it; null: none, these are the defaults. */
   readonly plan: PlanId | null;
   /** How many receipts. */
@@ -26,7 +26,7 @@ export interface PlanPace {
 }
 
 /** Of three nodes that share two cores with their clients. */
-export const PACE_DEFAULT: PlanPace = {
+export const THROUGHPUT_DEFAULT: PlanThroughput = {
   plan: null,
   batches: 0,
   around_ms: 1_500,
@@ -38,7 +38,7 @@ export const PACE_DEFAULT: PlanPace = {
 };
 
 /** null: the receipts do not tell when their batches ran, or there are none. */
-export function paceOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanPace | null {
+export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanThroughput | null {
   const timed = receipts.filter(
     ({ started_ms: startedMs, published_ms: publishedMs }) => startedMs !== undefined && publishedMs !== undefined,
   );
@@ -47,12 +47,12 @@ export function paceOf(plan: PlanState, receipts: readonly StoredReceipt[]): Pla
   const keys = timed.reduce((sum, receipt) => sum + receipt.keys, 0);
   const bytes = timed.reduce((sum, receipt) => sum + receipt.bytes, 0);
   // One plan cannot tell what batches cost, what keys and what bytes: only how much slower all of it was than by the defaults.
-  const times = busyTimeMs(spans) / contentTimeMs(PACE_DEFAULT, { batches: spans.length, keys, bytes });
-  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = PACE_DEFAULT;
+  const times = busyTimeMs(spans) / contentTimeMs(THROUGHPUT_DEFAULT, { batches: spans.length, keys, bytes });
+  const { batch_ms: batchMs, keys_per_s: keysPerSecond, bytes_per_s: bytesPerSecond } = THROUGHPUT_DEFAULT;
   return {
     plan: plan.id,
     batches: spans.length,
-    around_ms: aroundTimeMs(plan, spans) ?? PACE_DEFAULT.around_ms,
+    around_ms: aroundTimeMs(plan, spans) ?? THROUGHPUT_DEFAULT.around_ms,
     batch_ms: batchMs * times,
     keys_per_s: keysPerSecond / times,
     bytes_per_s: bytesPerSecond / times,
@@ -68,7 +68,7 @@ interface Content {
   readonly bytes: number;
 }
 
-const contentTimeMs = (pace: PlanPace, { batches, keys, bytes }: Content): number =>
+const contentTimeMs = (pace: PlanThroughput, { batches, keys, bytes }: Content): number =>
   batches * pace.batch_ms + (1_000 * keys) / pace.keys_per_s + (1_000 * bytes) / pace.bytes_per_s;
 
 /** More than a plan waits at its end for nodes to remove what is left of shards. */
@@ -99,20 +99,20 @@ function busyTimeMs(spans: readonly Span[]): number {
   return busyMs;
 }
 
-function pausesOf(receipts: readonly StoredReceipt[]): Pick<PlanPace, 'pause_ms' | 'pause_ms_max'> {
+function pausesOf(receipts: readonly StoredReceipt[]): Pick<PlanThroughput, 'pause_ms' | 'pause_ms_max'> {
   const pausesMs = receipts
     .flatMap(({ pause_ms: pauseMs }) => (pauseMs === null ? [] : [pauseMs]))
     .sort((a, b) => a - b);
   const [pauseMs, pause_ms_max] = [pausesMs[pausesMs.length >> 1], pausesMs.at(-1)];
   if (pauseMs !== undefined && pause_ms_max !== undefined) return { pause_ms: pauseMs, pause_ms_max };
-  return { pause_ms: PACE_DEFAULT.pause_ms, pause_ms_max: PACE_DEFAULT.pause_ms_max };
+  return { pause_ms: THROUGHPUT_DEFAULT.pause_ms, pause_ms_max: THROUGHPUT_DEFAULT.pause_ms_max };
 }
 
 export interface PlanForecast {
   readonly batches: number;
-  readonly time_ms: number;
-  readonly pause_ms: number;
-  readonly pause_ms_max: number;
+  readonly durationMs: number;
+  readonly medianPauseMs: number;
+  readonly maxPauseMs: number;
 }
 
 export type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'>;
@@ -121,7 +121,7 @@ export type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batc
 export function forecastOf(
   moves: readonly SlotMove[],
   sizes: SlotSizes,
-  pace: PlanPace,
+  pace: PlanThroughput,
   batchSizes: BatchSizes,
   limits: PlanLimits,
 ): PlanForecast | null {
@@ -135,15 +135,15 @@ export function forecastOf(
     // As the driver will cut them, if nothing changes.
     batches += countBatches(slots, (slot) => sizes.of(slot), { keys: batchKeys, bytes: batchBytes, slots: batchSlots });
   }
-  if (batches === 0) return { batches, time_ms: 0, pause_ms: 0, pause_ms_max: 0 };
+  if (batches === 0) return { batches, durationMs: 0, medianPauseMs: 0, maxPauseMs: 0 };
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * bytes) / limits.maxRate;
   const contentMs = Math.max(contentTimeMs(pace, { batches, keys, bytes }), limitedMs);
   // Longer they must not be.
   const within = (pauseMs: number): number => Math.min(pauseMs, limits.max_pause_ms ?? pauseMs);
   return {
     batches,
-    time_ms: Math.round(pace.around_ms + contentMs),
-    pause_ms: within(pace.pause_ms),
-    pause_ms_max: within(pace.pause_ms_max),
+    durationMs: Math.round(pace.around_ms + contentMs),
+    medianPauseMs: within(pace.pause_ms),
+    maxPauseMs: within(pace.pause_ms_max),
   };
 }

@@ -53,9 +53,9 @@ export interface AuditResult {
   /** What cannot be said any more, in sentences. */
   readonly unchecked: readonly string[];
   /** Slots that each source has given away and not got back: nothing of them may be left there. */
-  readonly gone: ReadonlyMap<GroupId, SlotRanges>;
+  readonly vacatedSlots: ReadonlyMap<GroupId, SlotRanges>;
   /** The highest index that receipts name in the log of each shard: it must have got there. */
-  readonly reached: ReadonlyMap<GroupId, number>;
+  readonly highestIndexes: ReadonlyMap<GroupId, number>;
 }
 
 interface Step {
@@ -148,7 +148,7 @@ export class ReceiptAudit {
     this.#judgeMap(map);
     const moved = this.#movedSlots();
     const unchecked = this.#followSlots(map, later);
-    return { faults: this.#faults, unchecked, gone: this.#gone(map, moved), reached: this.#reached };
+    return { faults: this.#faults, unchecked, vacatedSlots: this.#gone(map, moved), highestIndexes: this.#reached };
   }
 
   #movedSlots(): ReadonlyMap<GroupId, SlotRanges> {

@@ -5,7 +5,7 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
 import { countSlots, intersectSlots } from '../model/slot-ranges.js';
-import { type ShareBy, type SlotFigures, SlotSizes } from '../model/slot-stats.js';
+import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 
 export const WEIGHT_DEFAULT = 1;
 /** Beyond these a shard gets nothing, or everything. */
@@ -29,7 +29,7 @@ export interface ReshardSpec {
   /** Nodes that are down, as whoever proposes sees it: replicas of new shards are placed there last. */
   readonly downNodes?: readonly NodeId[];
   /** What slots hold: needed unless `by` is slots. */
-  readonly figures?: SlotFigures | null;
+  readonly figures?: SlotStatsSnapshot | null;
 }
 
 export const completedWish = (wish: ReshardSpec): Required<ReshardSpec> => ({

@@ -3,8 +3,8 @@ import type { NodeId } from '../../raft/index.js';
 import { AUTO_PAUSE_MS } from '../model/balance-settings.js';
 import { type ShardMap, shardName } from '../model/shard-map.js';
 import { includesSlots, NO_SLOTS, subtractSlots } from '../model/slot-ranges.js';
-import type { SlotFigures } from '../model/slot-stats.js';
-import { type Drafted, draftOfMoves } from '../planner/plan-draft.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import { type DraftResult, draftOfMoves } from '../planner/plan-draft.js';
 import type { SlotMove } from '../planner/planner.js';
 import type { CommandOf, ControllerResult } from './commands.js';
 import type { ControllerState } from './controller-state.js';
@@ -35,8 +35,8 @@ export function draftBalance(
   map: ShardMap,
   moves: readonly SlotMove[],
   down: readonly NodeId[],
-  figures: SlotFigures | null = null,
-): Drafted {
+  figures: SlotStatsSnapshot | null = null,
+): DraftResult {
   const left = new Map(map.shards.map(({ id, slots }) => [id, slots]));
   for (const { from, to, slots } of moves) {
     const owned = left.get(from) ?? NO_SLOTS;

@@ -15,8 +15,8 @@ import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
-import type { SlotFigures } from '../model/slot-stats.js';
-import { type PlanPace, paceOf } from '../planner/plan-forecast.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import { type PlanThroughput, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
 import { applyBalance, applyBalanceSettings } from './balance-commands.js';
 import {
@@ -55,7 +55,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   readonly #listeners = new Set<() => void>();
   #changed = false;
   /** A plan that changes is another object. One that has moved large slots has thousands of receipts: read once. */
-  readonly #paces = new WeakMap<PlanState, PlanPace | null>();
+  readonly #paces = new WeakMap<PlanState, PlanThroughput | null>();
 
   /** Rejects with a reason if rows are corrupt or of an unknown format. */
   async open(engine: StateEngine, rows: StateRows): Promise<void> {
@@ -108,7 +108,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 
   /** The replicated clock: the largest stamp applied, milliseconds since 1970. */
-  get clock_ms(): number {
+  get clockMs(): number {
     return this.#opened.clock_ms;
   }
 
@@ -155,12 +155,12 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 
   /** What slots held when the plan was made; null: it did not go by that, or is too old. */
-  figures(id: PlanId): SlotFigures | null {
+  slotStats(id: PlanId): SlotStatsSnapshot | null {
     return this.#opened.plan(id) === null ? null : this.#opened.figures(id);
   }
 
   /** How fast the newest plan went that has moved enough to tell, and was not held back; null: none has. */
-  pace(): PlanPace | null {
+  throughput(): PlanThroughput | null {
     for (const { id } of this.history()) {
       const plan = this.plan(id);
       const tells = plan !== null && plan.maxRate === undefined && keysOf(plan) >= KEYS_TELLING;
@@ -170,10 +170,10 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return null;
   }
 
-  #paceOf(plan: PlanState): PlanPace | null {
+  #paceOf(plan: PlanState): PlanThroughput | null {
     const known = this.#paces.get(plan);
     if (known !== undefined) return known;
-    const pace = paceOf(plan, this.receipts(plan.id));
+    const pace = throughputOf(plan, this.receipts(plan.id));
     this.#paces.set(plan, pace);
     return pace;
   }

@@ -4,13 +4,13 @@
  */
 import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
 import {
-  completed,
   type EpochRow,
   FULL_MAP_EVERY,
   type MapDelta,
   nextMap,
   type OwnerChange,
   ownerChange,
+  withMapDefaults,
 } from '../model/map-delta.js';
 import type { MemberChange } from '../model/member-change.js';
 import {
@@ -26,10 +26,10 @@ import {
   type StoredReceipt,
   type Tombstone,
 } from '../model/plan.js';
-import { type ClusterSettings, completedSettings, SETTINGS_DEFAULT } from '../model/settings.js';
+import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
-import type { SlotFigures } from '../model/slot-stats.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 
 /** Older ones keep their summary; their moves and receipts are forgotten. */
@@ -122,7 +122,7 @@ export class ControllerState {
         this.#changes.set((value as MemberChange).group, value as MemberChange);
         break;
       case RowKind.Settings:
-        this.#settings = completedSettings(value as Partial<ClusterSettings>);
+        this.#settings = withSettingsDefaults(value as Partial<ClusterSettings>);
         break;
       case RowKind.Epoch:
       case RowKind.Receipt:
@@ -206,7 +206,7 @@ export class ControllerState {
     const base = Math.max(1, epoch - (epoch % FULL_MAP_EVERY));
     for (let at = base; at <= epoch; at++) {
       const row = this.#rows.get(rowKey(RowKind.Epoch, at)) as EpochRow | undefined;
-      if (row?.kind === 'full') map = completed(row.map);
+      if (row?.kind === 'full') map = withMapDefaults(row.map);
       else if (row !== undefined && map !== null) map = nextMap(map, row.delta);
       else throw new ReplicaCorruptError(`the controller's state lacks epoch ${at}`);
     }
@@ -283,7 +283,7 @@ export class ControllerState {
    * Writes a new plan under the next id, with the figures that it goes by, and lets go of the oldest one's details. `again`: in place of
    * the last one, which has no moves.
    */
-  addPlan(plan: Omit<PlanState, 'id'>, figures: SlotFigures | null, again: boolean): PlanState {
+  addPlan(plan: Omit<PlanState, 'id'>, figures: SlotStatsSnapshot | null, again: boolean): PlanState {
     const number = this.#lastPlan() + (again ? 0 : 1);
     this.#putMeta({ nextPlan: number + 1 });
     const added: PlanState = { ...plan, id: `p${number}` };
@@ -328,8 +328,8 @@ export class ControllerState {
   }
 
   /** What slots held when the plan was made; null: it did not go by that. */
-  figures(plan: PlanId): SlotFigures | null {
-    return (this.#rows.get(rowKey(RowKind.Figures, planNumber(plan))) as SlotFigures | undefined) ?? null;
+  figures(plan: PlanId): SlotStatsSnapshot | null {
+    return (this.#rows.get(rowKey(RowKind.Figures, planNumber(plan))) as SlotStatsSnapshot | undefined) ?? null;
   }
 
   /** All but its moves: those have rows of their own, so that a batch rewrites one of them only. */

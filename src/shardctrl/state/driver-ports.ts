@@ -22,7 +22,7 @@ export interface ControllerView {
 }
 
 /** Only `applied` is an answer; after the others the driver repeats the command or reads the state: all are idempotent. */
-export type ControllerProposed =
+export type ControllerProposalOutcome =
   /** Applied here: `state()` shows it. */
   | { readonly kind: 'applied'; readonly result: ControllerResult; readonly index: number }
   /** Certainly not in the log (no longer leader, too much uncommitted). */
@@ -33,7 +33,7 @@ export type ControllerProposed =
 export interface ControllerPort {
   /** Used only between `start` and `stop` of the driver: while it leads and has applied an entry of its own term. */
   state(): ControllerView;
-  propose(command: ControllerCommand): Promise<ControllerProposed>;
+  propose(command: ControllerCommand): Promise<ControllerProposalOutcome>;
   /** Runs when `state()` may have changed. Returns how to stop it. */
   onChange(listener: () => void): () => void;
 }

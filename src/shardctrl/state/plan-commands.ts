@@ -1,9 +1,9 @@
 /** Commands on a plan as a whole: started by an operator, wound up by the driver. One plan at a time (F58). */
 import type { GroupId } from '../../raft/index.js';
 import {
-  isIdle,
+  isFinished,
   isMoved,
-  isOver,
+  isNoop,
   type PlanId,
   type PlanLimits,
   type PlanMove,
@@ -12,8 +12,8 @@ import {
 } from '../model/plan.js';
 import { type ShardMap, shardName } from '../model/shard-map.js';
 import { equalSlots } from '../model/slot-ranges.js';
-import type { SlotFigures } from '../model/slot-stats.js';
-import { type Drafted, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
+import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import { type DraftResult, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
 import type { CommandOf, ControllerResult } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 
@@ -28,12 +28,12 @@ const NOTHING_RUNS: ControllerResult = { kind: 'nothing', detail: 'no such plan 
 export function applyReshard(state: ControllerState, command: CommandOf<'reshard'>, stampMs: number): ControllerResult {
   const outdated = runningPlan(state) === null ? whatIsOutdated(state, command.figures) : null;
   if (outdated !== null) return outdated;
-  const draft = (map: ShardMap): Drafted => draftReshard(map, state.nextShard, command);
+  const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
   return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
 }
 
 /** What slots hold was asked of who owned them then: if somebody else does now, some were counted twice, or not at all. */
-function whatIsOutdated(state: ControllerState, figures: SlotFigures | null): ControllerResult | null {
+function whatIsOutdated(state: ControllerState, figures: SlotStatsSnapshot | null): ControllerResult | null {
   if (figures === null || state.map === null) return null;
   const asked = state.mapAt(figures.epoch);
   if (asked !== null && sameOwners(asked, state.map)) return null;
@@ -46,17 +46,17 @@ const sameOwners = (a: ShardMap, b: ShardMap): boolean =>
   a.shards.every(({ id, slots }, i) => id === b.shards[i]!.id && equalSlots(slots, b.shards[i]!.slots));
 
 export function applyMove(state: ControllerState, command: CommandOf<'move'>, stampMs: number): ControllerResult {
-  const draft = (map: ShardMap): Drafted => draftMove(map, command.slots, command.to, command.downNodes);
+  const draft = (map: ShardMap): DraftResult => draftMove(map, command.slots, command.to, command.downNodes);
   return startPlan(state, 'move', draft, command, stampMs);
 }
 
 export function startPlan(
   state: ControllerState,
   kind: PlanState['kind'],
-  draftFrom: (map: ShardMap) => Drafted,
+  draftFrom: (map: ShardMap) => DraftResult,
   limits: PlanLimits,
   stampMs: number,
-  figures: SlotFigures | null = null,
+  figures: SlotStatsSnapshot | null = null,
 ): ControllerResult {
   if (state.map === null) return { kind: 'not_initialised' };
   const running = runningPlan(state);
@@ -70,12 +70,12 @@ export function startPlan(
   const drafted = draftFrom(state.map);
   if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
   const { draft } = drafted;
-  const idle = isIdle(draft);
+  const idle = isNoop(draft);
   if (draft.newShards.length > 0) state.changeMap({ kind: 'shards', shards: draft.newShards });
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
   // What a script asks for every few minutes must not push out the receipts of plans that moved something.
   const last = state.latestPlan();
-  const again = state.rules > 1 && idle && last !== null && last.kind === kind && isIdle(last);
+  const again = state.rules > 1 && idle && last !== null && last.kind === kind && isNoop(last);
   const plan = state.addPlan(newPlan(kind, draft, idle, limits, stampMs), figures, again);
   return { kind: 'plan_started', plan: plan.id, done: idle };
 }
@@ -129,7 +129,7 @@ function newPlan(
 /** The plan that runs, is paused or is being wound up. */
 export function runningPlan(state: ControllerState): PlanState | null {
   const latest = state.latestPlan();
-  return latest === null || isOver(latest) ? null : latest;
+  return latest === null || isFinished(latest) ? null : latest;
 }
 
 function runs(state: ControllerState, id: PlanId): PlanState | null {

@@ -208,7 +208,7 @@ describe('a reshard by bytes', () => {
     const done = await carriedOut(cluster, { shards: 3, by: 'bytes' });
     expect(done).toMatchObject({ state: 'done', by: 'bytes', balance: planned.balance });
     expect(done.moves.map(({ slots }) => slots)).toEqual(planned.moves.map(({ slots }) => slots));
-    const largest = Math.max(...cluster.controller().figures(done.id)!.bytes);
+    const largest = Math.max(...cluster.controller().slotStats(done.id)!.bytes);
     for (const held of totals(cluster, 'bytes')) expect(Math.abs(held - total / 3)).toBeLessThanOrEqual(largest);
     expect(totals(cluster, 'bytes')).toEqual(done.balance!.map(({ bytes_after }) => bytes_after));
     for (const tag of TAGS) expect(await cluster.value('n3', `{${tag}}0`)).not.toBeNull();

@@ -2,12 +2,12 @@ import { describe, expect, it } from 'vitest';
 import type { MapResponse } from '../../../src/kv/cluster/controller-client.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../src/kv/replica/replica-reconciler.js';
-import { ALL_SLOTS, completed, type ShardMap } from '../../../src/shardctrl/index.js';
+import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2']): ShardMap {
-  return completed({
+  return withMapDefaults({
     clusterId: 'c',
     epoch,
     shards: shards.map((id) => ({

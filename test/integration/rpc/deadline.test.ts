@@ -10,7 +10,12 @@ import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
 import { Deadline } from '../../../src/kv/rpc/deadline.js';
 import { index, term } from '../../../src/raft/index.js';
-import { type Membership, SETTINGS_DEFAULT, ShardUnavailable, type StepAnswer } from '../../../src/shardctrl/index.js';
+import {
+  type MemberStepResponse,
+  type Membership,
+  SETTINGS_DEFAULT,
+  ShardUnavailable,
+} from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../shardctrl/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf } from '../../support/sim-cluster.js';
@@ -57,7 +62,7 @@ function world(takesMs: readonly number[]) {
     shards: {
       membership: (_group, timeoutMs) => orUnavailable(after('membership', timeoutMs, membership)),
       memberStep: (_group, _seenAt, _step, timeoutMs) =>
-        orUnavailable(after<StepAnswer>('step', timeoutMs, { kind: 'begun' })),
+        orUnavailable(after<MemberStepResponse>('step', timeoutMs, { kind: 'begun' })),
     },
     controller: {
       members: (timeoutMs: number) => after('members', timeoutMs, members),

@@ -1,6 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { balanceLine } from '../../../src/kv/load/balance-view.js';
-import { type Assessment, assess, BALANCE_DEFAULTS, SLOT_COUNT, type Standing } from '../../../src/shardctrl/index.js';
+import {
+  type Assessment,
+  assessBalance,
+  BALANCE_DEFAULTS,
+  type BalanceStatus,
+  SLOT_COUNT,
+} from '../../../src/shardctrl/index.js';
 
 const SHARDS = [
   { id: 1, slots: [[0, 8191]] as const, weight: 1 },
@@ -10,10 +16,10 @@ const SHARDS = [
 function assessed(load: Readonly<Record<number, number>>): Assessment {
   const rates = new Float64Array(SLOT_COUNT);
   for (const [slot, rate] of Object.entries(load)) rates[Number(slot)] = rate;
-  return assess(SHARDS, { load: rates, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
+  return assessBalance(SHARDS, { load: rates, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
 }
 
-const told = (load: Readonly<Record<number, number>>, more: Partial<Standing> = {}) =>
+const told = (load: Readonly<Record<number, number>>, more: Partial<BalanceStatus> = {}) =>
   balanceLine({
     settings: BALANCE_DEFAULTS,
     assessment: assessed(load),
@@ -65,7 +71,7 @@ describe('the balance in a sentence', () => {
     });
     const load = new Float64Array(SLOT_COUNT);
     for (let slot = 0; slot < 100 * each; slot++) load[slot] = slot < each ? 1.4 : 1;
-    const assessment = assess(shards, { load, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
+    const assessment = assessBalance(shards, { load, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
     expect(told({}, { assessment }).detail).toContain('s1 carries 1.4 % of the load (fair: 1 %)');
   });
 });

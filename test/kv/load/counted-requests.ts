@@ -4,17 +4,17 @@ import type { RequestCounter } from '../../../src/kv/load/load-meter.js';
 export class CountedRequests implements RequestCounter {
   readonly counted: string[] = [];
 
-  read(slot: number): boolean {
+  countRead(slot: number): boolean {
     this.counted.push(`read ${slot}`);
     return true;
   }
 
-  wrote(slot: number): boolean {
+  countWrite(slot: number): boolean {
     this.counted.push(`wrote ${slot}`);
     return true;
   }
 
-  note(key: Uint8Array): void {
+  sampleKey(key: Uint8Array): void {
     const last = this.counted.pop();
     this.counted.push(`${last} ${Buffer.from(key)}`);
   }

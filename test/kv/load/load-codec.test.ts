@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { eachRate, eachSize, encodeRates, encodeSizes, loadAnswerSchema } from '../../../src/kv/load/load-codec.js';
+import { eachRate, eachSize, encodeRates, encodeSizes, loadResponseSchema } from '../../../src/kv/load/load-codec.js';
 
 const slot = fc.integer({ min: 0, max: 16_383 });
 const rate = fc.float({ min: 0, noNaN: true, noDefaultInfinity: true });
@@ -17,7 +17,7 @@ describe('what nodes tell each other of their load', () => {
   it('comes out as it went in', () => {
     fc.assert(
       fc.property(rates, sizes, (listed, stored) => {
-        const parsed = loadAnswerSchema.parse(answer(encodeRates(listed), encodeSizes(stored)));
+        const parsed = loadResponseSchema.parse(answer(encodeRates(listed), encodeSizes(stored)));
         const found: object[] = [];
         eachRate(parsed.rates, (slot, reads, writes) => void found.push({ slot, reads, writes }));
         eachSize(parsed.leads[0]!.sizes, (slot, bytes) => void found.push({ slot, bytes }));
@@ -27,7 +27,7 @@ describe('what nodes tell each other of their load', () => {
   });
 
   it('is refused where it is no such table: cut off, no slot, no amount', () => {
-    const taken = (table: Uint8Array, size?: Uint8Array) => loadAnswerSchema.safeParse(answer(table, size)).success;
+    const taken = (table: Uint8Array, size?: Uint8Array) => loadResponseSchema.safeParse(answer(table, size)).success;
     expect(taken(encodeRates([{ slot: 1, reads: 1, writes: 1 }]).subarray(1))).toBe(false);
     expect(taken(encodeRates([{ slot: 16_384, reads: 1, writes: 1 }]))).toBe(false);
     expect(taken(encodeRates([{ slot: 1, reads: Number.NaN, writes: 1 }]))).toBe(false);

@@ -15,8 +15,8 @@ class World {
   /** `perSecond` reads and half as many writes of the key, evenly. */
   async ask(slot: number, perSecond: number, seconds: number, keyOf: (i: number) => string = () => 'k'): Promise<void> {
     for (let i = 0; i < perSecond * seconds; i++) {
-      if (this.meter.read(slot)) this.meter.note(Buffer.from(keyOf(i)));
-      if (i % 2 === 0 && this.meter.wrote(slot)) this.meter.note(Buffer.from(keyOf(i)));
+      if (this.meter.countRead(slot)) this.meter.sampleKey(Buffer.from(keyOf(i)));
+      if (i % 2 === 0 && this.meter.countWrite(slot)) this.meter.sampleKey(Buffer.from(keyOf(i)));
       await this.scheduler.runFor(1_000 / perSecond);
     }
   }
@@ -107,7 +107,7 @@ describe('the keys asked for most', () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 64 }), (key) => {
         const { meter } = new World();
-        meter.note(key);
+        meter.sampleKey(key);
         expect(meter.keys().keys.map((rate) => rate.key)).toEqual([Buffer.from(key)]);
       }),
     );

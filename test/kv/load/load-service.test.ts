@@ -1,13 +1,13 @@
 /** The load of a cluster out of what its nodes say. */
 import { describe, expect, it } from 'vitest';
-import { encodeRates, encodeSizes, type LoadAnswer } from '../../../src/kv/load/load-codec.js';
+import { encodeRates, encodeSizes, type LoadResponse } from '../../../src/kv/load/load-codec.js';
 import type { LoadMeter } from '../../../src/kv/load/load-meter.js';
 import { LoadService } from '../../../src/kv/load/load-service.js';
 import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
-import { completed, type ShardMap } from '../../../src/shardctrl/index.js';
+import { type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';
 
-const MAP: ShardMap = completed({
+const MAP: ShardMap = withMapDefaults({
   clusterId: 'c',
   epoch: 1,
   shards: [
@@ -17,7 +17,7 @@ const MAP: ShardMap = completed({
   nodes: ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id, http: id, peer: id, labels: {}, incarnation: id })),
 });
 
-const NOTHING: LoadAnswer = { rates: Buffer.alloc(0), leads: [], keys: [], floor: 0 };
+const NOTHING: LoadResponse = { rates: Buffer.alloc(0), leads: [], keys: [], floor: 0 };
 const key = (name: string, rate: number, excess = 0, deviation = 0) => ({
   key: Buffer.from(name),
   rate,
@@ -31,7 +31,7 @@ const leads = (shard: number, term: number, bytes: number) => ({
 });
 
 /** n1 asks; it hosts nothing itself. A node that is not listed does not answer. */
-function gathered(answers: Readonly<Record<string, LoadAnswer | 'nonsense'>>, down: readonly string[] = []) {
+function gathered(answers: Readonly<Record<string, LoadResponse | 'nonsense'>>, down: readonly string[] = []) {
   const asked: string[] = [];
   const rpc = {
     handle: () => undefined,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { type Copied, type CopyJob, copySlots } from '../../../src/kv/migration/index.js';
 import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../src/kv/store/index.js';
-import { ShardUnavailable, type SlotAnswer, type SlotRanges } from '../../../src/shardctrl/index.js';
+import { ShardUnavailable, type SlotRanges, type SlotResponse } from '../../../src/shardctrl/index.js';
 
 const SLOTS: SlotRanges = [[0, 9]];
 
@@ -21,11 +21,11 @@ function sourceOf(pages: number): KvStateMachine {
 
 class Destination {
   /** Resolvers of the pages on their way, oldest first. */
-  readonly flying: { readonly answer: (answer: SlotAnswer) => void; readonly fail: (error: Error) => void }[] = [];
+  readonly flying: { readonly answer: (answer: SlotResponse) => void; readonly fail: (error: Error) => void }[] = [];
   sent = 0;
   most = 0;
 
-  readonly send = (): Promise<SlotAnswer> => {
+  readonly send = (): Promise<SlotResponse> => {
     this.sent++;
     return new Promise((resolve, reject) => {
       this.flying.push({ answer: resolve, fail: reject });
@@ -34,7 +34,7 @@ class Destination {
   };
 
   /** Answers the oldest, again and again, until the copy has ended. */
-  async serve<T>(copy: Promise<T>, answer: (number: number) => SlotAnswer = () => ({ kind: 'ok' })): Promise<T> {
+  async serve<T>(copy: Promise<T>, answer: (number: number) => SlotResponse = () => ({ kind: 'ok' })): Promise<T> {
     let ended = false;
     let answered = 0;
     const over = copy.finally(() => {
@@ -84,7 +84,7 @@ describe('a copy of many pages', () => {
   it('F52: installs behind the last page, and not before all others have arrived', async () => {
     const to = new Destination();
     const story: unknown[] = [];
-    const send = async (page: Buffer | null): Promise<SlotAnswer> => {
+    const send = async (page: Buffer | null): Promise<SlotResponse> => {
       story.push(to.sent, to.flying.length, page?.length);
       return { kind: 'mismatch', sums: { keys: 1, bytes: 2, digest: '', idempotencyRecords: 0 } };
     };

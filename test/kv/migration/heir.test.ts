@@ -3,13 +3,13 @@ import { expect, it } from 'vitest';
 import { OrphanedMoves } from '../../../src/kv/migration/orphaned-moves.js';
 import type { ShardClient } from '../../../src/kv/replica/shard-client.js';
 import { decodeCommand, type KvStateMachine } from '../../../src/kv/store/index.js';
-import { ShardUnavailable, type SlotAnswer, type SlotCommand, SlotState } from '../../../src/shardctrl/index.js';
+import { ShardUnavailable, type SlotCommand, type SlotResponse, SlotState } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 
 /** Slot 1 is frozen by move 7 for s2, slot 2 by move 8 for s3, whose commits take so long. */
-function world(s2: SlotAnswer | null, commitMs = 0) {
+function world(s2: SlotResponse | null, commitMs = 0) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const states = new Map([1, 2].map((slot) => [slot, SlotState.Frozen as SlotState]));
@@ -23,7 +23,7 @@ function world(s2: SlotAnswer | null, commitMs = 0) {
   };
   const caller = {
     othersThan: () => [2, 3],
-    page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotAnswer> => {
+    page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> => {
       if (timeoutMs < commitMs) throw new ShardUnavailable('not in time');
       if (commandOf(data!).move !== shard + 5) return { kind: 'stale' };
       if (shard === 3) return { kind: 'ok' };
@@ -53,7 +53,7 @@ function world(s2: SlotAnswer | null, commitMs = 0) {
 }
 
 it.each([
-  ['has installed', { kind: 'installed', index: 4, sums } as SlotAnswer],
+  ['has installed', { kind: 'installed', index: 4, sums } as SlotResponse],
   ['does not answer', null],
 ])('thaws slots although the destination of others that are frozen %s', async (_, s2) => {
   const { scheduler, states, keep } = world(s2);

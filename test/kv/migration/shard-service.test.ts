@@ -8,7 +8,7 @@ import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../src/kv/store/index.js';
 import type { ReplicaHost } from '../../../src/raft/index.js';
-import { ShardUnavailable, type SlotAnswer, type SlotRanges, SlotState } from '../../../src/shardctrl/index.js';
+import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
 describe('a page and Install in one breath', () => {
@@ -18,14 +18,14 @@ describe('a page and Install in one breath', () => {
   ].map((bytes) => new Uint8Array(bytes));
 
   /** Answers of the log, in the order in which they were proposed. */
-  async function answerTo(...results: (SlotAnswer | 'refused')[]) {
+  async function answerTo(...results: (SlotResponse | 'refused')[]) {
     const proposed: Buffer[] = [];
     const later: (() => void)[] = [];
     const replica = {
       leads: true,
       leaderNode: 'n2',
       machine: { clock_ms: 5 },
-      propose: (data: Buffer, to: { applied: (result: SlotAnswer, index: number) => void; rejected: () => void }) => {
+      propose: (data: Buffer, to: { applied: (result: SlotResponse, index: number) => void; rejected: () => void }) => {
         const result = results[proposed.push(data) - 1]!;
         later.push(() => (result === 'refused' ? to.rejected() : to.applied(result, 1)));
       },
@@ -57,7 +57,7 @@ describe('a page and Install in one breath', () => {
     return [await answer, changes];
   }
   const sums = { keys: 1, bytes: 1, digest: '0'.repeat(32), idempotencyRecords: 0 };
-  const installed: SlotAnswer = { kind: 'installed', index: 4, sums };
+  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
 
   it('are answered as Install is', async () => {
     expect(await answerTo({ kind: 'ok' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
@@ -183,14 +183,14 @@ describe('a cut-over', () => {
   const slots: SlotRanges = [[0, 9]];
   const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
   const receipt = { ...sums, revision: 1, clock_ms: 5, index: 3 };
-  const installed: SlotAnswer = { kind: 'installed', index: 4, sums };
+  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
   const since = { by: 'n1/1', note: 0 };
 
   interface Shards {
-    readonly freeze?: SlotAnswer;
+    readonly freeze?: SlotResponse;
     readonly state?: SlotState;
     /** The destination's, to the last changes and Install. */
-    readonly answer?: () => Promise<SlotAnswer>;
+    readonly answer?: () => Promise<SlotResponse>;
   }
 
   /** A commit takes 5 ms. */
@@ -212,7 +212,7 @@ describe('a cut-over', () => {
         stateOf: () => state,
         exportRecords: async () => ({ records: [], next: null }),
       },
-      propose: (_command: Buffer, to: { applied: (result: SlotAnswer, index: number) => void }) => {
+      propose: (_command: Buffer, to: { applied: (result: SlotResponse, index: number) => void }) => {
         freezes++;
         clock.after(5, () => to.applied(freeze, 3));
       },

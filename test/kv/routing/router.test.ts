@@ -20,7 +20,7 @@ import {
   type NotServing,
 } from '../../../src/kv/store/index.js';
 import type { ProposalRejection, ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
-import { ALL_SLOTS, completed, type ShardMap, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
+import { ALL_SLOTS, type ShardMap, SlotState, slotOfKey, withMapDefaults } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf, get, put } from '../../support/sim-cluster.js';
 import { CountedRequests } from '../load/counted-requests.js';
@@ -87,7 +87,7 @@ interface Call {
 }
 
 function mapOf(epoch: number, shard = SHARD, members = ['n1', 'n2', 'n3']): ShardMap {
-  return completed({
+  return withMapDefaults({
     clusterId: 'c',
     epoch,
     shards: [{ id: shard, slots: ALL_SLOTS, members: members.map((node, i) => ({ node, replica: i + 1 })) }],

@@ -4,8 +4,8 @@ import { expect, it } from 'vitest';
 import { copySlots } from '../../../src/kv/migration/index.js';
 import {
   ShardUnavailable,
-  type SlotAnswer,
   type SlotRanges,
+  type SlotResponse,
   slotOfKey,
   slotsOf,
 } from '../../../src/shardctrl/index.js';
@@ -85,9 +85,9 @@ it('F52 F55: a copy may be broken off anywhere and begun again, while clients wr
         let since: number | null = null;
         const copyOnce = async (pages: number, meanwhile: readonly Change[]): Promise<boolean> => {
           let [sent, at] = [0, 0];
-          const send = async (page: Buffer): Promise<SlotAnswer> => {
+          const send = async (page: Buffer): Promise<SlotResponse> => {
             if (sent++ >= pages) throw new ShardUnavailable('broken off');
-            const answer = to.applyBytes(page) as SlotAnswer;
+            const answer = to.applyBytes(page) as SlotResponse;
             await to.endRound();
             const next = meanwhile[at++];
             if (next !== undefined) await carryOut(from, next);

@@ -11,10 +11,10 @@ import {
   type Said,
 } from '../../../src/kv/verify/compare-replicas.js';
 import { names } from '../../../src/kv/verify/difference.js';
-import type { SlotSums } from '../../../src/shardctrl/index.js';
+import type { SlotTotals } from '../../../src/shardctrl/index.js';
 
-const NOTHING: SlotSums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
-const sums = (keys: number, name = keys): SlotSums => ({
+const NOTHING: SlotTotals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
+const sums = (keys: number, name = keys): SlotTotals => ({
   keys,
   bytes: keys * 10,
   digest: String(name).padEnd(32, '0'),
@@ -92,7 +92,7 @@ describe('reports of one mark', () => {
 });
 
 describe('the slots of a block', () => {
-  const block = (changes: Readonly<Record<number, SlotSums>>): SlotSums[] =>
+  const block = (changes: Readonly<Record<number, SlotTotals>>): SlotTotals[] =>
     Array.from({ length: 256 }, (_, i) => changes[i] ?? NOTHING);
 
   it('that differ in the same way are one difference', () => {

@@ -9,9 +9,9 @@ import {
   DRIVER_ENDED,
   encodeControllerCommand,
   type FreezeReceipt,
-  figuresOf,
   type ShardMap,
   type SlotRanges,
+  snapshotSlotStats,
   subtractSlots,
   unionSlots,
 } from '../../../src/shardctrl/index.js';
@@ -399,12 +399,12 @@ describe('the end of a plan', () => {
   it.each<[string, ControllerCommand]>([
     ['with weights', { ...RESHARD, weights: [[2, 3.7]] }],
     ['with a shard more, and without another', { ...RESHARD, shards: 3, excludeShards: [1] }],
-    ['by bytes', { ...RESHARD, by: 'bytes', figures: figuresOf(1, STATS, []) }],
+    ['by bytes', { ...RESHARD, by: 'bytes', figures: snapshotSlotStats(1, STATS, []) }],
     [
       'by keys, by weight, onto a shard more',
-      { ...RESHARD, shards: 3, by: 'keys', weights: [[3, 2]], figures: figuresOf(1, STATS, []) },
+      { ...RESHARD, shards: 3, by: 'keys', weights: [[3, 2]], figures: snapshotSlotStats(1, STATS, []) },
     ],
-    ['by keys, where there are none', { ...RESHARD, shards: 1, by: 'keys', figures: figuresOf(1, [], []) }],
+    ['by keys, where there are none', { ...RESHARD, shards: 1, by: 'keys', figures: snapshotSlotStats(1, [], []) }],
     ['that balances', { kind: 'balance', moves: [{ from: 1, to: 2, slots: SLOTS }], auto: false, cause: 'c' }],
   ])('is in order: a plan %s', async (_, command) => {
     const wrong = await audited((world) => {

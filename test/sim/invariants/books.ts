@@ -38,7 +38,7 @@ import {
   type PlanState,
   type ShardMap,
   type ShardMember,
-  type SlotSums,
+  type SlotTotals,
   shardName,
 } from '../../../src/shardctrl/index.js';
 import { standIn, withStandIns } from '../stand-in.js';
@@ -66,7 +66,7 @@ export interface BooksOptions {
 interface Attempt {
   /** By round. */
   readonly frozen: Map<number, FreezeReceipt>;
-  installed: { readonly round: number; readonly index: number; readonly sums: SlotSums } | null;
+  installed: { readonly round: number; readonly index: number; readonly sums: SlotTotals } | null;
   aborted: boolean;
   undone: boolean;
   /** Since when its slots are frozen, by time that nobody has slept through; null: they are not. */

@@ -3,7 +3,7 @@
  * must answer to a step of move `m` for one slot, and what becomes of the slot. Where the page names no answer, what
  * move-guards.ts says of itself in its head is taken as the rule.
  */
-import type { SlotAnswer, SlotCommand } from '../../../src/shardctrl/index.js';
+import type { SlotCommand, SlotResponse } from '../../../src/shardctrl/index.js';
 
 export type PlaceState = 'none' | 'own' | 'exporting' | 'frozen' | 'purging' | 'importing';
 export type PlaceOutcome = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
@@ -39,17 +39,17 @@ export interface Step {
 }
 
 export interface Cell {
-  readonly answer: SlotAnswer['kind'];
+  readonly answer: SlotResponse['kind'];
   /** null: refused, or done already; nothing changes. */
   readonly next: Place | null;
 }
 
 interface Row {
   readonly accepted: (place: Place, step: Step) => boolean;
-  readonly answer: SlotAnswer['kind'];
+  readonly answer: SlotResponse['kind'];
   readonly effect: (place: Place, step: Step) => Partial<Place>;
   /** The first that holds. */
-  readonly otherwise: readonly (readonly [SlotAnswer['kind'], (place: Place, step: Step) => boolean])[];
+  readonly otherwise: readonly (readonly [SlotResponse['kind'], (place: Place, step: Step) => boolean])[];
 }
 
 type Test = (place: Place, step: Step) => boolean;

@@ -27,7 +27,7 @@ import {
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
-  type SlotSums,
+  type SlotTotals,
   slotOfKey,
 } from '../../../src/shardctrl/index.js';
 import { NOWHERE, type Place, type PlaceOutcome } from './guards-table.js';
@@ -36,7 +36,7 @@ import { STATES } from './slot-reference.js';
 /** What is asked of the state machine that wrote the rows. */
 export interface SumsView {
   slotStats(slots: SlotRanges): readonly { readonly slot: number; readonly keys: number; readonly bytes: number }[];
-  sums(slots: SlotRanges): SlotSums;
+  sums(slots: SlotRanges): SlotTotals;
 }
 
 interface Slot {

@@ -4,12 +4,12 @@ import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
 import {
   draftReshard,
-  figuresOf,
   type ReshardSpec,
   type ShardMap,
   SLOT_COUNT,
   type SlotMove,
   type SlotRanges,
+  snapshotSlotStats,
   subtractSlots,
   unionSlots,
 } from '../../../src/shardctrl/index.js';
@@ -79,7 +79,7 @@ function moved(map: ShardMap, moves: readonly SlotMove[], gone: readonly number[
 
 /** Every tenth slot holds something: as many bytes as `bytesOf` says. */
 const figures = (bytesOf: (slot: number) => number) =>
-  figuresOf(
+  snapshotSlotStats(
     1,
     Array.from({ length: SLOT_COUNT / 10 }, (_, i) => ({ slot: 10 * i, keys: 1, bytes: bytesOf(10 * i) })),
     [],
@@ -209,7 +209,7 @@ describe('a reshard by bytes', () => {
   });
 
   it('shares slots out where nothing is held, but only for the sake of shards that come or go', () => {
-    const nothing = { by: 'keys', figures: figuresOf(1, [], []) } as const;
+    const nothing = { by: 'keys', figures: snapshotSlotStats(1, [], []) } as const;
     const lopsided = mapOf({ 1: [[0, 99]], 2: [[100, SLOT_COUNT - 1]] });
     expect(reshardFault(reshard(lopsided, lopsided, nothing), [])).toBeNull();
     const moves = [move(2, 1, 100, HALF - 1)];
@@ -241,7 +241,7 @@ describe('what the product plans', () => {
       fc.property(wishes, ({ sizes, cuts: [a, b], ...wish }) => {
         const before = mapOf({ 1: [[0, a]], 2: [[a + 1, b]], 3: [[b + 1, SLOT_COUNT - 1]] });
         const stats = [...new Map(sizes)].map(([slot, bytes]) => ({ slot, bytes, keys: 1 + (bytes % 7) }));
-        const asked: ReshardSpec = { ...wish, replicas: null, figures: figuresOf(1, stats, []) };
+        const asked: ReshardSpec = { ...wish, replicas: null, figures: snapshotSlotStats(1, stats, []) };
         const drafted = draftReshard(before, 4, asked);
         if (!drafted.ok) return;
         planned++;

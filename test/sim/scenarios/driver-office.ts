@@ -32,12 +32,12 @@ async function handTo(run: Run, heir: NodeId | undefined): Promise<boolean> {
  * outlasts `scene`.
  */
 export async function withPatience(run: Run, patienceMs: number, scene: () => Promise<void>): Promise<void> {
-  const { newcomerPatienceMs } = DRIVER_DEFAULTS;
-  Object.assign(DRIVER_DEFAULTS, { newcomerPatienceMs: patienceMs });
+  const { learnerTimeoutMs } = DRIVER_DEFAULTS;
+  Object.assign(DRIVER_DEFAULTS, { learnerTimeoutMs: patienceMs });
   try {
     await scene();
   } finally {
-    Object.assign(DRIVER_DEFAULTS, { newcomerPatienceMs });
+    Object.assign(DRIVER_DEFAULTS, { learnerTimeoutMs });
   }
   const impatient = leaderNodeOf(run, CONTROLLER_GROUP);
   if (impatient === undefined || (await beginOffice(run))) return;

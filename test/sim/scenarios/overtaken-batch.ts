@@ -4,7 +4,7 @@
  */
 import { MessageType } from '../../../src/raft/core/index.js';
 import type { Message } from '../../../src/raft/index.js';
-import type { CutOverOrder } from '../../../src/shardctrl/index.js';
+import type { CutoverRequest } from '../../../src/shardctrl/index.js';
 import { without } from '../../support/raft-frames.js';
 import { FinalVerification } from '../final-verification.js';
 import { newestLeaderOf } from '../invariants/invariant.js';
@@ -35,7 +35,7 @@ export const overtakenBatch: Epilogue = {
 };
 
 /** The destination's leader does not hear what its followers hold, until another batch has been published. */
-function holdBack(stage: Stage, { to }: CutOverOrder): void {
+function holdBack(stage: Stage, { to }: CutoverRequest): void {
   const { network, scheduler } = stage;
   const controller = controllerOf(stage);
   const endMs = scheduler.nowMs + UNHEARD_MS;

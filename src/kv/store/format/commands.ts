@@ -1,7 +1,7 @@
 /**
  * What can stand in a shard's log, and what applying it answers. Codec: `command-codec.ts`.
  */
-import type { MoveId, SlotAnswer, SlotCommand, SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import type { MoveId, SlotCommand, SlotRanges, SlotResponse, SlotState } from '../../../shardctrl/index.js';
 import type { RecordSums } from './slot-totals.js';
 
 /** Conditions of PUT and DELETE (RFC 9110 section 13 as told in http-api.md). */
@@ -141,13 +141,13 @@ export interface Malformed {
   readonly detail: string;
 }
 
-export type PageAnswer = SlotAnswer;
+export type PageAnswer = SlotResponse;
 
 export type KvResult =
   | WriteResult
   | NotServing
   | Malformed
-  | SlotAnswer
+  | SlotResponse
   | { readonly kind: 'expired'; readonly keys: number }
   | { readonly kind: 'purged'; readonly left: number }
   | { readonly kind: 'marked'; readonly index: number };

@@ -1,5 +1,5 @@
 /** What the records of slots come to. */
-import type { SlotRanges, SlotSums } from '../../../shardctrl/index.js';
+import type { SlotRanges, SlotTotals } from '../../../shardctrl/index.js';
 import { addSum, digestText } from './digest.js';
 
 /** Sums of every slot as flat arrays. */
@@ -21,7 +21,7 @@ export interface RecordSums {
 }
 
 /** Of several slots together. */
-export function sumsOf(sums: SlotArrays, slots: SlotRanges): SlotSums {
+export function sumsOf(sums: SlotArrays, slots: SlotRanges): SlotTotals {
   const digest = new Uint32Array(4);
   let keys = 0;
   let bytes = 0;

@@ -2,7 +2,7 @@
  * The steps of a move (resharding.md). Every slot of a command is judged first; the command is carried out on all of them
  * or on none.
  */
-import type { MoveId, SlotAnswer, SlotCommand, SlotRanges } from '../../../shardctrl/index.js';
+import type { MoveId, SlotCommand, SlotRanges, SlotResponse } from '../../../shardctrl/index.js';
 import { eachSlot, MoveOutcome, SlotState } from '../../../shardctrl/index.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotControl } from '../state/slot-control.js';
@@ -22,7 +22,7 @@ import {
 } from './move-guards.js';
 
 /** `index`: of the entry that is applied. */
-export function applySlotCommand(state: StoreState, command: SlotCommand, index: number): SlotAnswer {
+export function applySlotCommand(state: StoreState, command: SlotCommand, index: number): SlotResponse {
   const { move, slots } = command;
   const verdict = judgeAll(slots, (slot) => judge(state.slots.control, slot, command));
   if (verdict !== 'do') return answerOf(state, command, verdict);
@@ -116,14 +116,14 @@ export function answerOf(
   state: StoreState,
   command: { readonly move: number },
   verdict: Exclude<Verdict, 'do'>,
-): SlotAnswer {
+): SlotResponse {
   if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
   const receipt = state.receipts.get(command.move);
   if (receipt === null) throw new Error(`invariant: no receipt of move ${command.move}`);
   return verdict === 'frozen' ? frozen(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
 }
 
-const frozen = ({ sums, revision, clock_ms: clockMs, index }: Receipt): SlotAnswer => ({
+const frozen = ({ sums, revision, clock_ms: clockMs, index }: Receipt): SlotResponse => ({
   kind: 'frozen',
   receipt: { ...sums, revision, clock_ms: clockMs, index },
 });
@@ -146,7 +146,7 @@ function take(
   command: { readonly slots: SlotRanges },
   cleanup: Cleanup,
   step: SlotStep,
-): SlotAnswer {
+): SlotResponse {
   cleanup(state, command.slots);
   for (const slot of eachSlot(command.slots)) stepSlot(state, slot, step);
   return { kind: 'ok' };
@@ -164,7 +164,7 @@ export function stepSlot(state: StoreState, slot: number, step: SlotStep): void 
   if (over !== 0) state.receipts.drop(state.rows, over);
 }
 
-function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze' }>, index: number): SlotAnswer {
+function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze' }>, index: number): SlotResponse {
   const { move, round, slots } = command;
   take(state, command, nothing, { state: SlotState.Frozen, freezeRound: round });
   const { revision, clock_ms: clockMs } = state;
@@ -173,7 +173,7 @@ function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze
   return frozen(receipt);
 }
 
-function install(state: StoreState, command: Extract<SlotCommand, { kind: 'install' }>, index: number): SlotAnswer {
+function install(state: StoreState, command: Extract<SlotCommand, { kind: 'install' }>, index: number): SlotResponse {
   const { move, round, slots, digest } = command;
   const sums = state.slots.sums(slots);
   if (sums.digest !== digest) return { kind: 'mismatch', sums };
@@ -186,7 +186,7 @@ function install(state: StoreState, command: Extract<SlotCommand, { kind: 'insta
 }
 
 /** Delete: the slots are given away. What holds no records has nothing to purge. */
-function give(state: StoreState, command: Extract<SlotCommand, { kind: 'delete' }>): SlotAnswer {
+function give(state: StoreState, command: Extract<SlotCommand, { kind: 'delete' }>): SlotResponse {
   take(state, command, endExport, { state: SlotState.Purging, outcome: MoveOutcome.Given });
   endPurge(state, command.move, command.slots);
   return { kind: 'ok' };
@@ -208,7 +208,7 @@ export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): vo
  * The first owner of slots of a new cluster, whatever else the shard has been given meanwhile: what no move has touched was never
  * anybody else's. A repetition is `ok`.
  */
-export function applyInit(state: StoreState, slots: SlotRanges): SlotAnswer {
+export function applyInit(state: StoreState, slots: SlotRanges): SlotResponse {
   const { control } = state.slots;
   const verdict = judgeAll(slots, (slot) => {
     if (control.floor[slot] !== 0) return 'stale';

@@ -2,7 +2,7 @@
  * The destination's half of a copy: pages go in as ordinary entries. A record wins only by a higher revision, so pages may
  * come late, twice and in any order and still make the same slot; a removal is remembered until Install.
  */
-import { containsSlot, MoveOutcome, type SlotAnswer, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import { containsSlot, MoveOutcome, type SlotRanges, type SlotResponse, SlotState } from '../../../shardctrl/index.js';
 import { BadBytes } from '../format/byte-reader.js';
 import type { Malformed, PageCommand } from '../format/commands.js';
 import { idempotencyExpires } from '../format/idempotency-codec.js';
@@ -22,7 +22,7 @@ import type { StoreState } from '../state/store-state.js';
 import { judgePage } from './move-guards.js';
 import { answerOf, judgeAll, stepSlot } from './moves.js';
 
-export function applyPage(state: StoreState, command: PageCommand): SlotAnswer | Malformed {
+export function applyPage(state: StoreState, command: PageCommand): SlotResponse | Malformed {
   const items = decodeItems(command);
   if (!Array.isArray(items)) return items;
   const { move, slots } = command;

@@ -5,7 +5,7 @@
  *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64 keys:f64 bytes:f64 idempotency:f64 digest:16
  */
 import type { StateRows } from '../../../raft/index.js';
-import type { MoveId, SlotSums } from '../../../shardctrl/index.js';
+import type { MoveId, SlotTotals } from '../../../shardctrl/index.js';
 import { BadBytes, ByteReader } from '../format/byte-reader.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { crc32cOf } from '../format/checksum.js';
@@ -25,7 +25,7 @@ export interface Receipt {
   /** The shard's revision counter and clock then. */
   readonly revision: number;
   readonly clock_ms: number;
-  readonly sums: SlotSums;
+  readonly sums: SlotTotals;
 }
 
 interface Kept {

@@ -9,7 +9,7 @@ import {
   SLOT_COUNT,
   type SlotRanges,
   SlotState,
-  type SlotSums,
+  type SlotTotals,
 } from '../../../shardctrl/index.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { addHash, addSum, digestText, subtractHash, subtractSum } from '../format/digest.js';
@@ -179,7 +179,7 @@ export class SlotTable {
     this.#changed(slot);
   }
 
-  sums(slots: SlotRanges): SlotSums {
+  sums(slots: SlotRanges): SlotTotals {
     return sumsOf(this, slots);
   }
 

@@ -11,7 +11,7 @@ import {
   NO_SLOTS,
   type SlotRange,
   type SlotRanges,
-  type SlotSums,
+  type SlotTotals,
   slotsOf,
   unionSlots,
 } from '../../../shardctrl/index.js';
@@ -41,7 +41,7 @@ export interface ViewReport {
   readonly stateHash: string;
   readonly served: SlotRanges;
   /** Of 256 slots each: of the records that were read, or as they are kept where none were; null: not all could be read. */
-  readonly blocks: readonly SlotSums[] | null;
+  readonly blocks: readonly SlotTotals[] | null;
   readonly findings: readonly Finding[];
   /** With those that are not among `findings`. */
   readonly findingCount: number;
@@ -76,7 +76,7 @@ export class MarkedView {
   }
 
   /** Keys, and bytes of records, as the state counts them. */
-  get expected(): SlotSums {
+  get expected(): SlotTotals {
     return sumsOf(this.#kept.sums, ALL_SLOTS);
   }
 
@@ -178,7 +178,7 @@ export class MarkedView {
   }
 
   /** Of each slot of a block, as in `ViewReport.blocks`. */
-  slotsOf(block: number): readonly SlotSums[] {
+  slotsOf(block: number): readonly SlotTotals[] {
     const [first] = slotsOfBlock(block);
     return Array.from({ length: BLOCK_SLOTS }, (_, i) => sumsOf(this.#sums, [[first + i, first + i]]));
   }

@@ -1,7 +1,7 @@
 /** Two shards and what goes between them in a move. */
 
 import type { ExportCursor, KvResult, PageRecord } from '../../../../src/kv/store/index.js';
-import type { FreezeReceipt, MoveId, SlotAnswer, SlotRanges } from '../../../../src/shardctrl/index.js';
+import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../src/shardctrl/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { Machine } from './machine.js';
 
@@ -86,7 +86,7 @@ export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit
 }
 
 /** A whole move, with all its steps; answers the answer to Install. */
-export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: SlotRanges): Promise<SlotAnswer> {
+export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: SlotRanges): Promise<SlotResponse> {
   await from.run({ kind: 'begin_export', move, slots });
   const receipt = await freeze(from, move, slots);
   await importPages(to, move, slots, await exportAll(from, slots));
