@@ -11,7 +11,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
-import { after, keyOfSlotIndex, recordKey, slotIndexKey } from '../../src/kv/store/format/key-layout.js';
+import { keyAfter, keyOfSlotIndex, recordKey, slotIndexKey } from '../../src/kv/store/format/key-layout.js';
 import type { EngineOp, StateEngine } from '../../src/raft/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../src/shardctrl/index.js';
 import { readFlags, whole } from '../command-line.js';
@@ -48,7 +48,7 @@ async function* pagesOf(source: StateEngine): AsyncGenerator<Buffer[]> {
     const index = await source.range({ gte, lt: slotIndexKey(SLOT_COUNT / 2), limit: PAGE_ROWS });
     if (index.length === 0) return;
     yield index.map(({ key }) => keyOfSlotIndex(key));
-    gte = after(index.at(-1)!.key);
+    gte = keyAfter(index.at(-1)!.key);
   }
 }
 

@@ -108,9 +108,9 @@ function controlOf(slot: Slot): SlotControl {
   control.state[0] = STATES.indexOf(slot.state);
   control.outcome[0] = OUTCOMES.indexOf(slot.outcome);
   control.move[0] = slot.move;
-  control.floor[0] = slot.floor;
+  control.highestMove[0] = slot.floor;
   control.freezeRound[0] = slot.freezeRound;
-  control.barredRound[0] = slot.barredRound;
+  control.fencedRound[0] = slot.barredRound;
   return control;
 }
 
@@ -119,23 +119,23 @@ function judged(kind: GuardedKind, slot: Slot, m: number, r: number): string {
   controlOf(slot);
   switch (kind) {
     case 'begin_export':
-      return guards.judgeBeginExport(control, 0, m);
+      return guards.checkBeginExport(control, 0, m);
     case 'page':
-      return guards.judgePage(control, 0, m, !slot.filled);
+      return guards.checkPage(control, 0, m, !slot.filled);
     case 'freeze':
-      return guards.judgeFreeze(control, 0, m, r);
+      return guards.checkFreeze(control, 0, m, r);
     case 'install':
-      return guards.judgeInstall(control, 0, m, r);
+      return guards.checkInstall(control, 0, m, r);
     case 'bar':
-      return guards.judgeBar(control, 0, m, r);
+      return guards.checkBar(control, 0, m, r);
     case 'thaw':
-      return guards.judgeThaw(control, 0, m, r);
+      return guards.checkThaw(control, 0, m, r);
     case 'abort_import':
-      return guards.judgeAbortImport(control, 0, m);
+      return guards.checkAbortImport(control, 0, m);
     case 'unfreeze':
-      return guards.judgeUnfreeze(control, 0, m);
+      return guards.checkUnfreeze(control, 0, m);
     case 'delete':
-      return guards.judgeDelete(control, 0, m);
+      return guards.checkDelete(control, 0, m);
   }
 }
 
@@ -198,7 +198,7 @@ describe('model and code', () => {
 
   it('have the same guards, each of which is named in the model by the judge that holds it', () => {
     const judges = [...code.matchAll(/^export function (\w+)/gm)].map(([, name]) => name!).sort();
-    const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (judge\w+|mayPurge): /gm)].map(([, name]) => name!));
+    const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+|mayPurge): /gm)].map(([, name]) => name!));
     expect([...named].sort()).toEqual(judges);
   });
 

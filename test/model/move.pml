@@ -55,22 +55,22 @@
 #endif
 
 /* ---- guards in shards: conditions of move-guards.ts, pages.ts, writes.ts; and effects ---- */
-#ifndef G_BE_FLOOR     /* judgeBeginExport: only above the floor */
+#ifndef G_BE_FLOOR     /* checkBeginExport: only above the floor */
 #define G_BE_FLOOR 1
 #endif
-#ifndef G_BE_OWN       /* judgeBeginExport: only at OWN */
+#ifndef G_BE_OWN       /* checkBeginExport: only at OWN */
 #define G_BE_OWN 1
 #endif
-#ifndef G_PG_FLOOR     /* judgePage: opens an import only above the floor */
+#ifndef G_PG_FLOOR     /* checkPage: opens an import only above the floor */
 #define G_PG_FLOOR 1
 #endif
-#ifndef G_PG_NONE      /* judgePage: opens an import only at NONE */
+#ifndef G_PG_NONE      /* checkPage: opens an import only at NONE */
 #define G_PG_NONE 1
 #endif
-#ifndef G_PG_CLEAN     /* judgePage: opens an import only where nothing of the slot is left */
+#ifndef G_PG_CLEAN     /* checkPage: opens an import only where nothing of the slot is left */
 #define G_PG_CLEAN 1
 #endif
-#ifndef G_PG_MOVE      /* judgePage: goes only into the import of its own move */
+#ifndef G_PG_MOVE      /* checkPage: goes only into the import of its own move */
 #define G_PG_MOVE 1
 #endif
 #ifndef G_PG_REV       /* a page's record wins only by a higher revision */
@@ -82,22 +82,22 @@
 #ifndef G_NOTE         /* the source notes what changes while it exports, so that a copy tells of removals */
 #define G_NOTE 1
 #endif
-#ifndef G_FZ_MOVE      /* judgeFreeze: only for the move that exports */
+#ifndef G_FZ_MOVE      /* checkFreeze: only for the move that exports */
 #define G_FZ_MOVE 1
 #endif
-#ifndef G_FZ_EXP       /* judgeFreeze: only while exporting (0: also on a slot at rest, any move) */
+#ifndef G_FZ_EXP       /* checkFreeze: only while exporting (0: also on a slot at rest, any move) */
 #define G_FZ_EXP 1
 #endif
-#ifndef G_FZ_ROUND     /* judgeFreeze: only a round later than the last */
+#ifndef G_FZ_ROUND     /* checkFreeze: only a round later than the last */
 #define G_FZ_ROUND 1
 #endif
 #ifndef G_FZ_APPLY     /* ownership is judged when a write is applied (0: when it was proposed) */
 #define G_FZ_APPLY 1
 #endif
-#ifndef G_IN_MOVE      /* judgeInstall: only into the import of its own move */
+#ifndef G_IN_MOVE      /* checkInstall: only into the import of its own move */
 #define G_IN_MOVE 1
 #endif
-#ifndef G_IN_ROUND     /* judgeInstall: only a round that is not barred */
+#ifndef G_IN_ROUND     /* checkInstall: only a round that is not barred */
 #define G_IN_ROUND 1
 #endif
 #ifndef G_IN_SUM       /* only if the digest is that of the freeze */
@@ -106,49 +106,49 @@
 #ifndef G_IN_SREV      /* Install raises the revision counter to the source's */
 #define G_IN_SREV 1
 #endif
-#ifndef G_BA_MOVE      /* judgeBar: only the import of its own move */
+#ifndef G_BA_MOVE      /* checkBar: only the import of its own move */
 #define G_BA_MOVE 1
 #endif
-#ifndef G_BA_INST      /* judgeBar: is refused once installed */
+#ifndef G_BA_INST      /* checkBar: is refused once installed */
 #define G_BA_INST 1
 #endif
-#ifndef G_TH_MOVE      /* judgeThaw: only its own move */
+#ifndef G_TH_MOVE      /* checkThaw: only its own move */
 #define G_TH_MOVE 1
 #endif
-#ifndef G_TH_ROUND     /* judgeThaw: only the round that is frozen */
+#ifndef G_TH_ROUND     /* checkThaw: only the round that is frozen */
 #define G_TH_ROUND 1
 #endif
-#ifndef G_AB_REC       /* judgeAbortImport: that of a move never seen here is recorded */
+#ifndef G_AB_REC       /* checkAbortImport: that of a move never seen here is recorded */
 #define G_AB_REC 1
 #endif
-#ifndef G_AB_NONE      /* judgeAbortImport: recorded only at NONE (0: wherever another move is; it gives its place up) */
+#ifndef G_AB_NONE      /* checkAbortImport: recorded only at NONE (0: wherever another move is; it gives its place up) */
 #define G_AB_NONE 1
 #endif
-#ifndef G_AB_FLOOR     /* judgeAbortImport: recorded only above the floor */
+#ifndef G_AB_FLOOR     /* checkAbortImport: recorded only above the floor */
 #define G_AB_FLOOR 1
 #endif
 #ifndef G_AB_KEEP      /* AbortImport raises the floor to the move it ended */
 #define G_AB_KEEP 1
 #endif
-#ifndef G_AB_INST      /* judgeAbortImport: is refused once installed */
+#ifndef G_AB_INST      /* checkAbortImport: is refused once installed */
 #define G_AB_INST 1
 #endif
-#ifndef G_AB_MOVE      /* judgeAbortImport: ends only the import of its own move */
+#ifndef G_AB_MOVE      /* checkAbortImport: ends only the import of its own move */
 #define G_AB_MOVE 1
 #endif
-#ifndef G_UN_MOVE      /* judgeUnfreeze: ends only the export of its own move */
+#ifndef G_UN_MOVE      /* checkUnfreeze: ends only the export of its own move */
 #define G_UN_MOVE 1
 #endif
-#ifndef G_UN_REC       /* judgeUnfreeze: that of a move never seen here is recorded */
+#ifndef G_UN_REC       /* checkUnfreeze: that of a move never seen here is recorded */
 #define G_UN_REC 1
 #endif
-#ifndef G_UN_FLOOR     /* judgeUnfreeze: recorded only above the floor */
+#ifndef G_UN_FLOOR     /* checkUnfreeze: recorded only above the floor */
 #define G_UN_FLOOR 1
 #endif
-#ifndef G_DE_MOVE      /* judgeDelete: only its own move */
+#ifndef G_DE_MOVE      /* checkDelete: only its own move */
 #define G_DE_MOVE 1
 #endif
-#ifndef G_DE_FRZ       /* judgeDelete: only while frozen (0: whatever the slot's state, any move) */
+#ifndef G_DE_FRZ       /* checkDelete: only while frozen (0: whatever the slot's state, any move) */
 #define G_DE_FRZ 1
 #endif
 #ifndef G_PU_STATE     /* mayPurge: only while purging, or left-overs at NONE */

@@ -1,5 +1,5 @@
 /** What must hold of a cluster that has come to rest: of its owners, members, logs and rows. */
-import { IDEMPOTENCY_LIFE_MS, type KvStateMachine } from '../../src/kv/store/index.js';
+import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../src/kv/store/index.js';
 import type { EngineRow } from '../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../src/shardctrl/index.js';
 import { SIM_EPOCH_MS } from '../support/clock.js';
@@ -100,7 +100,7 @@ function membersAgree({ cluster, fail }: Run): void {
 /** Shards at rest write nothing: once what had a time to live has gone, their logs grow no more. */
 function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
   // What is remembered of writes goes some minutes after them, and that is written, too.
-  const expiringMs = scheduler.nowMs > IDEMPOTENCY_LIFE_MS ? IDEMPOTENCY_LIFE_MS : 0;
+  const expiringMs = scheduler.nowMs > IDEMPOTENCY_TTL_MS ? IDEMPOTENCY_TTL_MS : 0;
   let ends = '';
   let sinceMs = scheduler.nowMs;
   return until(() => {

@@ -34,7 +34,7 @@ const HOT_KEYS = 12;
 const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`hot/${i}`));
 /** Longer than a look at the balance takes to come, and shorter than what it remembers. */
 const HOT_MS = [20_000, 60_000] as const;
-const READ = { kind: 'get', consistency: 'stale', maxStaleness_ms: null } as const;
+const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
 const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
 const NOBODY = (): void => {};
 

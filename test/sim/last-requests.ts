@@ -101,7 +101,7 @@ export class LastRequests {
   }
 
   #read(node: SimNode, key: Buffer): Promise<KvOutcome> {
-    const request = { kind: 'get', key, consistency: 'stale', maxStaleness_ms: null } as const;
+    const request = { kind: 'get', key, consistency: 'stale', maxStalenessMs: null } as const;
     return new Promise((resolve) => node.clock!.run(() => node.node!.kv.execute(request, CONTEXT, resolve)));
   }
 }

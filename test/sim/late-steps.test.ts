@@ -28,7 +28,7 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
   const proposed: string[] = [];
   const replica = {
     leads: true,
-    machine: { clock_ms: 5 },
+    machine: { clockMs: 5 },
     propose: (bytes: Uint8Array) => {
       const decoded = decodeCommand(bytes);
       if (!('command' in decoded)) throw new Error('bytes that are no command');

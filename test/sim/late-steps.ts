@@ -140,7 +140,7 @@ export class LateSteps {
     const { leaders, nodes, trace } = this.#options;
     const leader = leaderOf(leaders(), group);
     if (leader === undefined) return;
-    const { clock_ms: clockMs } = leader.replica.machine as KvStateMachine;
+    const { clockMs } = leader.replica.machine as KvStateMachine;
     trace.add('nemesis', `${what} comes to s${group} late`);
     nodes
       .find(({ id }) => id === leader.node)

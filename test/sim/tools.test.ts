@@ -60,7 +60,7 @@ describe('the ledger', () => {
         'src/raft/core/election.ts',
         'src/raft/log/segments/recovery.ts',
         'src/shardctrl/planner/planner.ts',
-        'src/kv/store/migration/moves.ts',
+        'src/kv/store/migration/slot-commands.ts',
         'src/kv/routing/router.ts',
         'src/kv/client/quorate-client.ts',
       ]),

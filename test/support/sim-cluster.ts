@@ -353,7 +353,7 @@ export const get = (key: string): KvRequest => ({
   kind: 'get',
   key: Buffer.from(key),
   consistency: 'linearizable',
-  maxStaleness_ms: null,
+  maxStalenessMs: null,
 });
 
 export function errorOf(outcome: KvOutcome | Result<unknown>): ApiError {

@@ -1,5 +1,5 @@
 /** One open simulated engine: orders and delays what happens to its disk, and dies with its process. */
-import { EngineDamagedError } from '../../src/kv/store/engine/engine-damaged-error.js';
+import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../src/raft/index.js';
 import type { OrderedRows } from './ordered-rows.js';
 import { ProcessGone } from './process-gone.js';
@@ -234,7 +234,7 @@ export class SimEngine implements StateEngine {
   /** What has been written over it since is in LevelDB's memory, but who promises that? */
   #assertReadable(first: Uint8Array, last: Uint8Array): void {
     const fault = this.#disk.faultBetween(first, last);
-    if (fault !== null) throw new EngineDamagedError(this.#name, fault);
+    if (fault !== null) throw new EngineCorruptError(this.#name, fault);
   }
 
   #assertOpen(): void {

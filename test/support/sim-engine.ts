@@ -7,7 +7,7 @@
  * back any number of the latest writes, whole batches only; writes still in flight may have made it, too. What LevelDB
  * does by itself happens here as well: when `unflushedBytesMax` of writes have gathered, the oldest become durable.
  */
-import { EngineDamagedError } from '../../src/kv/store/engine/engine-damaged-error.js';
+import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
 import type { Clock, Random, StateEngine, StateEngines } from '../../src/raft/index.js';
 import { never } from './process-gone.js';
 import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';
@@ -79,7 +79,7 @@ export class SimEngines implements StateEngines {
     const damage = this.#disks.get(name)?.damage ?? null;
     if (damage !== null) {
       this.#handles.delete(name);
-      throw new EngineDamagedError(name, damage);
+      throw new EngineCorruptError(name, damage);
     }
     return handle;
   }

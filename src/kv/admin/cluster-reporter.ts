@@ -214,7 +214,8 @@ export class ClusterReporter {
 
 function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
   const status = replica.status();
-  const totals = group !== CONTROLLER && replica.isReadyLeader ? (replica.machine as KvStateMachine).totals() : null;
+  const totals =
+    group !== CONTROLLER && replica.isReadyLeader ? (replica.machine as KvStateMachine).servedTotals() : null;
   return {
     group,
     role: status.role === 'pre_candidate' ? 'candidate' : status.role,

@@ -9,7 +9,7 @@ export interface GetRequest {
   readonly key: Buffer;
   readonly consistency: Consistency;
   /** Only with `stale`: how old the answer may be; null: the default of 10 s. */
-  readonly maxStaleness_ms: number | null;
+  readonly maxStalenessMs: number | null;
 }
 
 export interface ListRangeRequest {
@@ -19,7 +19,7 @@ export interface ListRangeRequest {
   readonly limit: number;
   readonly keysOnly: boolean;
   readonly consistency: Consistency;
-  readonly maxStaleness_ms: number | null;
+  readonly maxStalenessMs: number | null;
 }
 
 /** Common to all requests on keys. */

@@ -8,7 +8,7 @@
  * last longer by all that the clocks were set back, be it an hour.
  */
 import type { NodeId } from '../../raft/index.js';
-import { hasToken, needsTime } from '../store/index.js';
+import { hasIdempotencyKey, hasTtl } from '../store/index.js';
 import type { ClusterClock } from './cluster-clock.js';
 
 const SLEW = 0.5;
@@ -46,8 +46,8 @@ export class ProposalClock {
    * own wall clock tells: to wait by, a guess is good enough.
    */
   mustDefer(write: Buffer, appliedMs: number): boolean {
-    const brief = needsTime(write);
-    if ((!brief && !hasToken(write)) || this.isSynced) return false;
+    const brief = hasTtl(write);
+    if ((!brief && !hasIdempotencyKey(write)) || this.isSynced) return false;
     return brief || this.#jumpMs(appliedMs) > JUMP_MAX_MS;
   }
 

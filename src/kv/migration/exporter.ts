@@ -57,9 +57,9 @@ export async function copySlots(job: CopyJob): Promise<Copied> {
   const { machine, slots, since } = job;
   // Before anything is read: what changes from here on is noted under a higher number. After a copy of all records every note
   // since BeginExport has to follow: an earlier attempt may have brought a key that went before this one began.
-  const upTo = since === null ? 0 : machine.newestNote;
+  const upTo = since === null ? 0 : machine.changeSequence;
   if (since === null) await job.settled();
-  const changed = (): number => machine.notedAfter(slots, upTo);
+  const changed = (): number => machine.changesAfter(slots, upTo);
   const pages = new PagesUnderWay(job.send);
   let records = 0;
   let bytes = 0;

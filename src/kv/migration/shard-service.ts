@@ -123,7 +123,7 @@ export class ShardService {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     const machine = replica.machine as KvStateMachine;
-    stampCommand(command, this.#options.stampOf(shard).next(machine.clock_ms));
+    stampCommand(command, this.#options.stampOf(shard).next(machine.clockMs));
     const proposed = await propose(replica, command);
     if (proposed.kind !== 'applied') return this.#elsewhere(shard);
     const result = proposed.result as KvResult;
@@ -329,7 +329,7 @@ export class ShardService {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     // It is stamped for the format's sake: a mark changes nothing, the clock neither.
-    const command = encodeCommand({ kind: 'mark', token }, (replica.machine as KvStateMachine).clock_ms);
+    const command = encodeCommand({ kind: 'mark', token }, (replica.machine as KvStateMachine).clockMs);
     const proposed = await propose(replica, command);
     return proposed.kind === 'applied' ? { ok: true, value: proposed.index } : this.#elsewhere(shard);
   }

@@ -72,7 +72,7 @@ export class ShardMaintenance {
     if (this.#first.get(group)?.length !== 0 || hasRemains(machine))
       this.#tend('slots', group, replica, () => this.#tendSlots(group, replica, machine));
     // A purge that leaves the time to clients may take long: what is due goes meanwhile.
-    if (machine.mayBeDue(stampOf(group).next(machine.clock_ms)))
+    if (machine.mayBeDue(stampOf(group).next(machine.clockMs)))
       this.#tend('expiry', group, replica, () => this.#expire(group, replica, machine));
     if (machine.countIn(SlotState.Exporting) + machine.countIn(SlotState.Frozen) > 0)
       this.#tend('leaving', group, replica, () => leaving(group));
@@ -102,20 +102,21 @@ export class ShardMaintenance {
     const slots = this.#first.get(group) ?? (await this.#options.firstSlots(group, machine));
     if (slots === null) return;
     const first = slots[0]?.[0];
-    const areDue = first !== undefined && machine.stateOf(first) === SlotState.None && machine.floorOf(first) === 0;
+    const areDue =
+      first !== undefined && machine.stateOf(first) === SlotState.None && machine.highestMoveOf(first) === 0;
     this.#first.set(group, areDue ? slots : []);
     if (areDue) await this.#propose(group, replica, { kind: 'init', slots });
   }
 
   /** Whoever waits until he disturbs nobody looks at all replicas of the node: so only where there is something to do. */
   async #forget(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
-    if (machine.notesLeft(1) === null) return;
-    await this.#inPieces(group, replica, machine, async () => machine.notesLeft(PURGE_RECORDS));
+    if (machine.nextForgetCommand(1) === null) return;
+    await this.#inPieces(group, replica, machine, async () => machine.nextForgetCommand(PURGE_RECORDS));
   }
 
   async #purge(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
     for (const { move, slots } of purgeTasks(machine)) {
-      const pass = machine.purgePass(move, slots);
+      const pass = machine.scanForPurge(move, slots);
       await replica.settled();
       await this.#inPieces(group, replica, machine, () => pass.next(PURGE_RECORDS));
     }
@@ -147,13 +148,13 @@ export class ShardMaintenance {
    */
   async #expire(group: GroupId, replica: Replica, machine: KvStateMachine): Promise<void> {
     for (let before = replica.applied; ; ) {
-      const nowMs = this.#options.stampOf(group).next(machine.clock_ms);
+      const nowMs = this.#options.stampOf(group).next(machine.clockMs);
       if (this.#closed || !replica.isReadyLeader || machine !== replica.machine || !machine.mayBeDue(nowMs)) return;
       await replica.settled();
       const written = replica.applied - before;
       before = replica.applied;
       const limit = Math.min(EXPIRED_AT_ONCE_MAX, Math.max(EXPIRED_MAX, EXPIRED_PER_WRITE * written));
-      const due = await machine.dueKeys(nowMs, limit);
+      const due = await machine.nextExpireCommand(nowMs, limit);
       if (due === null) return;
       const proposed = await Promise.all(inPieces(due).map((piece) => this.#propose(group, replica, piece)));
       if (proposed.includes(false) || due.keys.length + due.idempotency.length < limit) return;
@@ -162,7 +163,7 @@ export class ShardMaintenance {
 
   async #propose(group: GroupId, replica: Replica, command: KvCommand): Promise<boolean> {
     const machine = replica.machine as KvStateMachine;
-    const stampMs = this.#options.stampOf(group).next(machine.clock_ms);
+    const stampMs = this.#options.stampOf(group).next(machine.clockMs);
     const proposed = await propose(replica, encodeCommand(command, stampMs));
     return proposed.kind === 'applied';
   }
@@ -190,7 +191,9 @@ const recordsOf = (piece: PurgeCommand | ForgetCommand): number =>
     : piece.parts.reduce((sum, { keys, idempotency }) => sum + keys.length + idempotency.length, 0);
 
 const hasRemains = (machine: KvStateMachine): boolean =>
-  machine.countIn(SlotState.Purging) > 0 || machine.slotsWithLeftovers().length > 0 || machine.notesLeft(1) !== null;
+  machine.countIn(SlotState.Purging) > 0 ||
+  machine.slotsWithLeftovers().length > 0 ||
+  machine.nextForgetCommand(1) !== null;
 
 /** What is to be purged, by the move under which it may be: slots given away, and left-overs of aborted imports. */
 function purgeTasks(machine: KvStateMachine): { readonly move: MoveId; readonly slots: SlotRanges }[] {
@@ -204,6 +207,6 @@ function purgeTasks(machine: KvStateMachine): { readonly move: MoveId; readonly 
     }
   };
   add(machine.slotsInState(SlotState.Purging), (slot) => machine.moveOf(slot));
-  add(machine.slotsWithLeftovers(), (slot) => machine.floorOf(slot));
+  add(machine.slotsWithLeftovers(), (slot) => machine.highestMoveOf(slot));
   return [...byMove].map(([move, slots]) => ({ move, slots: slotsOf(slots) }));
 }

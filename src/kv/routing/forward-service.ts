@@ -63,21 +63,21 @@ export class ForwardService {
     if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
     const machine = replica.machine as KvStateMachine;
     const moved = replica.isReadyLeader ? refusalOf(machine, request.slot) : null;
-    if (moved !== null) return reply(encodeResultReply(machine.clock_ms, encodeResult(moved)));
+    if (moved !== null) return reply(encodeResultReply(machine.clockMs, encodeResult(moved)));
     if (addsData(request.command) && !this.#options.room.acceptsWrites(request.shard)) {
       return reply(encodeRefusal('disk_full', null));
     }
     // The frame's buffer is shared with other frames; an entry lives on in the log.
     const command = Buffer.from(request.command);
     const stamps = this.#options.stampOf(request.shard);
-    if (stamps.mustDefer(command, machine.clock_ms)) return reply(encodeRefusal('clock_unsure', null));
-    stampCommand(command, stamps.next(machine.clock_ms));
+    if (stamps.mustDefer(command, machine.clockMs)) return reply(encodeRefusal('clock_unsure', null));
+    stampCommand(command, stamps.next(machine.clockMs));
     const { slot } = request;
     replica.propose(command, {
       applied: (result) => {
         const answer = result as KvResult;
         if (answer.kind !== 'not_serving') this.#countWrite(slot, command);
-        reply(encodeResultReply(machine.clock_ms, encodeResult(answer)));
+        reply(encodeResultReply(machine.clockMs, encodeResult(answer)));
       },
       rejected: (reason) => reply(encodeRefusal(toRefusal(reason), replica.leaderNode)),
       unknown: () => reply(UNKNOWN_REPLY),
@@ -111,7 +111,7 @@ export class ForwardService {
     const machine = replica.machine as KvStateMachine;
     const result = machine.lookup(key);
     if (result.kind !== 'not_serving' && load.countRead(slotOfKey(key))) load.sampleKey(key);
-    return encodeResultReply(machine.clock_ms, encodeLookup(result));
+    return encodeResultReply(machine.clockMs, encodeLookup(result));
   }
 
   #countWrite(slot: number, command: Buffer): void {

@@ -146,7 +146,7 @@ export class ListService {
     if (map === null || round.deadline <= this.#options.clock.monotonicMs()) return [];
     const { start, end, limit, keysOnly, consistency } = request;
     const maxStalenessMs =
-      consistency === 'stale' ? Math.min(request.maxStaleness_ms ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
+      consistency === 'stale' ? Math.min(request.maxStalenessMs ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
     const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / map.shards.length));
     const range: ListRequest = {
       start,

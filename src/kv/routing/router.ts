@@ -182,10 +182,10 @@ export class Router implements AttemptOwner {
     // An earlier attempt's buffer may stand in a log: it must not change any more.
     const command = operation.attempt === 1 ? operation.command! : Buffer.from(operation.command!);
     const stamps = this.#options.stampOf(operation.shard);
-    if (stamps.mustDefer(command, machine.clock_ms)) {
+    if (stamps.mustDefer(command, machine.clockMs)) {
       return this.#wait(operation, { kind: 'clock_unsure', shard: operation.shard });
     }
-    stampCommand(command, stamps.next(machine.clock_ms));
+    stampCommand(command, stamps.next(machine.clockMs));
     replica.propose(command, this.#sent(operation, this.#options.self));
   }
 
@@ -193,7 +193,7 @@ export class Router implements AttemptOwner {
     const { maps, self, leaders } = this.#options;
     const { shard, attempt } = operation;
     const staleMs =
-      request.consistency === 'stale' ? Math.min(request.maxStaleness_ms ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
+      request.consistency === 'stale' ? Math.min(request.maxStalenessMs ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
     if (operation.context.noForward) return this.#readHere(operation, staleMs);
     const replica = this.#options.leaders.localReplica(shard);
     if (replica !== undefined) {
@@ -269,7 +269,7 @@ export class Router implements AttemptOwner {
     if (operation.finished) return;
     const replica = this.#options.leaders.localReplica(shard);
     if (replica === undefined) return this.refused(attempt, 'not_leader');
-    const { clock_ms: clockMs } = replica.machine as KvStateMachine;
+    const { clockMs } = replica.machine as KvStateMachine;
     this.#lookedUp(operation, this.#lookUp(replica, operation), clockMs, shard, attempt.current);
   }
 

@@ -17,8 +17,8 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
-import { applyExpire, dueKeys, mayBeDue } from './commands/expiry.js';
-import { listPage } from './commands/lists.js';
+import { applyExpire, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import { listPage } from './commands/list.js';
 import { applyWrite } from './commands/writes.js';
 import { decodeCommand, isWrite } from './format/command-codec.js';
 import type {
@@ -34,18 +34,18 @@ import type {
 import { CorruptStateError } from './format/corrupt-state-error.js';
 import { recordKey } from './format/key-layout.js';
 import { decodeRecord, expiresOf, recordFault } from './format/record-codec.js';
-import { applyForget, hasNotes, notesLeft } from './migration/change-tracking.js';
-import { type ExportCursor, type ExportPage, exportRecords } from './migration/exports.js';
-import { applyInit, applySlotCommand } from './migration/moves.js';
-import { applyPage } from './migration/pages.js';
-import { PurgePass } from './migration/purge-pass.js';
-import { applyPurge } from './migration/purges.js';
+import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
+import { applyForget, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
+import { applyPage } from './migration/page-command.js';
+import { applyPurge } from './migration/purge-command.js';
+import { PurgeScan } from './migration/purge-scan.js';
+import { applyInit, applySlotCommand } from './migration/slot-commands.js';
 import { rowFault } from './row-faults.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
-import { keptState } from './verify/kept-state.js';
-import { MarkedView } from './verify/marked-view.js';
+import { Checkpoint } from './verify/checkpoint.js';
+import { copyMemoryState } from './verify/memory-state.js';
 
 const MISSING: LookupResult = { kind: 'missing' };
 
@@ -53,10 +53,10 @@ export class KvStateMachine implements StateMachine {
   #state: StoreState | null = null;
   /** What `servedSlots` last said, and the slots' states then: they change rarely, and to compare is quicker than to look. */
   #served: SlotRanges = NO_SLOTS;
-  readonly #servedAt = new Uint8Array(SLOT_COUNT);
+  readonly #servedStates = new Uint8Array(SLOT_COUNT);
   #rows: ViewableRows | null = null;
   /** Who waits for which mark. Of this process: a mark that nobody waits for does nothing. */
-  readonly #expected = new Map<string, MarkTaker>();
+  readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #journal: JournalSize | undefined;
 
   /** `journal`: of changed sums. The longer, the more is read at open, and the less often what all slots hold is written. */
@@ -83,17 +83,17 @@ export class KvStateMachine implements StateMachine {
     const state = this.#opened;
     // A build that does not know `forget` has no such notes, and is to have the same time.
     const tellsTime = decoded.command.kind !== 'forget';
-    if (tellsTime && decoded.stamp_ms > state.clock_ms) state.clock_ms = decoded.stamp_ms;
+    if (tellsTime && decoded.stampMs > state.clockMs) state.clockMs = decoded.stampMs;
     return applyCommand(state, decoded.command, entry.index);
   }
 
   /** The first mark of a token counts: it is the same entry on every replica that waited for it. */
   #mark({ token }: MarkCommand, index: number): KvResult {
-    const taken = this.#expected.get(token);
-    if (taken !== undefined) {
-      this.#expected.delete(token);
-      const kept = keptState(this.#opened, index);
-      this.#rows?.view((snapshot) => taken(snapshot === null ? null : new MarkedView(snapshot, kept)));
+    const callback = this.#checkpointCallbacks.get(token);
+    if (callback !== undefined) {
+      this.#checkpointCallbacks.delete(token);
+      const memory = copyMemoryState(this.#opened, index);
+      this.#rows?.view((snapshot) => callback(snapshot === null ? null : new Checkpoint(snapshot, memory)));
     }
     return { kind: 'marked', index };
   }
@@ -102,14 +102,14 @@ export class KvStateMachine implements StateMachine {
    * From now on the mark of this token fixes a view of the rows as they are then, which `taken` closes; null: it never will, for
    * this state has come to its end. Returns how to stop waiting.
    */
-  expectMark(token: string, taken: MarkTaker): () => void {
-    this.#expected.set(token, taken);
-    return () => this.#expected.delete(token);
+  expectCheckpoint(token: string, callback: CheckpointCallback): () => void {
+    this.#checkpointCallbacks.set(token, callback);
+    return () => this.#checkpointCallbacks.delete(token);
   }
 
   /** The mark of this token has not come yet. Once it has, its view is there as soon as the engine has its round. */
-  expectsMark(token: string): boolean {
-    return this.#expected.has(token);
+  expectsCheckpoint(token: string): boolean {
+    return this.#checkpointCallbacks.has(token);
   }
 
   endRound(): void {
@@ -136,13 +136,13 @@ export class KvStateMachine implements StateMachine {
     const fault = recordFault(key, row);
     if (fault !== null) throw new CorruptStateError(fault);
     const expiresMs = expiresOf(row);
-    if (expiresMs !== 0 && expiresMs <= state.clock_ms) return MISSING;
+    if (expiresMs !== 0 && expiresMs <= state.clockMs) return MISSING;
     return { kind: 'found', record: decodeRecord(row) };
   }
 
   /** The replicated clock: the largest stamp applied, milliseconds since 1970. */
-  get clock_ms(): number {
-    return this.#opened.clock_ms;
+  get clockMs(): number {
+    return this.#opened.clockMs;
   }
 
   /** The revision of the newest write. */
@@ -152,8 +152,8 @@ export class KvStateMachine implements StateMachine {
 
   servedSlots(): SlotRanges {
     const { control } = this.#opened.slots;
-    if (Buffer.compare(this.#servedAt, control.state) !== 0) {
-      this.#servedAt.set(control.state);
+    if (Buffer.compare(this.#servedStates, control.state) !== 0) {
+      this.#servedStates.set(control.state);
       this.#served = control.served();
     }
     return this.#served;
@@ -178,8 +178,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** The highest move that the slot has seen here, or 0. */
-  floorOf(slot: number): MoveId {
-    return this.#opened.slots.control.floor[slot]!;
+  highestMoveOf(slot: number): MoveId {
+    return this.#opened.slots.control.highestMove[slot]!;
   }
 
   /** How many slots are in this state: cheap, unlike saying which. */
@@ -211,8 +211,8 @@ export class KvStateMachine implements StateMachine {
     return stats;
   }
 
-  sums(ranges: SlotRanges): SlotTotals {
-    return this.#opened.slots.sums(ranges);
+  slotTotals(ranges: SlotRanges): SlotTotals {
+    return this.#opened.slots.rangeTotals(ranges);
   }
 
   /** True if nothing of the slots is left: state NONE, no records, no notes. */
@@ -221,14 +221,15 @@ export class KvStateMachine implements StateMachine {
     const { slots } = state;
     for (const [first, last] of ranges) {
       for (let slot = first; slot <= last; slot++) {
-        if (slots.control.state[slot] !== SlotState.None || !slots.isEmpty(slot) || hasNotes(state, slot)) return false;
+        if (slots.control.state[slot] !== SlotState.None || !slots.isEmpty(slot) || hasTrackedChanges(state, slot))
+          return false;
       }
     }
     return true;
   }
 
   /** Of all slots that are served. */
-  totals(): { readonly keys: number; readonly bytes: number } {
+  servedTotals(): { readonly keys: number; readonly bytes: number } {
     const { slots } = this.#opened;
     let keys = 0;
     let bytes = 0;
@@ -259,23 +260,23 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Number of the latest change that was noted while its slot was exported; counted by this process. */
-  get newestNote(): number {
-    return this.#opened.noted.newest;
+  get changeSequence(): number {
+    return this.#opened.dirtyKeys.sequence;
   }
 
   /** How many keys and idempotency records of these slots have changed since the note of this number. */
-  notedAfter(slots: SlotRanges, note: number): number {
-    return this.#opened.noted.countAfter(slots, note);
+  changesAfter(slots: SlotRanges, sequence: number): number {
+    return this.#opened.dirtyKeys.countAfter(slots, sequence);
   }
 
   /** See notes.ts. */
-  notesLeft(limit: number): ForgetCommand | null {
-    return notesLeft(this.#opened, limit);
+  nextForgetCommand(limit: number): ForgetCommand | null {
+    return nextForgetCommand(this.#opened, limit);
   }
 
   /** See purge-pass.ts. */
-  purgePass(move: MoveId, slots: SlotRanges): PurgePass {
-    return new PurgePass(this.#opened, move, slots);
+  scanForPurge(move: MoveId, slots: SlotRanges): PurgeScan {
+    return new PurgeScan(this.#opened, move, slots);
   }
 
   /** Without a look at the engine: false where `dueKeys` would find nothing. */
@@ -284,12 +285,12 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** See expiry.ts. */
-  dueKeys(nowMs: number, limit: number): Promise<ExpireCommand | null> {
-    return dueKeys(this.#opened, nowMs, limit);
+  nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
+    return nextExpireCommand(this.#opened, nowMs, limit);
   }
 }
 
-export type MarkTaker = (view: MarkedView | null) => void;
+export type CheckpointCallback = (view: Checkpoint | null) => void;
 
 function applyCommand(state: StoreState, command: Exclude<KvCommand, MarkCommand>, index: number): KvResult {
   if (isWrite(command)) return applyWrite(state, command);

@@ -6,39 +6,39 @@
 import { CorruptStateError } from './format/corrupt-state-error.js';
 
 import { idempotencyFault } from './format/idempotency-codec.js';
-import { keyOfRecord, placeOfIdempotency, Table } from './format/key-layout.js';
+import { idOfIdempotencyRow, keyOfRecord, Table } from './format/key-layout.js';
 import { recordFault } from './format/record-codec.js';
+import { changeRowFault } from './state/change-table.js';
 import { decodeReceipt } from './state/receipts.js';
-import { sideFault } from './state/side-table.js';
 import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
-import { sumsFault } from './state/totals-table.js';
+import { totalsFault } from './state/totals-table.js';
 
 /** Why the row is not what was written, or null. */
 export function rowFault(key: Buffer, value: Buffer): string | null {
   switch (key[0]) {
     case Table.Meta:
-      return thrown(() => decodeMeta(value));
+      return faultThrownBy(() => decodeMeta(value));
     case Table.Control:
       return servedInBlock(key[1]!, value, () => {});
-    case Table.Sums:
-    case Table.SumsJournal:
-      return sumsFault(key, value);
+    case Table.Totals:
+    case Table.TotalsJournal:
+      return totalsFault(key, value);
     case Table.Receipt:
-      return thrown(() => decodeReceipt(key, value));
+      return faultThrownBy(() => decodeReceipt(key, value));
     case Table.Record:
       return recordFault(keyOfRecord(key), value);
     case Table.Idempotency:
-      return idempotencyFault(placeOfIdempotency(key), value);
-    case Table.Noted:
+      return idempotencyFault(idOfIdempotencyRow(key), value);
+    case Table.DirtyKey:
     case Table.Tombstone:
-      return sideFault(key, value);
+      return changeRowFault(key, value);
     default:
       return null;
   }
 }
 
-function thrown(decode: () => unknown): string | null {
+function faultThrownBy(decode: () => unknown): string | null {
   try {
     decode();
     return null;

@@ -4,7 +4,7 @@
  */
 import { type SlotRanges, type SlotTotals, slotsOf } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
-import type { Finding, ListedRecord, RecordListing, ViewReport } from '../store/index.js';
+import type { CheckpointReport, Finding, ListedRecord, RecordListing } from '../store/index.js';
 import { difference, names } from './difference.js';
 
 /** What the replica on a node has said. */
@@ -13,7 +13,7 @@ export interface Said<T> {
   readonly said: T;
 }
 
-export type Reported = Said<ViewReport>;
+export type Reported = Said<CheckpointReport>;
 
 const SLOTS_IN_BLOCK = 256;
 

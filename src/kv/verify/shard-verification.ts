@@ -10,7 +10,7 @@ import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import { firstSlots, ShardUnavailable, type SlotRanges, shardName, unionSlots } from '../../shardctrl/index.js';
 import type { VerifyDifference, VerifyReplicaView, VerifyShardView } from '../api/index.js';
 import { delay } from '../rpc/waiting.js';
-import type { RecordListing, ViewReport } from '../store/index.js';
+import type { CheckpointReport, RecordListing } from '../store/index.js';
 import {
   compareListings,
   compareReports,
@@ -62,7 +62,7 @@ interface Member {
   state: VerifyReplicaView['state'];
   detail: string | null;
   prepared: boolean;
-  report: ViewReport | null;
+  report: CheckpointReport | null;
   keys: number | null;
   bytes: number | null;
   read: number;

@@ -7,7 +7,7 @@
  */
 import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
 import type { SlotRanges } from '../../shardctrl/index.js';
-import type { KvStateMachine, MarkedView, Pace, RecordListing, ViewReport } from '../store/index.js';
+import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, ScanThrottle } from '../store/index.js';
 import { ReadingPace } from './reading-pace.js';
 import type { PrepareRequest, ViewAnswer } from './view-schemas.js';
 
@@ -21,14 +21,14 @@ export interface ViewJobOptions {
 type State =
   | { readonly kind: 'waiting'; readonly replica: Replica; readonly machine: KvStateMachine; readonly stop: () => void }
   | { readonly kind: 'reading' }
-  | { readonly kind: 'read'; readonly keys: number; readonly bytes: number; readonly report: ViewReport }
+  | { readonly kind: 'read'; readonly keys: number; readonly bytes: number; readonly report: CheckpointReport }
   | { readonly kind: 'listing' }
   | { readonly kind: 'listed'; readonly listing: RecordListing }
   | { readonly kind: 'failed'; readonly detail: string }
   | { readonly kind: 'released' };
 
 interface Held {
-  readonly view: MarkedView;
+  readonly view: Checkpoint;
   readonly replica: Replica;
   readonly machine: KvStateMachine;
   readonly fixedMs: number;
@@ -63,7 +63,7 @@ export class ViewJob {
     const unfit = this.#unfit(replica);
     if (replica === undefined || unfit !== null) return this.#fail(unfit ?? 'it hosts no replica of the shard');
     const machine = replica.machine as KvStateMachine;
-    const stop = machine.expectMark(this.token, (view) => this.#taken(view, replica, machine));
+    const stop = machine.expectCheckpoint(this.token, (view) => this.#taken(view, replica, machine));
     this.#state = { kind: 'waiting', replica, machine, stop };
   }
 
@@ -73,7 +73,7 @@ export class ViewJob {
     return replica === undefined ? 'it hosts no replica of the shard' : null;
   }
 
-  #taken(view: MarkedView | null, replica: Replica, machine: KvStateMachine): void {
+  #taken(view: Checkpoint | null, replica: Replica, machine: KvStateMachine): void {
     if (this.#state.kind !== 'waiting' || view === null) {
       void view?.close().catch(() => undefined);
       // Else whoever looks next finds out why.
@@ -83,12 +83,12 @@ export class ViewJob {
     this.#held = { view, replica, machine, fixedMs: this.#options.clock.monotonicMs(), keys, bytes };
     this.#state = { kind: 'reading' };
     const { records, gone } = this.#options.request;
-    const done = (report: ViewReport): State => ({ kind: 'read', keys, bytes, report });
+    const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
     this.#work(this.#held, (pace) => view.read({ records, gone }, pace), done);
   }
 
   /** `work` is null where it was ended: then the state says so already. */
-  #work<T>(held: Held, work: (pace: Pace) => Promise<T | null>, done: (result: T) => State): void {
+  #work<T>(held: Held, work: (pace: ScanThrottle) => Promise<T | null>, done: (result: T) => State): void {
     this.#tempo = new ReadingPace(this.#options.clock, this.#options.request.bytesPerS);
     work((bytes) => this.#pace(held, bytes)).then(
       (result) => {
@@ -169,7 +169,7 @@ export class ViewJob {
     }
     if (this.#state.kind !== 'waiting') return;
     const { replica, machine, stop } = this.#state;
-    if (index === null || replica.applied < index || !machine.expectsMark(this.token)) return;
+    if (index === null || replica.applied < index || !machine.expectsCheckpoint(this.token)) return;
     stop();
     this.#fail(`it was past the mark before it could look: ${lost ?? 'it was away, or has just started'}`);
   }

@@ -1,7 +1,7 @@
 /** What a verification asks of each replica's node (method View), and what it is answered. */
 import * as z from 'zod';
 import { isNormalized, type SlotRanges, type SlotTotals } from '../../shardctrl/index.js';
-import type { RecordListing, ViewReport } from '../store/index.js';
+import type { CheckpointReport, RecordListing } from '../store/index.js';
 
 const count = z.number().int().nonnegative();
 const slots = z.custom<SlotRanges>(
@@ -44,7 +44,7 @@ const sums: z.ZodType<SlotTotals> = z.object({
 
 const bytes = z.instanceof(Uint8Array);
 
-const report: z.ZodType<ViewReport> = z.object({
+const report: z.ZodType<CheckpointReport> = z.object({
   index: count,
   stateHash: z.string(),
   served: slots,

@@ -161,7 +161,7 @@ describe('without a majority of the controller', () => {
             limit: 10,
             keysOnly: false,
             consistency: 'linearizable',
-            maxStaleness_ms: null,
+            maxStalenessMs: null,
           },
           { timeoutMs: 1_000, noForward: false, requestId: 'test' },
         ),

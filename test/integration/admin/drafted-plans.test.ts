@@ -45,7 +45,7 @@ const totals = (cluster: SimCluster, what: 'keys' | 'bytes'): number[] =>
   cluster
     .controller()
     .map()!
-    .shards.map(({ id }) => cluster.shard(id).totals()[what]);
+    .shards.map(({ id }) => cluster.shard(id).servedTotals()[what]);
 
 describe('a dry run', () => {
   it('shows slots, keys and bytes of each move and shard, the time and the pause, and starts nothing', async () => {

@@ -268,10 +268,10 @@ describe('expiry with one wrong clock of three', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.execute('n1', put('k', 'v', { ttlMs: 5_000 }));
     await cluster.scheduler.runFor(4_900);
-    expect(cluster.shard(1).totals().keys).toBe(1);
+    expect(cluster.shard(1).servedTotals().keys).toBe(1);
     await cluster.scheduler.runFor(1_100);
     for (const node of cluster.nodes) {
-      expect((node.host.get(1)!.machine as ReturnType<SimCluster['shard']>).totals().keys).toBe(0);
+      expect((node.host.get(1)!.machine as ReturnType<SimCluster['shard']>).servedTotals().keys).toBe(0);
     }
   });
 });

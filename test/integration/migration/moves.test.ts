@@ -129,7 +129,7 @@ describe('while slots move', () => {
               limit: 7,
               keysOnly: lists % 2 === 0,
               consistency: 'linearizable',
-              maxStaleness_ms: null,
+              maxStalenessMs: null,
             },
             { timeoutMs: 8_000, noForward: false, requestId: 'test' },
           ),

@@ -75,7 +75,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
     await cluster.put(leader, key, 'v');
     const fromMs = cluster.scheduler.nowMs;
     expect(await cluster.value(asked, key)).toBe('v');
-    const range = { start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, maxStaleness_ms: null };
+    const range = { start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true, maxStalenessMs: null };
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const listing = cluster.node(asked).kv.list({ ...range, kind: 'list', consistency: 'linearizable' }, context);
     expect(await cluster.settle(listing)).toMatchObject({ kind: 'page', items: [{ key: Buffer.from(key) }] });

@@ -39,7 +39,7 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
     limit: 10,
     keysOnly: true,
     consistency: 'stale',
-    maxStaleness_ms: null,
+    maxStalenessMs: null,
   } as const;
   expect(await cluster.settle(kv.list(list, { timeoutMs: 1_000, noForward: false, requestId: 'test' }))).toEqual({
     kind: 'failed',

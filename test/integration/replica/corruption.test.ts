@@ -45,7 +45,7 @@ describe('a row that rots under a leader (F38)', () => {
     const { cluster, leader } = await rottenLeader(39);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: false };
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
-    const list = { ...request, consistency: 'linearizable', maxStaleness_ms: null } as const;
+    const list = { ...request, consistency: 'linearizable', maxStalenessMs: null } as const;
     const outcome = await cluster.settle(cluster.node(leader).kv.list(list, context));
     if (outcome.kind !== 'page') throw new Error(JSON.stringify(outcome));
     expect(outcome.items.map(({ key, value }) => [String(key), String(value)])).toEqual(
@@ -84,7 +84,7 @@ describe('a block of rows that cannot be read any more (F34)', () => {
   it('leaves no key out of a list: another replica answers, and the one with the block has stopped', async () => {
     const { cluster, keys, node, reason } = await unreadableAt(34, leaderOf);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: true };
-    const list = { ...request, consistency: 'linearizable', maxStaleness_ms: null } as const;
+    const list = { ...request, consistency: 'linearizable', maxStalenessMs: null } as const;
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const outcome = await cluster.settle(cluster.node(node).kv.list(list, context));
     if (outcome.kind !== 'page') throw new Error(JSON.stringify(outcome));
@@ -105,7 +105,7 @@ describe('a block of rows that cannot be read any more (F34)', () => {
   ] as const)('holds up nobody who reads a key of $of', async ({ pick, consistency, ask }) => {
     const { cluster, keys, node, reason } = await unreadableAt(35, pick);
     for (const key of keys) {
-      const request = { kind: 'get', key: Buffer.from(key), consistency, maxStaleness_ms: null } as const;
+      const request = { kind: 'get', key: Buffer.from(key), consistency, maxStalenessMs: null } as const;
       const outcome = await cluster.execute(ask(cluster, node), request);
       expect(outcome.kind === 'found' && String(outcome.value)).toBe(`${key} ${LONG}`);
     }
@@ -132,7 +132,7 @@ describe('a state that cannot be read for want of file handles', () => {
       throw new Error('IO error: 000005.ldb: Too many open files');
     };
     for (const key of KEYS) {
-      const request = { kind: 'get', key: Buffer.from(key), consistency, maxStaleness_ms: null } as const;
+      const request = { kind: 'get', key: Buffer.from(key), consistency, maxStalenessMs: null } as const;
       const outcome = await cluster.execute(where.elsewhere ? outsider : node, request);
       expect(outcome.kind === 'found' && String(outcome.value)).toBe(LONG);
     }

@@ -19,7 +19,7 @@ it('a crowd of lists takes its turns: many are answered in time, not none becaus
   for (let i = 0; i < 30; i++) await cluster.execute('n1', put(`k${i}`, 'x'.repeat(128 * 1024)));
   readMs = 30;
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 100, keysOnly: false } as const;
-  const request = { ...range, consistency: 'linearizable', maxStaleness_ms: null } as const;
+  const request = { ...range, consistency: 'linearizable', maxStalenessMs: null } as const;
   const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
   const { kv } = cluster.node('n1');
   const beganMs = cluster.scheduler.nowMs;

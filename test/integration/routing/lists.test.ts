@@ -14,7 +14,7 @@ const request = (more: Partial<ListRangeRequest> = {}): ListRangeRequest => ({
   limit: 1_000,
   keysOnly: false,
   consistency: 'linearizable',
-  maxStaleness_ms: null,
+  maxStalenessMs: null,
   ...more,
 });
 
@@ -128,7 +128,7 @@ describe('a list', () => {
   it('that may be less stale than any replica can say of itself comes from the leader, whichever node is asked', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'v');
-    const asked = request({ consistency: 'stale', maxStaleness_ms: 1 });
+    const asked = request({ consistency: 'stale', maxStalenessMs: 1 });
     for (const id of cluster.machines.keys()) expect((await page(cluster, id, asked)).items).toHaveLength(1);
   });
 

@@ -20,7 +20,7 @@ it('F36: while the disks of all nodes are full, a key whose time is over is neit
     const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;
     const context = { timeoutMs: 5_000, noForward: false, requestId: 'test' };
     const list = await cluster.settle(
-      cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStaleness_ms: null }, context),
+      cluster.node(id).kv.list({ ...range, consistency: 'linearizable', maxStalenessMs: null }, context),
     );
     expect(list.kind === 'page' ? list.items.map(({ key }) => String(key)) : list).toEqual(['other']);
   }

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
 const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: false } as const;
-const list = { ...range, consistency: 'linearizable', maxStaleness_ms: null } as const;
+const list = { ...range, consistency: 'linearizable', maxStalenessMs: null } as const;
 const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
 
 describe('a node without a replica, whose leader has just fallen silent', () => {

@@ -13,7 +13,7 @@ it('a list is given the time that its caller has, not two seconds again and agai
   await cluster.execute('n1', put('k', 'v'));
   readMs = 3_000;
   const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: false } as const;
-  const request = { ...range, consistency: 'linearizable', maxStaleness_ms: null } as const;
+  const request = { ...range, consistency: 'linearizable', maxStalenessMs: null } as const;
   const context = { timeoutMs: 60_000, noForward: false, requestId: 'test' };
   const listed = await cluster.settle(cluster.node('n1').kv.list(request, context), 100_000);
   expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('v') }] });

@@ -191,7 +191,7 @@ describe('a replica that has rotted (F38, F30)', () => {
     const cluster = await filled();
     const victim = cluster.leaderOf(1)!;
     const key = Buffer.from(`{${keyOf(cluster, 1)}}ghost`);
-    const fields = { slot: slotOfKey(key), contentType: 'text/plain', revision: 3, version: 1, expires_ms: 0 };
+    const fields = { slot: slotOfKey(key), contentType: 'text/plain', revision: 3, version: 1, expiresMs: 0 };
     await tamper(cluster, victim, 1, [recordKey(key), encodeRecord(key, fields, Buffer.from('boo'))]);
     const found = differences(await verified(cluster));
     expect(found.map(({ kind }) => kind)).toEqual(['records', 'index', 'replicas', 'record']);
@@ -429,7 +429,7 @@ describe('the receipts of a plan', () => {
     const { cluster, plan, keys } = await moved();
     const victim = followerOf(cluster, 1);
     const key = Buffer.from(keys[0]!);
-    const fields = { slot: slotOfKey(key), contentType: 'text/plain', revision: 3, version: 1, expires_ms: 0 };
+    const fields = { slot: slotOfKey(key), contentType: 'text/plain', revision: 3, version: 1, expiresMs: 0 };
     await tamper(
       cluster,
       victim,

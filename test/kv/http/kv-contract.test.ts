@@ -191,9 +191,9 @@ describe('GET and HEAD', () => {
 
   it('pass on consistency and staleness', async () => {
     await api.call('GET', '/v1/kv/a');
-    expect(lastRequest()).toMatchObject({ consistency: 'linearizable', maxStaleness_ms: null });
+    expect(lastRequest()).toMatchObject({ consistency: 'linearizable', maxStalenessMs: null });
     await api.call('GET', '/v1/kv/a?consistency=stale&max_staleness=500ms&timeout=2s');
-    expect(lastRequest()).toMatchObject({ consistency: 'stale', maxStaleness_ms: 500 });
+    expect(lastRequest()).toMatchObject({ consistency: 'stale', maxStalenessMs: 500 });
     expect(api.kv.requests.at(-1)!.context.timeoutMs).toBe(2_000);
   });
 

@@ -165,12 +165,12 @@ describe('parameters', () => {
     const kv = new FakeKv();
     await call(kv, '');
     expect(kv.lists[0]).toMatchObject({
-      request: { kind: 'list', limit: 100, keysOnly: false, consistency: 'linearizable', maxStaleness_ms: null },
+      request: { kind: 'list', limit: 100, keysOnly: false, consistency: 'linearizable', maxStalenessMs: null },
       context: { timeoutMs: 8_000, noForward: false },
     });
     await call(kv, 'consistency=stale&max_staleness=2s&timeout=1s&limit=1000');
     expect(kv.lists[1]).toMatchObject({
-      request: { limit: 1_000, consistency: 'stale', maxStaleness_ms: 2_000 },
+      request: { limit: 1_000, consistency: 'stale', maxStalenessMs: 2_000 },
       context: { timeoutMs: 1_000 },
     });
   });

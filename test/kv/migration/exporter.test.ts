@@ -16,7 +16,7 @@ function sourceOf(pages: number): KvStateMachine {
     const next = number + 1 < pages ? { range: number + 1, pass: 'keys' as const, from: Buffer.alloc(0) } : null;
     return { records: [Buffer.from([number]) as unknown as PageRecord], next };
   };
-  return { exportRecords, notedAfter: () => 0, newestNote: 0 } as unknown as KvStateMachine;
+  return { exportRecords, changesAfter: () => 0, changeSequence: 0 } as unknown as KvStateMachine;
 }
 
 class Destination {

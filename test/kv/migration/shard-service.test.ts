@@ -24,7 +24,7 @@ describe('a page and Install in one breath', () => {
     const replica = {
       leads: true,
       leaderNode: 'n2',
-      machine: { clock_ms: 5 },
+      machine: { clockMs: 5 },
       propose: (data: Buffer, to: { applied: (result: SlotResponse, index: number) => void; rejected: () => void }) => {
         const result = results[proposed.push(data) - 1]!;
         later.push(() => (result === 'refused' ? to.rejected() : to.applied(result, 1)));
@@ -105,8 +105,8 @@ describe('a copy whose destination does not answer', () => {
       local: () => service,
     });
     const machine = {
-      newestNote: 0,
-      notedAfter: () => 0,
+      changeSequence: 0,
+      changesAfter: () => 0,
       countIn: () => 0,
       slotsInState: () => [],
       moveOf: () => 0,
@@ -205,9 +205,9 @@ describe('a cut-over', () => {
       term: 1,
       damage: null,
       machine: {
-        clock_ms: 5,
-        newestNote: 0,
-        notedAfter: () => 0,
+        clockMs: 5,
+        changeSequence: 0,
+        changesAfter: () => 0,
         countIn: () => 0,
         stateOf: () => state,
         exportRecords: async () => ({ records: [], next: null }),

@@ -19,7 +19,7 @@ async function withLeftovers(): Promise<Machine> {
   await importPages(shard, 7, SLOTS, await exportAll(owner, SLOTS));
   await shard.run({ kind: 'abort_import', move: 7, slots: SLOTS });
   // From now on it is known that nothing expires, and only the purge waits for the engine.
-  expect(await shard.machine.dueKeys(shard.nowMs, 1)).toBeNull();
+  expect(await shard.machine.nextExpireCommand(shard.nowMs, 1)).toBeNull();
   return shard;
 }
 
@@ -84,7 +84,7 @@ describe('the chores of a shard', () => {
 
   it('do not count twice what somebody else has purged, and the engine does not know yet', async () => {
     const shard = await withLeftovers();
-    const other = (await shard.machine.purgePass(7, SLOTS).next(4))!;
+    const other = (await shard.machine.scanForPurge(7, SLOTS).next(4))!;
     let settlings = 0;
     await kept(shard, async () => {
       if (settlings++ === 0) shard.apply(other);
@@ -102,7 +102,7 @@ describe('the chores of a shard', () => {
     await kept(shard, async () => {
       await shard.endRound();
       if (left.length === 10) return;
-      left.push(shard.machine.totals().keys);
+      left.push(shard.machine.servedTotals().keys);
       for (let i = 0; i < 500; i++) shard.apply(put(`${left.length}/${i}`, 'v', { ttlMs: 1 }));
       shard.nowMs++;
       await shard.endRound();

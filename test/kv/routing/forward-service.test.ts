@@ -13,7 +13,7 @@ import {
 } from '../../../src/kv/routing/forward-codec.js';
 import { ForwardService } from '../../../src/kv/routing/forward-service.js';
 import { type Handler, Method, type Rpc } from '../../../src/kv/rpc/rpc.js';
-import { decodeCommand, decodeLookup, encodeCommand, needsTime } from '../../../src/kv/store/index.js';
+import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../src/kv/store/index.js';
 import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put } from '../../support/sim-cluster.js';
@@ -55,7 +55,7 @@ describe('forwarded requests and answers', () => {
 function world(replica: Record<string, unknown> = {}, agreed = true) {
   const handlers = new Map<Method, Handler>();
   const proposed: { readonly data: Buffer; readonly waiter: ProposalWaiter }[] = [];
-  const holds = (write: Buffer): boolean => !agreed && needsTime(write);
+  const holds = (write: Buffer): boolean => !agreed && hasTtl(write);
   const reads: ReadWaiter[] = [];
   const load = new CountedRequests();
   const fake = {
@@ -64,7 +64,7 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
     leads: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
-    machine: { clock_ms: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
+    machine: { clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
     propose: (data: Buffer, waiter: ProposalWaiter) => proposed.push({ data, waiter }),
     read: (waiter: ReadWaiter) => reads.push(waiter),
     ...replica,
@@ -111,7 +111,7 @@ describe('the other end of forwarding', () => {
     const before = Buffer.from(body);
     ask(Method.Write, body);
     expect(body.equals(before)).toBe(true);
-    expect(decodeCommand(proposed[0]!.data)).toMatchObject({ stamp_ms: 123 });
+    expect(decodeCommand(proposed[0]!.data)).toMatchObject({ stampMs: 123 });
   });
 
   it.each([
@@ -182,7 +182,7 @@ describe('the other end of forwarding', () => {
     const elsewhere = world({ isLeader: false, stalenessMs: () => 600 });
     elsewhere.ask(Method.Write, encodeWriteRequest(1, slot, command()));
     elsewhere.ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: 500, key: Buffer.from('k') }));
-    const none = { clock_ms: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
+    const none = { clockMs: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
     const gone = world({ machine: none });
     gone.ask(Method.Write, encodeWriteRequest(1, slot, command()));
     gone.ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: 500, key: Buffer.from('k') }));

@@ -5,7 +5,7 @@ import { Operation } from '../../../src/kv/routing/operation.js';
 
 const operation = (): Operation =>
   new Operation(
-    { kind: 'get', key: Buffer.from('k'), consistency: 'linearizable', maxStaleness_ms: null },
+    { kind: 'get', key: Buffer.from('k'), consistency: 'linearizable', maxStalenessMs: null },
     { timeoutMs: 1_000, noForward: false, requestId: 'r' },
     null,
     { monotonicMs: () => 0, wallMs: () => 0 },

@@ -44,7 +44,7 @@ class FakeReplica {
   readonly proposed: { readonly data: Buffer; readonly waiter: ProposalWaiter; readonly bytes: Buffer }[] = [];
   readonly reads: ReadWaiter[] = [];
   readonly machine = {
-    clock_ms: 0,
+    clockMs: 0,
     lookup: () => this.found,
     serves: () => this.refusal === null,
     stateOf: () => this.refusal!.state,
@@ -427,7 +427,7 @@ describe('what a request is told at its deadline', () => {
     world.voters = ['n1', 'n2', 'n3'];
     world.replica.lead();
     // Since then the shard has had no leader.
-    world.replica.machine.clock_ms = world.clock.wallMs() - 900_000;
+    world.replica.machine.clockMs = world.clock.wallMs() - 900_000;
     const outcomes = world.execute(idempotent);
     await world.run(200);
     expect(world.replica.proposed).toEqual([]);
@@ -436,7 +436,7 @@ describe('what a request is told at its deadline', () => {
     world.clusterClock.addSample('n3', world.clock.wallMs(), 0);
     await world.run(100);
     const { data, waiter } = world.replica.proposed[1]!;
-    expect((decodeCommand(data) as { stamp_ms: number }).stamp_ms).toBeGreaterThan(world.clock.wallMs() - 1_000);
+    expect((decodeCommand(data) as { stampMs: number }).stampMs).toBeGreaterThan(world.clock.wallMs() - 1_000);
     waiter.applied(STORED, 2 as never);
     expect(outcomes).toMatchObject([{ kind: 'stored' }]);
   });
@@ -445,7 +445,7 @@ describe('what a request is told at its deadline', () => {
     const world = new World();
     world.replica.staleMs = 20_000;
     const outcomes = world.execute(
-      { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStaleness_ms: null },
+      { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStalenessMs: null },
       { timeoutMs: 300 },
     );
     for (let i = 0; i < 12; i++) {
@@ -621,7 +621,7 @@ describe('a read', () => {
     const world = new World();
     world.replica.follow('n2');
     world.replica.found = FROZEN;
-    world.execute({ kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStaleness_ms: null });
+    world.execute({ kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStalenessMs: null });
     await world.run(50);
     expect(world.calls).toHaveLength(1);
   });
@@ -632,10 +632,10 @@ describe('a read', () => {
     world.replica.staleMs = 60;
     world.replica.found = found('v');
     const stale = { kind: 'get', key: Buffer.from('k'), consistency: 'stale' } as const;
-    const within = world.execute({ ...stale, maxStaleness_ms: 60 });
+    const within = world.execute({ ...stale, maxStalenessMs: 60 });
     expect(within).toMatchObject([{ kind: 'found' }]);
     expect(world.replica.reads).toEqual([]);
-    const beyond = world.execute({ ...stale, maxStaleness_ms: 50 });
+    const beyond = world.execute({ ...stale, maxStalenessMs: 50 });
     expect(beyond).toEqual([]);
     world.replica.reads[0]!.ready();
     expect(beyond).toMatchObject([{ kind: 'found' }]);
@@ -692,7 +692,7 @@ describe('a request that is not to be forwarded', () => {
   it('and may be stale is answered by any replica that is young enough, and waits where it is not', async () => {
     const world = new World();
     world.replica.follow('n2');
-    const stale: KvRequest = { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStaleness_ms: 500 };
+    const stale: KvRequest = { kind: 'get', key: Buffer.from('k'), consistency: 'stale', maxStalenessMs: 500 };
     expect(world.execute(stale, { noForward: true })).toEqual([{ kind: 'missing', shard: 's1' }]);
     world.replica.staleMs = 600;
     const outcomes = world.execute(stale, { noForward: true });

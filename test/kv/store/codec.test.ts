@@ -52,7 +52,7 @@ const part = fc
   .map(({ key, expires_ms: expiresMs, tokens, digest, left }) => ({
     slot: slotOfKey(key),
     digest,
-    left,
+    remaining: left,
     keys: [{ key, expires_ms: expiresMs }],
     idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expires_ms: expiresMs })),
   }));
@@ -61,7 +61,7 @@ const parts = fc
   .map((found) => found.sort((a, b) => a.slot - b.slot));
 
 const note = fc
-  .tuple(fc.constantFrom(Table.Noted, Table.Tombstone), fc.nat(SLOT_COUNT - 1), bytes)
+  .tuple(fc.constantFrom(Table.DirtyKey, Table.Tombstone), fc.nat(SLOT_COUNT - 1), bytes)
   .map(([table, slot, rest]) => Buffer.from([table, slot >> 8, slot & 0xff, 0, ...rest]));
 
 const command: fc.Arbitrary<KvCommand> = fc.oneof(
@@ -109,7 +109,7 @@ describe('commands', () => {
       fc.property(command, count, count, (given, firstMs, stampMs) => {
         const encoded = encodeCommand(given, firstMs);
         stampCommand(encoded, stampMs);
-        expect(decodeCommand(encoded)).toEqual({ stamp_ms: stampMs, command: given });
+        expect(decodeCommand(encoded)).toEqual({ stampMs: stampMs, command: given });
       }),
       { seed: 1, numRuns: 2_000 },
     );

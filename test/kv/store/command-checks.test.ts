@@ -5,9 +5,9 @@ import {
   addsData,
   decodeCommand,
   encodeCommand,
-  hasToken,
+  hasIdempotencyKey,
+  hasTtl,
   type KvCommand,
-  needsTime,
   type SlotPurge,
 } from '../../../src/kv/store/index.js';
 import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
@@ -24,14 +24,14 @@ it.each<[string, KvCommand, boolean[]]>([
   ['a mark, whose bytes look like both', { kind: 'mark', token: 'x'.repeat(127) }, [false, false, false]],
 ])('whether it needs room, has a token and has a time to live is told of %s', (_, command, expected) => {
   const bytes = encodeCommand(command, 1);
-  expect([addsData(bytes), hasToken(bytes), needsTime(bytes)]).toEqual(expected);
+  expect([addsData(bytes), hasIdempotencyKey(bytes), hasTtl(bytes)]).toEqual(expected);
 });
 
 const digest = new Uint32Array(4);
 const part = (slot: number, keys: SlotPurge['keys'] = []): SlotPurge => ({
   slot,
   digest,
-  left: { keys: 0, bytes: 0, idempotency: 0, digest },
+  remaining: { keys: 0, bytes: 0, idempotency: 0, digest },
   keys,
   idempotency: [],
 });
@@ -47,7 +47,11 @@ it.each<[string, KvCommand, string]>([
   ['a purge of one slot twice', purge(part(5), part(5)), 'no ordered set'],
   ['a purge beyond the last slot', purge(part(SLOT_COUNT)), 'no ordered set'],
   ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expires_ms: 0 }])), 'not of slot 5'],
-  ['a note beyond the last slot', { kind: 'forget', rows: [Buffer.of(Table.Noted, SLOT_COUNT >> 8, 0, 0)] }, 'no note'],
+  [
+    'a note beyond the last slot',
+    { kind: 'forget', rows: [Buffer.of(Table.DirtyKey, SLOT_COUNT >> 8, 0, 0)] },
+    'no note',
+  ],
 ])('%s is malformed', (_, command, why) => {
   expect(decodeCommand(encodeCommand(command, 1))).toEqual({ kind: 'malformed', detail: expect.stringContaining(why) });
 });

@@ -50,9 +50,9 @@ describe('a row of slots in their moves', () => {
     made.state[FIRST + 50] = SlotState.Frozen;
     made.outcome[FIRST + 50] = MoveOutcome.Given;
     made.move[FIRST + 50] = 7;
-    made.floor[FIRST + 50] = 8;
+    made.highestMove[FIRST + 50] = 8;
     made.freezeRound[FIRST + 50] = 9;
-    made.barredRound[FIRST + 50] = 10;
+    made.fencedRound[FIRST + 50] = 10;
     return made;
   }
   const problem = (row: Buffer, block = BLOCK): string | null => new SlotControl().decodeBlock(block, row);
@@ -73,7 +73,7 @@ describe('a row of slots in their moves', () => {
     expect(hex(row.subarray(5))).toBe(`3200${own}0100${frozen}3100${own}9c00${nothing}`);
     const read = new SlotControl();
     expect(read.decodeBlock(BLOCK, row)).toBeNull();
-    for (const name of ['state', 'outcome', 'move', 'floor', 'freezeRound', 'barredRound'] as const) {
+    for (const name of ['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const) {
       expect([...read[name]], name).toEqual([...made[name]]);
     }
     const served: number[][] = [];
@@ -84,7 +84,7 @@ describe('a row of slots in their moves', () => {
     ]);
   });
 
-  it.each(['state', 'outcome', 'move', 'floor', 'freezeRound', 'barredRound'] as const)(
+  it.each(['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const)(
     'tells slots apart that differ in their %s only',
     (name) => {
       const made = new SlotControl();
@@ -130,7 +130,7 @@ describe('a row of slots in their moves', () => {
 
 describe('a receipt', () => {
   const sums = { keys: 1, bytes: 2, digest: '0123456789abcdef0123456789abcdef', idempotencyRecords: 3 };
-  const freeze = { kind: 'freeze' as const, round: 4, index: 5, revision: 6, clock_ms: 7, sums };
+  const freeze = { kind: 'freeze' as const, round: 4, index: 5, revision: 6, clockMs: 7, sums };
 
   class OneRow implements StateRows {
     key = Buffer.alloc(0);
@@ -204,7 +204,7 @@ describe('the meta row', () => {
       return bytes;
     };
     const row = signed(Buffer.from(`01000000000201${double(6)}${double(7)}`, 'hex'));
-    expect(decodeMeta(row)).toEqual({ revision: 6, clock_ms: 7 });
+    expect(decodeMeta(row)).toEqual({ revision: 6, clockMs: 7 });
     const never = Buffer.from(row);
     never[6] = 0;
     expect(decodeMeta(signed(never))).toEqual(decodeMeta(row));
@@ -241,8 +241,8 @@ describe('the hint of what is due', () => {
     expect([hint.mayBeDue(0), hint.begin(0), hint.takeRecent()]).toEqual([true, 0, Number.POSITIVE_INFINITY]);
     // One at a time.
     expect([hint.mayBeDue(100), hint.begin(100)]).toEqual([false, null]);
-    hint.lower(50);
-    hint.lower(60);
+    hint.rowAdded(50);
+    hint.rowAdded(60);
     hint.end(Number.POSITIVE_INFINITY);
     expect([hint.mayBeDue(49), hint.begin(49), hint.mayBeDue(50), hint.begin(50)]).toEqual([false, null, true, 50]);
     expect(hint.takeRecent()).toBe(50);

@@ -52,7 +52,7 @@ async function carryOut(shard: Machine, step: Change): Promise<void> {
     await shard.run(del(KEYS[step.key]!));
   } else {
     shard.nowMs += 30_000;
-    const due = await shard.machine.dueKeys(shard.nowMs, 100);
+    const due = await shard.machine.nextExpireCommand(shard.nowMs, 100);
     if (due !== null) await shard.run(due);
   }
 }
@@ -123,7 +123,7 @@ it('F52 F55: a copy may be broken off anywhere and begun again, while clients wr
         const receipt = await freeze(from, 7, SLOTS);
         expect(await copyOnce(Number.POSITIVE_INFINITY, [])).toBe(true);
         expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-        expect(to.machine.sums(SLOTS)).toEqual(from.machine.sums(SLOTS));
+        expect(to.machine.slotTotals(SLOTS)).toEqual(from.machine.slotTotals(SLOTS));
       },
     ),
     { seed: 11, numRuns: 150 },

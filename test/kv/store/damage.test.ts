@@ -126,7 +126,7 @@ describe('opening', () => {
 it('F38: a meta row that is cut short is damage, by the code that the runtime knows it by', async () => {
   const shard = await Machine.create();
   await shard.engine.write([{ key: Buffer.of(0x01), value: Buffer.of(1, 0) }]);
-  await expect(shard.reopen()).rejects.toMatchObject({ name: 'DamagedState', code: 'DAMAGED_STATE' });
+  await expect(shard.reopen()).rejects.toMatchObject({ name: 'CorruptStateError', code: 'DAMAGED_STATE' });
 });
 
 it('an entry that is no command is no damage: it is answered, and changes nothing', async () => {

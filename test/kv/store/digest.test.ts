@@ -12,7 +12,7 @@ import {
   subtractSum,
 } from '../../../src/kv/store/format/digest.js';
 import { encodeIdempotency, hashIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
-import { placeOf } from '../../../src/kv/store/format/key-layout.js';
+import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord, hashRecord } from '../../../src/kv/store/format/record-codec.js';
 
 const bytes = (length: number): Buffer => Buffer.from(Array.from({ length }, (_, i) => (i * 37 + 11) & 0xff));
@@ -37,10 +37,10 @@ describe('hashes', () => {
 
   it('of records take in all but their place on the disk', () => {
     const key = Buffer.from('ab');
-    const fields = { slot: 1, contentType: 'text/x-mine', revision: 258, version: 2, expires_ms: 1_000_000 };
+    const fields = { slot: 1, contentType: 'text/x-mine', revision: 258, version: 2, expiresMs: 1_000_000 };
     hashRecord(key, encodeRecord(key, fields, Buffer.from('hello')));
     const record = digestText(hash);
-    const place = placeOf(1, key, 'tok');
+    const place = idempotencyId(1, key, 'tok');
     hashIdempotency(place, encodeIdempotency(place, 1, Buffer.alloc(16, 7), 1_000_000, { kind: 'missing' }));
     expect([record, digestText(hash)]).toEqual([
       'c2f699f8636377ceda28c59b88d811da',

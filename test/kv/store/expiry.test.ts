@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { keyExpiryKey, Table, timeOfExpiry } from '../../../src/kv/store/format/key-layout.js';
-import { type Condition, CorruptStateError, IDEMPOTENCY_LIFE_MS, type KvResult } from '../../../src/kv/store/index.js';
+import { type Condition, CorruptStateError, IDEMPOTENCY_TTL_MS, type KvResult } from '../../../src/kv/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
 import { A } from './support/few-slots.js';
@@ -15,7 +15,7 @@ beforeEach(async () => {
 });
 
 const look = (key: string) => shard.machine.lookup(Buffer.from(key));
-const due = (limit = 100) => shard.machine.dueKeys(shard.nowMs, limit);
+const due = (limit = 100) => shard.machine.nextExpireCommand(shard.nowMs, limit);
 const tick = (): Promise<KvResult> => shard.run({ kind: 'expire', keys: [], idempotency: [] });
 
 describe('expiry', () => {
@@ -36,7 +36,7 @@ describe('expiry', () => {
     await tick();
     shard.nowMs -= 5_000;
     expect(await shard.run(put('b', '1', { ttlMs: 10 }))).toMatchObject({ kind: 'stored' });
-    expect(shard.machine.clock_ms).toBe(1_001_000);
+    expect(shard.machine.clockMs).toBe(1_001_000);
     expect(look('a')).toEqual({ kind: 'missing' });
     expect(look('b')).toMatchObject({ record: { expires_ms: 1_001_010 } });
   });
@@ -112,7 +112,7 @@ describe('expiry', () => {
         await shard.run(put('a', '1', { ttlMs: 100 }));
         shard.nowMs += 100;
         expect(await shard.run(write)).toEqual(result);
-        expect(shard.machine.totals().keys).toBe(result.kind === 'stored' ? 1 : 0);
+        expect(shard.machine.servedTotals().keys).toBe(result.kind === 'stored' ? 1 : 0);
         expect((await shard.dump()).filter((row) => row.startsWith('13'))).toEqual([]);
       }
     });
@@ -130,7 +130,7 @@ describe('expiry', () => {
       await shard.run(found);
     }
     expect(batches).toEqual([10, 10, 5]);
-    expect(shard.machine.totals().keys).toBe(0);
+    expect(shard.machine.servedTotals().keys).toBe(0);
   });
 
   it('does not pass again over all that went before', async () => {
@@ -171,7 +171,7 @@ describe('expiry', () => {
   });
 
   it('finds a key that comes with an earlier time than was looked at before', async () => {
-    expect(await shard.machine.dueKeys(shard.nowMs + 5_000, 10)).toBeNull();
+    expect(await shard.machine.nextExpireCommand(shard.nowMs + 5_000, 10)).toBeNull();
     await shard.run(put('a', '1', { ttlMs: 100 }));
     shard.nowMs += 6_000;
     expect((await due())?.keys.length).toBe(1);
@@ -215,20 +215,20 @@ describe('what is due', () => {
   const remembered = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: token('t', 1) });
 
   it.each([
-    ['a key', put('a', 'v', { ttlMs: IDEMPOTENCY_LIFE_MS })],
+    ['a key', put('a', 'v', { ttlMs: IDEMPOTENCY_TTL_MS })],
     ['an idempotency record', remembered('a')],
   ])('is found when its time comes, however often it was looked for since a restart: %s', async (_, write) => {
     await shard.run(write);
     await shard.reopen();
     expect([await due(), await due()]).toEqual([null, null]);
-    shard.nowMs += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_TTL_MS;
     expect([shard.machine.mayBeDue(shard.nowMs - 1), shard.machine.mayBeDue(shard.nowMs)]).toEqual([false, true]);
     expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
   });
 
   it('comes up to the limit, keys and idempotency records together', async () => {
     for (const key of ['a', 'b']) await shard.run(remembered(key, 1));
-    shard.nowMs += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_TTL_MS;
     for (const limit of [1, 2, 3, 4]) {
       const { keys, idempotency } = (await due(limit))!;
       expect(keys.length + idempotency.length).toBe(limit);
@@ -237,12 +237,12 @@ describe('what is due', () => {
 
   it('F64: stays if its slot is frozen before the command is applied', async () => {
     await shard.run(remembered('{a}', 1));
-    shard.nowMs += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_TTL_MS;
     const late = (await due())!;
     await shard.run({ kind: 'begin_export', move: 7, slots: A });
     const { digest } = await freeze(shard, 7, A);
     expect(await shard.run(late)).toEqual({ kind: 'expired', keys: 0 });
-    expect(shard.machine.sums(A).digest).toBe(digest);
+    expect(shard.machine.slotTotals(A).digest).toBe(digest);
   });
 
   it('F64: is found from the earliest on once its slot is served again', async () => {
@@ -257,7 +257,7 @@ describe('what is due', () => {
 
   it('F50: goes once, and the same command again leaves an idempotency key that was used anew', async () => {
     await shard.run(remembered('a'));
-    shard.nowMs += IDEMPOTENCY_LIFE_MS;
+    shard.nowMs += IDEMPOTENCY_TTL_MS;
     const command = (await due())!;
     await shard.run(command);
     expect(await shard.run(command)).toEqual({ kind: 'expired', keys: 0 });

@@ -3,8 +3,8 @@ import { describe, expect, it, vi } from 'vitest';
 import { slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import { type KvCommand, PURGE_RECORDS } from '../../../src/kv/store/index.js';
-import { ExportedRecords } from '../../../src/kv/store/state/exported-records.js';
-import { addKey, noRecords } from '../../../src/kv/store/state/found-records.js';
+import { ExportCache } from '../../../src/kv/store/state/export-cache.js';
+import { addKey, emptyBatch } from '../../../src/kv/store/state/purge-batch.js';
 import { del, put, token } from './support/commands.js';
 import { A, BOTH, shardAfter, times } from './support/few-slots.js';
 import type { Machine } from './support/machine.js';
@@ -72,9 +72,9 @@ describe('a purge after a copy', () => {
     const shard = await copied(...written('{a}', 300));
     await freeze(shard, 7, BOTH);
     await shard.run({ kind: 'delete', move: 7, slots: BOTH });
-    const pass = shard.machine.purgePass(7, A);
+    const pass = shard.machine.scanForPurge(7, A);
     await shard.run((await pass.next(PURGE_RECORDS))!);
-    await shard.run((await shard.machine.purgePass(7, A).next(1))!);
+    await shard.run((await shard.machine.scanForPurge(7, A).next(1))!);
     expect(await pass.next(PURGE_RECORDS)).toBeNull();
   });
 
@@ -90,15 +90,15 @@ describe('a purge after a copy', () => {
 describe('what copies have read', () => {
   it('is kept within bounds, and makes room when it is taken', () => {
     const key = Buffer.alloc(1_000, 'k');
-    const row = encodeRecord(key, { slot: 1, contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 }, key);
-    const exported = new ExportedRecords();
+    const row = encodeRecord(key, { slot: 1, contentType: 'text/plain', revision: 1, version: 1, expiresMs: 0 }, key);
+    const exported = new ExportCache();
     const isKnown = (slot: number, count: number): boolean => {
-      const all = noRecords();
+      const all = emptyBatch();
       for (let i = 0; i < count; i++) {
         exported.key(slot, key, row);
         addKey(all, key, row);
       }
-      return exported.take(slot, all.sums) !== null;
+      return exported.take(slot, all.totals) !== null;
     };
     expect([isKnown(1, 20_000), isKnown(2, 10_000), isKnown(3, 10_000)]).toEqual([false, true, true]);
   });

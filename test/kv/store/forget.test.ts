@@ -14,7 +14,7 @@ const ABORT: KvCommand = { kind: 'abort_import', move: 7, slots: BOTH };
 const ALL: KvCommand = { kind: 'forget', rows: [] };
 
 const notes = async ({ engine }: Machine): Promise<Buffer[]> =>
-  [...(await tableRows(engine, Table.Noted)), ...(await tableRows(engine, Table.Tombstone))].map(({ key }) => key);
+  [...(await tableRows(engine, Table.DirtyKey)), ...(await tableRows(engine, Table.Tombstone))].map(({ key }) => key);
 
 /** So many keys of each slot have come and gone. */
 function exporting(count = 1): Promise<Machine> {
@@ -41,22 +41,22 @@ describe.each([
 ])('notes of slots that are %s', (_, make, end) => {
   it('stay whatever a late command says, and go with the end of the move', async () => {
     const shard = await make();
-    expect(shard.machine.notesLeft(9)).toBeNull();
+    expect(shard.machine.nextForgetCommand(9)).toBeNull();
     await shard.run({ kind: 'forget', rows: await notes(shard) });
     await shard.run(ALL);
     expect(await notes(shard)).toHaveLength(2);
     await shard.run(end);
     expect(await notes(shard)).toEqual([]);
     // Other replicas may have kept theirs.
-    expect(shard.machine.notesLeft(9)).toEqual(ALL);
+    expect(shard.machine.nextForgetCommand(9)).toEqual(ALL);
     await shard.run(ALL);
-    expect(shard.machine.notesLeft(9)).toBeNull();
+    expect(shard.machine.nextForgetCommand(9)).toBeNull();
   });
 
   it('go at most a thousand at once, of all slots together; the others by commands that may come twice', async () => {
     const shard = await make(501);
     await shard.run(end);
-    const piece = shard.machine.notesLeft(100)!;
+    const piece = shard.machine.nextForgetCommand(100)!;
     for (const command of [piece, piece]) await shard.run(command);
     expect(await notes(shard)).toHaveLength(401);
     expect(shard.machine.purged(A)).toBe(false);
@@ -72,14 +72,14 @@ describe('a source that restarts', () => {
     const pages = await exportSince(shard, B, 0);
     await shard.reopen();
     expect(await exportSince(shard, B, 0)).toEqual(pages);
-    const note = shard.machine.newestNote;
+    const note = shard.machine.changeSequence;
     await shard.run(put('{b}', 'again'));
     expect((await exportSince(shard, BOTH, note)).flat()).toHaveLength(1);
   });
 
   it('F38: does not open with a note that has rotted or is cut short', async () => {
     const shard = await exporting();
-    await rot(shard, Table.Noted);
+    await rot(shard, Table.DirtyKey);
     await expect(shard.reopen()).rejects.toThrow(CorruptStateError);
     expect(shard.machine.checkRow((await notes(shard))[0]!, Buffer.alloc(3))).toContain('checksum');
   });
@@ -89,7 +89,7 @@ it('notes of a move that is over go while another one is under way', async () =>
   const shard = await exporting(501);
   await shard.run(UNDO);
   await shard.run({ kind: 'begin_export', move: 8, slots: B });
-  expect(shard.machine.notesLeft(9)?.rows).toHaveLength(9);
+  expect(shard.machine.nextForgetCommand(9)?.rows).toHaveLength(9);
 });
 
 it('F30: a replica that has lost a note has another state hash', async () => {

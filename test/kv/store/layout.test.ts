@@ -12,29 +12,29 @@ import {
   sameFingerprint,
 } from '../../../src/kv/store/format/idempotency-codec.js';
 import {
-  after,
   controlKey,
   decodeKeyExpiry,
   encodeKeyExpiry,
   idempotencyExpiryKey,
-  idempotencyKey,
+  idempotencyId,
+  idempotencyRowKey,
   idempotencyStart,
+  idOfIdempotencyRow,
   journalKey,
+  keyAfter,
   keyExpiryKey,
   keyOfRecord,
   keyOfSlotIndex,
   META_KEY,
   numberOfJournal,
-  parsePlace,
-  placeOf,
-  placeOfIdempotency,
+  parseIdempotencyId,
   receiptKey,
   recordKey,
   slotIndexKey,
   subjectOfExpiry,
-  sumsKey,
   tableStart,
   timeOfExpiry,
+  totalsKey,
 } from '../../../src/kv/store/format/key-layout.js';
 import {
   contentFault,
@@ -57,25 +57,25 @@ const BIG = 0x1_0001_0000_0005;
 
 describe('keys of rows', () => {
   it('stand where the grammar of the layout says', () => {
-    const place = placeOf(0x1234, AB, 'tok');
+    const place = idempotencyId(0x1234, AB, 'tok');
     expect({
       meta: hex(META_KEY),
       table: hex(tableStart(0x11)),
       control: hex(controlKey(7)),
-      sums: hex(sumsKey(63)),
+      sums: hex(totalsKey(63)),
       receipt: hex(receiptKey(BIG)),
       journal: hex(journalKey(BIG)),
       record: hex(recordKey(AB)),
       slotIndex: hex(slotIndexKey(0x1234, AB)),
       firstOfSlot: hex(slotIndexKey(0x1234)),
       place: hex(place),
-      idempotency: hex(idempotencyKey(place)),
+      idempotency: hex(idempotencyRowKey(place)),
       firstIdempotencyOfSlot: hex(idempotencyStart(0x1234)),
       keyExpiry: hex(keyExpiryKey(BIG, AB)),
       firstExpiry: hex(keyExpiryKey(BIG)),
       idempotencyExpiry: hex(idempotencyExpiryKey(BIG, place)),
       keyExpiryValue: hex(encodeKeyExpiry(0x1234, 3)),
-      after: hex(after(AB)),
+      after: hex(keyAfter(AB)),
     }).toEqual({
       meta: '01',
       table: '11',
@@ -103,8 +103,12 @@ describe('keys of rows', () => {
     expect(hex(subjectOfExpiry(keyExpiryKey(BIG, AB)))).toBe('6162');
     expect(hex(keyOfRecord(recordKey(AB)))).toBe('6162');
     expect(hex(keyOfSlotIndex(slotIndexKey(5, AB)))).toBe('6162');
-    const place = placeOf(0x1234, AB, 'tok');
-    expect(parsePlace(placeOfIdempotency(idempotencyKey(place)))).toEqual({ slot: 0x1234, key: AB, token: 'tok' });
+    const place = idempotencyId(0x1234, AB, 'tok');
+    expect(parseIdempotencyId(idOfIdempotencyRow(idempotencyRowKey(place)))).toEqual({
+      slot: 0x1234,
+      key: AB,
+      token: 'tok',
+    });
     expect(decodeKeyExpiry(encodeKeyExpiry(0x1234, 3))).toEqual({ slot: 0x1234, revision: 3 });
     for (const length of [0, 9, 11]) expect(decodeKeyExpiry(Buffer.alloc(length))).toBeNull();
   });
@@ -122,7 +126,7 @@ describe('keys of rows', () => {
 });
 
 describe('a record', () => {
-  const fields = { slot: 0x1234, contentType: 'text/x-mine', revision: 258, version: 2, expires_ms: 1_000_000 };
+  const fields = { slot: 0x1234, contentType: 'text/x-mine', revision: 258, version: 2, expiresMs: 1_000_000 };
   const row = encodeRecord(AB, fields, Buffer.from('hello'));
 
   it('stands in the bytes of its format, with its content type as a number or as text', () => {
@@ -179,13 +183,13 @@ describe('a record', () => {
     const broken = (more: Partial<typeof fields>): string | null =>
       contentFault(encodeRecord(AB, { ...fields, ...more }, AB));
     const numbers = 'record numbers are no whole numbers';
-    expect([broken({}), broken({ version: 0 }), broken({ expires_ms: 0 })]).toEqual([null, null, null]);
+    expect([broken({}), broken({ version: 0 }), broken({ expiresMs: 0 })]).toEqual([null, null, null]);
     expect([broken({ revision: 0 }), broken({ revision: 1.5 }), broken({ revision: -1 })]).toEqual([
       numbers,
       numbers,
       numbers,
     ]);
-    expect([broken({ version: 0.5 }), broken({ expires_ms: -1 })]).toEqual([numbers, numbers]);
+    expect([broken({ version: 0.5 }), broken({ expiresMs: -1 })]).toEqual([numbers, numbers]);
     const unknown = encodeRecord(AB, { ...fields, contentType: 'application/json' }, AB);
     expect(contentFault(unknown)).toBeNull();
     unknown[1] = 200;
@@ -195,7 +199,7 @@ describe('a record', () => {
 });
 
 describe('an idempotency record', () => {
-  const place = placeOf(0x1234, AB, 'tok');
+  const place = idempotencyId(0x1234, AB, 'tok');
   const fingerprint = Buffer.from(Array.from({ length: 16 }, (_, i) => i + 1));
   const results = [
     { kind: 'stored', created: true, revision: 258, version: 1 },
@@ -236,7 +240,9 @@ describe('an idempotency record', () => {
     for (const length of [0, 1, 47]) {
       expect(idempotencyFault(place, row.subarray(0, length))).toBe('idempotency record of a wrong length');
     }
-    expect(idempotencyFault(placeOf(0x1234, AB, 'tik'), row)).toBe('checksum of the idempotency record does not match');
+    expect(idempotencyFault(idempotencyId(0x1234, AB, 'tik'), row)).toBe(
+      'checksum of the idempotency record does not match',
+    );
     for (let at = 1; at < row.length; at++) {
       const changed = Buffer.from(row);
       changed[at]! ^= 0x10;

@@ -157,7 +157,7 @@ const TABLE: Readonly<Record<Situation, readonly [same: Row, newer: Row, older: 
 };
 
 function command(column: Column, move: number, shard: Machine): KvCommand {
-  const { digest } = shard.machine.sums(SLOTS);
+  const { digest } = shard.machine.slotTotals(SLOTS);
   switch (column) {
     case 'begin':
       return step('begin_export', move);
@@ -242,7 +242,7 @@ describe('a slot that moves alone', () => {
       { kind: 'begin_export', ...move },
       { kind: 'freeze', round: 1, ...move },
     );
-    expect(await shard.machine.purgePass(MOVE, A).next(9)).toBeNull();
+    expect(await shard.machine.scanForPurge(MOVE, A).next(9)).toBeNull();
     await shard.run({ kind: 'delete', ...move });
     for (const kind of ['freeze', 'thaw'] as const) {
       expect(await shard.run({ kind, round: 1, ...move })).toEqual({ kind: 'stale' });

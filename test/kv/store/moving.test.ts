@@ -32,7 +32,7 @@ describe('a move', () => {
   it('takes values, revisions, versions, expiries and idempotency records along; nothing stays (F61, F64)', async () => {
     const [from, to] = [await source(), await Machine.create()];
     const before = KEYS.map((key) => look(from, key));
-    const sums = from.machine.sums(SLOTS);
+    const sums = from.machine.slotTotals(SLOTS);
     expect(await moveSlots(from, to, 7, SLOTS)).toMatchObject({ kind: 'installed', sums });
     expect(KEYS.map((key) => look(to, key))).toEqual(before);
     expect(KEYS.map((key) => look(from, key).kind)).toEqual(KEYS.map(() => 'not_serving'));
@@ -44,7 +44,7 @@ describe('a move', () => {
     expect(from.machine.purged(SLOTS)).toBe(true);
     const left = (await from.dump()).filter((row) => row.includes(Buffer.from('moved-').toString('hex')));
     expect(left).toEqual([]);
-    expect(from.machine.totals().keys).toBe(OUTSIDE.length);
+    expect(from.machine.servedTotals().keys).toBe(OUTSIDE.length);
     expect(from.machine.servedSlots()).toEqual([
       [4_001, 8_999],
       [9_101, 16_383],
@@ -58,10 +58,10 @@ describe('a move', () => {
     await from.run(del(KEYS[0]!));
     from.nowMs += 5_000;
     await from.run(put(OUTSIDE[0]!, 'y'));
-    const { revision, clock_ms: clockMs } = from.machine;
+    const { revision, clockMs } = from.machine;
     to.nowMs = 1;
     await moveSlots(from, to, 7, SLOTS);
-    expect(to.machine.clock_ms).toBe(clockMs);
+    expect(to.machine.clockMs).toBe(clockMs);
     expect(await to.run(put(KEYS[0]!, 'again'))).toEqual({
       kind: 'stored',
       created: true,
@@ -114,12 +114,12 @@ describe('a move', () => {
     const laterMs = from.nowMs + 700_000;
     for (const shard of [from, to]) {
       shard.nowMs = laterMs;
-      expect((await shard.machine.dueKeys(laterMs, 100))?.keys ?? []).toEqual([]);
+      expect((await shard.machine.nextExpireCommand(laterMs, 100))?.keys ?? []).toEqual([]);
       const expire = { kind: 'expire' as const, keys: [{ key: Buffer.from(KEYS[0]!), revision: 1 }], idempotency: [] };
       expect(await shard.run(expire)).toEqual({ kind: 'expired', keys: 0 });
     }
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-    const due = await to.machine.dueKeys(laterMs, 100);
+    const due = await to.machine.nextExpireCommand(laterMs, 100);
     expect(due?.keys.length).toBe(7);
     expect(due?.idempotency.length).toBe(20);
     expect(await to.run(due!)).toEqual({ kind: 'expired', keys: 27 });
@@ -152,7 +152,7 @@ describe('a move', () => {
     const noted = (await from.dump()).filter((row) => row.startsWith('15'));
     expect(noted.length).toBe(3);
     from.nowMs += 600_000;
-    const due = (await from.machine.dueKeys(from.nowMs, 15))!;
+    const due = (await from.machine.nextExpireCommand(from.nowMs, 15))!;
     expect([due.keys.length, due.idempotency.length]).toEqual([7, 8]);
     await from.run(due);
     await from.reopen();
@@ -178,7 +178,7 @@ describe('a move', () => {
     await importPages(b, 7, SLOTS, oldPages);
     await install(b, 7, SLOTS, receipt);
     await a.run({ kind: 'delete', move: 7, slots: SLOTS });
-    const purged = (await a.machine.purgePass(7, SLOTS).next(100))!;
+    const purged = (await a.machine.scanForPurge(7, SLOTS).next(100))!;
     await purge(a, 7, SLOTS);
     await b.run(del(KEYS[1]!));
     await b.run(put(KEYS[2]!, 'newer'));
@@ -195,7 +195,7 @@ describe('a move', () => {
     expect(late.map(({ kind }) => kind)).toEqual(['ok', 'ended', 'stale', 'purged', 'stale', 'stale', 'ended']);
     expect([a.machine.stateHash(), b.machine.stateHash()]).toEqual([hashA, hashB]);
     expect(look(a, KEYS[1]!)).toEqual({ kind: 'missing' });
-    expect(a.machine.totals().keys).toBe(KEYS.length - 1 + OUTSIDE.length);
+    expect(a.machine.servedTotals().keys).toBe(KEYS.length - 1 + OUTSIDE.length);
   });
 });
 
@@ -308,7 +308,7 @@ describe('pages', () => {
     const now = (await exportAll(from, SLOTS)).flat();
     // Of what was seen before the export only what is still there, or was noted, may be mixed in.
     const stale = first.filter((record) => !Buffer.from(record).includes(KEYS[3]!));
-    const { digest } = from.machine.sums(SLOTS);
+    const { digest } = from.machine.slotTotals(SLOTS);
     const all: PageRecord[] = [...stale, ...now];
     await fc.assert(
       fc.asyncProperty(
@@ -321,8 +321,8 @@ describe('pages', () => {
           for (let at = 0; at < records.length; at += pageLength) {
             to.apply({ kind: 'page', move: 7, slots: SLOTS, records: records.slice(at, at + pageLength) });
           }
-          expect(to.machine.sums(SLOTS).digest).toBe(digest);
-          expect(to.machine.sums(SLOTS)).toEqual(from.machine.sums(SLOTS));
+          expect(to.machine.slotTotals(SLOTS).digest).toBe(digest);
+          expect(to.machine.slotTotals(SLOTS)).toEqual(from.machine.slotTotals(SLOTS));
         },
       ),
       { seed: 7, numRuns: 60 },
@@ -363,7 +363,7 @@ describe('pages', () => {
     }
     const result = await to.run({ kind: 'page', move: 7, slots: SLOTS, records: [records[1]!, foreign!] });
     expect(result).toMatchObject({ kind: 'malformed' });
-    expect(to.machine.sums(SLOTS).keys).toBe(0);
+    expect(to.machine.slotTotals(SLOTS).keys).toBe(0);
     expect(hash.split('-')[0]).toBe(to.machine.stateHash().split('-')[0]);
   });
 });

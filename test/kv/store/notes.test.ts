@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { Table } from '../../../src/kv/store/format/key-layout.js';
 import type { KvCommand } from '../../../src/kv/store/index.js';
-import { SideTable } from '../../../src/kv/store/state/side-table.js';
+import { ChangeTable } from '../../../src/kv/store/state/change-table.js';
 import type { StateEngine } from '../../../src/raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from './support/commands.js';
@@ -15,7 +15,7 @@ const SLOTS: SlotRanges = [[SLOT, SLOT]];
 const MANY = 3_000;
 
 async function notes(shard: Machine): Promise<number> {
-  const rows = await shard.engine.range({ gte: Buffer.from([Table.Noted]), lt: Buffer.from([Table.Tombstone + 1]) });
+  const rows = await shard.engine.range({ gte: Buffer.from([Table.DirtyKey]), lt: Buffer.from([Table.Tombstone + 1]) });
   return rows.length;
 }
 
@@ -33,7 +33,11 @@ async function exported(): Promise<Machine> {
 /** Removes them as the leader does; says how many rows went with each piece. */
 async function forget(shard: Machine, limit = 256): Promise<number[]> {
   const pieces: number[] = [];
-  for (let next = shard.machine.notesLeft(limit); next !== null; next = shard.machine.notesLeft(limit)) {
+  for (
+    let next = shard.machine.nextForgetCommand(limit);
+    next !== null;
+    next = shard.machine.nextForgetCommand(limit)
+  ) {
     const before = await notes(shard);
     expect(await shard.run(next)).toEqual({ kind: 'ok' });
     pieces.push(before - (await notes(shard)));
@@ -55,7 +59,7 @@ describe('many notes of a move', BUSY, () => {
     const shard = await exported();
     const before = await notes(shard);
     expect(before).toBe(MANY + 2);
-    expect(shard.machine.notesLeft(1)).toBeNull();
+    expect(shard.machine.nextForgetCommand(1)).toBeNull();
     for (const step of steps) await shard.run(step);
     expect(before - (await notes(shard))).toBeLessThanOrEqual(1_000);
     await purge(shard, 7, SLOTS, 1_000);
@@ -75,7 +79,7 @@ describe('many notes of a move', BUSY, () => {
       expect(await install(shard, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
       expect(await notes(shard)).toBeGreaterThan(1_000);
     }
-    for (let next = to.machine.notesLeft(999); next !== null; next = to.machine.notesLeft(999)) {
+    for (let next = to.machine.nextForgetCommand(999); next !== null; next = to.machine.nextForgetCommand(999)) {
       for (const shard of [to, other]) await shard.run(next);
       expect(other.machine.stateHash()).toBe(to.machine.stateHash());
     }
@@ -90,7 +94,7 @@ describe('many notes of a move', BUSY, () => {
     await from.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
     await purge(to, 7, SLOTS, 1_000);
     expect([await notes(from), await notes(to)]).toEqual([MANY + 2, MANY]);
-    const late = from.machine.notesLeft(10)!;
+    const late = from.machine.nextForgetCommand(10)!;
     await from.run(put('{a}5', 'again'));
     await from.run({ kind: 'begin_export', move: 8, slots: SLOTS });
     await from.run(put('{a}6', 'again', { idempotency: token('t', 1) }));
@@ -107,10 +111,10 @@ describe('many notes of a move', BUSY, () => {
     await shard.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
     await shard.run({ kind: 'begin_export', move: 8, slots: SLOTS });
     expect(await notes(shard)).toBe(MANY + 2);
-    expect(shard.machine.notedAfter(SLOTS, 0)).toBe(0);
+    expect(shard.machine.changesAfter(SLOTS, 0)).toBe(0);
     await shard.run(put('{a}1', 'again'));
     await shard.run(put('{a}new', 'v'));
-    expect(shard.machine.notedAfter(SLOTS, 0)).toBe(2);
+    expect(shard.machine.changesAfter(SLOTS, 0)).toBe(2);
     expect((await exportSince(shard, SLOTS, 0, 30_000)).flat().length).toBe(2);
   });
 
@@ -120,7 +124,11 @@ describe('many notes of a move', BUSY, () => {
     await forget(leader);
     await leader.reopen();
     expect([await notes(leader), await notes(follower)]).toEqual([0, MANY + 2]);
-    for (let next = leader.machine.notesLeft(256); next !== null; next = leader.machine.notesLeft(256)) {
+    for (
+      let next = leader.machine.nextForgetCommand(256);
+      next !== null;
+      next = leader.machine.nextForgetCommand(256)
+    ) {
       for (const shard of [leader, follower]) await shard.run(next);
     }
     expect(await notes(follower)).toBe(0);
@@ -131,7 +139,7 @@ describe('many notes of a move', BUSY, () => {
     const [replica, earlier] = [await Machine.create(), await Machine.create()];
     for (const shard of [replica, earlier]) await shard.run({ kind: 'init', slots: EVERYTHING });
     replica.nowMs += 40;
-    await replica.run(replica.machine.notesLeft(256)!);
+    await replica.run(replica.machine.nextForgetCommand(256)!);
     // Of the next leader, whose clock is a little behind.
     for (const shard of [replica, earlier]) {
       shard.nowMs = 1_000_010;
@@ -145,10 +153,10 @@ describe('many notes of a move', BUSY, () => {
     const pages: number[] = [];
     const range: StateEngine['range'] = async (wanted) => {
       const rows = await engine.range(wanted);
-      if (wanted.gte[0] === Table.Noted) pages.push(rows.length);
+      if (wanted.gte[0] === Table.DirtyKey) pages.push(rows.length);
       return rows;
     };
-    const noted = new SideTable(Table.Noted, new Uint32Array(4));
+    const noted = new ChangeTable(Table.DirtyKey, new Uint32Array(4));
     await noted.open({ range });
     expect(noted.count(SLOT)).toBe(MANY + 2);
     expect(pages).toEqual([1_000, 1_000, 1_000, 2]);

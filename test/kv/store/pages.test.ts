@@ -1,7 +1,7 @@
 /** Pages of a copy, record by record: what the source puts into them, and which one wins at the destination. */
 import { describe, expect, it, vi } from 'vitest';
 import { Table } from '../../../src/kv/store/format/key-layout.js';
-import { CorruptStateError, IDEMPOTENCY_LIFE_MS, type KvCommand } from '../../../src/kv/store/index.js';
+import { CorruptStateError, IDEMPOTENCY_TTL_MS, type KvCommand } from '../../../src/kv/store/index.js';
 import { del, put, token } from './support/commands.js';
 import { A, B, BOTH, rot, shardAfter, times } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
@@ -22,7 +22,7 @@ describe.each([
     expect(range.mock.calls.length).toBeLessThan(20);
     const to = await Machine.create();
     await importPages(to, 7, BOTH, pages);
-    expect(to.machine.sums(BOTH)).toEqual(from.machine.sums(BOTH));
+    expect(to.machine.slotTotals(BOTH)).toEqual(from.machine.slotTotals(BOTH));
   });
 
   it('ends a page with the record that reaches its size, and goes on behind it', async () => {
@@ -57,11 +57,11 @@ describe('a key and its idempotency record that come and go twice while they are
       const from = await shardAfter(BEGIN);
       const history = [];
       for (let i = 0; i < 4; i++) {
-        const note = from.machine.newestNote;
+        const note = from.machine.changeSequence;
         const write = put('{a}', 'v', { ttlMs: 1, idempotency: token('t', 1) });
-        await from.run((await from.machine.dueKeys(from.nowMs, 9)) ?? write);
-        history.push({ pages: await exportSince(from, A, note), sums: from.machine.sums(A) });
-        from.nowMs += IDEMPOTENCY_LIFE_MS;
+        await from.run((await from.machine.nextExpireCommand(from.nowMs, 9)) ?? write);
+        history.push({ pages: await exportSince(from, A, note), sums: from.machine.slotTotals(A) });
+        from.nowMs += IDEMPOTENCY_TTL_MS;
       }
       const [to, restarting] = [await Machine.create(), await Machine.create()];
       const sent = [...order].map(Number);
@@ -69,7 +69,7 @@ describe('a key and its idempotency record that come and go twice while they are
         for (const shard of [to, restarting]) await importPages(shard, 7, A, history[i]!.pages);
         await restarting.reopen();
       }
-      expect(to.machine.sums(A)).toEqual(history[Math.max(...sent)]!.sums);
+      expect(to.machine.slotTotals(A)).toEqual(history[Math.max(...sent)]!.sums);
       expect(restarting.machine.stateHash()).toBe(to.machine.stateHash());
     },
   );

@@ -45,7 +45,7 @@ describe('a command of a purge', () => {
 
   it('is answered with what is left, and puts no sums back when it comes again after the next one', async () => {
     const shard = await given(...remembered('{a}', 3));
-    const pass = shard.machine.purgePass(7, A);
+    const pass = shard.machine.scanForPurge(7, A);
     const first = (await pass.next(1))!;
     expect(await shard.run(first)).toEqual({ kind: 'purged', left: 5 });
     await shard.run((await pass.next(1))!);
@@ -55,18 +55,18 @@ describe('a command of a purge', () => {
   it('F60: takes nothing of a slot that has come back with the very same records', async () => {
     const from = await shardAfter(put('{a}', 'v'), { kind: 'begin_export', move: 8, slots: A });
     const shard = await given(put('{a}', 'v'));
-    const late = (await shard.machine.purgePass(7, A).next(9))!;
+    const late = (await shard.machine.scanForPurge(7, A).next(9))!;
     await shard.run(late);
     await importPages(shard, 8, A, await exportAll(from, A));
     await install(shard, 8, A, await freeze(from, 8, A));
     await shard.run(late);
     expect(shard.machine.lookup(Buffer.from('{a}')).kind).toBe('found');
-    expect(await shard.machine.purgePass(7, A).next(9)).toBeNull();
+    expect(await shard.machine.scanForPurge(7, A).next(9)).toBeNull();
   });
 
   it('F60: that comes late leaves a slot its owner that has come back empty', async () => {
     const shard = await given(put('{a}', 'v'));
-    const late = (await shard.machine.purgePass(7, A).next(9))!;
+    const late = (await shard.machine.scanForPurge(7, A).next(9))!;
     await shard.run(late);
     await moveSlots(await shardAfter(), shard, 8, A);
     await shard.run(late);
@@ -75,7 +75,7 @@ describe('a command of a purge', () => {
 
   it('is not made of what another move has given away, but of what any import has left', async () => {
     const [from, to] = [await given(put('{a}', 'v')), await Machine.create()];
-    expect(await from.machine.purgePass(6, A).next(9)).toBeNull();
+    expect(await from.machine.scanForPurge(6, A).next(9)).toBeNull();
     await importPages(to, 5, A, await exportAll(from, A));
     await to.run({ kind: 'abort_import', move: 5, slots: A });
     expect(to.machine.slotsWithLeftovers()).toEqual(A);
@@ -91,14 +91,14 @@ describe('a pass', () => {
     ['a large slot to remove it', 2, 3],
   ])('takes it for no damage that another purge is applied while it reads %s', async (_, limit, nth) => {
     const shard = await given(...remembered('{a}', 3));
-    const other = (await shard.machine.purgePass(7, A).next(1))!;
+    const other = (await shard.machine.scanForPurge(7, A).next(1))!;
     const getMany = shard.engine.getMany.bind(shard.engine);
     let reads = 0;
     vi.spyOn(shard.engine, 'getMany').mockImplementation(async (keys) => {
       if (++reads === nth) await shard.run(other);
       return getMany(keys);
     });
-    expect(await shard.machine.purgePass(7, A).next(limit)).toBeNull();
+    expect(await shard.machine.scanForPurge(7, A).next(limit)).toBeNull();
     expect(await pieces(shard, 9)).toEqual([5]);
   });
 

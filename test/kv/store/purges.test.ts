@@ -35,9 +35,9 @@ const recordRows = async (shard: Machine): Promise<readonly string[]> =>
 describe('a purge', () => {
   it('takes all rows of its slots, a few at a time, and the sums say all along what is left', async () => {
     const { from } = await given();
-    const pass = from.machine.purgePass(MOVE, SLOTS);
+    const pass = from.machine.scanForPurge(MOVE, SLOTS);
     for (let [keys, records] = [KEYS.length, KEYS.length]; ; ) {
-      const { keys: left, idempotencyRecords } = from.machine.sums(SLOTS);
+      const { keys: left, idempotencyRecords } = from.machine.slotTotals(SLOTS);
       expect([left, idempotencyRecords]).toEqual([keys, records]);
       const found = await pass.next(2);
       if (found === null) break;
@@ -50,12 +50,12 @@ describe('a purge', () => {
     await from.reopen();
     expect(await recordRows(from)).toEqual([]);
     expect(from.machine.purged(SLOTS)).toBe(true);
-    expect(from.machine.sums(EVERYTHING)).toEqual(NOTHING);
+    expect(from.machine.slotTotals(EVERYTHING)).toEqual(NOTHING);
   });
 
   it('that comes twice, or after another one, changes nothing', async () => {
     const { from } = await given();
-    const [first, other] = [from.machine.purgePass(MOVE, SLOTS), from.machine.purgePass(MOVE, SLOTS)];
+    const [first, other] = [from.machine.scanForPurge(MOVE, SLOTS), from.machine.scanForPurge(MOVE, SLOTS)];
     const [some, more] = [(await first.next(4))!, (await other.next(5))!];
     await from.run(some);
     const [hash, rows] = [from.machine.stateHash(), await from.dump()];
@@ -68,13 +68,13 @@ describe('a purge', () => {
 
   it('goes on past slots that somebody else has emptied and that are filled again', async () => {
     const { from, to } = await given();
-    const pass = from.machine.purgePass(MOVE, SLOTS);
+    const pass = from.machine.scanForPurge(MOVE, SLOTS);
     await from.run((await pass.next(2))!);
     await purge(from, MOVE, SLOTS);
     await moveSlots(to, from, MOVE + 1, SLOTS);
-    const sums = from.machine.sums(SLOTS);
+    const sums = from.machine.slotTotals(SLOTS);
     expect(await pass.next(100)).toBeNull();
-    expect(from.machine.sums(SLOTS)).toEqual(sums);
+    expect(from.machine.slotTotals(SLOTS)).toEqual(sums);
   });
 
   it('F38: finds damage where a record is not what was written, or its slot has others than the sums say', async () => {
@@ -110,7 +110,7 @@ describe('a purge', () => {
     // Before anything has gone of the slot, however many of its records go at once.
     for (const limit of [100, 2]) {
       await expect(purge(from, MOVE, [[9_000, 9_000]], limit)).rejects.toThrow('slot 9000 has 4 keys');
-      expect(from.machine.sums([[9_000, 9_000]]).keys).toBe(3);
+      expect(from.machine.slotTotals([[9_000, 9_000]]).keys).toBe(3);
     }
   });
 });

@@ -39,7 +39,7 @@ describe('a shard is asked', () => {
     expect(machine.slotsInState(SlotState.Own)).toEqual(OWNED);
     expect(machine.slotsInState(SlotState.None)).toEqual([[5_000, 8_999]]);
     expect(machine.slotsInState(SlotState.Frozen)).toEqual([]);
-    expect([machine.moveOf(0), machine.floorOf(0), machine.stateOf(0)]).toEqual([0, 0, SlotState.Own]);
+    expect([machine.moveOf(0), machine.highestMoveOf(0), machine.stateOf(0)]).toEqual([0, 0, SlotState.Own]);
   });
 
   it('the same while a move goes on and after it has been undone', async () => {
@@ -48,7 +48,7 @@ describe('a shard is asked', () => {
     const { machine } = made;
     expect(machine.servedSlots()).toEqual(OWNED);
     expect(machine.slotsInState(SlotState.Exporting)).toEqual(MOVING);
-    expect([machine.moveOf(99), machine.floorOf(99), machine.moveOf(100)]).toEqual([7, 7, 0]);
+    expect([machine.moveOf(99), machine.highestMoveOf(99), machine.moveOf(100)]).toEqual([7, 7, 0]);
     await made.run({ kind: 'freeze', move: 7, round: 1, slots: MOVING });
     expect(machine.servedSlots()).toEqual([
       [100, 4_999],
@@ -57,7 +57,7 @@ describe('a shard is asked', () => {
     expect([machine.serves(99), machine.serves(100), machine.stateOf(99)]).toEqual([false, true, SlotState.Frozen]);
     await made.run({ kind: 'unfreeze', move: 7, slots: MOVING });
     expect(machine.servedSlots()).toEqual(OWNED);
-    expect([machine.moveOf(99), machine.floorOf(99)]).toEqual([0, 7]);
+    expect([machine.moveOf(99), machine.highestMoveOf(99)]).toEqual([0, 7]);
     expect(machine.slotsInState(SlotState.Exporting)).toEqual([]);
   });
 
@@ -73,15 +73,15 @@ describe('a shard is asked', () => {
         .map((slot) => [slot, 1]),
     );
     const bytes = stats.reduce((sum, each) => sum + each.bytes, 0);
-    expect(machine.totals()).toEqual({ keys: 3, bytes });
-    expect(machine.sums(everything)).toMatchObject({ keys: 3, bytes, idempotencyRecords: 1 });
+    expect(machine.servedTotals()).toEqual({ keys: 3, bytes });
+    expect(machine.slotTotals(everything)).toMatchObject({ keys: 3, bytes, idempotencyRecords: 1 });
     expect(machine.slotStats([[slotOf(STAYS), slotOf(STAYS)]])).toHaveLength(1);
-    expect(machine.sums([[slotOf(STAYS), slotOf(STAYS)]])).toMatchObject({ keys: 1, idempotencyRecords: 0 });
+    expect(machine.slotTotals([[slotOf(STAYS), slotOf(STAYS)]])).toMatchObject({ keys: 1, idempotencyRecords: 0 });
     expect(machine.slotStats([[slotOf(STAYS) + 1, slotOf(STAYS) + 1]])).toEqual([]);
     // Frozen slots are nobody's while they move.
     await made.run({ kind: 'begin_export', move: 7, slots: MOVING });
     await made.run({ kind: 'freeze', move: 7, round: 1, slots: MOVING });
-    expect(machine.totals().keys).toBe(1);
+    expect(machine.servedTotals().keys).toBe(1);
     expect(machine.slotStats(everything)).toEqual(stats);
   });
 
@@ -91,7 +91,7 @@ describe('a shard is asked', () => {
       { kind: 'begin_export', move: 7, slots: B },
       { kind: 'freeze', move: 7, round: 3, slots: B },
     );
-    expect(machine.totals()).toEqual({ keys: 1, bytes: machine.sums(A).bytes });
+    expect(machine.servedTotals()).toEqual({ keys: 1, bytes: machine.slotTotals(A).bytes });
     expect([machine.countIn(SlotState.Frozen), machine.freezeRoundOf(slotOf('{b}'))]).toEqual([1, 3]);
     expect(machine.purged(B)).toBe(false);
   });
@@ -100,19 +100,19 @@ describe('a shard is asked', () => {
     const made = await shard();
     const { machine } = made;
     await made.run(put(FIRST, 'before'));
-    expect([machine.newestNote, machine.notedAfter(MOVING, 0)]).toEqual([0, 0]);
+    expect([machine.changeSequence, machine.changesAfter(MOVING, 0)]).toEqual([0, 0]);
     await made.run({ kind: 'begin_export', move: 7, slots: MOVING });
     await made.run(put(FIRST, 'noted'));
     await made.run(put(STAYS, 'not noted'));
-    const note = machine.newestNote;
-    expect(machine.notedAfter(MOVING, 0)).toBe(1);
+    const note = machine.changeSequence;
+    expect(machine.changesAfter(MOVING, 0)).toBe(1);
     await made.run(del(SECOND, { idempotency: token('u', 2) }));
     await made.run(put(FIRST, 'noted again'));
-    expect(machine.notedAfter(MOVING, note)).toBe(3);
-    expect(machine.notedAfter([[slotOf(STAYS), slotOf(STAYS)]], 0)).toBe(0);
-    expect(machine.notedAfter(MOVING, machine.newestNote)).toBe(0);
+    expect(machine.changesAfter(MOVING, note)).toBe(3);
+    expect(machine.changesAfter([[slotOf(STAYS), slotOf(STAYS)]], 0)).toBe(0);
+    expect(machine.changesAfter(MOVING, machine.changeSequence)).toBe(0);
     await made.run({ kind: 'unfreeze', move: 7, slots: MOVING });
-    expect(machine.notedAfter(MOVING, 0)).toBe(0);
+    expect(machine.changesAfter(MOVING, 0)).toBe(0);
   });
 
   it('for one key: what it is, that it is not there, or who does not serve it', async () => {

@@ -79,7 +79,7 @@ export class RandomShards {
   async #write(): Promise<void> {
     const key = this.#random.pick(KEYS);
     const owner = this.#ownerOf(slotOfKey(key));
-    const command = this.#randomWrite(key, owner?.machine.clock_ms ?? 0);
+    const command = this.#randomWrite(key, owner?.machine.clockMs ?? 0);
     for (const shard of this.#random.shuffle(this.#shards)) {
       if (shard !== owner && this.#random.chance(0.8)) continue;
       if (shard === owner) await this.#writeTo(owner, command);
@@ -90,10 +90,10 @@ export class RandomShards {
   /** A change shows in the digest of its slot, by which Install and purges tell whether anything has changed. */
   async #writeTo(owner: ReplicatedShard, command: WriteCommand): Promise<void> {
     const slot = slotOfKey(command.key);
-    const before = owner.machine.sums([[slot, slot]]).digest;
+    const before = owner.machine.slotTotals([[slot, slot]]).digest;
     const result = await owner.run(command);
-    this.#clients.judge(command, result, owner.machine.clock_ms);
-    const { digest } = owner.machine.sums([[slot, slot]]);
+    this.#clients.judge(command, result, owner.machine.clockMs);
+    const { digest } = owner.machine.slotTotals([[slot, slot]]);
     if (command.idempotency === null && result.kind === 'stored') expect(digest).not.toBe(before);
   }
 
@@ -147,7 +147,7 @@ export class RandomShards {
   #checkSlot(slot: number): void {
     const owner = this.#ownerOf(slot);
     if (owner === undefined) return;
-    const { clock_ms: clockMs } = owner.machine;
+    const { clockMs } = owner.machine;
     const beforeMs = this.#clocks.get(slot) ?? 0;
     if (clockMs < beforeMs) throw new Error(`slot ${slot}: time goes back from ${beforeMs} to ${clockMs}`);
     this.#clocks.set(slot, clockMs);
@@ -173,7 +173,7 @@ export class RandomShards {
       start = page.next;
     }
     const live = KEYS.filter(
-      (key) => machine.serves(slotOfKey(key)) && this.#clients.recordOf(key, machine.clock_ms) !== undefined,
+      (key) => machine.serves(slotOfKey(key)) && this.#clients.recordOf(key, machine.clockMs) !== undefined,
     );
     expect(listed).toEqual(live);
   }

@@ -27,7 +27,7 @@ async function play(steps: readonly Step[]): Promise<{ moves: number; installs: 
         break;
       case 'expire':
         for (const shard of [0, 1]) {
-          const due = await world.shards[shard]!.machine.dueKeys(world.nowMs, 2);
+          const due = await world.shards[shard]!.machine.nextExpireCommand(world.nowMs, 2);
           if (due !== null) await world.run(shard, due);
         }
         break;
@@ -153,12 +153,12 @@ describe('the digest', () => {
         await world.run(0, { kind: 'freeze', move: 9, round: 1, slots: EVERYTHING });
         const records = (await exportAll(world.shards[0]!, EVERYTHING)).flat();
         await importPages(world.shards[1]!, 9, EVERYTHING, [records]);
-        expect(world.shards[1]!.machine.sums(EVERYTHING)).toEqual(machine.sums(EVERYTHING));
+        expect(world.shards[1]!.machine.slotTotals(EVERYTHING)).toEqual(machine.slotTotals(EVERYTHING));
         const parts = KEYS.map((key) => slotOfKey(Buffer.from(key)));
         const total = [...new Set(parts)]
-          .map((slot) => BigInt(`0x${machine.sums([[slot, slot]]).digest}`))
+          .map((slot) => BigInt(`0x${machine.slotTotals([[slot, slot]]).digest}`))
           .reduce((sum, part) => (sum + part) % 2n ** 128n, 0n);
-        expect(total.toString(16).padStart(32, '0')).toBe(machine.sums(EVERYTHING).digest);
+        expect(total.toString(16).padStart(32, '0')).toBe(machine.slotTotals(EVERYTHING).digest);
       }),
       { seed: 5, numRuns: 25 },
     );

@@ -4,15 +4,15 @@ import { SlotControl } from '../../../src/kv/store/state/slot-control.js';
 import { SlotTable } from '../../../src/kv/store/state/slot-table.js';
 import { SLOT_COUNT, SlotState } from '../../../src/shardctrl/index.js';
 
-it.each(['state', 'outcome', 'move', 'floor', 'freezeRound', 'barredRound'] as const)(
+it.each(['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const)(
   'a copy of where slots stand agrees until %s changes',
   (field) => {
     const control = new SlotControl();
     control[field][5] = 1;
     const copy = control.copy();
-    expect(copy.agrees(control, 5)).toBe(true);
+    expect(copy.slotEquals(control, 5)).toBe(true);
     control[field][5] = 2;
-    expect([copy.agrees(control, 4), copy.agrees(control, 5)]).toEqual([true, false]);
+    expect([copy.slotEquals(control, 4), copy.slotEquals(control, 5)]).toEqual([true, false]);
   },
 );
 
@@ -22,7 +22,7 @@ it('the hash of an owned slot differs with any one of its sums, though the other
   const hashes = [{}, { keys: 1 }, { bytes: 1 }, { idempotency: 1 }, ...digests].map((sums) => {
     const table = new SlotTable();
     table.step(SLOT_COUNT - 1, { state: SlotState.Own });
-    table.setSums(SLOT_COUNT - 1, { ...empty, ...sums });
+    table.setTotals(SLOT_COUNT - 1, { ...empty, ...sums });
     return table.stateHash();
   });
   expect(new Set(hashes).size).toBe(hashes.length);

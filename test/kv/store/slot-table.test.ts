@@ -66,18 +66,18 @@ describe('the slots of a shard', () => {
 
   it('say when a move is the floor of none of them any more: its receipt can go', async () => {
     const table = made([
-      [1, { floor: 5 }],
-      [2, { floor: 5 }],
-      [3, { floor: 4 }],
+      [1, { highestMove: 5 }],
+      [2, { highestMove: 5 }],
+      [3, { highestMove: 4 }],
     ]);
     for (const each of [table, await reopened(table)]) {
-      expect(each.step(1, { floor: 5 })).toBe(0);
-      expect(each.step(1, { floor: 6 })).toBe(0);
-      expect(each.step(3, { floor: 6 })).toBe(4);
-      expect(each.step(2, { floor: 6 })).toBe(5);
-      expect(each.step(9, { floor: 1 })).toBe(0);
-      expect(each.step(2, { floor: 7 })).toBe(0);
-      expect(() => each.step(2, { floor: 6 })).toThrow('the floor of slot 2 fell from 7 to 6');
+      expect(each.step(1, { highestMove: 5 })).toBe(0);
+      expect(each.step(1, { highestMove: 6 })).toBe(0);
+      expect(each.step(3, { highestMove: 6 })).toBe(4);
+      expect(each.step(2, { highestMove: 6 })).toBe(5);
+      expect(each.step(9, { highestMove: 1 })).toBe(0);
+      expect(each.step(2, { highestMove: 7 })).toBe(0);
+      expect(() => each.step(2, { highestMove: 6 })).toThrow('the floor of slot 2 fell from 7 to 6');
     }
   });
 
@@ -88,14 +88,14 @@ describe('the slots of a shard', () => {
     add(table, 4, 'a');
     add(table, 7, 'token', false);
     add(table, 8, 'bc');
-    expect(table.sums([[5, 7]])).toMatchObject({ keys: 1, bytes: 8, idempotencyRecords: 1 });
+    expect(table.rangeTotals([[5, 7]])).toMatchObject({ keys: 1, bytes: 8, idempotencyRecords: 1 });
     const both = [
       [4, 4],
       [7, 8],
     ] as const;
-    expect(table.sums(both)).toMatchObject({ keys: 2, bytes: 8, idempotencyRecords: 1 });
-    expect(table.sums([[5, 6]])).toEqual(alone.sums([[0, 16_383]]));
-    expect(table.sums([])).toEqual({ keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 });
+    expect(table.rangeTotals(both)).toMatchObject({ keys: 2, bytes: 8, idempotencyRecords: 1 });
+    expect(table.rangeTotals([[5, 6]])).toEqual(alone.rangeTotals([[0, 16_383]]));
+    expect(table.rangeTotals([])).toEqual({ keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 });
   });
 
   it('that would hold less than nothing are damaged (F38)', () => {
@@ -117,9 +117,9 @@ describe('the hash of all slots', () => {
       { outcome: MoveOutcome.Aborted },
       { outcome: MoveOutcome.Undone },
       { move: 1 },
-      { floor: 1 },
+      { highestMove: 1 },
       { state: SlotState.Own, freezeRound: 1 },
-      { state: SlotState.Own, barredRound: 1 },
+      { state: SlotState.Own, fencedRound: 1 },
       { state: SlotState.Own, outcome: MoveOutcome.Installed },
     ];
     const tables = [new SlotTable(), ...[1, 2].flatMap((slot) => steps.map((step) => made([[slot, step]])))];
@@ -147,13 +147,13 @@ describe('the hash of all slots', () => {
     ]);
     const expected = straight.stateHash();
     expect(straight.stateHash()).toBe(expected);
-    const winding = made([[1, { state: SlotState.Frozen, barredRound: 3, freezeRound: 2, move: 4 }]]);
+    const winding = made([[1, { state: SlotState.Frozen, fencedRound: 3, freezeRound: 2, move: 4 }]]);
     winding.stateHash();
     winding.step(3, { state: SlotState.Importing });
     add(winding, 2, 'a');
     winding.stateHash();
     subtract(winding, 2, 'a');
-    winding.step(1, { state: SlotState.Own, barredRound: 0, freezeRound: 0, move: 0 });
+    winding.step(1, { state: SlotState.Own, fencedRound: 0, freezeRound: 0, move: 0 });
     winding.step(2, { state: SlotState.Own });
     winding.step(3, { state: SlotState.None });
     expect(winding.stateHash()).toBe(expected);

@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Table } from '../../../src/kv/store/format/key-layout.js';
-import { SumsTable, sumsFault } from '../../../src/kv/store/state/totals-table.js';
+import { TotalsTable, totalsFault } from '../../../src/kv/store/state/totals-table.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { MemoryRows } from './memory-rows.js';
@@ -13,14 +13,14 @@ class Rows extends MemoryRows {
     return rows.sort((a, b) => Buffer.compare(a.key, b.key));
   }
 
-  read(): SumsTable {
-    const sums = new SumsTable();
-    sums.open(this.of(Table.Sums), this.of(Table.SumsJournal));
+  read(): TotalsTable {
+    const sums = new TotalsTable();
+    sums.open(this.of(Table.Totals), this.of(Table.TotalsJournal));
     return sums;
   }
 }
 
-function set(sums: SumsTable, slot: number, value: number): void {
+function set(sums: TotalsTable, slot: number, value: number): void {
   sums.keys[slot] = value;
   sums.bytes[slot] = value * 1_000_003;
   sums.idempotency[slot] = value % 3;
@@ -28,7 +28,7 @@ function set(sums: SumsTable, slot: number, value: number): void {
   sums.changed(slot);
 }
 
-function expectSame(read: SumsTable, expected: SumsTable): void {
+function expectSame(read: TotalsTable, expected: TotalsTable): void {
   for (const name of ['keys', 'bytes', 'idempotency', 'digest'] as const) {
     expect(Buffer.compare(Buffer.from(read[name].buffer), Buffer.from(expected[name].buffer)), name).toBe(0);
   }
@@ -41,7 +41,7 @@ describe('sums of slots', () => {
     fc.assert(
       fc.property(fc.array(round, { maxLength: 30, size: 'max' }), (rounds) => {
         const rows = new Rows();
-        let sums = new SumsTable();
+        let sums = new TotalsTable();
         for (const { changes, restart } of rounds) {
           for (const [slot, value] of changes) set(sums, slot, value);
           sums.write(rows);
@@ -57,7 +57,7 @@ describe('sums of slots', () => {
 
   it('stay few rows however much is written, and go when their records go', () => {
     const rows = new Rows();
-    let sums = new SumsTable();
+    let sums = new TotalsTable();
     let most = 0;
     for (let i = 0; i < 100_000; i++) {
       set(sums, (i * 7_919) % SLOT_COUNT, 1 + (i % 50));
@@ -70,20 +70,20 @@ describe('sums of slots', () => {
     }
     sums.write(rows);
     expectSame(rows.read(), sums);
-    expect(rows.of(Table.Sums)).toHaveLength(64);
+    expect(rows.of(Table.Totals)).toHaveLength(64);
     expect(most).toBeLessThan(64 + 520);
     for (let slot = 0; slot < SLOT_COUNT; slot++) set(sums, slot, 0);
     for (let i = 0; i < 40_000; i++) {
       set(sums, (i * 7_919) % SLOT_COUNT, 0);
       if (i % 16 === 0) sums.write(rows);
     }
-    expect(rows.of(Table.Sums)).toEqual([]);
+    expect(rows.of(Table.Totals)).toEqual([]);
     expectSame(rows.read(), sums);
   });
 
   it('of one slot that is written over and over are one row', () => {
     const rows = new Rows();
-    const sums = new SumsTable();
+    const sums = new TotalsTable();
     for (let i = 0; i < 1_000; i++) {
       set(sums, 5, i);
       sums.write(rows);
@@ -93,7 +93,7 @@ describe('sums of slots', () => {
 
   it('F38: a bit that flips is noticed, in a block and in the journal', () => {
     const rows = new Rows();
-    const sums = new SumsTable();
+    const sums = new TotalsTable();
     for (let i = 0; i < 33_000; i++) set(sums, (i * 7_919) % SLOT_COUNT, 1 + i);
     sums.write(rows);
     for (let i = 0; i < 33_000; i++) {
@@ -101,19 +101,19 @@ describe('sums of slots', () => {
       if (i % 64 === 0) sums.write(rows);
     }
     sums.write(rows);
-    for (const table of [Table.Sums, Table.SumsJournal]) {
+    for (const table of [Table.Totals, Table.TotalsJournal]) {
       const { key, value } = rows.of(table)[0]!;
-      expect(sumsFault(key, value)).toBeNull();
+      expect(totalsFault(key, value)).toBeNull();
       for (let bit = 0; bit < value.length * 8; bit += 101) {
         const flipped = Buffer.from(value);
         flipped[bit >>> 3]! ^= 1 << (bit & 7);
-        expect(sumsFault(key, flipped), `bit ${bit} of table ${table}`).not.toBeNull();
+        expect(totalsFault(key, flipped), `bit ${bit} of table ${table}`).not.toBeNull();
         rows.put(key, flipped);
         expect(() => rows.read()).toThrow(/checksum|format/);
       }
       rows.put(key, value);
     }
-    const [first, second] = rows.of(Table.Sums);
-    expect(sumsFault(first!.key, second!.value), 'a row in another place').not.toBeNull();
+    const [first, second] = rows.of(Table.Totals);
+    expect(totalsFault(first!.key, second!.value), 'a row in another place').not.toBeNull();
   });
 });

@@ -2,7 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { recordKey, slotIndexKey, Table } from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
-import type { MarkedView, Pace, ViewRequest } from '../../../src/kv/store/index.js';
+import type { Checkpoint, CheckpointRequest, ScanThrottle } from '../../../src/kv/store/index.js';
 import { tableRows } from '../../../src/kv/store/state/slot-table.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, token } from './support/commands.js';
@@ -15,7 +15,7 @@ const SLOT = slotOfKey(KEY);
 const NOTHING = Buffer.alloc(0);
 
 const holding = (value = 'v'): Promise<Machine> => shardAfter(put('{a}', value, { idempotency: token('t', 1) }));
-const found = async (shard: Machine, request: ViewRequest = FULL): Promise<string[]> =>
+const found = async (shard: Machine, request: CheckpointRequest = FULL): Promise<string[]> =>
   (await reported(shard, request)).findings.map(({ kind, detail }) => `${kind}: ${detail}`);
 const listed = async (shard: Machine) => (await (await mark(shard)).list(A, AT_ONCE))!;
 
@@ -48,7 +48,7 @@ describe('F38: a view names', () => {
 
   it('a record that says it is of another slot', async () => {
     const shard = await holding();
-    const fields = { slot: 5, contentType: 'text/plain', revision: 1, version: 1, expires_ms: 0 };
+    const fields = { slot: 5, contentType: 'text/plain', revision: 1, version: 1, expiresMs: 0 };
     await shard.engine.write([{ key: recordKey(KEY), value: encodeRecord(KEY, fields, NOTHING) }]);
     const { findings } = await reported(shard);
     expect(findings[0]).toMatchObject({ kind: 'rotten', slots: A, detail: 'the record says that its slot is 5' });
@@ -68,7 +68,7 @@ describe('F38: a view names', () => {
 
   it.each([
     ['a record of another size', Table.Record, 'longer', /^records: \d+ bytes on disk/],
-    ['stored sums of another value', Table.SumsJournal, 'w', /^state: .* with another digest$/],
+    ['stored sums of another value', Table.TotalsJournal, 'w', /^state: .* with another digest$/],
   ])('%s', async (_, table, value, finding) => {
     const [shard, other] = [await holding(), await holding(value)];
     await shard.engine.write(await tableRows(other.engine, table));
@@ -89,7 +89,7 @@ describe('F38: a view names', () => {
     expect(await found(shard, { records: true, gone: A })).toEqual([
       expect.stringMatching(/exporting.*notes of a move/),
     ]);
-    const [note] = await tableRows(shard.engine, Table.Noted);
+    const [note] = await tableRows(shard.engine, Table.DirtyKey);
     await shard.engine.write([{ key: note!.key, value: null }]);
     expect(await found(shard)).toEqual([expect.stringMatching(/^state: receipts or notes/)]);
   });
@@ -103,7 +103,7 @@ describe('F38: a view names', () => {
 });
 
 describe('a view', () => {
-  it.each<[string, (view: MarkedView, pace: Pace) => Promise<unknown>]>([
+  it.each<[string, (view: Checkpoint, pace: ScanThrottle) => Promise<unknown>]>([
     ['report', (view, pace) => view.read({ records: true, gone: BOTH }, pace)],
     ['listing', (view, pace) => view.list(BOTH, pace)],
   ])('gives no half of a %s, after whichever page the pace ends it', async (_, read) => {

@@ -1,12 +1,18 @@
 /** Marks, and the views of a replica's rows that they fix: what is on disk is held to what the state keeps, and told by name. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { idempotencyKey, placeOf, recordKey, slotIndexKey, Table } from '../../../src/kv/store/format/key-layout.js';
+import {
+  idempotencyId,
+  idempotencyRowKey,
+  recordKey,
+  slotIndexKey,
+  Table,
+} from '../../../src/kv/store/format/key-layout.js';
 import { encodeRecord } from '../../../src/kv/store/format/record-codec.js';
 import type { Finding, RecordListing } from '../../../src/kv/store/index.js';
 import { SlotControl } from '../../../src/kv/store/state/slot-control.js';
-import { SumsTable } from '../../../src/kv/store/state/totals-table.js';
-import { MarkedView as View } from '../../../src/kv/store/verify/marked-view.js';
+import { TotalsTable } from '../../../src/kv/store/state/totals-table.js';
+import { Checkpoint as View } from '../../../src/kv/store/verify/checkpoint.js';
 import type { EngineOp, EngineSnapshot } from '../../../src/raft/index.js';
 import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { MemoryRows } from './memory-rows.js';
@@ -69,13 +75,13 @@ describe('a mark', () => {
   it('counts once for its token, and not at all for who has stopped waiting', async () => {
     const shard = await filled();
     const indexes: number[] = [];
-    shard.machine.expectMark('x', (view) => {
+    shard.machine.expectCheckpoint('x', (view) => {
       indexes.push(view!.index);
       void view!.close();
     });
-    const stop = shard.machine.expectMark('y', () => indexes.push(-1));
+    const stop = shard.machine.expectCheckpoint('y', () => indexes.push(-1));
     stop();
-    expect(['x', 'y'].map((name) => shard.machine.expectsMark(name))).toEqual([true, false]);
+    expect(['x', 'y'].map((name) => shard.machine.expectsCheckpoint(name))).toEqual([true, false]);
     for (const name of ['y', 'x', 'x']) await shard.run({ kind: 'mark', token: name });
     expect(indexes).toEqual([shard.index - 1]);
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
@@ -109,7 +115,7 @@ describe('a view of sound rows', () => {
     const report = await reported(shard);
     expect([report.findings, report.findingCount, report.odd]).toEqual([[], 0, []]);
     expect(report).toMatchObject({ index: shard.index, stateHash: shard.machine.stateHash(), served: EVERYTHING });
-    const { keys, idempotencyRecords } = shard.machine.sums(EVERYTHING);
+    const { keys, idempotencyRecords } = shard.machine.slotTotals(EVERYTHING);
     const sum = (field: 'keys' | 'idempotencyRecords'): number =>
       report.blocks!.reduce((total, block) => total + block[field], 0);
     expect([sum('keys'), sum('idempotencyRecords')]).toEqual([keys, idempotencyRecords]);
@@ -118,7 +124,7 @@ describe('a view of sound rows', () => {
   it('is of its index: what comes later is not in it', async () => {
     const shard = await filled();
     const view = await mark(shard);
-    const before = shard.machine.sums(EVERYTHING);
+    const before = shard.machine.slotTotals(EVERYTHING);
     await shard.run(put('later', 'x', { idempotency: token('t', 1) }));
     await shard.run(del('a'));
     expect(view.expected).toEqual(before);
@@ -176,7 +182,7 @@ describe('a view of sound rows', () => {
     await view.close();
     expect(Math.max(...pages)).toBeLessThan(400_000);
     expect(pages.filter((bytes) => bytes > 200_000).length).toBeGreaterThan(5);
-    expect(view.bytesRead).toBe(shard.machine.sums(EVERYTHING).bytes);
+    expect(view.bytesRead).toBe(shard.machine.slotTotals(EVERYTHING).bytes);
   });
 });
 
@@ -221,7 +227,7 @@ describe('a view of rows that are not what was written (F38) names', () => {
 
   it('a record that nobody has written, and its key', async () => {
     const shard = await filled();
-    const fields = { slot: slotOf('ghost'), contentType: 'text/plain', revision: 3, version: 1, expires_ms: 0 };
+    const fields = { slot: slotOf('ghost'), contentType: 'text/plain', revision: 3, version: 1, expiresMs: 0 };
     await tamper(shard, { key: row('ghost'), value: encodeRecord(Buffer.from('ghost'), fields, Buffer.from('boo')) });
     const { findings, odd } = await reported(shard);
     expect(findings.map(told)).toEqual([
@@ -244,11 +250,11 @@ describe('a view of rows that are not what was written (F38) names', () => {
 
   it('an idempotency record, a row of the index and a time of expiry that are missing', async () => {
     const shard = await filled();
-    const place = placeOf(slotOf('a'), Buffer.from('a'), 't');
+    const place = idempotencyId(slotOf('a'), Buffer.from('a'), 't');
     const [expiry] = await shard.engine.range({ gte: Buffer.of(Table.KeyExpiry), lt: Buffer.of(Table.KeyExpiry + 1) });
     await tamper(
       shard,
-      { key: idempotencyKey(place), value: null },
+      { key: idempotencyRowKey(place), value: null },
       { key: slotIndexKey(slotOf('b'), Buffer.from('b')), value: null },
       { key: expiry!.key, value: null },
     );
@@ -306,8 +312,8 @@ describe('a view of rows that are not what was written (F38) names', () => {
       },
       close: () => view.close(),
     };
-    const meta = { revision: 0, clock_ms: 0 };
-    const kept = { index: 1, sums: new SumsTable(), control: new SlotControl(), side: '', meta };
+    const meta = { revision: 0, clockMs: 0 };
+    const kept = { index: 1, totals: new TotalsTable(), control: new SlotControl(), migrationHash: '', meta };
     const report = await new View(snapshot, kept).read(FULL, AT_ONCE);
     expect(report!.blocks).toBeNull();
     expect(report!.findings.map(told)).toEqual([
@@ -326,15 +332,15 @@ describe('a view of rows that are not what was written (F38) names', () => {
   });
 });
 
-const bytesOf = (shard: Machine, key: string): number => shard.machine.sums(slotsOfKeys(key)).bytes;
+const bytesOf = (shard: Machine, key: string): number => shard.machine.slotTotals(slotsOfKeys(key)).bytes;
 
 /** Rows of sums as they would be if the slot had one key more. */
 async function sumsWith(shard: Machine, slot: number): Promise<EngineOp[]> {
-  const rows = await shard.engine.range({ gte: Buffer.of(Table.Sums), lt: Buffer.of(Table.SumsJournal + 1) });
-  const sums = new SumsTable();
+  const rows = await shard.engine.range({ gte: Buffer.of(Table.Totals), lt: Buffer.of(Table.TotalsJournal + 1) });
+  const sums = new TotalsTable();
   sums.open(
-    rows.filter(({ key }) => key[0] === Table.Sums),
-    rows.filter(({ key }) => key[0] === Table.SumsJournal),
+    rows.filter(({ key }) => key[0] === Table.Totals),
+    rows.filter(({ key }) => key[0] === Table.TotalsJournal),
   );
   sums.keys[slot] = sums.keys[slot]! + 1;
   sums.changed(slot);
@@ -365,7 +371,7 @@ describe('slots that have left', () => {
   it('are named where they have, whether records are read or not', async () => {
     const { from, keys } = await moved();
     const key = keys[0]!;
-    const fields = { slot: slotOf(key), contentType: 'text/plain', revision: 3, version: 1, expires_ms: 0 };
+    const fields = { slot: slotOf(key), contentType: 'text/plain', revision: 3, version: 1, expiresMs: 0 };
     await tamper(
       from,
       { key: row(key), value: encodeRecord(Buffer.from(key), fields, Buffer.from('v')) },

@@ -3,10 +3,10 @@
  * next one, the same on every replica; whatever does not stand in the grammar is refused by what is wrong with it.
  */
 import { describe, expect, it } from 'vitest';
-import { needsTime, writeTarget } from '../../../src/kv/store/format/command-codec.js';
+import { hasTtl, writeTarget } from '../../../src/kv/store/format/command-codec.js';
 import { contentTypeCode, contentTypeOfCode } from '../../../src/kv/store/format/content-type.js';
 import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
-import { placeOf } from '../../../src/kv/store/format/key-layout.js';
+import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
 import {
   decodePageRecord,
   encodePageRecord,
@@ -100,7 +100,7 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
         {
           slot: slotOfKey(Buffer.from('k')),
           digest: Uint32Array.of(1, 2, 3, 4),
-          left: { keys: 1, bytes: 2, idempotency: 3, digest: Uint32Array.of(5, 6, 7, 8) },
+          remaining: { keys: 1, bytes: 2, idempotency: 3, digest: Uint32Array.of(5, 6, 7, 8) },
           keys: [{ key: Buffer.from('k'), expires_ms: 5 }],
           idempotency: [{ key: Buffer.from('k'), idempotencyKey: 't', expires_ms: 1 }],
         },
@@ -142,7 +142,7 @@ const problem = (...parts: readonly string[]): string => {
 describe('a command', () => {
   it.each(COMMANDS)('stands in the log in the bytes of its grammar: %j', (command, bytes) => {
     expect(hex(encodeCommand(command, 5))).toBe(bytes);
-    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stamp_ms: 5, command });
+    expect(decodeCommand(Buffer.from(bytes, 'hex'))).toEqual({ stampMs: 5, command });
   });
 
   it.each(COMMANDS)('that is cut anywhere or goes on is refused, but for the end of a value: %j', (command, bytes) => {
@@ -234,9 +234,9 @@ describe('a command', () => {
   it('is as long as it has to be', () => {
     const records = [300, 1, 5_000].map((length) => Buffer.alloc(length, length));
     const page: KvCommand = { kind: 'page', move: 2, slots: SLOTS, records };
-    expect(decodeCommand(encodeCommand(page, 5))).toEqual({ stamp_ms: 5, command: page });
+    expect(decodeCommand(encodeCommand(page, 5))).toEqual({ stampMs: 5, command: page });
     const longest = put('k'.repeat(1_024), 'v', { contentType: 'x'.repeat(1_022) });
-    expect(decodeCommand(encodeCommand(longest, 5))).toEqual({ stamp_ms: 5, command: longest });
+    expect(decodeCommand(encodeCommand(longest, 5))).toEqual({ stampMs: 5, command: longest });
   });
 
   it('has no number below zero, not even a zero', () => {
@@ -252,8 +252,8 @@ describe('a command', () => {
     expect(writeTarget(encodeCommand({ kind: 'init', slots: SLOTS }, 1))).toBeNull();
     expect(writeTarget(withToken.subarray(0, 31))).toBeNull();
     const times = [put('k', 'v', { ttlMs: 1 }), put('k', 'v'), del('k')].map((write) => encodeCommand(write, 1));
-    expect(times.map(needsTime)).toEqual([true, false, false]);
-    expect(needsTime(times[0]!.subarray(0, 29))).toBe(false);
+    expect(times.map(hasTtl)).toEqual([true, false, false]);
+    expect(hasTtl(times[0]!.subarray(0, 29))).toBe(false);
   });
 });
 
@@ -350,9 +350,9 @@ describe('a result', () => {
 describe('a record on its way to another shard', () => {
   const key = Buffer.from('k');
   const slot = slotOfKey(key);
-  const fields = { slot, contentType: 'text/plain', revision: 2, version: 1, expires_ms: 0 };
+  const fields = { slot, contentType: 'text/plain', revision: 2, version: 1, expiresMs: 0 };
   const row = encodeRecord(key, fields, Buffer.from('v'));
-  const place = placeOf(slot, key, 't');
+  const place = idempotencyId(slot, key, 't');
   const remembered = encodeIdempotency(place, slot, Buffer.alloc(16, 7), 9, { kind: 'missing' });
   const problemOf = (record: Uint8Array) => () => decodePageRecord(record);
 
@@ -369,7 +369,7 @@ describe('a record on its way to another shard', () => {
       bytesOf('0104', '0100', '01', text('kt'), FIVE),
     ]);
     expect(decodePageRecord(encodePageRecord(PageKind.Key, key, '', row))).toEqual({ kind: 'key', slot, key, row });
-    const told = { kind: 'idempotency', slot, key, token: 't', place, row: remembered };
+    const told = { kind: 'idempotency', slot, key, token: 't', id: place, row: remembered };
     expect(decodePageRecord(encodePageRecord(PageKind.Idempotency, key, 't', remembered))).toEqual(told);
     expect(decodePageRecord(encodeRemoval(key, '', 2))).toEqual({ kind: 'removed', slot, key, token: '', revision: 2 });
     expect(decodePageRecord(encodeRemoval(key, 't', 5))).toEqual({

@@ -65,7 +65,7 @@ describe('put and delete', () => {
     await shard.run(put('a', '1', { ttlMs: 5_000 }));
     await shard.run(del('a'));
     expect((await shard.dump()).length).toBe(before);
-    expect(shard.machine.totals()).toEqual({ keys: 0, bytes: 0 });
+    expect(shard.machine.servedTotals()).toEqual({ keys: 0, bytes: 0 });
   });
 
   it('refuses writes of slots it does not own', async () => {
@@ -168,7 +168,7 @@ describe('idempotency keys', () => {
     await shard.run(put('a', '1', { idempotency: token('t', 1) }));
     const rows = (await shard.dump()).length;
     shard.nowMs += 600_000;
-    const due = await shard.machine.dueKeys(shard.nowMs, 10);
+    const due = await shard.machine.nextExpireCommand(shard.nowMs, 10);
     expect(due).toEqual({ kind: 'expire', keys: [], idempotency: [{ key: Buffer.from('a'), idempotencyKey: 't' }] });
     expect(await shard.run(due!)).toEqual({ kind: 'expired', keys: 1 });
     expect((await shard.dump()).length).toBe(rows - 2);

@@ -1,6 +1,6 @@
 /** Which replica differs, where, and by what: out of what replicas have said of one mark. */
 import { describe, expect, it } from 'vitest';
-import type { ListedRecord, RecordListing, ViewReport } from '../../../src/kv/store/index.js';
+import type { CheckpointReport, ListedRecord, RecordListing } from '../../../src/kv/store/index.js';
 import {
   compareListings,
   compareReports,
@@ -21,7 +21,7 @@ const sums = (keys: number, name = keys): SlotTotals => ({
   idempotencyRecords: 0,
 });
 
-const report = (more: Partial<ViewReport> = {}): ViewReport => ({
+const report = (more: Partial<CheckpointReport> = {}): CheckpointReport => ({
   index: 7,
   stateHash: 'h',
   served: [],

@@ -42,8 +42,8 @@ export class AgreedTime implements Invariant {
     const mostMs = nowMs + aheadMs + DISTANCE_MS + driftMs();
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
-      if (machine instanceof KvStateMachine && machine.clock_ms > mostMs)
-        return `${nameOf(group)} on ${node} is ${machine.clock_ms - nowMs} ms ahead, two clocks never more than ${aheadMs.toFixed(0)} ms`;
+      if (machine instanceof KvStateMachine && machine.clockMs > mostMs)
+        return `${nameOf(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead, two clocks never more than ${aheadMs.toFixed(0)} ms`;
     }
     return null;
   }

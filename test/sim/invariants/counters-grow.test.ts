@@ -19,19 +19,19 @@ const installed: KvResult = {
 };
 
 describe('what a shard counts', () => {
-  it.each(['clock_ms', 'revision'] as const)('must not fall: %s', (what) => {
+  it.each(['clockMs', 'revision'] as const)('must not fall: %s', (what) => {
     const counters = new CountersGrow();
-    const now = { clock_ms: 5, revision: 5 };
+    const now = { clockMs: 5, revision: 5 };
     expect(counters.applied(begin, { kind: 'ok' }, now)).toBeNull();
     expect(counters.applied(begin, { kind: 'ok' }, now)).toBeNull();
     expect(counters.applied(begin, { kind: 'ok' }, { ...now, [what]: 4 })).toBe(`${what} is 4 after 5`);
   });
 
-  it.each(['clock_ms', 'revision'] as const)('must have reached by an Install what the source had: %s', (what) => {
-    const short = { clock_ms: 9, revision: 9, [what]: 8 };
+  it.each(['clockMs', 'revision'] as const)('must have reached by an Install what the source had: %s', (what) => {
+    const short = { clockMs: 9, revision: 9, [what]: 8 };
     const behind = `${what} is 8 after 9, which its source had reached`;
     expect(new CountersGrow().applied(install, installed, short)).toBe(behind);
     expect(new CountersGrow().applied(install, { kind: 'stale' }, short)).toBeNull();
-    expect(new CountersGrow().applied(install, installed, { clock_ms: 9, revision: 10 })).toBeNull();
+    expect(new CountersGrow().applied(install, installed, { clockMs: 9, revision: 10 })).toBeNull();
   });
 });

@@ -7,24 +7,24 @@ import { isWrite, type KvCommand, type KvResult } from '../../../src/kv/store/in
 
 /** Of a machine, after the command. */
 export interface Counters {
-  readonly clock_ms: number;
+  readonly clockMs: number;
   readonly revision: number;
 }
 
 export class CountersGrow {
-  #last: Counters = { clock_ms: 0, revision: 0 };
+  #last: Counters = { clockMs: 0, revision: 0 };
 
   /** What is wrong, or null. */
-  applied(command: KvCommand, answer: KvResult, { clock_ms: clockMs, revision }: Counters): string | null {
+  applied(command: KvCommand, answer: KvResult, { clockMs, revision }: Counters): string | null {
     const before = this.#last;
-    this.#last = { clock_ms: clockMs, revision };
+    this.#last = { clockMs, revision };
     const wrong = (what: keyof Counters, least: number): string => `${what} is ${this.#last[what]} after ${least}`;
-    if (clockMs < before.clock_ms) return wrong('clock_ms', before.clock_ms);
+    if (clockMs < before.clockMs) return wrong('clockMs', before.clockMs);
     if (revision < before.revision) return wrong('revision', before.revision);
     if (isNew(command, answer) && !(answer.revision > before.revision))
       return `a write was given revision ${answer.revision} after ${before.revision}`;
     if (command.kind !== 'install' || answer.kind !== 'installed') return null;
-    if (clockMs < command.clock_ms) return `${wrong('clock_ms', command.clock_ms)}, which its source had reached`;
+    if (clockMs < command.clock_ms) return `${wrong('clockMs', command.clock_ms)}, which its source had reached`;
     if (revision < command.revision) return `${wrong('revision', command.revision)}, which its source had reached`;
     return null;
   }

@@ -41,10 +41,10 @@ export class ExpiredKeys {
       ),
       standIn(
         KvStateMachine.prototype,
-        'dueKeys',
-        (dueKeys) =>
+        'nextExpireCommand',
+        (nextExpireCommand) =>
           function (this: KvStateMachine, nowMs, limit) {
-            const found = dueKeys.call(this, nowMs, limit);
+            const found = nextExpireCommand.call(this, nowMs, limit);
             self.#searching(this, found);
             return found;
           },
@@ -82,7 +82,7 @@ export class ExpiredKeys {
     // A failure is for the one who has asked.
     const found = await page.catch(() => null);
     if (found === null || meta === undefined) return;
-    const { clock_ms: clockMs } = decodeMeta(meta.value);
+    const { clockMs } = decodeMeta(meta.value);
     const gone = found.items.find(({ expires_ms: expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs);
     if (gone !== undefined)
       this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, and its time had come at ${gone.expires_ms}`);

@@ -180,7 +180,7 @@ describe('F37: leaders with a slow disk give way', () => {
 describe('F13: no clock decides alone', () => {
   const machine = new KvStateMachine();
   const looks = (clocksMs: readonly number[], clockMs: number): string | null => {
-    Object.defineProperty(machine, 'clock_ms', { value: clockMs, configurable: true });
+    Object.defineProperty(machine, 'clockMs', { value: clockMs, configurable: true });
     const invariant = new AgreedTime({ trueMs: () => 10_000, clocksMs: () => clocksMs, driftMs: () => 0 });
     return ask(invariant, view({ machine }));
   };

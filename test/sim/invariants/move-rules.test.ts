@@ -40,10 +40,10 @@ describe('rules that a move is held to', () => {
   it('goes on from marks of the same state only', () => {
     const failed: string[] = [];
     const rule = new OwnMarks((what) => failed.push(what));
-    const leader = { newestNote: 4 };
+    const leader = { changeSequence: 4 };
     for (const since of [null, 0, 4]) rule.copies(leader, since);
     expect(failed).toEqual([]);
-    rule.copies({ newestNote: 9 }, 4);
+    rule.copies({ changeSequence: 9 }, 4);
     expect(failed).toHaveLength(1);
   });
 });

@@ -23,10 +23,10 @@ export class OwnMarks {
   }
 
   /** `since`: null for all records, 0 for all changes. */
-  copies(machine: Pick<KvStateMachine, 'newestNote'>, since: number | null): void {
+  copies(machine: Pick<KvStateMachine, 'changeSequence'>, since: number | null): void {
     const marks = this.#marks.get(machine) ?? new Set([0]);
     if (since !== null && !marks.has(since))
       this.#failed(`own marks: a copy goes on from change ${since}, where no copy of this state has stood`);
-    this.#marks.set(machine, marks.add(machine.newestNote));
+    this.#marks.set(machine, marks.add(machine.changeSequence));
   }
 }

@@ -11,10 +11,10 @@ import {
 } from '../../../src/kv/store/format/idempotency-codec.js';
 import {
   decodeKeyExpiry,
+  idOfIdempotencyRow,
   keyOfRecord,
   keyOfSlotIndex,
-  parsePlace,
-  placeOfIdempotency,
+  parseIdempotencyId,
   subjectOfExpiry,
   Table,
   timeOfExpiry,
@@ -36,7 +36,7 @@ import { STATES } from './slot-reference.js';
 /** What is asked of the state machine that wrote the rows. */
 export interface SumsView {
   slotStats(slots: SlotRanges): readonly { readonly slot: number; readonly keys: number; readonly bytes: number }[];
-  sums(slots: SlotRanges): SlotTotals;
+  slotTotals(slots: SlotRanges): SlotTotals;
 }
 
 interface Slot {
@@ -75,7 +75,7 @@ class Sheet {
     this.#readControl(placeOf);
     this.#readRecords();
     this.#readIdempotency();
-    for (const table of [Table.Noted, Table.Tombstone])
+    for (const table of [Table.DirtyKey, Table.Tombstone])
       for (const { key } of this.#of(table)) this.#wrong.push(`row ${hex(key)} is left of a move`);
     this.#compareSums(machine);
     return this.#wrong[0] ?? null;
@@ -103,9 +103,9 @@ class Sheet {
         control.state[slot],
         control.outcome[slot],
         control.move[slot],
-        control.floor[slot],
+        control.highestMove[slot],
         control.freezeRound[slot],
-        control.barredRound[slot],
+        control.fencedRound[slot],
       ];
       if (found.some((value, i) => value !== due[i])) {
         this.#wrong.push(`the row of slot ${slot} says ${found.join(', ')}; the guards table says ${due.join(', ')}`);
@@ -115,7 +115,7 @@ class Sheet {
   }
 
   #saysAsBefore(slot: number): boolean {
-    const { state, outcome, move, floor, freezeRound, barredRound } = this.#control;
+    const { state, outcome, move, highestMove: floor, freezeRound, fencedRound: barredRound } = this.#control;
     return (
       state[slot] === state[slot - 1] &&
       outcome[slot] === outcome[slot - 1] &&
@@ -166,8 +166,8 @@ class Sheet {
   #readIdempotency(): void {
     const expiries = new Set<string>();
     for (const { key: row, value } of this.#of(Table.Idempotency)) {
-      const place = placeOfIdempotency(row);
-      const { slot: number, key, token } = parsePlace(place);
+      const place = idOfIdempotencyRow(row);
+      const { slot: number, key, token } = parseIdempotencyId(place);
       if (number !== slotOfKey(key)) this.#wrong.push(`idempotency record ${token} of ${key} stands in slot ${number}`);
       const fault = idempotencyFault(place, value);
       if (fault !== null) this.#wrong.push(fault);
@@ -195,7 +195,7 @@ class Sheet {
     for (const slot of new Set([...stats.keys(), ...this.#slots.keys()])) {
       const due = this.#slots.get(slot) ?? { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
       const { keys, bytes } = stats.get(slot) ?? { keys: 0, bytes: 0 };
-      const { digest, idempotencyRecords } = machine.sums([[slot, slot]]);
+      const { digest, idempotencyRecords } = machine.slotTotals([[slot, slot]]);
       const found = [keys, bytes, idempotencyRecords, digest];
       const wanted = [due.keys, due.bytes, due.idempotency, digestText(due.digest)];
       if (found.some((value, i) => value !== wanted[i]))

@@ -19,9 +19,9 @@ import {
 export interface MachineView {
   stateOf(slot: number): SlotState;
   moveOf(slot: number): number;
-  floorOf(slot: number): number;
+  highestMoveOf(slot: number): number;
   slotStats(slots: SlotRanges): readonly { readonly slot: number }[];
-  sums(slots: SlotRanges): { readonly digest: string };
+  slotTotals(slots: SlotRanges): { readonly digest: string };
 }
 
 /** The machine before a command, as far as the table needs it. */
@@ -63,7 +63,7 @@ export class SlotReference {
     if (isWrite(command) || !('move' in command)) return { filled: new Set(), digest: null };
     return {
       filled: new Set(command.kind === 'page' ? machine.slotStats(command.slots).map(({ slot }) => slot) : []),
-      digest: command.kind === 'install' ? machine.sums(command.slots).digest : null,
+      digest: command.kind === 'install' ? machine.slotTotals(command.slots).digest : null,
     };
   }
 
@@ -169,9 +169,13 @@ export class SlotReference {
   #compare(slots: SlotRanges, machine: MachineView): string | null {
     for (const slot of each(slots)) {
       const { state, move, floor } = this.placeOf(slot);
-      if (machine.stateOf(slot) === STATES[state] && machine.moveOf(slot) === move && machine.floorOf(slot) === floor)
+      if (
+        machine.stateOf(slot) === STATES[state] &&
+        machine.moveOf(slot) === move &&
+        machine.highestMoveOf(slot) === floor
+      )
         continue;
-      const found = [machine.stateOf(slot), machine.moveOf(slot), machine.floorOf(slot)];
+      const found = [machine.stateOf(slot), machine.moveOf(slot), machine.highestMoveOf(slot)];
       const due = [STATES[state], move, floor];
       return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${due.join(', ')}`;
     }

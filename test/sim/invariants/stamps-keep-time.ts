@@ -3,7 +3,7 @@
  * clocks; and where these are true, a write with a time to live is not stamped with a time that is past. `agreed-time.ts` has the other bound.
  */
 import { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
-import { decodeCommand, needsTime } from '../../../src/kv/store/index.js';
+import { decodeCommand, hasTtl } from '../../../src/kv/store/index.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { CLOCK_RATE_OFF } from '../cluster-shape.js';
 import { before, standIn, withStandIns } from '../stand-in.js';
@@ -29,7 +29,7 @@ export interface StampsKeepTimeOptions {
 
 export class StampsKeepTime {
   readonly #options: StampsKeepTimeOptions;
-  readonly #last = new WeakMap<object, { readonly stamp_ms: number; readonly awakeMs: number }>();
+  readonly #last = new WeakMap<object, { readonly stampMs: number; readonly awakeMs: number }>();
 
   constructor(options: StampsKeepTimeOptions) {
     this.#options = options;
@@ -57,18 +57,18 @@ export class StampsKeepTime {
   given(clock: object, stampMs: number): void {
     const { failed, sleptMs, trueMs } = this.#options;
     const awakeMs = trueMs() - sleptMs();
-    const last = this.#last.get(clock) ?? { stamp_ms: stampMs, awakeMs };
-    this.#last.set(clock, { stamp_ms: stampMs, awakeMs });
-    const [grownMs, passedMs] = [stampMs - last.stamp_ms, awakeMs - last.awakeMs];
+    const last = this.#last.get(clock) ?? { stampMs: stampMs, awakeMs };
+    this.#last.set(clock, { stampMs: stampMs, awakeMs });
+    const [grownMs, passedMs] = [stampMs - last.stampMs, awakeMs - last.awakeMs];
     if (grownMs < Math.max(0, PACE_MIN * passedMs - ROUNDING_MS))
       failed(`stamps keep time: they have gone on by ${grownMs} ms in ${passedMs.toFixed(0)} ms`);
   }
 
   proposed(command: Buffer): void {
-    if (!needsTime(command)) return;
+    if (!hasTtl(command)) return;
     const { earlyMs, failed, sleptMs, trueMs } = this.#options;
     const decoded = decodeCommand(command);
-    const behindMs = 'stamp_ms' in decoded ? trueMs() - decoded.stamp_ms : 0;
+    const behindMs = 'stampMs' in decoded ? trueMs() - decoded.stampMs : 0;
     if (behindMs > earlyMs() + Math.min(sleptMs(), UNNOTICED_SLEEP_MS))
       failed(`stamps keep time: a time to live is counted from ${behindMs.toFixed(0)} ms ago`);
   }

@@ -78,12 +78,12 @@ describe('verdicts against the guards table', () => {
     await target.run(page(MOVE - 1), step('abort_import', MOVE - 1), page(MOVE), page(MOVE - 1));
     await purge(target.shard, MOVE - 1, SLOTS);
     await target.run(page(MOVE), { kind: 'bar', move: MOVE, round: 1, slots: SLOTS });
-    const { digest } = target.shard.machine.sums(SLOTS);
+    const { digest } = target.shard.machine.slotTotals(SLOTS);
     const install = { kind: 'install', move: MOVE, slots: SLOTS, digest, revision: 9, clock_ms: 1 } as const;
     await target.run({ ...install, round: 1 }, { ...install, round: 2, digest: '00'.repeat(16) });
     expect((await target.run({ ...install, round: 2 }, { ...install, round: 2 }, page(MOVE))).kind).toBe('ok');
     await source.run(step('delete'), step('delete'), step('unfreeze'));
-    const found = await source.shard.machine.purgePass(MOVE, SLOTS).next(10);
+    const found = await source.shard.machine.scanForPurge(MOVE, SLOTS).next(10);
     await source.run(found!, step('delete'), page(MOVE + 1));
     expect(listener.wrong).toEqual([]);
     expect(listener.judged).toBeGreaterThan(30);

@@ -120,7 +120,7 @@ export class Verdicts {
   }
 
   read(
-    machine: Pick<MachineView, 'stateOf'> & { readonly clock_ms: number },
+    machine: Pick<MachineView, 'stateOf'> & { readonly clockMs: number },
     key: Uint8Array,
     answer: LookupResult,
   ): LookupResult {
@@ -130,8 +130,8 @@ export class Verdicts {
     if (serves === (answer.kind === 'not_serving'))
       this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, was answered ${answer.kind}`);
     const expiresMs = answer.kind === 'found' ? answer.record.expires_ms : 0;
-    if (expiresMs !== 0 && expiresMs <= machine.clock_ms)
-      this.#failed(`expiry: a key was read at ${machine.clock_ms} whose time had come at ${expiresMs}`);
+    if (expiresMs !== 0 && expiresMs <= machine.clockMs)
+      this.#failed(`expiry: a key was read at ${machine.clockMs} whose time had come at ${expiresMs}`);
     return answer;
   }
 

@@ -25,7 +25,7 @@ const HOT_KEYS = 16;
 const NAMES = 300;
 /** Over the minute that rates remember this is what counts as enough to compare. */
 const READS = 3_000;
-const READ = { kind: 'get', consistency: 'stale', maxStaleness_ms: null } as const;
+const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
 const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
 const READS_MS = 50;
 /** One slot has moved by then, and whoever proposes still waits. */

@@ -5,7 +5,7 @@
  * It takes hundreds of records in one slot to make two pieces, which no slot has here: so pieces are small meanwhile.
  */
 import { encodeCommand, type KvStateMachine, type PurgeCommand } from '../../../src/kv/store/index.js';
-import { PurgePass } from '../../../src/kv/store/migration/purge-pass.js';
+import { PurgeScan } from '../../../src/kv/store/migration/purge-scan.js';
 import { nameOf, newestLeaderOf } from '../invariants/invariant.js';
 import { type StandIn, standIn, withStandIns } from '../stand-in.js';
 import type { Epilogue, Stage } from './epilogue.js';
@@ -32,10 +32,10 @@ export const latePurges: Epilogue = {
 
 const smallPieces = (records: number, found: PurgeCommand[]): StandIn =>
   standIn(
-    PurgePass.prototype,
+    PurgeScan.prototype,
     'next',
     (next) =>
-      async function (this: PurgePass) {
+      async function (this: PurgeScan) {
         const piece = await next.call(this, records);
         if (piece !== null) found.push(piece);
         return piece;
@@ -50,7 +50,7 @@ async function comeAgain(
   const leader = newestLeaderOf(cluster.replicas(), from);
   if (leader === undefined) return;
   const machine = leader.replica.machine as KvStateMachine;
-  const sums = (): string => JSON.stringify(machine.sums([[slot, slot]]));
+  const sums = (): string => JSON.stringify(machine.slotTotals([[slot, slot]]));
   const before = sums();
   let answered = false;
   const over = (): void => {
@@ -61,7 +61,7 @@ async function comeAgain(
     if (sums() !== before)
       fail(`a purge that comes again changes the sums of slot ${slot} in ${nameOf(from)} from ${before} to ${sums()}`);
   };
-  const command = encodeCommand(piece, machine.clock_ms);
+  const command = encodeCommand(piece, machine.clockMs);
   cluster
     .node(leader.node)
     .clock!.run(() => leader.replica.propose(command, { applied, rejected: over, unknown: over }));

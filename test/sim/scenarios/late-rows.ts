@@ -2,7 +2,7 @@
  * A key goes when its time has come, also where its row was still on its way into the engine while the leader looked for what is due (F64).
  * Under load the next key that is due covers up for one that was overlooked: here it is the last that anybody writes.
  */
-import { after, recordKey } from '../../../src/kv/store/format/key-layout.js';
+import { keyAfter, recordKey } from '../../../src/kv/store/format/key-layout.js';
 import { shardName } from '../../../src/shardctrl/index.js';
 import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { newestLeaderOf, type ReplicaView } from '../invariants/invariant.js';
@@ -52,6 +52,6 @@ export const lateRows: Epilogue = {
 function keepersOf({ cluster }: Stage, shard: number, key: string): string[] {
   const row = recordKey(Buffer.from(key));
   const keeps = ({ group, replica }: ReplicaView): boolean =>
-    group === shard && (replica.engine as SimEngine).first(row, after(row)) !== undefined;
+    group === shard && (replica.engine as SimEngine).first(row, keyAfter(row)) !== undefined;
   return cluster.replicas().flatMap((view) => (keeps(view) ? view.node : []));
 }

@@ -1,6 +1,6 @@
 /** What it takes to see a write repeated after what was remembered of it has gone (F50). */
 import type { HttpSend } from '../../../src/kv/client/index.js';
-import { IDEMPOTENCY_LIFE_MS } from '../../../src/kv/store/index.js';
+import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/store/index.js';
 import type { SimRandom } from '../../support/random.js';
 import type { Stage } from './epilogue.js';
 
@@ -9,7 +9,7 @@ import type { Stage } from './epilogue.js';
  * while the monotonic ones have not, and so it takes no simulated time. A node that starts afterwards knows nothing of it.
  */
 export function sleepLong({ cluster }: Stage, random: SimRandom): number {
-  const sleptMs = Math.round(IDEMPOTENCY_LIFE_MS * random.between(1.2, 6));
+  const sleptMs = Math.round(IDEMPOTENCY_TTL_MS * random.between(1.2, 6));
   for (const { clock } of cluster.nodes) clock?.jumpWall(sleptMs);
   return sleptMs;
 }

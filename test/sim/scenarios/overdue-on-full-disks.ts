@@ -46,7 +46,7 @@ function keepsTime({ cluster, scheduler }: Stage): boolean {
   const shards = cluster.replicas().flatMap(({ group, replica }) => (group === 0 ? [] : [replica.machine]));
   return (
     cluster.nodes.every(isTrue) &&
-    shards.every((machine) => (machine as KvStateMachine).clock_ms <= trueMs + CLOCKS_OFF_MS)
+    shards.every((machine) => (machine as KvStateMachine).clockMs <= trueMs + CLOCKS_OFF_MS)
   );
 }
 
@@ -56,7 +56,7 @@ async function toldAt(node: SimNode, key: Buffer): Promise<readonly string[]> {
   const [read, list] = await Promise.all([
     send(node, get(key), TIMEOUT_MS),
     node.node!.kv.list(
-      { kind: 'list', ...range, consistency: 'linearizable', maxStaleness_ms: null },
+      { kind: 'list', ...range, consistency: 'linearizable', maxStalenessMs: null },
       contextOf(TIMEOUT_MS),
     ),
   ]);

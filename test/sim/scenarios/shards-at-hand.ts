@@ -41,7 +41,7 @@ export const get = (key: Buffer): KvRequest => ({
   kind: 'get',
   key,
   consistency: 'linearizable',
-  maxStaleness_ms: null,
+  maxStalenessMs: null,
 });
 
 export const contextOf = (timeoutMs: number) => ({ timeoutMs, noForward: false, requestId: 'epilogue' });

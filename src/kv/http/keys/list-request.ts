@@ -62,7 +62,7 @@ export function parseListHead(method: string, target: string, headers: RequestHe
     limit: limit.value ?? LIMIT_DEFAULT,
     keysOnly: keysOnly.value,
     consistency: mode.value.consistency,
-    maxStaleness_ms: mode.value.maxStaleness_ms,
+    maxStalenessMs: mode.value.maxStalenessMs,
   };
   return { ok: true, bounds: bounds.value, request: empty ? null : request, context: context.value };
 }

@@ -44,7 +44,7 @@ export interface KvHead {
   readonly key: Buffer;
   readonly context: RequestContext;
   readonly consistency: Consistency;
-  readonly maxStaleness_ms: number | null;
+  readonly maxStalenessMs: number | null;
   /** Of a read, as it came. */
   readonly ifNoneMatch: string | null;
   readonly condition: Condition;
@@ -105,10 +105,10 @@ export function parseContext(query: Query, headers: RequestHeaders): Parsed<Requ
 
 export interface ReadMode {
   readonly consistency: Consistency;
-  readonly maxStaleness_ms: number | null;
+  readonly maxStalenessMs: number | null;
 }
 
-const LINEARIZABLE: Parsed<ReadMode> = { ok: true, value: { consistency: 'linearizable', maxStaleness_ms: null } };
+const LINEARIZABLE: Parsed<ReadMode> = { ok: true, value: { consistency: 'linearizable', maxStalenessMs: null } };
 
 export function parseReadMode(query: Query): Parsed<ReadMode> {
   if (query.size === 0) return LINEARIZABLE;
@@ -118,7 +118,7 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
   if (!staleness.ok) return staleness;
   switch (level.value) {
     case 'stale':
-      return { ok: true, value: { consistency: 'stale', maxStaleness_ms: staleness.value } };
+      return { ok: true, value: { consistency: 'stale', maxStalenessMs: staleness.value } };
     case 'lease':
     case 'session':
       return fail('not_implemented', `consistency=${level.value} is not implemented; linearizable and stale are`);
@@ -149,7 +149,7 @@ function parseRead(
     key,
     context,
     consistency: mode.value.consistency,
-    maxStaleness_ms: mode.value.maxStaleness_ms,
+    maxStalenessMs: mode.value.maxStalenessMs,
     ifNoneMatch: headerText(headers, 'if-none-match') ?? null,
     condition: NO_CONDITION,
     idempotencyKey: null,
@@ -181,7 +181,7 @@ function parseWrite(
     key,
     context,
     consistency: 'linearizable',
-    maxStaleness_ms: null,
+    maxStalenessMs: null,
     ifNoneMatch: null,
     condition: condition.value,
     idempotencyKey: idempotencyKey.value,
@@ -209,7 +209,7 @@ export function kvRequestOf(head: KvHead, body: Buffer): KvRequest {
   switch (head.method) {
     case 'GET':
     case 'HEAD':
-      return { kind: 'get', key: head.key, consistency: head.consistency, maxStaleness_ms: head.maxStaleness_ms };
+      return { kind: 'get', key: head.key, consistency: head.consistency, maxStalenessMs: head.maxStalenessMs };
     case 'PUT':
       return {
         kind: 'put',

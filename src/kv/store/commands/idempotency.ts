@@ -10,13 +10,13 @@ import {
   recordedResult,
   sameFingerprint,
 } from '../format/idempotency-codec.js';
-import { placeOf } from '../format/key-layout.js';
+import { idempotencyId } from '../format/key-layout.js';
+import { SubjectKind } from '../state/change-table.js';
 import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
-import { SubjectKind } from '../state/side-table.js';
 import type { StoreState } from '../state/store-state.js';
 
 /** How long a retry gets the first answer (http-api.md). */
-export const IDEMPOTENCY_LIFE_MS = 600_000;
+export const IDEMPOTENCY_TTL_MS = 600_000;
 
 export interface Memory {
   readonly place: Buffer;
@@ -28,9 +28,9 @@ export interface Memory {
 export type Recalled = { readonly answer: WriteResult } | { readonly answer: null; readonly memory: Memory };
 
 export function recall(state: StoreState, slot: number, key: Uint8Array, request: Idempotency): Recalled {
-  const place = placeOf(slot, key, request.key);
+  const place = idempotencyId(slot, key, request.key);
   const old = readIdempotency(state, place);
-  if (old === undefined || idempotencyExpires(old) <= state.clock_ms) return { answer: null, memory: { place, old } };
+  if (old === undefined || idempotencyExpires(old) <= state.clockMs) return { answer: null, memory: { place, old } };
   return { answer: sameFingerprint(old, request.fingerprint) ? recordedResult(old) : { kind: 'conflict' } };
 }
 
@@ -42,7 +42,7 @@ export function remember(
   memory: Memory,
   result: RecordedResult,
 ): void {
-  const expiresMs = Math.min(state.clock_ms + IDEMPOTENCY_LIFE_MS, Number.MAX_SAFE_INTEGER);
+  const expiresMs = Math.min(state.clockMs + IDEMPOTENCY_TTL_MS, Number.MAX_SAFE_INTEGER);
   const row = encodeIdempotency(memory.place, slot, request.fingerprint, expiresMs, result);
   putIdempotency(state, slot, memory.place, memory.old, row);
   note(state, slot, key, request.key, expiresMs);
@@ -50,9 +50,9 @@ export function remember(
 
 /** Removes a record whose time has come; true if it did. The slot is served. */
 export function expireIdempotency(state: StoreState, slot: number, key: Uint8Array, token: string): boolean {
-  const place = placeOf(slot, key, token);
+  const place = idempotencyId(slot, key, token);
   const old = readIdempotency(state, place);
-  if (old === undefined || idempotencyExpires(old) > state.clock_ms) return false;
+  if (old === undefined || idempotencyExpires(old) > state.clockMs) return false;
   removeIdempotency(state, slot, place, old);
   note(state, slot, key, token, idempotencyExpires(old));
   return true;
@@ -60,5 +60,5 @@ export function expireIdempotency(state: StoreState, slot: number, key: Uint8Arr
 
 function note(state: StoreState, slot: number, key: Uint8Array, token: string, expiresMs: number): void {
   if (!state.exporting(slot)) return;
-  state.noted.raise(state.rows, slot, { kind: SubjectKind.Idempotency, key, token }, expiresMs);
+  state.dirtyKeys.record(state.rows, slot, { kind: SubjectKind.Idempotency, key, token }, expiresMs);
 }

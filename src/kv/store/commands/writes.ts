@@ -7,8 +7,8 @@ import type { Condition, NotServing, WriteCommand, WriteResult } from '../format
 import type { RecordedResult } from '../format/idempotency-codec.js';
 import { recordKey } from '../format/key-layout.js';
 import { encodeRecord, revisionOf, versionOf } from '../format/record-codec.js';
+import { SubjectKind } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';
-import { SubjectKind } from '../state/side-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { recall, remember } from './idempotency.js';
 
@@ -36,8 +36,8 @@ function write(state: StoreState, slot: number, command: WriteCommand): Recorded
   if (failed === null && command.kind === 'put') {
     const revision = state.nextRevision();
     const version = live === undefined ? 1 : versionOf(live) + 1;
-    const expiresMs = command.ttlMs === 0 ? 0 : Math.min(state.clock_ms + command.ttlMs, Number.MAX_SAFE_INTEGER);
-    const fields = { slot, contentType: command.contentType, revision, version, expires_ms: expiresMs };
+    const expiresMs = command.ttlMs === 0 ? 0 : Math.min(state.clockMs + command.ttlMs, Number.MAX_SAFE_INTEGER);
+    const fields = { slot, contentType: command.contentType, revision, version, expiresMs };
     putRecord(state, slot, key, rowKey, found, encodeRecord(key, fields, command.value));
     noteKey(state, slot, key, revision);
     return { kind: 'stored', created: live === undefined, revision, version };
@@ -68,5 +68,5 @@ export function removeKey(state: StoreState, slot: number, key: Uint8Array, rowK
 
 function noteKey(state: StoreState, slot: number, key: Uint8Array, revision: number): void {
   if (!state.exporting(slot)) return;
-  state.noted.raise(state.rows, slot, { kind: SubjectKind.Key, key, token: '' }, revision);
+  state.dirtyKeys.record(state.rows, slot, { kind: SubjectKind.Key, key, token: '' }, revision);
 }

@@ -12,10 +12,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../raft/index.js';
-import { asDamage, EngineDamagedError } from './engine-damaged-error.js';
-import { thenCatchUp } from './level-backlog.js';
-import { cutsOf } from './level-pieces.js';
-import { type Db, LAST_ROW, LevelView, readRange } from './level-range.js';
+import { compactAndYield } from './compaction-backlog.js';
+import { compactionBoundaries } from './compaction-ranges.js';
+import { EngineCorruptError, mapCorruption } from './errors.js';
+import { type Db, LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import { logNumber } from './recovery/log-repair.js';
 import type { SerialQueue } from './serial-queue.js';
 
@@ -24,21 +24,21 @@ type NativeBatch = ReturnType<typeof newBatch>;
 /** Below every key in use, so that compacting this "range" compacts no table and only writes the memtable out. */
 const UNUSED_KEY = Buffer.alloc(0);
 /** Deletions below and above every key in use. */
-const ENDS: readonly EngineOp[] = [
+const BOUNDARY_DELETES: readonly EngineOp[] = [
   { key: UNUSED_KEY, value: null },
   { key: Buffer.alloc(16, 0xff), value: null },
 ];
-const LAST: readonly EngineOp[] = [{ key: LAST_ROW, value: Buffer.alloc(0) }];
-const LOOK_EVERY_MS = 100;
-const LET_GO_ATTEMPTS = 10;
-const LET_GO_PAUSE_MS = 200;
+const PUT_SENTINEL: readonly EngineOp[] = [{ key: SENTINEL_KEY, value: Buffer.alloc(0) }];
+const POLL_MS = 100;
+const RELEASE_ATTEMPTS = 10;
+const RELEASE_DELAY_MS = 200;
 /** Who has read an earlier state for so long may have kept many tables that were replaced meanwhile. */
 const LONG_READ_MS = 10_000;
 /** For a table and a new log. */
-const ROOM_BYTES = 16 * 1024 * 1024;
+const FLUSH_FREE_BYTES = 16 * 1024 * 1024;
 const NO_SYNC = { sync: false };
 /** Many rows at once are asked for by copies and purges, each once and from all over the tables: their blocks would push out those of clients. */
-const PAST_THE_CACHE = { fillCache: false };
+const BYPASS_CACHE = { fillCache: false };
 
 export interface LevelEngineOptions {
   /** Cache of uncompressed blocks. */
@@ -62,9 +62,9 @@ export class LevelEngine implements StateEngine {
   readonly #onClosed: () => void;
   /** The end of the chain of writes. Rejected once a write has failed: then every later write fails with the same error. */
   #lastWrite: Promise<void> = Promise.resolve();
-  #hasLastRow = false;
+  #hasSentinel = false;
   /** What an earlier flush has asked for may still be under way. */
-  #writingOut: Promise<void> | null = null;
+  #memtableFlush: Promise<void> | null = null;
   #writesWaiting = 0;
   #writesDone = 0;
   #writesFlushed = 0;
@@ -107,12 +107,12 @@ export class LevelEngine implements StateEngine {
     try {
       return this.#db.getSync(key);
     } catch (error) {
-      throw asDamage(this.#name, error);
+      throw mapCorruption(this.#name, error);
     }
   }
 
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]> {
-    const lookup = this.#orDamage(this.#commit.then(() => this.#db.getMany(keys as Uint8Array[], PAST_THE_CACHE)));
+    const lookup = this.#mapErrors(this.#commit.then(() => this.#db.getMany(keys as Uint8Array[], BYPASS_CACHE)));
     this.#lookups.add(lookup);
     const ended = (): boolean => this.#lookups.delete(lookup);
     lookup.then(ended, ended);
@@ -122,13 +122,13 @@ export class LevelEngine implements StateEngine {
   write(ops: readonly EngineOp[]): Promise<void> {
     if (this.#closing !== null) return Promise.reject(this.#closedError());
     const batch = this.#encode(ops);
-    return this.#inTurn(() => this.#begin(batch));
+    return this.#enqueue(() => this.#begin(batch));
   }
 
   /** One after the other; none after one that has failed. */
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const turn = this.#writesWaiting++ === 0 ? work() : this.#lastWrite.then(work);
-    this.#lastWrite = turn.then(() => {
+  #enqueue(work: () => Promise<void>): Promise<void> {
+    const done = this.#writesWaiting++ === 0 ? work() : this.#lastWrite.then(work);
+    this.#lastWrite = done.then(() => {
       this.#writesWaiting--;
     });
     return this.#lastWrite;
@@ -147,25 +147,25 @@ export class LevelEngine implements StateEngine {
     return {
       range: async (range) => {
         if (!open) throw new Error(`a snapshot of engine ${this.#name} is closed`);
-        return this.#orDamage(view.range(range));
+        return this.#mapErrors(view.range(range));
       },
       close: async () => {
         if (!open) return;
         open = false;
-        await this.#close(view);
-        if (performance.now() - sinceMs >= LONG_READ_MS) this.#letGoOfReplaced().catch(() => undefined);
+        await this.#closeView(view);
+        if (performance.now() - sinceMs >= LONG_READ_MS) this.#releaseTablesAfterRead().catch(() => undefined);
       },
     };
   }
 
   range(range: EngineRange): Promise<EngineRow[]> {
-    return this.#orDamage(readRange(this.#db, range, null));
+    return this.#mapErrors(readRange(this.#db, range, null));
   }
 
   /** Who reads an earlier state holds on to its tables: until that has ended nothing goes, and all would be on the disk twice. */
   async reclaim(gte: Uint8Array, lt: Uint8Array): Promise<void> {
     const reading = [...this.#views];
-    while (this.#closing === null && reading.some((view) => this.#views.has(view))) await sleep(LET_GO_PAUSE_MS);
+    while (this.#closing === null && reading.some((view) => this.#views.has(view))) await sleep(RELEASE_DELAY_MS);
     return this.#queues.reclaims.run(() => this.#reclaimNow(gte, lt));
   }
 
@@ -177,30 +177,30 @@ export class LevelEngine implements StateEngine {
   async #reclaimNow(gte: Uint8Array, lt: Uint8Array): Promise<void> {
     await this.flush();
     // LevelDB would merge that table into the next level before it has served.
-    await this.#writingOut;
-    await this.write(ENDS);
+    await this.#memtableFlush;
+    await this.write(BOUNDARY_DELETES);
     const before = await this.#tables();
     let from = gte;
-    for (const cut of await cutsOf(this.#directory)) {
+    for (const cut of await compactionBoundaries(this.#directory)) {
       if (Buffer.compare(from, cut) >= 0 || Buffer.compare(cut, lt) >= 0) continue;
       const start = from;
-      await thenCatchUp(this.#db, () => this.#db.compactRange(start, cut));
+      await compactAndYield(this.#db, () => this.#db.compactRange(start, cut));
       from = cut;
     }
     await this.#db.compactRange(from, lt);
-    await this.#letGoOf(before);
+    await this.#releaseTables(before);
   }
 
   /**
    * Tables that a read was using when they were replaced stay on disk until LevelDB writes its next one, which in a quiet
    * shard may be never: so it is made to write one, and again while a read goes on.
    */
-  async #letGoOf(replaced: readonly string[]): Promise<void> {
-    for (let attempt = 0; attempt < LET_GO_ATTEMPTS; attempt++) {
-      const left = new Set(await this.#tables());
-      if (!replaced.some((name) => left.has(name))) return;
-      if (attempt > 0) await sleep(LET_GO_PAUSE_MS);
-      await this.write(ENDS);
+  async #releaseTables(replaced: readonly string[]): Promise<void> {
+    for (let attempt = 0; attempt < RELEASE_ATTEMPTS; attempt++) {
+      const present = new Set(await this.#tables());
+      if (!replaced.some((name) => present.has(name))) return;
+      if (attempt > 0) await sleep(RELEASE_DELAY_MS);
+      await this.write(BOUNDARY_DELETES);
       await this.flush();
     }
   }
@@ -209,9 +209,9 @@ export class LevelEngine implements StateEngine {
    * The same where an earlier state has been read. If what it kept has filled the disk, clients may write nothing more (F36), and LevelDB
    * would never come to its next table. On the last bytes it is left alone: what it can't write then would end the node.
    */
-  async #letGoOfReplaced(): Promise<void> {
+  async #releaseTablesAfterRead(): Promise<void> {
     const { bavail, bsize } = await statfs(this.#directory);
-    if (bavail * bsize >= ROOM_BYTES) await this.#writeOut([]);
+    if (bavail * bsize >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
   }
 
   async #tables(): Promise<string[]> {
@@ -252,7 +252,7 @@ export class LevelEngine implements StateEngine {
     return batch;
   }
 
-  #close(view: LevelView): Promise<void> {
+  #closeView(view: LevelView): Promise<void> {
     const closed = view.close();
     if (!view.isOpen) this.#views.delete(view);
     return closed;
@@ -270,16 +270,16 @@ export class LevelEngine implements StateEngine {
    */
   async #write(batch: NativeBatch): Promise<void> {
     if (this.#lookups.size > 0) await Promise.allSettled(this.#lookups);
-    for (const view of this.#views) view.letGoOfSnapshot();
+    for (const view of this.#views) view.releaseSnapshot();
     const before = new LevelView(this.#db);
-    before.letGoOfSnapshot();
+    before.releaseSnapshot();
     this.#beforeWrite = before;
     try {
-      await this.#orDamage(batch.write(NO_SYNC));
+      await this.#mapErrors(batch.write(NO_SYNC));
       this.#writesDone++;
     } finally {
       this.#beforeWrite = null;
-      void this.#close(before);
+      void this.#closeView(before);
     }
   }
 
@@ -288,14 +288,14 @@ export class LevelEngine implements StateEngine {
     // Opening a database writes its logs out, so an engine without new writes has nothing in memory only.
     if (covered === this.#writesFlushed) return;
     // Not sooner: of a state that is received in order, each table would overlap with the one that has this row, and be merged.
-    if (!this.#hasLastRow) await this.write(LAST);
-    this.#hasLastRow = true;
+    if (!this.#hasSentinel) await this.write(PUT_SENTINEL);
+    this.#hasSentinel = true;
     const logs = await this.#logs();
-    if (!(await this.#writeOut(logs))) {
+    if (!(await this.#flushMemtable(logs))) {
       // Under load LevelDB has each write wait for a moment, and takes what is asked for meanwhile for a part of it.
-      await this.#inTurn(async () => void (await this.#writeOut(logs)));
-      const kept = await this.#firstLeftOf(logs);
-      if (kept !== undefined) throw await this.#whyNotWrittenOut(kept);
+      await this.#enqueue(async () => void (await this.#flushMemtable(logs)));
+      const remaining = await this.#firstRemaining(logs);
+      if (remaining !== undefined) throw await this.#flushError(remaining);
     }
     this.#writesFlushed = covered;
   }
@@ -304,30 +304,30 @@ export class LevelEngine implements StateEngine {
    * LevelDB may be at work with it long after the logs are gone, as it merges tables of all engines one after the other. False: it is through, and
    * some are left.
    */
-  async #writeOut(logs: readonly string[]): Promise<boolean> {
+  async #flushMemtable(logs: readonly string[]): Promise<boolean> {
     for (;;) {
-      const isNew = this.#writingOut === null;
-      this.#writingOut ??= this.#db.compactRange(UNUSED_KEY, UNUSED_KEY).finally(() => {
-        this.#writingOut = null;
+      const isNew = this.#memtableFlush === null;
+      this.#memtableFlush ??= this.#db.compactRange(UNUSED_KEY, UNUSED_KEY).finally(() => {
+        this.#memtableFlush = null;
       });
-      const through = this.#writingOut.then(() => true);
-      for (let isThrough = false; !isThrough; ) {
-        isThrough = await Promise.race([through, sleep(LOOK_EVERY_MS, false)]);
-        if ((await this.#firstLeftOf(logs)) === undefined) return true;
+      const finished = this.#memtableFlush.then(() => true);
+      for (let isFinished = false; !isFinished; ) {
+        isFinished = await Promise.race([finished, sleep(POLL_MS, false)]);
+        if ((await this.#firstRemaining(logs)) === undefined) return true;
       }
       if (isNew) return false;
     }
   }
 
-  async #firstLeftOf(logs: readonly string[]): Promise<string | undefined> {
-    const left = new Set(await this.#logs());
-    return logs.find((name) => left.has(name));
+  async #firstRemaining(logs: readonly string[]): Promise<string | undefined> {
+    const present = new Set(await this.#logs());
+    return logs.find((name) => present.has(name));
   }
 
   /** What keeps LevelDB from writing a table, or from merging some, also fails every later write, and says there what it is. */
-  async #whyNotWrittenOut(log: string): Promise<Error> {
-    const cause = await this.write(ENDS).catch((error: unknown) => error);
-    if (cause instanceof EngineDamagedError) return cause;
+  async #flushError(log: string): Promise<Error> {
+    const cause = await this.write(BOUNDARY_DELETES).catch((error: unknown) => error);
+    if (cause instanceof EngineCorruptError) return cause;
     return new Error(`engine ${this.#name}: LevelDB could not write out ${log}`, { cause });
   }
 
@@ -335,9 +335,9 @@ export class LevelEngine implements StateEngine {
     return (await readdir(this.#directory)).filter((name) => logNumber(name) !== null);
   }
 
-  #orDamage<T>(work: Promise<T>): Promise<T> {
+  #mapErrors<T>(work: Promise<T>): Promise<T> {
     return work.catch((error: unknown) => {
-      throw asDamage(this.#name, error);
+      throw mapCorruption(this.#name, error);
     });
   }
 

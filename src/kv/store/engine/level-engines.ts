@@ -8,13 +8,13 @@
 import { mkdir, readdir, rename, rm, unlink, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
 import { isDiskFull, type StateEngine, type StateEngines } from '../../../raft/index.js';
-import { asDamage, EngineDamagedError, LevelFileError } from './engine-damaged-error.js';
+import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { LevelEngine, type LevelEngineOptions } from './level-engine.js';
 import { WriteBuffers } from './level-write-buffers.js';
 import { syncDirectory } from './recovery/directory-sync.js';
 import { type LogRepair, repairLevelLogs } from './recovery/log-repair.js';
 import { readManifest } from './recovery/manifest.js';
-import { renewLongManifest } from './recovery/manifest-rewrite.js';
+import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
 import { checkTables } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
 
@@ -23,7 +23,7 @@ const NAME = /^[a-z0-9-]+$/;
  * So many at a time, of different engines. All share LevelDB's one thread, and each waits there for what the others have it merge: one after the
  * other they would take minutes under load, while logs grow in memory. Each takes one of libuv's threads meanwhile.
  */
-const FLUSHES = 8;
+const CONCURRENT_FLUSHES = 8;
 const TRASH = '.trash';
 const CACHE_BYTES = 8 * 1024 * 1024;
 
@@ -41,7 +41,7 @@ export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
 class LevelEngines implements StateEngines {
   readonly #options: LevelEnginesOptions;
   readonly #writeBuffers: WriteBuffers;
-  readonly #flushes = Array.from({ length: FLUSHES }, () => new SerialQueue());
+  readonly #flushes = Array.from({ length: CONCURRENT_FLUSHES }, () => new SerialQueue());
   readonly #reclaims = new SerialQueue();
   readonly #open = new Set<string>();
   #opened = 0;
@@ -59,15 +59,15 @@ class LevelEngines implements StateEngines {
     this.#open.add(name);
     try {
       await mkdir(directory, { recursive: true });
-      await this.#makeTrustworthy(name, directory);
-      await keepNoDiary(directory);
-      const queues = { flushes: this.#flushes[this.#opened++ % FLUSHES]!, reclaims: this.#reclaims };
+      await this.#recover(name, directory);
+      await disableInfoLog(directory);
+      const queues = { flushes: this.#flushes[this.#opened++ % CONCURRENT_FLUSHES]!, reclaims: this.#reclaims };
       const sizes: LevelEngineOptions = {
         cacheBytes: this.#options.cacheBytes ?? CACHE_BYTES,
-        writeBufferBytes: this.#options.writeBufferBytes ?? this.#writeBuffers.take(name),
+        writeBufferBytes: this.#options.writeBufferBytes ?? this.#writeBuffers.acquire(name),
       };
       const engine = await LevelEngine.open(name, directory, sizes, queues, () => this.#closed(name));
-      return await this.#madeDurable(engine, directory);
+      return await this.#syncAfterOpen(engine, directory);
     } catch (error) {
       this.#closed(name);
       throw asOpenError(name, error);
@@ -76,11 +76,11 @@ class LevelEngines implements StateEngines {
 
   #closed(name: string): void {
     this.#open.delete(name);
-    this.#writeBuffers.giveBack(name);
+    this.#writeBuffers.release(name);
   }
 
   /** LevelDB renames CURRENT without syncing its directory, and deletes the MANIFEST that the old one names. */
-  async #madeDurable(engine: LevelEngine, directory: string): Promise<LevelEngine> {
+  async #syncAfterOpen(engine: LevelEngine, directory: string): Promise<LevelEngine> {
     try {
       await syncDirectory(directory);
       await syncDirectory(this.#options.directory);
@@ -95,8 +95,8 @@ class LevelEngines implements StateEngines {
   async remove(name: string): Promise<void> {
     const directory = this.#path(name);
     if (this.#open.has(name)) throw new Error(`engine ${name} is open, it cannot be removed`);
-    const place = join(this.#options.directory, TRASH);
-    const trash = `${place}${(await this.#makeTrash()) ? sep : '-'}${name}-${this.#trash++}`;
+    const trashRoot = join(this.#options.directory, TRASH);
+    const trash = `${trashRoot}${(await this.#makeTrash()) ? sep : '-'}${name}-${this.#trash++}`;
     await rm(trash, { recursive: true, force: true });
     try {
       await rename(directory, trash);
@@ -120,8 +120,8 @@ class LevelEngines implements StateEngines {
     const { directory } = this.#options;
     const trash = join(directory, TRASH);
     // Earlier builds left it beside the engines, and so does this one on a full disk.
-    const beside = (await readdir(directory)).filter((name) => name.startsWith(`${TRASH}-`));
-    for (const name of beside) await rm(join(directory, name), { recursive: true, force: true });
+    const siblings = (await readdir(directory)).filter((name) => name.startsWith(`${TRASH}-`));
+    for (const name of siblings) await rm(join(directory, name), { recursive: true, force: true });
     if (!(await this.#makeTrash())) return;
     for (const name of await readdir(trash)) await rm(join(trash, name), { recursive: true, force: true });
   }
@@ -140,13 +140,13 @@ class LevelEngines implements StateEngines {
     return true;
   }
 
-  async #makeTrustworthy(name: string, directory: string): Promise<void> {
+  async #recover(name: string, directory: string): Promise<void> {
     const names = await readdir(directory);
     const manifest = await readManifest(directory, names);
     if (manifest === null) return;
     if (this.#options.checkTables ?? true) await checkTables(directory, names, manifest);
     const repair = await repairLevelLogs(directory, names, manifest);
-    await renewLongManifest(directory, manifest);
+    await rewriteLargeManifest(directory, manifest);
     if (repair.cut !== null || repair.removed.length > 0) this.#options.repaired?.(name, repair);
   }
 
@@ -160,21 +160,21 @@ class LevelEngines implements StateEngines {
  * LevelDB notes each table that it writes or drops in a file LOG, which grows until it is opened anew: by some gigabytes a month under load.
  * It goes without where a directory is in the way, and a file in that of the name to which it moves an old one.
  */
-async function keepNoDiary(directory: string): Promise<void> {
-  const diary = join(directory, 'LOG');
+async function disableInfoLog(directory: string): Promise<void> {
+  const infoLog = join(directory, 'LOG');
   // Of earlier builds. Where something fails, as on a full disk, LevelDB writes its notes once more.
-  await writeFile(`${diary}.old`, '').catch(() => undefined);
-  await unlink(diary).catch(() => undefined);
-  await mkdir(diary).catch(() => undefined);
+  await writeFile(`${infoLog}.old`, '').catch(() => undefined);
+  await unlink(infoLog).catch(() => undefined);
+  await mkdir(infoLog).catch(() => undefined);
 }
 
 /** The binding wraps LevelDB's own error in one that only says that the database is not open. */
 function asOpenError(name: string, error: unknown): unknown {
-  if (error instanceof LevelFileError) return new EngineDamagedError(name, error.message, { cause: error });
+  if (error instanceof LevelFileError) return new EngineCorruptError(name, error.message, { cause: error });
   const cause = error instanceof Error ? error.cause : undefined;
   if (!(cause instanceof Error)) return error;
-  const damage = asDamage(name, cause);
-  if (damage !== cause) return damage;
+  const mapped = mapCorruption(name, cause);
+  if (mapped !== cause) return mapped;
   return new Error(`engine ${name} could not be opened: ${cause.message}`, { cause });
 }
 

@@ -28,16 +28,16 @@ const PAGE_BYTES = 256 * 1024;
 /** An iterator over all rows reads on behind a range that is short. */
 const FIRST_PAGE_ROWS = 8;
 /** Behind every key in use; an engine has this row from its first flush on. */
-export const LAST_ROW = Buffer.alloc(17, 0xff);
-const BEFORE_LAST_ROW = Buffer.concat([LAST_ROW.subarray(1), Buffer.of(0)]);
-const ALL: EngineRange = { gte: Buffer.alloc(0), lt: LAST_ROW };
-const NOTHING = { value: () => undefined };
+export const SENTINEL_KEY = Buffer.alloc(17, 0xff);
+const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
+const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
+const NO_OP = { value: () => undefined };
 
 /**
  * What the binding uses of an AbortSignal, for a third of the price. It never says that it is `aborted`: then the binding
  * would answer by itself, without asking the iterator.
  */
-class Stop {
+class LightAbortSignal {
   readonly aborted = false;
   #stop: (() => void) | null = null;
 
@@ -49,7 +49,7 @@ class Stop {
     this.#stop = null;
   }
 
-  now(): void {
+  abort(): void {
     this.#stop?.();
   }
 }
@@ -58,26 +58,31 @@ class Stop {
  * LevelDB needs a snapshot when an iterator is made, and never again: it may be closed at once. The binding
  * would have it open whenever the iterator reads.
  */
-const newIterator = (db: Db, { gte, lt, maxBytes = PAGE_BYTES }: EngineRange, snapshot: NativeSnapshot, stop?: Stop) =>
+const newIterator = (
+  db: Db,
+  { gte, lt, maxBytes = PAGE_BYTES }: EngineRange,
+  snapshot: NativeSnapshot,
+  stop?: LightAbortSignal,
+) =>
   db.iterator<Uint8Array, Buffer>({
     gte,
     lt,
     // A page ends with the row that exceeds this: the row that reaches `maxBytes` exceeds one byte less.
     highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1),
     ...(stop === undefined ? {} : { signal: stop as unknown as AbortSignal }),
-    snapshot: Object.create(snapshot, { ref: NOTHING, unref: NOTHING }) as NativeSnapshot,
+    snapshot: Object.create(snapshot, { ref: NO_OP, unref: NO_OP }) as NativeSnapshot,
   });
 
 /** Rejects with LEVEL_CORRUPTION when there is a block in the range, as far as it is read, that can't be decoded. */
 export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnapshot | null): Promise<EngineRow[]> {
   const rows: EngineRow[] = [];
   if ((range.limit ?? 1) <= 0) return rows;
-  const stop = new Stop();
+  const stop = new LightAbortSignal();
   const now = snapshot ?? db.snapshot();
   const iterator = newIterator(db, range, now, stop);
   if (snapshot === null) void now.close();
   try {
-    if ((await readRows(iterator, range, rows)) !== null) await leaveEarly(iterator, stop);
+    if ((await readRows(iterator, range, rows)) !== null) await abortAndCheck(iterator, stop);
     return rows;
   } finally {
     await iterator.close();
@@ -108,8 +113,8 @@ async function readRows(
   }
 }
 
-async function leaveEarly(iterator: RowIterator, stop: Stop): Promise<void> {
-  stop.now();
+async function abortAndCheck(iterator: RowIterator, stop: LightAbortSignal): Promise<void> {
+  stop.abort();
   const more = await iterator.nextv(1).catch((error: Error & { readonly code?: unknown }) => {
     if (error.code === 'LEVEL_ABORTED') return [];
     throw error;
@@ -125,7 +130,7 @@ export class LevelView {
   #snapshot: NativeSnapshot | null = null;
   #iterator: RowIterator | null = null;
   readonly #reads = new SerialQueue();
-  #users = 1;
+  #refCount = 1;
   /** Where the last range has stopped: from `from` up to `row` there is nothing. Where `row` was given, `from` is just behind it. */
   #stop: { readonly from: Buffer; readonly row: Buffer } | null = null;
 
@@ -137,32 +142,32 @@ export class LevelView {
 
   /** For one more user, who closes it too. */
   share(): this {
-    this.#users++;
+    this.#refCount++;
     return this;
   }
 
   get isOpen(): boolean {
-    return this.#users > 0;
+    return this.#refCount > 0;
   }
 
   range(range: EngineRange): Promise<EngineRow[]> {
     const iterator = this.#iterator;
     if (iterator === null) return readRange(this.#db, range, this.#snapshot);
-    return this.#reads.run(() => this.#readOn(iterator, range));
+    return this.#reads.run(() => this.#readShared(iterator, range));
   }
 
   /** It can't be stopped to learn of errors, as it is needed again: they are told at its end. */
-  async #readOn(iterator: RowIterator, range: EngineRange): Promise<EngineRow[]> {
+  async #readShared(iterator: RowIterator, range: EngineRange): Promise<EngineRow[]> {
     const rows: EngineRow[] = [];
     if ((range.limit ?? 1) <= 0) return rows;
-    await this.#goTo(iterator, range.gte);
+    await this.#seek(iterator, range.gte);
     const row = await readRows(iterator, range, rows, FIRST_PAGE_ROWS);
     const last = rows.at(-1);
     const from = last === undefined ? Buffer.from(range.gte) : Buffer.concat([last.key, Buffer.of(0)]);
     // Also at the end of all rows: the caller does not know that it is there, and asks once more.
-    this.#stop = { from, row: row ?? BEFORE_LAST_ROW };
+    this.#stop = { from, row: row ?? BEFORE_SENTINEL };
     if (row === null) return rows;
-    iterator.seek(BEFORE_LAST_ROW);
+    iterator.seek(BEFORE_SENTINEL);
     await iterator.nextv(1);
     return rows;
   }
@@ -171,8 +176,8 @@ export class LevelView {
    * `seek` works on the event loop, and passes over deleted rows one by one, perhaps a million of them. So it goes to a row that is there, if one
    * is known, and the iterator goes on from it beside the event loop.
    */
-  async #goTo(iterator: RowIterator, gte: Uint8Array): Promise<void> {
-    const { from, row } = this.#stop ?? { from: LAST_ROW, row: LAST_ROW };
+  async #seek(iterator: RowIterator, gte: Uint8Array): Promise<void> {
+    const { from, row } = this.#stop ?? { from: SENTINEL_KEY, row: SENTINEL_KEY };
     const isBefore = Buffer.compare(gte, row) <= 0;
     if (Buffer.compare(from, gte) > 0 || (!isBefore && !from.equals(gte))) return iterator.seek(gte);
     iterator.seek(row);
@@ -181,7 +186,7 @@ export class LevelView {
   }
 
   /** To be called before anything is written. */
-  letGoOfSnapshot(): void {
+  releaseSnapshot(): void {
     if (this.#snapshot === null) return;
     this.#iterator = newIterator(this.#db, ALL, this.#snapshot);
     void this.#snapshot.close();
@@ -189,7 +194,7 @@ export class LevelView {
   }
 
   async close(): Promise<void> {
-    if (--this.#users > 0) return;
+    if (--this.#refCount > 0) return;
     await this.#snapshot?.close();
     await this.#iterator?.close();
   }

@@ -30,13 +30,13 @@ export class WriteBuffers {
   }
 
   /** In bytes. Large ones differ by chance: replicas of a shard write the same rows, and would all merge at the same moment. */
-  take(engine: string): number {
+  acquire(engine: string): number {
     if (this.#large.size >= this.#largeCount) return SMALL_BYTES;
     this.#large.add(engine);
     return Math.round(LARGE_BYTES_MAX * (1 - Math.random() / 2));
   }
 
-  giveBack(engine: string): void {
+  release(engine: string): void {
     this.#large.delete(engine);
   }
 }

@@ -2,70 +2,70 @@
  * Reads what `ByteWriter` wrote, never beyond the end. Bytes from elsewhere are untrusted: whatever does not fit throws
  * `BadBytes`, which the decoders turn into a result.
  */
-export class BadBytes extends Error {
+export class DecodeError extends Error {
   override readonly name = 'BadBytes';
 }
 
 export class ByteReader {
   readonly #buffer: Buffer;
-  #at: number;
+  #offset: number;
 
   constructor(bytes: Uint8Array, at = 0) {
     this.#buffer = asBuffer(bytes);
-    this.#at = at;
+    this.#offset = at;
   }
 
-  get left(): number {
-    return this.#buffer.length - this.#at;
+  get remaining(): number {
+    return this.#buffer.length - this.#offset;
   }
 
-  #take(bytes: number, what: string): number {
-    const at = this.#at;
-    if (at + bytes > this.#buffer.length) throw new BadBytes(`ends inside ${what}`);
-    this.#at = at + bytes;
+  #take(bytes: number, field: string): number {
+    const at = this.#offset;
+    if (at + bytes > this.#buffer.length) throw new DecodeError(`ends inside ${field}`);
+    this.#offset = at + bytes;
     return at;
   }
 
-  u8(what: string): number {
-    return this.#buffer.readUInt8(this.#take(1, what));
+  u8(field: string): number {
+    return this.#buffer.readUInt8(this.#take(1, field));
   }
 
-  u16(what: string): number {
-    return this.#buffer.readUInt16LE(this.#take(2, what));
+  u16(field: string): number {
+    return this.#buffer.readUInt16LE(this.#take(2, field));
   }
 
-  u32(what: string): number {
-    return this.#buffer.readUInt32LE(this.#take(4, what));
+  u32(field: string): number {
+    return this.#buffer.readUInt32LE(this.#take(4, field));
   }
 
   /** A whole number from 0 to 2^53 - 1. */
-  count(what: string): number {
-    return wholeNumber(this.#buffer.readDoubleLE(this.#take(8, what)), what);
+  count(field: string): number {
+    return wholeNumber(this.#buffer.readDoubleLE(this.#take(8, field)), field);
   }
 
   /** A view. */
-  raw(bytes: number, what: string): Buffer {
-    const at = this.#take(bytes, what);
+  raw(bytes: number, field: string): Buffer {
+    const at = this.#take(bytes, field);
     return this.#buffer.subarray(at, at + bytes);
   }
 
   /** A view. */
-  bytes16(what: string): Buffer {
-    return this.raw(this.u16(what), what);
+  bytes16(field: string): Buffer {
+    return this.raw(this.u16(field), field);
   }
 
   /** A view. */
-  bytes32(what: string): Buffer {
-    return this.raw(this.u32(what), what);
+  bytes32(field: string): Buffer {
+    return this.raw(this.u32(field), field);
   }
 
   end(): void {
-    if (this.left !== 0) throw new BadBytes(`${this.left} bytes too many`);
+    if (this.remaining !== 0) throw new DecodeError(`${this.remaining} bytes too many`);
   }
 }
 
-export function wholeNumber(value: number, what: string): number {
-  if (!Number.isSafeInteger(value) || value < 0) throw new BadBytes(`${what} is not a whole number`);
+export function wholeNumber(value: number, field: string): number {
+  if (!Number.isSafeInteger(value) || value < 0) throw new DecodeError(`${field} is not a whole number`);
   return value + 0; // -0 becomes 0
 }
 

@@ -3,7 +3,7 @@ export class ByteWriter {
   #buffer = Buffer.allocUnsafe(256);
   #length = 0;
 
-  #room(bytes: number): number {
+  #reserve(bytes: number): number {
     const at = this.#length;
     const needed = at + bytes;
     if (needed > this.#buffer.length) {
@@ -16,32 +16,32 @@ export class ByteWriter {
   }
 
   u8(value: number): this {
-    const at = this.#room(1);
+    const at = this.#reserve(1);
     this.#buffer.writeUInt8(value, at);
     return this;
   }
 
   u16(value: number): this {
-    const at = this.#room(2);
+    const at = this.#reserve(2);
     this.#buffer.writeUInt16LE(value, at);
     return this;
   }
 
   u32(value: number): this {
-    const at = this.#room(4);
+    const at = this.#reserve(4);
     this.#buffer.writeUInt32LE(value, at);
     return this;
   }
 
   /** Any number, kept exactly as a double. */
   f64(value: number): this {
-    const at = this.#room(8);
+    const at = this.#reserve(8);
     this.#buffer.writeDoubleLE(value, at);
     return this;
   }
 
   raw(bytes: Uint8Array): this {
-    const at = this.#room(bytes.length);
+    const at = this.#reserve(bytes.length);
     this.#buffer.set(bytes, at);
     return this;
   }

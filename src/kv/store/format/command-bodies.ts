@@ -24,7 +24,7 @@ import {
   type SlotRanges,
   slotOfKey,
 } from '../../../shardctrl/index.js';
-import { BadBytes, ByteReader } from './byte-reader.js';
+import { ByteReader, DecodeError } from './byte-reader.js';
 import type { ByteWriter } from './byte-writer.js';
 import { CommandKind, KEY_MAX_BYTES, MARK_TOKEN_MAX_BYTES } from './command-format.js';
 import type { KvCommand, PurgeCommand, SlotPurge, WriteCommand } from './commands.js';
@@ -121,7 +121,7 @@ const encodeToken = (writer: ByteWriter, { key, idempotencyKey }: Token): ByteWr
 
 function encodePurge(writer: ByteWriter, { move, parts }: PurgeCommand): void {
   writer.f64(move).u32(parts.length);
-  for (const { slot, digest, left, keys, idempotency } of parts) {
+  for (const { slot, digest, remaining: left, keys, idempotency } of parts) {
     encodeDigest(writer.u16(slot), digest);
     encodeDigest(writer.f64(left.keys).f64(left.bytes).f64(left.idempotency), left.digest);
     writer.u32(keys.length);
@@ -171,7 +171,7 @@ function read(kind: number, reader: ByteReader): OtherCommand {
 
 function readSlotCommand(kind: number, reader: ByteReader): SlotCommand {
   if (kind < CommandKind.BeginExport || kind > CommandKind.DeleteSlots)
-    throw new BadBytes(`has the unknown kind ${kind}`);
+    throw new DecodeError(`has the unknown kind ${kind}`);
   const move = reader.count('move');
   const rounds =
     kind === CommandKind.Freeze ||
@@ -188,7 +188,7 @@ function readSlotCommand(kind: number, reader: ByteReader): SlotCommand {
     case CommandKind.Install: {
       const digest = reader.raw(16, 'digest').toString('hex');
       const revision = reader.count('revision');
-      if (revision > REVISION_MAX) throw new BadBytes('has a revision beyond all that can be drawn');
+      if (revision > REVISION_MAX) throw new DecodeError('has a revision beyond all that can be drawn');
       return { kind: 'install', move, round, slots, digest, revision, clock_ms: reader.count('clock') };
     }
     case CommandKind.Bar:
@@ -209,11 +209,11 @@ function readPurge(reader: ByteReader): PurgeCommand {
   let last = -1;
   const parts = readMany(reader, () => {
     const slot = reader.u16('slot');
-    if (slot <= last || slot >= SLOT_COUNT) throw new BadBytes('has slots that are no ordered set');
+    if (slot <= last || slot >= SLOT_COUNT) throw new DecodeError('has slots that are no ordered set');
     last = slot;
     return readPart(reader, slot);
   });
-  if (parts.length === 0) throw new BadBytes('has slots that are no ordered set');
+  if (parts.length === 0) throw new DecodeError('has slots that are no ordered set');
   return { kind: 'purge', move, parts };
 }
 
@@ -223,7 +223,7 @@ function readPart(reader: ByteReader, slot: number): SlotPurge {
   return {
     slot,
     digest,
-    left: { keys, bytes, idempotency, digest: readDigest(reader) },
+    remaining: { keys, bytes, idempotency, digest: readDigest(reader) },
     keys: readMany(reader, () => ({ key: readKeyOf(slot, reader), expires_ms: reader.count('expiry') })),
     idempotency: readMany(reader, () => ({
       key: readKeyOf(slot, reader),
@@ -235,14 +235,14 @@ function readPart(reader: ByteReader, slot: number): SlotPurge {
 
 function readKeyOf(slot: number, reader: ByteReader): Buffer {
   const key = readKey(reader);
-  if (slotOfKey(key) !== slot) throw new BadBytes(`has a key that is not of slot ${slot}`);
+  if (slotOfKey(key) !== slot) throw new DecodeError(`has a key that is not of slot ${slot}`);
   return key;
 }
 
 function readNote(reader: ByteReader): Buffer {
   const row = reader.bytes16('note');
-  const isNote = row.length > 3 && (row[0] === Table.Noted || row[0] === Table.Tombstone);
-  if (!isNote || row.readUInt16BE(1) >= SLOT_COUNT) throw new BadBytes('has a row that is no note of a move');
+  const isNote = row.length > 3 && (row[0] === Table.DirtyKey || row[0] === Table.Tombstone);
+  if (!isNote || row.readUInt16BE(1) >= SLOT_COUNT) throw new DecodeError('has a row that is no note of a move');
   return row;
 }
 
@@ -251,7 +251,7 @@ const readDigest = (reader: ByteReader): Uint32Array =>
 
 function readMark(reader: ByteReader): string {
   const token = reader.bytes16('mark').toString('latin1');
-  if (token.length > MARK_TOKEN_MAX_BYTES || !MARK_TOKEN.test(token)) throw new BadBytes('has an invalid mark');
+  if (token.length > MARK_TOKEN_MAX_BYTES || !MARK_TOKEN.test(token)) throw new DecodeError('has an invalid mark');
   return token;
 }
 
@@ -259,7 +259,7 @@ function readSlots(reader: ByteReader): SlotRanges {
   const count = reader.u16('slots');
   const slots: SlotRange[] = [];
   for (let i = 0; i < count; i++) slots.push([reader.u16('slots'), reader.u16('slots')]);
-  if (count === 0 || !isNormalized(slots)) throw new BadBytes('has slots that are no ordered set');
+  if (count === 0 || !isNormalized(slots)) throw new DecodeError('has slots that are no ordered set');
   return slots;
 }
 
@@ -272,7 +272,7 @@ function readMany<T>(reader: ByteReader, one: () => T): T[] {
 
 function readKey(reader: ByteReader): Buffer {
   const key = reader.bytes16('key');
-  if (key.length < 1 || key.length > KEY_MAX_BYTES) throw new BadBytes(`has a key of ${key.length} bytes`);
+  if (key.length < 1 || key.length > KEY_MAX_BYTES) throw new DecodeError(`has a key of ${key.length} bytes`);
   return key;
 }
 
@@ -282,6 +282,6 @@ function readTokens(reader: ByteReader): Token[] {
 
 function readToken(reader: ByteReader): string {
   const token = reader.raw(reader.u8('idempotency key'), 'idempotency key').toString('latin1');
-  if (!isIdempotencyKey(token)) throw new BadBytes('has an invalid idempotency key');
+  if (!isIdempotencyKey(token)) throw new DecodeError('has an invalid idempotency key');
   return token;
 }

@@ -12,7 +12,7 @@
  * `decodeCommand` takes any bytes: what this build does not understand is `malformed`, the same on every replica.
  * Byte strings of a decoded command are views into its bytes.
  */
-import { asBuffer, BadBytes, wholeNumber } from './byte-reader.js';
+import { asBuffer, DecodeError, wholeNumber } from './byte-reader.js';
 import { ByteWriter } from './byte-writer.js';
 import { decodeBody, encodeBody, kindOf } from './command-bodies.js';
 import { CommandKind, KEY_MAX_BYTES } from './command-format.js';
@@ -59,12 +59,12 @@ export const addsData = (command: Uint8Array): boolean =>
   command[1] === CommandKind.Put || command[1] === CommandKind.Page;
 
 /** The command is to be judged by the time it is stamped with: it asks for a time to live. */
-export function needsTime(command: Buffer): boolean {
+export function hasTtl(command: Buffer): boolean {
   return command[1] === CommandKind.Put && command.length >= KEY_AT && command.readDoubleLE(TTL_AT) > 0;
 }
 
 /** Its result is kept, for as long as stamps say, for whoever sends it again. */
-export function hasToken(command: Buffer): boolean {
+export function hasIdempotencyKey(command: Buffer): boolean {
   const isWrite = command[1] === CommandKind.Put || command[1] === CommandKind.Delete;
   return isWrite && command.length >= KEY_AT && (command[BODY_AT]! & HAS_TOKEN) !== 0;
 }
@@ -118,21 +118,21 @@ export function decodeCommand(data: Uint8Array): StampedCommand | Malformed {
   try {
     return decode(asBuffer(data));
   } catch (error) {
-    if (error instanceof BadBytes) return { kind: 'malformed', detail: `command ${error.message}` };
+    if (error instanceof DecodeError) return { kind: 'malformed', detail: `command ${error.message}` };
     throw error;
   }
 }
 
 function decode(bytes: Buffer): StampedCommand {
-  if (bytes.length < BODY_AT) throw new BadBytes('ends inside its head');
-  if (bytes[0] !== VERSION) throw new BadBytes(`has format ${bytes[0]}, this build knows ${VERSION}`);
+  if (bytes.length < BODY_AT) throw new DecodeError('ends inside its head');
+  if (bytes[0] !== VERSION) throw new DecodeError(`has format ${bytes[0]}, this build knows ${VERSION}`);
   const stampMs = wholeNumber(bytes.readDoubleLE(STAMP_AT), 'stamp');
   const kind = bytes[1]!;
   const command =
     kind === CommandKind.Put || kind === CommandKind.Delete
       ? decodeWrite(bytes, kind)
       : decodeBody(kind, bytes, BODY_AT);
-  return { stamp_ms: stampMs, command };
+  return { stampMs, command };
 }
 
 /** The key that a put or delete is about, and the key of its idempotency record; null for other commands and for bad bytes. */
@@ -146,20 +146,20 @@ export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly 
 }
 
 function decodeWrite(bytes: Buffer, kind: number): WriteCommand {
-  if (bytes.length < KEY_AT) throw new BadBytes('ends inside its head');
+  if (bytes.length < KEY_AT) throw new DecodeError('ends inside its head');
   const flags = bytes[BODY_AT]!;
-  if (flags >= HAS_TOKEN * 2) throw new BadBytes(`has unknown flags ${flags}`);
+  if (flags >= HAS_TOKEN * 2) throw new DecodeError(`has unknown flags ${flags}`);
   const keyLength = bytes.readUInt16LE(KEY_LENGTH_AT);
-  if (keyLength < 1 || keyLength > KEY_MAX_BYTES) throw new BadBytes(`has a key of ${keyLength} bytes`);
+  if (keyLength < 1 || keyLength > KEY_MAX_BYTES) throw new DecodeError(`has a key of ${keyLength} bytes`);
   const keyEnd = KEY_AT + keyLength;
-  if (keyEnd > bytes.length) throw new BadBytes('ends inside its key');
+  if (keyEnd > bytes.length) throw new DecodeError('ends inside its key');
   const key = bytes.subarray(KEY_AT, keyEnd);
   const condition = decodeCondition(flags & 3, bytes);
   const typeEnd = kind === CommandKind.Put && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, keyEnd) : keyEnd;
   const idempotency = (flags & HAS_TOKEN) === 0 ? null : decodeToken(bytes, typeEnd);
   const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
   if (kind === CommandKind.Delete) {
-    if (end !== bytes.length) throw new BadBytes(`has ${bytes.length - end} bytes too many`);
+    if (end !== bytes.length) throw new DecodeError(`has ${bytes.length - end} bytes too many`);
     return { kind: 'delete', key, condition, idempotency };
   }
   const contentType = decodeType(bytes, keyEnd, typeEnd);
@@ -175,10 +175,10 @@ function decodeCondition(code: number, bytes: Buffer): Condition {
 }
 
 function textEnd(bytes: Buffer, at: number): number {
-  if (at + 2 > bytes.length) throw new BadBytes('ends inside its content type');
+  if (at + 2 > bytes.length) throw new DecodeError('ends inside its content type');
   const length = bytes.readUInt16LE(at);
-  if (length > CONTENT_TYPE_MAX_BYTES) throw new BadBytes(`has a content type of ${length} bytes`);
-  if (at + 2 + length > bytes.length) throw new BadBytes('ends inside its content type');
+  if (length > CONTENT_TYPE_MAX_BYTES) throw new DecodeError(`has a content type of ${length} bytes`);
+  if (at + 2 + length > bytes.length) throw new DecodeError('ends inside its content type');
   return at + 2 + length;
 }
 
@@ -186,16 +186,16 @@ function decodeType(bytes: Buffer, from: number, to: number): string {
   const code = bytes[TYPE_AT]!;
   if (code === EXPLICIT_TYPE) return bytes.toString('utf8', from + 2, to);
   const type = contentTypeOfCode(code);
-  if (type === undefined) throw new BadBytes(`has the unknown content type ${code}`);
+  if (type === undefined) throw new DecodeError(`has the unknown content type ${code}`);
   return type;
 }
 
 function decodeToken(bytes: Buffer, at: number): Idempotency {
   const length = bytes[at];
   if (length === undefined || at + 1 + length + FINGERPRINT_BYTES > bytes.length) {
-    throw new BadBytes('ends inside its idempotency key');
+    throw new DecodeError('ends inside its idempotency key');
   }
   const key = bytes.toString('latin1', at + 1, at + 1 + length);
-  if (!isIdempotencyKey(key)) throw new BadBytes('has an invalid idempotency key');
+  if (!isIdempotencyKey(key)) throw new DecodeError('has an invalid idempotency key');
   return { key, fingerprint: bytes.subarray(at + 1 + length, at + 1 + length + FINGERPRINT_BYTES) };
 }

@@ -2,7 +2,7 @@
  * What can stand in a shard's log, and what applying it answers. Codec: `command-codec.ts`.
  */
 import type { MoveId, SlotCommand, SlotRanges, SlotResponse, SlotState } from '../../../shardctrl/index.js';
-import type { RecordSums } from './slot-totals.js';
+import type { RecordTotals } from './slot-totals.js';
 
 /** Conditions of PUT and DELETE (RFC 9110 section 13 as told in http-api.md). */
 export type Condition =
@@ -70,7 +70,7 @@ export interface SlotPurge {
   readonly slot: number;
   readonly digest: Uint32Array;
   /** The slot's sums once it has gone. */
-  readonly left: RecordSums;
+  readonly remaining: RecordTotals;
   readonly keys: readonly { readonly key: Uint8Array; readonly expires_ms: number }[];
   readonly idempotency: readonly {
     readonly key: Uint8Array;
@@ -114,7 +114,7 @@ export type KvCommand =
 
 /** Every command carries the leader's stamp; the replicated clock is the largest stamp applied. */
 export interface StampedCommand {
-  readonly stamp_ms: number;
+  readonly stampMs: number;
   readonly command: KvCommand;
 }
 

@@ -6,6 +6,6 @@
  * comes back from its peers. It is never caused by the bytes of an entry.
  */
 export class CorruptStateError extends Error {
-  override readonly name = 'DamagedState';
+  override readonly name = 'CorruptStateError';
   readonly code = 'DAMAGED_STATE';
 }

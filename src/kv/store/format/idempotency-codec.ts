@@ -50,7 +50,7 @@ function outcomeOf(result: RecordedResult): number {
 }
 
 export function encodeIdempotency(
-  place: Uint8Array,
+  id: Uint8Array,
   slot: number,
   fingerprint: Uint8Array,
   expiresMs: number,
@@ -64,19 +64,19 @@ export function encodeIdempotency(
   row.writeDoubleLE(expiresMs, EXPIRES_AT);
   row.writeDoubleLE('revision' in result ? (result.revision ?? 0) : 0, REVISION_AT);
   row.writeDoubleLE(result.kind === 'stored' ? result.version : 0, VERSION_AT);
-  row.writeUInt32LE(checksum(place, row), CRC_AT);
+  row.writeUInt32LE(checksum(id, row), CRC_AT);
   return row;
 }
 
-function checksum(place: Uint8Array, row: Buffer): number {
-  return crc32cOf(row, FINGERPRINT_AT, row.length, crc32cOf(row, 0, CRC_AT, crc32cOf(place, 0, place.length)));
+function checksum(id: Uint8Array, row: Buffer): number {
+  return crc32cOf(row, FINGERPRINT_AT, row.length, crc32cOf(row, 0, CRC_AT, crc32cOf(id, 0, id.length)));
 }
 
 /** What is wrong with the row (format, length, checksum, place), or null. */
-export function idempotencyFault(place: Uint8Array, row: Buffer): string | null {
+export function idempotencyFault(id: Uint8Array, row: Buffer): string | null {
   if (row.length > 0 && row[0] !== FORMAT) return `idempotency record format ${row[0]}, this build knows ${FORMAT}`;
   if (row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record of a wrong length';
-  if (row.readUInt32LE(CRC_AT) !== checksum(place, row)) return 'checksum of the idempotency record does not match';
+  if (row.readUInt32LE(CRC_AT) !== checksum(id, row)) return 'checksum of the idempotency record does not match';
   if (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence) return `unknown recorded outcome ${row[1]}`;
   if (!Number.isSafeInteger(row.readDoubleLE(EXPIRES_AT))) return 'idempotency record with a broken time';
   return null;
@@ -110,6 +110,6 @@ export function recordedResult(row: Buffer): RecordedResult {
 }
 
 /** Leaves the record's hash in `digest.hash`. Of a row without fault. */
-export function hashIdempotency(place: Uint8Array, row: Buffer): void {
-  hashPair(IDEMPOTENCY_SEED, place, row);
+export function hashIdempotency(id: Uint8Array, row: Buffer): void {
+  hashPair(IDEMPOTENCY_SEED, id, row);
 }

@@ -23,15 +23,15 @@ export const LAYOUT_VERSION = 2;
 export const Table = {
   Meta: 0x01,
   Control: 0x02,
-  Sums: 0x03,
+  Totals: 0x03,
   Receipt: 0x04,
-  SumsJournal: 0x05,
+  TotalsJournal: 0x05,
   Record: 0x10,
   SlotIndex: 0x11,
   Idempotency: 0x12,
   KeyExpiry: 0x13,
   IdempotencyExpiry: 0x14,
-  Noted: 0x15,
+  DirtyKey: 0x15,
   Tombstone: 0x16,
 } as const;
 export type Table = (typeof Table)[keyof typeof Table];
@@ -43,11 +43,11 @@ export const tableStart = (table: number): Buffer => Buffer.from([table]);
 
 export const controlKey = (block: number): Buffer => Buffer.from([Table.Control, block]);
 
-export const sumsKey = (block: number): Buffer => Buffer.from([Table.Sums, block]);
+export const totalsKey = (block: number): Buffer => Buffer.from([Table.Totals, block]);
 
 export function journalKey(number: number): Buffer {
   const row = Buffer.allocUnsafe(9);
-  row[0] = Table.SumsJournal;
+  row[0] = Table.TotalsJournal;
   writeCount(row, 1, number);
   return row;
 }
@@ -96,31 +96,31 @@ export const slotOfIndex = (row: Buffer): number => row.readUInt16BE(1);
 export const keyOfSlotIndex = (row: Buffer): Buffer => row.subarray(3);
 
 /** Where an idempotency record stands, without the table: part of its checksum and digest. */
-export function placeOf(slot: number, key: Uint8Array, token: string): Buffer {
-  const place = Buffer.allocUnsafe(4 + key.length + token.length);
-  place.writeUInt16BE(slot, 0);
-  place.writeUInt16BE(key.length, 2);
-  place.set(key, 4);
-  place.write(token, 4 + key.length, 'latin1');
-  return place;
+export function idempotencyId(slot: number, key: Uint8Array, token: string): Buffer {
+  const id = Buffer.allocUnsafe(4 + key.length + token.length);
+  id.writeUInt16BE(slot, 0);
+  id.writeUInt16BE(key.length, 2);
+  id.set(key, 4);
+  id.write(token, 4 + key.length, 'latin1');
+  return id;
 }
 
-export interface Place {
+export interface IdempotencyId {
   readonly slot: number;
   /** A view. */
   readonly key: Buffer;
   readonly token: string;
 }
 
-export function parsePlace(place: Buffer): Place {
-  const end = 4 + place.readUInt16BE(2);
-  return { slot: place.readUInt16BE(0), key: place.subarray(4, end), token: place.toString('latin1', end) };
+export function parseIdempotencyId(id: Buffer): IdempotencyId {
+  const end = 4 + id.readUInt16BE(2);
+  return { slot: id.readUInt16BE(0), key: id.subarray(4, end), token: id.toString('latin1', end) };
 }
 
-export function idempotencyKey(place: Uint8Array): Buffer {
-  const row = Buffer.allocUnsafe(1 + place.length);
+export function idempotencyRowKey(id: Uint8Array): Buffer {
+  const row = Buffer.allocUnsafe(1 + id.length);
   row[0] = Table.Idempotency;
-  row.set(place, 1);
+  row.set(id, 1);
   return row;
 }
 
@@ -128,7 +128,7 @@ export function idempotencyKey(place: Uint8Array): Buffer {
 export const idempotencyStart = (slot: number): Buffer => Buffer.from([Table.Idempotency, slot >>> 8, slot & 0xff]);
 
 /** A view of an idempotency row's place. */
-export const placeOfIdempotency = (row: Buffer): Buffer => row.subarray(1);
+export const idOfIdempotencyRow = (row: Buffer): Buffer => row.subarray(1);
 
 function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
   const row = Buffer.allocUnsafe(9 + rest.length);
@@ -139,8 +139,8 @@ function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
 }
 
 export const keyExpiryKey = (timeMs: number, key: Uint8Array = NO_KEY): Buffer => timeKey(Table.KeyExpiry, timeMs, key);
-export const idempotencyExpiryKey = (timeMs: number, place: Uint8Array = NO_KEY): Buffer =>
-  timeKey(Table.IdempotencyExpiry, timeMs, place);
+export const idempotencyExpiryKey = (timeMs: number, id: Uint8Array = NO_KEY): Buffer =>
+  timeKey(Table.IdempotencyExpiry, timeMs, id);
 
 /** The time of an expiry row. */
 export const timeOfExpiry = (row: Buffer): number => readCount(row, 1);
@@ -161,7 +161,7 @@ export function decodeKeyExpiry(value: Buffer): { readonly slot: number; readonl
 }
 
 /** The smallest key above `key`: as an inclusive bound, everything after it. */
-export function after(key: Uint8Array): Buffer {
+export function keyAfter(key: Uint8Array): Buffer {
   const next = Buffer.alloc(key.length + 1);
   next.set(key);
   return next;

@@ -10,11 +10,11 @@
  * Rows travel as they stand: their checksums cover them from disk to disk.
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
-import { asBuffer, BadBytes, ByteReader } from './byte-reader.js';
+import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
 import { KEY_MAX_BYTES } from './command-format.js';
 import type { PageRecord } from './commands.js';
 import { idempotencyFault, idempotencySlot, isIdempotencyKey } from './idempotency-codec.js';
-import { placeOf } from './key-layout.js';
+import { idempotencyId } from './key-layout.js';
 import { contentFault, recordFault, slotOf } from './record-codec.js';
 
 const FORMAT = 1;
@@ -30,7 +30,7 @@ export type PageItem =
       readonly slot: number;
       readonly key: Buffer;
       readonly token: string;
-      readonly place: Buffer;
+      readonly id: Buffer;
       readonly row: Buffer;
     }
   | {
@@ -65,16 +65,16 @@ export function encodeRemoval(key: Uint8Array, token: string, revision: number):
 export function decodePageRecord(bytes: Uint8Array): PageItem {
   const reader = new ByteReader(asBuffer(bytes));
   const format = reader.u8('format');
-  if (format !== FORMAT) throw new BadBytes(`has a page record of format ${format}, this build knows ${FORMAT}`);
+  if (format !== FORMAT) throw new DecodeError(`has a page record of format ${format}, this build knows ${FORMAT}`);
   const kind = reader.u8('page record');
   const keyLength = reader.u16('page record');
   const tokenLength = reader.u8('page record');
-  if (keyLength < 1 || keyLength > KEY_MAX_BYTES) throw new BadBytes(`has a key of ${keyLength} bytes`);
+  if (keyLength < 1 || keyLength > KEY_MAX_BYTES) throw new DecodeError(`has a key of ${keyLength} bytes`);
   const key = reader.raw(keyLength, 'key');
   const token = reader.raw(tokenLength, 'idempotency key').toString('latin1');
   const wantsToken = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;
-  if (wantsToken ? !isIdempotencyKey(token) : token !== '') throw new BadBytes('has an invalid idempotency key');
-  const body = reader.raw(reader.left, 'page record');
+  if (wantsToken ? !isIdempotencyKey(token) : token !== '') throw new DecodeError('has an invalid idempotency key');
+  const body = reader.raw(reader.remaining, 'page record');
   return itemOf(kind, slotOfKey(key), key, token, body);
 }
 
@@ -82,16 +82,16 @@ function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Bu
   switch (kind) {
     case PageKind.Key: {
       const fault = recordFault(key, body) ?? contentFault(body);
-      if (fault !== null) throw new BadBytes(`has a page record with a fault: ${fault}`);
-      if (slotOf(body) !== slot) throw new BadBytes('has a page record of another slot');
+      if (fault !== null) throw new DecodeError(`has a page record with a fault: ${fault}`);
+      if (slotOf(body) !== slot) throw new DecodeError('has a page record of another slot');
       return { kind: 'key', slot, key, row: body };
     }
     case PageKind.Idempotency: {
-      const place = placeOf(slot, key, token);
-      const fault = idempotencyFault(place, body);
-      if (fault !== null) throw new BadBytes(`has a page record with a fault: ${fault}`);
-      if (idempotencySlot(body) !== slot) throw new BadBytes('has a page record of another slot');
-      return { kind: 'idempotency', slot, key, token, place, row: body };
+      const id = idempotencyId(slot, key, token);
+      const fault = idempotencyFault(id, body);
+      if (fault !== null) throw new DecodeError(`has a page record with a fault: ${fault}`);
+      if (idempotencySlot(body) !== slot) throw new DecodeError('has a page record of another slot');
+      return { kind: 'idempotency', slot, key, token, id, row: body };
     }
     case PageKind.KeyRemoved:
     case PageKind.IdempotencyRemoved: {
@@ -101,6 +101,6 @@ function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Bu
       return { kind: 'removed', slot, key, token, revision };
     }
     default:
-      throw new BadBytes(`has a page record of the unknown kind ${kind}`);
+      throw new DecodeError(`has a page record of the unknown kind ${kind}`);
   }
 }

@@ -29,7 +29,7 @@ export interface RecordFields {
   readonly revision: number;
   readonly version: number;
   /** 0: never. */
-  readonly expires_ms: number;
+  readonly expiresMs: number;
 }
 
 /** What is known of a record without its value. */
@@ -53,7 +53,7 @@ export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8
   row.writeUInt32LE(value.length, VALUE_LENGTH_AT);
   row.writeDoubleLE(fields.revision, REVISION_AT);
   row.writeDoubleLE(fields.version, VERSION_AT);
-  row.writeDoubleLE(fields.expires_ms, EXPIRES_AT);
+  row.writeDoubleLE(fields.expiresMs, EXPIRES_AT);
   if (type === EXPLICIT_TYPE) {
     row.writeUInt16LE(textLength, TEXT_AT);
     row.write(fields.contentType, TEXT_AT + 2);

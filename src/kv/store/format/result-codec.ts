@@ -12,7 +12,7 @@
  *   answer              := JSON of any other result
  */
 import { SlotState } from '../../../shardctrl/index.js';
-import { BadBytes, ByteReader } from './byte-reader.js';
+import { ByteReader, DecodeError } from './byte-reader.js';
 import type { KvResult, LookupResult, NotServing } from './commands.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
 
@@ -155,7 +155,7 @@ export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
       case Kind.Answer:
         return readAnswer(readText(reader));
       default:
-        throw new BadBytes(`has the unknown kind ${kind}`);
+        throw new DecodeError(`has the unknown kind ${kind}`);
     }
   });
 }
@@ -171,7 +171,7 @@ export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
       case Kind.Found:
         return readFound(reader);
       default:
-        throw new BadBytes(`has the unknown kind ${kind}`);
+        throw new DecodeError(`has the unknown kind ${kind}`);
     }
   });
 }
@@ -180,12 +180,12 @@ function guarded<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader) 
   try {
     const reader = new ByteReader(bytes);
     const format = reader.u8('head');
-    if (format !== FORMAT) throw new BadBytes(`has format ${format}, this build knows ${FORMAT}`);
+    if (format !== FORMAT) throw new DecodeError(`has format ${format}, this build knows ${FORMAT}`);
     const result = read(reader.u8('head'), reader);
     reader.end();
     return result;
   } catch (error) {
-    if (error instanceof BadBytes) return { kind: 'undecodable', detail: `result ${error.message}` };
+    if (error instanceof DecodeError) return { kind: 'undecodable', detail: `result ${error.message}` };
     throw error;
   }
 }
@@ -193,7 +193,7 @@ function guarded<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader) 
 function readNotServing(reader: ByteReader): NotServing {
   const slot = reader.u16('slot');
   const state = reader.u8('state');
-  if (state > SlotState.Importing) throw new BadBytes(`has the unknown slot state ${state}`);
+  if (state > SlotState.Importing) throw new DecodeError(`has the unknown slot state ${state}`);
   return { kind: 'not_serving', slot, state: state as SlotState, move: reader.count('move') };
 }
 
@@ -204,22 +204,22 @@ function readFound(reader: ByteReader): LookupResult {
   const expiresMs = reader.count('expiry');
   const contentType =
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
-  if (contentType === undefined) throw new BadBytes(`has the unknown content type ${type}`);
-  const value = reader.raw(reader.left, 'value');
+  if (contentType === undefined) throw new DecodeError(`has the unknown content type ${type}`);
+  const value = reader.raw(reader.remaining, 'value');
   return { kind: 'found', record: { value, contentType, revision, version, expires_ms: expiresMs } };
 }
 
-const readText = (reader: ByteReader): string => reader.raw(reader.left, 'text').toString('utf8');
+const readText = (reader: ByteReader): string => reader.raw(reader.remaining, 'text').toString('utf8');
 
 function readAnswer(text: string): KvResult {
   let answer: unknown;
   try {
     answer = JSON.parse(text);
   } catch {
-    throw new BadBytes('is no JSON');
+    throw new DecodeError('is no JSON');
   }
   if (typeof answer !== 'object' || answer === null || !('kind' in answer) || !ANSWERS.has(answer.kind)) {
-    throw new BadBytes('is no answer of a shard');
+    throw new DecodeError('is no answer of a shard');
   }
   return answer as KvResult;
 }

@@ -12,7 +12,7 @@ export interface SlotArrays {
 }
 
 /** Of one slot. */
-export interface RecordSums {
+export interface RecordTotals {
   readonly keys: number;
   readonly bytes: number;
   readonly idempotency: number;
@@ -21,17 +21,17 @@ export interface RecordSums {
 }
 
 /** Of several slots together. */
-export function sumsOf(sums: SlotArrays, slots: SlotRanges): SlotTotals {
+export function totalsOf(totals: SlotArrays, slots: SlotRanges): SlotTotals {
   const digest = new Uint32Array(4);
   let keys = 0;
   let bytes = 0;
   let idempotencyRecords = 0;
   for (const [first, last] of slots) {
     for (let slot = first; slot <= last; slot++) {
-      keys += sums.keys[slot]!;
-      bytes += sums.bytes[slot]!;
-      idempotencyRecords += sums.idempotency[slot]!;
-      addSum(digest, sums.digest, slot);
+      keys += totals.keys[slot]!;
+      bytes += totals.bytes[slot]!;
+      idempotencyRecords += totals.idempotency[slot]!;
+      addSum(digest, totals.digest, slot);
     }
   }
   return { keys, bytes, digest: digestText(digest), idempotencyRecords };

@@ -26,32 +26,32 @@ export type Verdict =
 
 const { None, Own, Exporting, Frozen, Purging, Importing } = SlotState;
 
-const inMove = (c: SlotControl, slot: number, m: number): boolean => c.move[slot] === m;
-const ended = (c: SlotControl, slot: number, m: number, outcome: MoveOutcome): boolean =>
-  c.floor[slot] === m && c.outcome[slot] === outcome;
+const inMove = (control: SlotControl, slot: number, move: number): boolean => control.move[slot] === move;
+const ended = (control: SlotControl, slot: number, move: number, outcome: MoveOutcome): boolean =>
+  control.highestMove[slot] === move && control.outcome[slot] === outcome;
 
-export function judgeBeginExport(c: SlotControl, slot: number, m: number): Verdict {
-  const state = c.state[slot];
-  if ((state === Exporting || state === Frozen) && inMove(c, slot, m)) return 'ok';
-  if (ended(c, slot, m, MoveOutcome.Undone)) return 'undone';
-  if (m <= c.floor[slot]!) return 'stale';
+export function checkBeginExport(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if ((state === Exporting || state === Frozen) && inMove(control, slot, move)) return 'ok';
+  if (ended(control, slot, move, MoveOutcome.Undone)) return 'undone';
+  if (move <= control.highestMove[slot]!) return 'stale';
   return state === Own ? 'do' : 'busy';
 }
 
 /** `purged`: nothing of the slot is left from earlier. */
-export function judgePage(c: SlotControl, slot: number, m: number, purged: boolean): Verdict {
-  const state = c.state[slot];
-  if (state === Importing && inMove(c, slot, m)) return 'do';
-  if (ended(c, slot, m, MoveOutcome.Aborted)) return 'aborted';
-  if (ended(c, slot, m, MoveOutcome.Installed)) return 'ok';
-  if (m <= c.floor[slot]!) return 'stale';
+export function checkPage(control: SlotControl, slot: number, move: number, purged: boolean): Verdict {
+  const state = control.state[slot];
+  if (state === Importing && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'ok';
+  if (move <= control.highestMove[slot]!) return 'stale';
   return state === None && purged ? 'do' : 'busy';
 }
 
-export function judgeFreeze(c: SlotControl, slot: number, m: number, round: number): Verdict {
-  const state = c.state[slot];
-  if (!inMove(c, slot, m)) return 'stale';
-  const last = c.freezeRound[slot]!;
+export function checkFreeze(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  const state = control.state[slot];
+  if (!inMove(control, slot, move)) return 'stale';
+  const last = control.freezeRound[slot]!;
   if (state === Exporting) return round > last ? 'do' : 'round_over';
   if (state !== Frozen) return 'stale';
   if (round === last) return 'frozen';
@@ -59,24 +59,24 @@ export function judgeFreeze(c: SlotControl, slot: number, m: number, round: numb
 }
 
 /** `do`: if the digests are equal too. */
-export function judgeInstall(c: SlotControl, slot: number, m: number, round: number): Verdict {
-  if (ended(c, slot, m, MoveOutcome.Installed)) return 'installed';
-  if (ended(c, slot, m, MoveOutcome.Aborted)) return 'aborted';
-  if (c.state[slot] !== Importing || !inMove(c, slot, m)) return 'stale';
-  return round > c.barredRound[slot]! ? 'do' : 'round_over';
+export function checkInstall(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (control.state[slot] !== Importing || !inMove(control, slot, move)) return 'stale';
+  return round > control.fencedRound[slot]! ? 'do' : 'round_over';
 }
 
-export function judgeBar(c: SlotControl, slot: number, m: number, round: number): Verdict {
-  if (ended(c, slot, m, MoveOutcome.Installed)) return 'installed';
-  if (ended(c, slot, m, MoveOutcome.Aborted)) return 'aborted';
-  if (c.state[slot] !== Importing || !inMove(c, slot, m)) return 'stale';
-  return round > c.barredRound[slot]! ? 'do' : 'ok';
+export function checkBar(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (control.state[slot] !== Importing || !inMove(control, slot, move)) return 'stale';
+  return round > control.fencedRound[slot]! ? 'do' : 'ok';
 }
 
-export function judgeThaw(c: SlotControl, slot: number, m: number, round: number): Verdict {
-  const state = c.state[slot];
-  if (!inMove(c, slot, m)) return 'stale';
-  const last = c.freezeRound[slot]!;
+export function checkThaw(control: SlotControl, slot: number, move: number, round: number): Verdict {
+  const state = control.state[slot];
+  if (!inMove(control, slot, move)) return 'stale';
+  const last = control.freezeRound[slot]!;
   if (state === Frozen) {
     if (round === last) return 'do';
     return round < last ? 'thawed' : 'stale';
@@ -84,33 +84,33 @@ export function judgeThaw(c: SlotControl, slot: number, m: number, round: number
   return state === Exporting && round <= last && round > 0 ? 'thawed' : 'stale';
 }
 
-export function judgeAbortImport(c: SlotControl, slot: number, m: number): Verdict {
-  const state = c.state[slot];
-  if (ended(c, slot, m, MoveOutcome.Aborted)) return 'aborted';
-  if (ended(c, slot, m, MoveOutcome.Installed)) return 'installed';
-  if (state === Importing && inMove(c, slot, m)) return 'do';
-  if (m < c.floor[slot]!) return 'ended';
-  if (m === c.floor[slot]!) return 'stale';
+export function checkAbortImport(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
+  if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
+  if (state === Importing && inMove(control, slot, move)) return 'do';
+  if (move < control.highestMove[slot]!) return 'ended';
+  if (move === control.highestMove[slot]!) return 'stale';
   return state === None ? 'do' : 'busy';
 }
 
-export function judgeUnfreeze(c: SlotControl, slot: number, m: number): Verdict {
-  const state = c.state[slot];
-  if ((state === Exporting || state === Frozen) && inMove(c, slot, m)) return 'do';
-  if (ended(c, slot, m, MoveOutcome.Undone)) return 'ok';
-  if (m < c.floor[slot]!) return 'ended';
-  if (m === c.floor[slot]!) return 'stale';
+export function checkUnfreeze(control: SlotControl, slot: number, move: number): Verdict {
+  const state = control.state[slot];
+  if ((state === Exporting || state === Frozen) && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Undone)) return 'ok';
+  if (move < control.highestMove[slot]!) return 'ended';
+  if (move === control.highestMove[slot]!) return 'stale';
   return state === Own ? 'do' : 'busy';
 }
 
-export function judgeDelete(c: SlotControl, slot: number, m: number): Verdict {
-  if (c.state[slot] === Frozen && inMove(c, slot, m)) return 'do';
-  if (ended(c, slot, m, MoveOutcome.Given) || m < c.floor[slot]!) return 'ok';
+export function checkDelete(control: SlotControl, slot: number, move: number): Verdict {
+  if (control.state[slot] === Frozen && inMove(control, slot, move)) return 'do';
+  if (ended(control, slot, move, MoveOutcome.Given) || move < control.highestMove[slot]!) return 'ok';
   return 'stale';
 }
 
 /** Whether rows of the slot may go in a purge batch of move `m`. */
-export function mayPurge(c: SlotControl, slot: number, m: number): boolean {
-  const state = c.state[slot];
-  return state === None || (state === Purging && inMove(c, slot, m));
+export function mayPurge(control: SlotControl, slot: number, move: number): boolean {
+  const state = control.state[slot];
+  return state === None || (state === Purging && inMove(control, slot, move));
 }

@@ -13,23 +13,23 @@ export class DueHint {
   /** The earliest among the rows that came since the latest scan began. */
   #recentMs = Number.POSITIVE_INFINITY;
   /** The earliest row that was passed over. */
-  #passedMs = Number.POSITIVE_INFINITY;
+  #skippedMs = Number.POSITIVE_INFINITY;
   #scanning = false;
 
   /** A row that expires at `time_ms` was written. */
-  lower(timeMs: number): void {
+  rowAdded(timeMs: number): void {
     if (timeMs < this.#recentMs) this.#recentMs = timeMs;
   }
 
   /** A row of this time is due, and nothing is to be done about it: its slot is not served. */
-  pass(timeMs: number): void {
-    if (timeMs < this.#passedMs) this.#passedMs = timeMs;
+  rowSkipped(timeMs: number): void {
+    if (timeMs < this.#skippedMs) this.#skippedMs = timeMs;
   }
 
   /** A slot is served from now on. */
-  served(): void {
-    this.lower(this.#passedMs);
-    this.#passedMs = Number.POSITIVE_INFINITY;
+  slotServed(): void {
+    this.rowAdded(this.#skippedMs);
+    this.#skippedMs = Number.POSITIVE_INFINITY;
   }
 
   mayBeDue(nowMs: number): boolean {

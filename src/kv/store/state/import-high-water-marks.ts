@@ -3,7 +3,7 @@
  * what lies behind the last one is not here yet, and need not be looked up. Only in memory: whoever has restarted since the
  * import began looks up each key, and comes to the same.
  */
-export class Arrivals {
+export class ImportHighWaterMarks {
   /** In one character a byte, which compare as bytes do; empty: none yet. No key is empty. */
   readonly #lastKeys = new Map<number, string>();
 

@@ -6,7 +6,7 @@
  */
 import type { StateRows } from '../../../raft/index.js';
 import type { MoveId, SlotTotals } from '../../../shardctrl/index.js';
-import { BadBytes, ByteReader } from '../format/byte-reader.js';
+import { ByteReader, DecodeError } from '../format/byte-reader.js';
 import { ByteWriter } from '../format/byte-writer.js';
 import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
@@ -24,17 +24,17 @@ export interface Receipt {
   readonly index: number;
   /** The shard's revision counter and clock then. */
   readonly revision: number;
-  readonly clock_ms: number;
+  readonly clockMs: number;
   readonly sums: SlotTotals;
 }
 
-interface Kept {
+interface StoredReceipt {
   readonly receipt: Receipt;
   readonly row: Buffer;
 }
 
 export class Receipts {
-  readonly #moves = new Map<MoveId, Kept>();
+  readonly #moves = new Map<MoveId, StoredReceipt>();
   readonly #hash: Uint32Array;
 
   /** `hash` takes in the rows' hashes. */
@@ -45,7 +45,7 @@ export class Receipts {
   async open(engine: RowReader): Promise<void> {
     for (const { key, value } of await tableRows(engine, Table.Receipt)) {
       const move = Number(key.readBigUInt64BE(1));
-      this.#keep(key, move, { receipt: decodeReceipt(key, value), row: value });
+      this.#add(key, move, { receipt: decodeReceipt(key, value), row: value });
     }
   }
 
@@ -57,28 +57,28 @@ export class Receipts {
     this.drop(rows, move);
     const key = receiptKey(move);
     const row = encode(key, receipt);
-    this.#keep(key, move, { receipt, row });
+    this.#add(key, move, { receipt, row });
     rows.put(key, row);
   }
 
-  #keep(key: Buffer, move: MoveId, kept: Kept): void {
-    this.#moves.set(move, kept);
-    hashPair(HASH_SEED, key, kept.row);
+  #add(key: Buffer, move: MoveId, stored: StoredReceipt): void {
+    this.#moves.set(move, stored);
+    hashPair(HASH_SEED, key, stored.row);
     addHash(this.#hash, 0);
   }
 
   drop(rows: StateRows, move: MoveId): void {
-    const kept = this.#moves.get(move);
-    if (kept === undefined) return;
+    const stored = this.#moves.get(move);
+    if (stored === undefined) return;
     const key = receiptKey(move);
     this.#moves.delete(move);
-    hashPair(HASH_SEED, key, kept.row);
+    hashPair(HASH_SEED, key, stored.row);
     subtractHash(this.#hash, 0);
     rows.delete(key);
   }
 }
 
-function encode(key: Buffer, { kind, round, index, revision, clock_ms: clockMs, sums }: Receipt): Buffer {
+function encode(key: Buffer, { kind, round, index, revision, clockMs, sums }: Receipt): Buffer {
   const row = new ByteWriter()
     .u8(FORMAT)
     .u32(0)
@@ -116,9 +116,9 @@ export function decodeReceipt(key: Buffer, row: Buffer): Receipt {
     const idempotencyRecords = reader.count('idempotency records');
     const digest = reader.raw(16, 'digest').toString('hex');
     reader.end();
-    return { kind, round, index, revision, clock_ms: clockMs, sums: { keys, bytes, digest, idempotencyRecords } };
+    return { kind, round, index, revision, clockMs, sums: { keys, bytes, digest, idempotencyRecords } };
   } catch (error) {
-    if (error instanceof BadBytes) throw new CorruptStateError(`a receipt ${error.message}`);
+    if (error instanceof DecodeError) throw new CorruptStateError(`a receipt ${error.message}`);
     throw error;
   }
 }

@@ -7,36 +7,36 @@ import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../format
 import {
   encodeKeyExpiry,
   idempotencyExpiryKey,
-  idempotencyKey,
+  idempotencyRowKey,
   keyExpiryKey,
   slotIndexKey,
 } from '../format/key-layout.js';
 import { expiresOf, hashRecord, headFault, revisionOf } from '../format/record-codec.js';
 import type { StoreState } from './store-state.js';
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 const READ_BYTES = 1024 * 1024;
 /** With values as large as they may be. */
-const LARGE_AT_ONCE = 32;
+const LARGE_RECORDS_PER_READ = 32;
 
 /**
  * How many records to read at once, of slots that hold so many bytes. It is all in memory then, and the average of a slot says
  * nothing of records that lie side by side: a hundred images may be among a million names.
  */
-export const recordsAtOnce = (bytes: number): number =>
-  bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_AT_ONCE;
+export const recordsPerRead = (bytes: number): number =>
+  bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_RECORDS_PER_READ;
 
 /** The key's record, its head checked. Throws `DamagedState` (F38). */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
-  return sound(key, state.rows.get(rowKey));
+  return checked(key, state.rows.get(rowKey));
 }
 
 /** The same, of one of many that come by, and that nobody has asked for. */
 export function peekRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
-  return sound(key, state.rows.peek(rowKey));
+  return checked(key, state.rows.peek(rowKey));
 }
 
-function sound(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
+function checked(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
   if (row === undefined) return undefined;
   const fault = headFault(key, row);
   if (fault !== null) throw new CorruptStateError(fault);
@@ -46,7 +46,7 @@ function sound(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
 /** True if the record's time has come by the replicated clock. */
 export function isDue(state: StoreState, row: Buffer): boolean {
   const expiresMs = expiresOf(row);
-  return expiresMs !== 0 && expiresMs <= state.clock_ms;
+  return expiresMs !== 0 && expiresMs <= state.clockMs;
 }
 
 /** `old` is what `readRecord` gave for the key. */
@@ -61,7 +61,7 @@ export function putRecord(
   const { rows, slots } = state;
   const expiresMs = expiresOf(row);
   if (old === undefined) {
-    rows.put(slotIndexKey(slot, key), NOTHING);
+    rows.put(slotIndexKey(slot, key), EMPTY);
   } else {
     const beforeMs = expiresOf(old);
     if (beforeMs !== 0 && beforeMs !== expiresMs) rows.delete(keyExpiryKey(beforeMs, key));
@@ -71,7 +71,7 @@ export function putRecord(
   rows.put(rowKey, row);
   if (expiresMs !== 0) {
     rows.put(keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
-    state.due.keys.lower(expiresMs);
+    state.due.keys.rowAdded(expiresMs);
   }
   hashRecord(key, row);
   slots.add(slot, key.length + row.length, true);
@@ -89,10 +89,10 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
 }
 
 /** The idempotency record of a place, checked. Throws `DamagedState`. */
-export function readIdempotency(state: StoreState, place: Uint8Array): Buffer | undefined {
-  const row = state.rows.get(idempotencyKey(place));
+export function readIdempotency(state: StoreState, id: Uint8Array): Buffer | undefined {
+  const row = state.rows.get(idempotencyRowKey(id));
   if (row === undefined) return undefined;
-  const fault = idempotencyFault(place, row);
+  const fault = idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
   return row;
 }
@@ -101,23 +101,23 @@ export function readIdempotency(state: StoreState, place: Uint8Array): Buffer | 
 export function putIdempotency(
   state: StoreState,
   slot: number,
-  place: Uint8Array,
+  id: Uint8Array,
   old: Buffer | undefined,
   row: Buffer,
 ): void {
-  if (old !== undefined) removeIdempotency(state, slot, place, old);
+  if (old !== undefined) removeIdempotency(state, slot, id, old);
   const expiresMs = idempotencyExpires(row);
-  state.rows.put(idempotencyKey(place), row);
-  state.rows.put(idempotencyExpiryKey(expiresMs, place), NOTHING);
-  state.due.idempotency.lower(expiresMs);
-  hashIdempotency(place, row);
-  state.slots.add(slot, place.length + row.length, false);
+  state.rows.put(idempotencyRowKey(id), row);
+  state.rows.put(idempotencyExpiryKey(expiresMs, id), EMPTY);
+  state.due.idempotency.rowAdded(expiresMs);
+  hashIdempotency(id, row);
+  state.slots.add(slot, id.length + row.length, false);
 }
 
 /** `old` is what `readIdempotency` gave for the place. */
-export function removeIdempotency(state: StoreState, slot: number, place: Uint8Array, old: Buffer): void {
-  state.rows.delete(idempotencyKey(place));
-  state.rows.delete(idempotencyExpiryKey(idempotencyExpires(old), place));
-  hashIdempotency(place, old);
-  state.slots.subtract(slot, place.length + old.length, false);
+export function removeIdempotency(state: StoreState, slot: number, id: Uint8Array, old: Buffer): void {
+  state.rows.delete(idempotencyRowKey(id));
+  state.rows.delete(idempotencyExpiryKey(idempotencyExpires(old), id));
+  hashIdempotency(id, old);
+  state.slots.subtract(slot, id.length + old.length, false);
 }

@@ -25,11 +25,11 @@ export class SlotControl {
   /** The move that a slot is in; 0: none. */
   readonly move: Float64Array = new Float64Array(SLOT_COUNT);
   /** The highest move that a slot has seen. */
-  readonly floor: Float64Array = new Float64Array(SLOT_COUNT);
+  readonly highestMove: Float64Array = new Float64Array(SLOT_COUNT);
   /** Source: the latest freeze of the move. */
   readonly freezeRound: Float64Array = new Float64Array(SLOT_COUNT);
   /** Destination: freezes up to this one are never installed. */
-  readonly barredRound: Float64Array = new Float64Array(SLOT_COUNT);
+  readonly fencedRound: Float64Array = new Float64Array(SLOT_COUNT);
 
   serves(slot: number): boolean {
     return isServed(this.state[slot]!);
@@ -44,29 +44,29 @@ export class SlotControl {
       this.state[a] === this.state[b] &&
       this.outcome[a] === this.outcome[b] &&
       this.move[a] === this.move[b] &&
-      this.floor[a] === this.floor[b] &&
+      this.highestMove[a] === this.highestMove[b] &&
       this.freezeRound[a] === this.freezeRound[b] &&
-      this.barredRound[a] === this.barredRound[b]
+      this.fencedRound[a] === this.fencedRound[b]
     );
   }
 
   copy(): SlotControl {
     const copy = new SlotControl();
-    for (const name of ['state', 'outcome', 'move', 'floor', 'freezeRound', 'barredRound'] as const) {
+    for (const name of ['state', 'outcome', 'move', 'highestMove', 'freezeRound', 'fencedRound'] as const) {
       copy[name].set(this[name]);
     }
     return copy;
   }
 
   /** The slot stands where it stands in `other`. */
-  agrees(other: SlotControl, slot: number): boolean {
+  slotEquals(other: SlotControl, slot: number): boolean {
     return (
       this.state[slot] === other.state[slot] &&
       this.outcome[slot] === other.outcome[slot] &&
       this.move[slot] === other.move[slot] &&
-      this.floor[slot] === other.floor[slot] &&
+      this.highestMove[slot] === other.highestMove[slot] &&
       this.freezeRound[slot] === other.freezeRound[slot] &&
-      this.barredRound[slot] === other.barredRound[slot]
+      this.fencedRound[slot] === other.fencedRound[slot]
     );
   }
 
@@ -75,9 +75,9 @@ export class SlotControl {
     return (
       this.outcome[slot] === 0 &&
       this.move[slot] === 0 &&
-      this.floor[slot] === 0 &&
+      this.highestMove[slot] === 0 &&
       this.freezeRound[slot] === 0 &&
-      this.barredRound[slot] === 0
+      this.fencedRound[slot] === 0
     );
   }
 
@@ -92,9 +92,9 @@ export class SlotControl {
       row[at + 2] = this.state[slot]!;
       row[at + 3] = this.outcome[slot]!;
       row.writeDoubleLE(this.move[slot]!, at + 4);
-      row.writeDoubleLE(this.floor[slot]!, at + 12);
+      row.writeDoubleLE(this.highestMove[slot]!, at + 12);
       row.writeDoubleLE(this.freezeRound[slot]!, at + 20);
-      row.writeDoubleLE(this.barredRound[slot]!, at + 28);
+      row.writeDoubleLE(this.fencedRound[slot]!, at + 28);
       at += RUN_BYTES;
       slot = next;
     }
@@ -109,9 +109,9 @@ export class SlotControl {
       this.state.fill(row[at + 2]!, first, end);
       this.outcome.fill(row[at + 3]!, first, end);
       this.move.fill(row.readDoubleLE(at + 4), first, end);
-      this.floor.fill(row.readDoubleLE(at + 12), first, end);
+      this.highestMove.fill(row.readDoubleLE(at + 12), first, end);
       this.freezeRound.fill(row.readDoubleLE(at + 20), first, end);
-      this.barredRound.fill(row.readDoubleLE(at + 28), first, end);
+      this.fencedRound.fill(row.readDoubleLE(at + 28), first, end);
     });
   }
 }

@@ -14,25 +14,25 @@ import {
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { addHash, addSum, digestText, subtractHash, subtractSum } from '../format/digest.js';
 import { controlKey, Table, tableStart } from '../format/key-layout.js';
-import { type RecordSums, sumsOf } from '../format/slot-totals.js';
+import { type RecordTotals, totalsOf } from '../format/slot-totals.js';
 import { DirtySlots } from './dirty-slots.js';
 import { BLOCK_SLOTS, SlotControl } from './slot-control.js';
 import { hashSlot, isBlank } from './slot-hash.js';
-import { type JournalSize, SumsTable } from './totals-table.js';
+import { type JournalSize, TotalsTable } from './totals-table.js';
 
 /** What a step of a move changes of a slot. */
 export interface SlotStep {
   readonly state?: SlotState;
   readonly outcome?: MoveOutcome;
   readonly move?: MoveId;
-  readonly floor?: MoveId;
+  readonly highestMove?: MoveId;
   readonly freezeRound?: number;
-  readonly barredRound?: number;
+  readonly fencedRound?: number;
 }
 
 export class SlotTable {
   readonly control: SlotControl = new SlotControl();
-  readonly #sums: SumsTable;
+  readonly #totals: TotalsTable;
   readonly keys: Float64Array;
   readonly bytes: Float64Array;
   readonly idempotency: Float64Array;
@@ -46,14 +46,14 @@ export class SlotTable {
   readonly leftovers: Set<number> = new Set();
   readonly #slotsInState = new Int32Array(6);
   /** How many slots have a move for their floor. */
-  readonly #floorUses = new Map<MoveId, number>();
+  readonly #moveRefCounts = new Map<MoveId, number>();
 
   constructor(journal?: JournalSize) {
-    this.#sums = new SumsTable(journal);
-    this.keys = this.#sums.keys;
-    this.bytes = this.#sums.bytes;
-    this.idempotency = this.#sums.idempotency;
-    this.digest = this.#sums.digest;
+    this.#totals = new TotalsTable(journal);
+    this.keys = this.#totals.keys;
+    this.bytes = this.#totals.bytes;
+    this.idempotency = this.#totals.idempotency;
+    this.digest = this.#totals.digest;
     this.#slotsInState[SlotState.None] = SLOT_COUNT;
   }
 
@@ -63,14 +63,14 @@ export class SlotTable {
       const fault = this.control.decodeBlock(key[1]!, value);
       if (fault !== null) throw new CorruptStateError(`${fault} (block ${key[1]})`);
     }
-    this.#sums.open(await tableRows(engine, Table.Sums), await tableRows(engine, Table.SumsJournal));
+    this.#totals.open(await tableRows(engine, Table.Totals), await tableRows(engine, Table.TotalsJournal));
     this.#slotsInState.fill(0);
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const floor = this.control.floor[slot]!;
-      if (floor > 0) this.#floorUses.set(floor, (this.#floorUses.get(floor) ?? 0) + 1);
+      const highestMove = this.control.highestMove[slot]!;
+      if (highestMove > 0) this.#moveRefCounts.set(highestMove, (this.#moveRefCounts.get(highestMove) ?? 0) + 1);
       this.#countState(slot, 1);
-      if (this.control.state[slot] === SlotState.None) this.#noticeLeftovers(slot);
-      if (!isBlank(this.control, this.#sums, slot)) this.#dirtyHashes.add(slot);
+      if (this.control.state[slot] === SlotState.None) this.#updateLeftovers(slot);
+      if (!isBlank(this.control, this.#totals, slot)) this.#dirtyHashes.add(slot);
     }
   }
 
@@ -86,26 +86,26 @@ export class SlotTable {
     this.#count(slot, -bytes, isKey, -1);
   }
 
-  #count(slot: number, bytes: number, isKey: boolean, one: 1 | -1): void {
+  #count(slot: number, bytes: number, isKey: boolean, delta: 1 | -1): void {
     const counts = isKey ? this.keys : this.idempotency;
-    counts[slot] = counts[slot]! + one;
+    counts[slot] = counts[slot]! + delta;
     this.bytes[slot] = this.bytes[slot]! + bytes;
     if (counts[slot]! < 0 || this.bytes[slot]! < 0) throw new CorruptStateError(`sums of slot ${slot} fell below zero`);
     this.#changed(slot);
   }
 
   #changed(slot: number): void {
-    if (this.control.state[slot] === SlotState.None) this.#noticeLeftovers(slot);
-    this.#sums.changed(slot);
+    if (this.control.state[slot] === SlotState.None) this.#updateLeftovers(slot);
+    this.#totals.changed(slot);
     this.#dirtyHashes.add(slot);
   }
 
-  #countState(slot: number, one: 1 | -1): void {
+  #countState(slot: number, delta: 1 | -1): void {
     const state = this.control.state[slot]!;
-    this.#slotsInState[state] = this.#slotsInState[state]! + one;
+    this.#slotsInState[state] = this.#slotsInState[state]! + delta;
   }
 
-  #noticeLeftovers(slot: number): void {
+  #updateLeftovers(slot: number): void {
     if (this.control.state[slot] === SlotState.None && !this.isEmpty(slot)) this.leftovers.add(slot);
     else this.leftovers.delete(slot);
   }
@@ -116,7 +116,7 @@ export class SlotTable {
   }
 
   isEmpty(slot: number): boolean {
-    return this.#sums.isEmpty(slot);
+    return this.#totals.isEmpty(slot);
   }
 
   /** Returns a move that is no slot's floor any more, or 0. */
@@ -126,35 +126,36 @@ export class SlotTable {
       this.#countState(slot, -1);
       control.state[slot] = step.state;
       this.#countState(slot, 1);
-      this.#noticeLeftovers(slot);
+      this.#updateLeftovers(slot);
     }
     if (step.outcome !== undefined) control.outcome[slot] = step.outcome;
     if (step.move !== undefined) control.move[slot] = step.move;
     if (step.freezeRound !== undefined) control.freezeRound[slot] = step.freezeRound;
-    if (step.barredRound !== undefined) control.barredRound[slot] = step.barredRound;
+    if (step.fencedRound !== undefined) control.fencedRound[slot] = step.fencedRound;
     this.#dirtyBlocks.add(Math.floor(slot / BLOCK_SLOTS));
     this.#dirtyHashes.add(slot);
-    return step.floor === undefined ? 0 : this.#raiseFloor(slot, step.floor);
+    return step.highestMove === undefined ? 0 : this.#raiseHighestMove(slot, step.highestMove);
   }
 
-  #raiseFloor(slot: number, floor: MoveId): MoveId {
-    const before = this.control.floor[slot]!;
-    if (floor < before) throw new Error(`invariant: the floor of slot ${slot} fell from ${before} to ${floor}`);
-    if (floor === before) return 0;
-    this.control.floor[slot] = floor;
-    this.#floorUses.set(floor, (this.#floorUses.get(floor) ?? 0) + 1);
+  #raiseHighestMove(slot: number, highestMove: MoveId): MoveId {
+    const before = this.control.highestMove[slot]!;
+    if (highestMove < before)
+      throw new Error(`invariant: the floor of slot ${slot} fell from ${before} to ${highestMove}`);
+    if (highestMove === before) return 0;
+    this.control.highestMove[slot] = highestMove;
+    this.#moveRefCounts.set(highestMove, (this.#moveRefCounts.get(highestMove) ?? 0) + 1);
     if (before === 0) return 0;
-    const uses = this.#floorUses.get(before)! - 1;
+    const uses = this.#moveRefCounts.get(before)! - 1;
     if (uses > 0) {
-      this.#floorUses.set(before, uses);
+      this.#moveRefCounts.set(before, uses);
       return 0;
     }
-    this.#floorUses.delete(before);
+    this.#moveRefCounts.delete(before);
     return before;
   }
 
   /** A copy. */
-  sumsOf(slot: number): RecordSums {
+  totalsOf(slot: number): RecordTotals {
     const { keys, bytes, idempotency, digest } = this;
     return {
       keys: keys[slot]!,
@@ -171,7 +172,7 @@ export class SlotTable {
   }
 
   /** Many records went at once. */
-  setSums(slot: number, { keys, bytes, idempotency, digest }: RecordSums): void {
+  setTotals(slot: number, { keys, bytes, idempotency, digest }: RecordTotals): void {
     this.keys[slot] = keys;
     this.bytes[slot] = bytes;
     this.idempotency[slot] = idempotency;
@@ -179,13 +180,13 @@ export class SlotTable {
     this.#changed(slot);
   }
 
-  sums(slots: SlotRanges): SlotTotals {
-    return sumsOf(this, slots);
+  rangeTotals(slots: SlotRanges): SlotTotals {
+    return totalsOf(this, slots);
   }
 
   /** Writes the rows of all slots that changed since the last call. */
   write(rows: StateRows): void {
-    this.#sums.write(rows);
+    this.#totals.write(rows);
     for (const block of this.#dirtyBlocks) rows.put(controlKey(block), this.control.encodeBlock(block));
     // Clearing makes a new table even of an empty set, in the old generation.
     if (this.#dirtyBlocks.size > 0) this.#dirtyBlocks.clear();
@@ -195,7 +196,7 @@ export class SlotTable {
   stateHash(): string {
     for (const slot of this.#dirtyHashes.list) {
       subtractSum(this.#hash, this.#hashes, slot);
-      hashSlot(this.control, this.#sums, slot, this.#hashes);
+      hashSlot(this.control, this.#totals, slot, this.#hashes);
       addSum(this.#hash, this.#hashes, slot);
     }
     this.#dirtyHashes.clear();

@@ -11,11 +11,11 @@ import type { NotServing } from '../format/commands.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
 import { LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
+import { ChangeTable } from './change-table.js';
 import { DueHint } from './due-hint.js';
-import { ExportedRecords } from './exported-records.js';
-import { Arrivals } from './import-high-water-marks.js';
+import { ExportCache } from './export-cache.js';
+import { ImportHighWaterMarks } from './import-high-water-marks.js';
 import { Receipts } from './receipts.js';
-import { SideTable } from './side-table.js';
 import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 
@@ -26,30 +26,30 @@ export class StoreState {
   readonly rows: StateRows;
   readonly slots: SlotTable;
   /** Changed while exported; by slot. */
-  readonly noted: SideTable;
+  readonly dirtyKeys: ChangeTable;
   /** Removed while imported; by slot. */
-  readonly tombstones: SideTable;
+  readonly tombstones: ChangeTable;
   /** All replicas have the same notes, whatever builds have applied what was before; known by this process, not part of the state. See notes.ts. */
-  notesAgree = false;
-  readonly arrivals: Arrivals = new Arrivals();
-  readonly exported: ExportedRecords = new ExportedRecords();
+  changeTablesReset = false;
+  readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
+  readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
   /** Of the newest write; the next one gets one more. */
   revision = 0;
   /** The largest stamp applied, milliseconds since 1970. */
-  clock_ms = 0;
+  clockMs = 0;
   /** Of keys, and of idempotency records. */
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
-  readonly #sideHash = new Uint32Array(4);
+  readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
 
   constructor(engine: StateEngine, rows: StateRows, journal?: JournalSize) {
     this.engine = engine;
     this.slots = new SlotTable(journal);
     this.rows = rows;
-    this.noted = new SideTable(Table.Noted, this.#sideHash);
-    this.tombstones = new SideTable(Table.Tombstone, this.#sideHash);
-    this.receipts = new Receipts(this.#sideHash);
+    this.dirtyKeys = new ChangeTable(Table.DirtyKey, this.#migrationHash);
+    this.tombstones = new ChangeTable(Table.Tombstone, this.#migrationHash);
+    this.receipts = new Receipts(this.#migrationHash);
   }
 
   /** Rejects with `DamagedState`, or with a plain error for a layout that this build does not know. */
@@ -63,7 +63,7 @@ export class StoreState {
     }
     state.#readMeta(meta);
     await state.slots.open(engine);
-    await state.noted.open(engine);
+    await state.dirtyKeys.open(engine);
     await state.tombstones.open(engine);
     await state.receipts.open(engine);
     return state;
@@ -72,7 +72,7 @@ export class StoreState {
   #readMeta(row: Buffer): void {
     const meta = decodeMeta(row);
     this.revision = meta.revision;
-    this.clock_ms = meta.clock_ms;
+    this.clockMs = meta.clockMs;
     this.#writtenMeta = row;
   }
 
@@ -101,22 +101,22 @@ export class StoreState {
   }
 
   /** Of noted changes, removals and receipts. */
-  sideHash(): string {
-    return digestText(this.#sideHash);
+  migrationHash(): string {
+    return digestText(this.#migrationHash);
   }
 
   stateHash(): string {
-    return stateHashOf(this.slots.stateHash(), this.sideHash(), this);
+    return stateHashOf(this.slots.stateHash(), this.migrationHash(), this);
   }
 }
 
 /** Of the hashes of its parts, wherever they come from. */
-export const stateHashOf = (slots: string, side: string, { revision, clock_ms: clockMs }: Meta): string =>
-  `${slots}-${side}-${revision}-${clockMs}`;
+export const stateHashOf = (slots: string, migration: string, { revision, clockMs }: Meta): string =>
+  `${slots}-${migration}-${revision}-${clockMs}`;
 
 export interface Meta {
   readonly revision: number;
-  readonly clock_ms: number;
+  readonly clockMs: number;
 }
 
 function encodeMeta(meta: Meta): Buffer {
@@ -126,7 +126,7 @@ function encodeMeta(meta: Meta): Buffer {
   // Earlier builds wrote here whether the shard had ever owned a slot.
   row[6] = 0;
   row.writeDoubleLE(meta.revision, 7);
-  row.writeDoubleLE(meta.clock_ms, 15);
+  row.writeDoubleLE(meta.clockMs, 15);
   row.writeUInt32LE(crc32cOf(row, 5, row.length), 1);
   return row;
 }
@@ -140,5 +140,5 @@ export function decodeMeta(row: Buffer): Meta {
   if (row[5] !== LAYOUT_VERSION) {
     throw new Error(`the shard's data has layout ${row[5]}, this build knows ${LAYOUT_VERSION}`);
   }
-  return { revision: row.readDoubleLE(7), clock_ms: row.readDoubleLE(15) };
+  return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15) };
 }

@@ -16,7 +16,7 @@ import type { EngineRow, StateRows } from '../../../raft/index.js';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
-import { journalKey, numberOfJournal, sumsKey } from '../format/key-layout.js';
+import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.js';
 import { DirtySlots } from './dirty-slots.js';
 import { BLOCK_SLOTS, BLOCKS } from './slot-control.js';
 
@@ -33,7 +33,7 @@ export interface JournalSize {
 /** At most 1.4 MB to be read at open, and less than 25 bytes of blocks for a change. */
 const JOURNAL: JournalSize = { entries: 64, rows: 512 };
 
-export class SumsTable {
+export class TotalsTable {
   readonly keys: Float64Array = new Float64Array(SLOT_COUNT);
   readonly bytes: Float64Array = new Float64Array(SLOT_COUNT);
   readonly idempotency: Float64Array = new Float64Array(SLOT_COUNT);
@@ -47,7 +47,7 @@ export class SumsTable {
   readonly #tailView: DataView;
   readonly #tailSlots: number[] = [];
   /** Where a slot's entry stands in the tail, from 1; 0: nowhere. */
-  readonly #placeInTail = new Uint8Array(SLOT_COUNT);
+  readonly #positionInTail = new Uint8Array(SLOT_COUNT);
   /** Numbers of the journal's first row and of its tail. */
   #first = 1;
   #tailNumber = 1;
@@ -83,11 +83,11 @@ export class SumsTable {
     if (this.#dirty.list.length === 0) return;
     for (const slot of this.#dirty.list) {
       this.#staleBlocks[blockOf(slot)] = 1;
-      if (this.#placeInTail[slot] === 0) {
+      if (this.#positionInTail[slot] === 0) {
         if (this.#tailSlots.length === this.#journal.entries) this.#endTail(rows);
-        this.#placeInTail[slot] = this.#tailSlots.push(slot);
+        this.#positionInTail[slot] = this.#tailSlots.push(slot);
       }
-      this.#encode(this.#tailView, (this.#placeInTail[slot]! - 1) * ENTRY_BYTES, slot);
+      this.#encode(this.#tailView, (this.#positionInTail[slot]! - 1) * ENTRY_BYTES, slot);
     }
     this.#dirty.clear();
     this.#writeTail(rows);
@@ -96,7 +96,7 @@ export class SumsTable {
 
   #writeTail(rows: StateRows): void {
     const key = journalKey(this.#tailNumber);
-    rows.put(key, sealed(key, this.#tail.subarray(0, this.#tailSlots.length * ENTRY_BYTES)));
+    rows.put(key, withChecksum(key, this.#tail.subarray(0, this.#tailSlots.length * ENTRY_BYTES)));
   }
 
   #endTail(rows: StateRows): void {
@@ -106,7 +106,7 @@ export class SumsTable {
   }
 
   #clearTail(): void {
-    for (const slot of this.#tailSlots) this.#placeInTail[slot] = 0;
+    for (const slot of this.#tailSlots) this.#positionInTail[slot] = 0;
     this.#tailSlots.length = 0;
   }
 
@@ -128,9 +128,9 @@ export class SumsTable {
       this.#encode(view, at, slot);
       at += ENTRY_BYTES;
     }
-    const key = sumsKey(block);
+    const key = totalsKey(block);
     if (at === 0) rows.delete(key);
-    else rows.put(key, sealed(key, entries.subarray(0, at)));
+    else rows.put(key, withChecksum(key, entries.subarray(0, at)));
   }
 
   #encode(view: DataView, at: number, slot: number): void {
@@ -143,7 +143,7 @@ export class SumsTable {
 
   /** Returns the slots that the row speaks of. */
   #read(key: Buffer, row: Buffer): number[] {
-    const fault = sumsFault(key, row);
+    const fault = totalsFault(key, row);
     if (fault !== null) throw new CorruptStateError(fault);
     const slots: number[] = [];
     for (let at = HEAD_BYTES; at < row.length; at += ENTRY_BYTES) {
@@ -163,7 +163,7 @@ const blockOf = (slot: number): number => Math.floor(slot / BLOCK_SLOTS);
 const checksum = (key: Buffer, row: Buffer): number =>
   crc32cOf(row, HEAD_BYTES, row.length, crc32cOf(key, 0, key.length));
 
-function sealed(key: Buffer, entries: Uint8Array): Buffer {
+function withChecksum(key: Buffer, entries: Uint8Array): Buffer {
   const row = Buffer.allocUnsafe(HEAD_BYTES + entries.length);
   row[0] = FORMAT;
   row.set(entries, HEAD_BYTES);
@@ -172,11 +172,11 @@ function sealed(key: Buffer, entries: Uint8Array): Buffer {
 }
 
 /** What is wrong with a block row or a journal row, or null (F38). */
-export function sumsFault(key: Buffer, row: Buffer): string | null {
+export function totalsFault(key: Buffer, row: Buffer): string | null {
   if (row[0] !== FORMAT) return `sums of slots have format ${row[0]}, this build knows ${FORMAT}`;
-  const sound =
+  const valid =
     row.length > HEAD_BYTES &&
     (row.length - HEAD_BYTES) % ENTRY_BYTES === 0 &&
     row.readUInt32LE(1) === checksum(key, row);
-  return sound ? null : `checksum of the sums of slots (row ${key.toString('hex')}) does not match`;
+  return valid ? null : `checksum of the sums of slots (row ${key.toString('hex')}) does not match`;
 }

@@ -29,37 +29,37 @@ export interface Finding {
 
 const SHOWN_MAX = 100;
 
-interface Told extends Finding {
+interface MergedFinding extends Finding {
   readonly slots: SlotRange[];
 }
 
 export class Findings {
-  readonly #told: Told[] = [];
+  readonly #findings: MergedFinding[] = [];
   /** Of which the same is said of any number of slots. */
-  readonly #bySaying = new Map<string, Told>();
+  readonly #byMessage = new Map<string, MergedFinding>();
   /** With those that are not shown. */
   count = 0;
 
   add(kind: FindingKind, slots: SlotRanges, key: Uint8Array | null, detail: string): void {
-    const saying = key === null ? `${kind} ${detail}` : null;
-    const known = saying === null ? undefined : this.#bySaying.get(saying);
-    if (known !== undefined) {
-      known.slots.push(...slots);
+    const message = key === null ? `${kind} ${detail}` : null;
+    const existing = message === null ? undefined : this.#byMessage.get(message);
+    if (existing !== undefined) {
+      existing.slots.push(...slots);
       return;
     }
     this.count++;
-    if (this.#told.length === SHOWN_MAX) return;
-    const told = { kind, slots: [...slots], key: key === null ? null : Buffer.from(key), detail };
-    this.#told.push(told);
-    if (saying !== null) this.#bySaying.set(saying, told);
+    if (this.#findings.length === SHOWN_MAX) return;
+    const finding = { kind, slots: [...slots], key: key === null ? null : Buffer.from(key), detail };
+    this.#findings.push(finding);
+    if (message !== null) this.#byMessage.set(message, finding);
   }
 
   /** Of a row that belongs to no slot, or to one that its broken key does not tell. */
-  addUnplaced(kind: FindingKind, detail: string): void {
+  addWithoutSlot(kind: FindingKind, detail: string): void {
     this.add(kind, NO_SLOTS, null, detail);
   }
 
   get shown(): readonly Finding[] {
-    return this.#told.map((told) => ({ ...told, slots: normalizeSlots(told.slots) }));
+    return this.#findings.map((finding) => ({ ...finding, slots: normalizeSlots(finding.slots) }));
   }
 }

@@ -7,17 +7,17 @@ import { digestText, hash } from '../format/digest.js';
 import { hashIdempotency, idempotencyFault } from '../format/idempotency-codec.js';
 import {
   idempotencyStart,
+  idOfIdempotencyRow,
   keyOfRecord,
   keyOfSlotIndex,
-  parsePlace,
-  placeOfIdempotency,
+  parseIdempotencyId,
   slotIndexKey,
   Table,
   tableStart,
 } from '../format/key-layout.js';
 import { hashRecord, headFault, recordFault, revisionOf } from '../format/record-codec.js';
 import type { RowReader } from '../state/slot-table.js';
-import { eachRow, type Pace } from './view-rows.js';
+import { eachRow, type ScanThrottle } from './throttled-scan.js';
 
 export interface ListedRecord {
   readonly slot: number;
@@ -61,42 +61,46 @@ class Listing {
   }
 
   /** Of records and of idempotency records there is room for as many each. */
-  next(): void {
+  resetLimits(): void {
     this.#bytes = 0;
     this.#count = 0;
   }
 }
 
 /** null: the pace has ended it. */
-export async function listRecords(reader: RowReader, slots: SlotRanges, pace: Pace): Promise<RecordListing | null> {
-  const indexed = await keysByIndex(reader, slots, pace);
+export async function listRecords(
+  reader: RowReader,
+  slots: SlotRanges,
+  throttle: ScanThrottle,
+): Promise<RecordListing | null> {
+  const indexed = await keysByIndex(reader, slots, throttle);
   if (indexed === null) return null;
-  const indexIsWhole = indexed.size < KEYS_MAX;
+  const indexComplete = indexed.size < KEYS_MAX;
   const listing = new Listing();
-  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), pace, (row) => {
+  const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), throttle, (row) => {
     const key = keyOfRecord(row.key);
     const slot = slotOfKey(key);
     if (!containsSlot(slots, slot)) return true;
-    const isIndexed = indexed.delete(key.toString('latin1')) || !indexIsWhole;
+    const isIndexed = indexed.delete(key.toString('latin1')) || !indexComplete;
     return listing.add(listedRecord(slot, key, row.value, isIndexed));
   });
   if (!all) return null;
   // What comes after the last one that was listed need not be missing.
-  if (listing.complete && indexIsWhole) {
+  if (listing.complete && indexComplete) {
     for (const name of indexed) {
       const key = Buffer.from(name, 'latin1');
       listing.add({ slot: slotOfKey(key), key, token: '', state: 'missing', revision: 0, digest: '' });
     }
   }
-  listing.next();
-  return (await listIdempotency(reader, slots, pace, listing)) ? listing : null;
+  listing.resetLimits();
+  return (await listIdempotency(reader, slots, throttle, listing)) ? listing : null;
 }
 
 /** The keys that the index has of the slots, as many as may be listed; null: the pace has ended it. */
-async function keysByIndex(reader: RowReader, slots: SlotRanges, pace: Pace): Promise<Set<string> | null> {
+async function keysByIndex(reader: RowReader, slots: SlotRanges, throttle: ScanThrottle): Promise<Set<string> | null> {
   const keys = new Set<string>();
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), pace, (row) => {
+    const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), throttle, (row) => {
       keys.add(keyOfSlotIndex(row.key).toString('latin1'));
       return keys.size < KEYS_MAX;
     });
@@ -117,15 +121,20 @@ function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boole
   return { slot, key, token: '', state, revision: revisionOf(value), digest };
 }
 
-async function listIdempotency(reader: RowReader, slots: SlotRanges, pace: Pace, listing: Listing): Promise<boolean> {
+async function listIdempotency(
+  reader: RowReader,
+  slots: SlotRanges,
+  throttle: ScanThrottle,
+  listing: Listing,
+): Promise<boolean> {
   for (const [first, last] of slots) {
-    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), pace, (row) => {
-      const place = placeOfIdempotency(row.key);
-      const fault = idempotencyFault(place, row.value);
+    const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), throttle, (row) => {
+      const id = idOfIdempotencyRow(row.key);
+      const fault = idempotencyFault(id, row.value);
       // Its key cannot be told either.
       if (fault !== null) return true;
-      const { slot, key, token } = parsePlace(place);
-      hashIdempotency(place, row.value);
+      const { slot, key, token } = parseIdempotencyId(id);
+      hashIdempotency(id, row.value);
       const digest = digestText(hash);
       return listing.add({ slot, key: Buffer.from(key), token, state: 'present', revision: 0, digest });
     });

@@ -18,11 +18,11 @@ export const copySlotArrays = ({ keys, bytes, idempotency, digest }: SlotArrays)
 });
 
 /** One more record of the slot. `hashed`: its hash is in `digest.hash`; else it is counted without. */
-export function countRecord(sums: SlotArrays, slot: number, bytes: number, isKey: boolean, hashed: boolean): void {
-  const counts = isKey ? sums.keys : sums.idempotency;
+export function countRecord(totals: SlotArrays, slot: number, bytes: number, isKey: boolean, hashed: boolean): void {
+  const counts = isKey ? totals.keys : totals.idempotency;
   counts[slot] = counts[slot]! + 1;
-  sums.bytes[slot] = sums.bytes[slot]! + bytes;
-  if (hashed) addHash(sums.digest, slot);
+  totals.bytes[slot] = totals.bytes[slot]! + bytes;
+  if (hashed) addHash(totals.digest, slot);
 }
 
 export const sameCounts = (a: SlotArrays, b: SlotArrays, slot: number): boolean =>

@@ -5,18 +5,18 @@
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
 import { META_KEY, Table, tableStart } from '../format/key-layout.js';
+import { ChangeTable } from '../state/change-table.js';
 import { Receipts } from '../state/receipts.js';
-import { SideTable } from '../state/side-table.js';
 import { type RowReader, SlotTable } from '../state/slot-table.js';
 import { decodeMeta, type Meta } from '../state/store-state.js';
 
 export interface StoredState {
   readonly slots: SlotTable;
   /** Changed while exported, and removed while imported. */
-  readonly noted: SideTable;
-  readonly tombstones: SideTable;
+  readonly dirtyKeys: ChangeTable;
+  readonly tombstones: ChangeTable;
   /** As in `KeptState`. */
-  readonly side: string;
+  readonly migrationHash: string;
   readonly meta: Meta;
 }
 
@@ -24,13 +24,13 @@ export interface StoredState {
 export async function readStoredState(reader: RowReader): Promise<StoredState> {
   const [meta] = await reader.range({ gte: META_KEY, lt: tableStart(Table.Meta + 1), limit: 1 });
   if (meta === undefined) throw new CorruptStateError('there is no meta row');
-  const side = new Uint32Array(4);
+  const migrationHash = new Uint32Array(4);
   const slots = new SlotTable();
-  const noted = new SideTable(Table.Noted, side);
-  const tombstones = new SideTable(Table.Tombstone, side);
+  const dirtyKeys = new ChangeTable(Table.DirtyKey, migrationHash);
+  const tombstones = new ChangeTable(Table.Tombstone, migrationHash);
   await slots.open(reader);
-  await noted.open(reader);
+  await dirtyKeys.open(reader);
   await tombstones.open(reader);
-  await new Receipts(side).open(reader);
-  return { slots, noted, tombstones, side: digestText(side), meta: decodeMeta(meta.value) };
+  await new Receipts(migrationHash).open(reader);
+  return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

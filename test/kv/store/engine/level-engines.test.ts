@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { EngineDamagedError, openLevelEngines } from '../../../../src/kv/store/engine/index.js';
+import { EngineCorruptError, openLevelEngines } from '../../../../src/kv/store/engine/index.js';
 import { checkTable } from '../../../../src/kv/store/engine/recovery/table-check.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import {
@@ -148,7 +148,7 @@ describe('LevelDB engines', () => {
         (engine) => engine.close().then(() => null),
         (error: Error) => error,
       );
-      expect(opened).toBeInstanceOf(EngineDamagedError);
+      expect(opened).toBeInstanceOf(EngineCorruptError);
       expect(opened).toMatchObject({ code: 'ENGINE_DAMAGED', engine: 'e' });
       expect(opened?.message).toMatch(/^engine e is damaged: /);
       expect(opened?.message).toMatch(reason);
@@ -201,7 +201,7 @@ describe('LevelDB engines', () => {
           .catch((error: Error) => error);
         if (typeof found === 'number') outcomes.prefix++;
         else {
-          expect(found).toBeInstanceOf(EngineDamagedError);
+          expect(found).toBeInstanceOf(EngineCorruptError);
           outcomes.damaged++;
         }
       }
@@ -240,7 +240,7 @@ describe('LevelDB engines', () => {
     it('keep other engines and later opens unharmed', async () => {
       await refuses(withoutFile(await flushedImage(), 'CURRENT'), /CURRENT/);
       const engines = await openLevelEngines({ directory: sandbox.root });
-      await expect(engines.open('e')).rejects.toThrow(EngineDamagedError);
+      await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
       await engines.remove('e');
       const engine = await engines.open('e');
       expect(await batchesIn(engine)).toBe(0);
@@ -316,7 +316,7 @@ describe('LevelDB engines', () => {
       const image = readImage(sandbox.directory);
       const table = tablesOf(image)[0]!;
       writeImage(sandbox.directory, withFlippedBit(image, table, 80));
-      await expect(engines.open('e')).rejects.toThrow(EngineDamagedError);
+      await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
       const trusting = await openLevelEngines({ directory: sandbox.root, checkTables: false });
       await (await trusting.open('e')).close();
     });
@@ -372,6 +372,6 @@ describe('LevelDB engines', () => {
       (reason: Error) => reason,
     );
     expect(error).toBeInstanceOf(Error);
-    expect(error).not.toBeInstanceOf(EngineDamagedError);
+    expect(error).not.toBeInstanceOf(EngineCorruptError);
   });
 });

@@ -71,7 +71,7 @@ describe('repair of LevelDB logs', () => {
       const repair = await repairLevelLogs(sandbox.directory, [shortLog], manifest);
       const whole = Math.max(0, ...shortEnds.filter((batchEnd) => batchEnd <= end));
       expect(readFileSync(file).equals(log.subarray(0, whole)), `end at ${end}`).toBe(true);
-      expect(repair.cut?.lost_bytes ?? 0).toBe(end - whole);
+      expect(repair.cut?.lostBytes ?? 0).toBe(end - whole);
     }
   });
 

@@ -2,7 +2,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { readManifest } from '../../../../src/kv/store/engine/recovery/manifest.js';
-import { renewLongManifest } from '../../../../src/kv/store/engine/recovery/manifest-rewrite.js';
+import { rewriteLargeManifest } from '../../../../src/kv/store/engine/recovery/manifest-rewrite.js';
 import { maskedCrc } from '../../../../src/kv/store/engine/recovery/record-format.js';
 import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } from './level-image.js';
 
@@ -76,7 +76,7 @@ describe('a MANIFEST after months without a restart', () => {
   it('is not what LevelDB reads, which would keep in memory every table that it ever names', async () => {
     const names = [...readImage(sandbox.directory).keys()];
     const long = (await readManifest(sandbox.directory, names))!;
-    await renewLongManifest(sandbox.directory, long);
+    await rewriteLargeManifest(sandbox.directory, long);
     const image = readImage(sandbox.directory);
     const short = (await readManifest(sandbox.directory, [...image.keys()]))!;
     expect(short.sizeBytes).toBeLessThan(1_000);

@@ -34,7 +34,7 @@ it('so many engines as may keep 14 MiB in memory, and one that is closed leaves 
 });
 
 it('replicas of one shard get buffers of different sizes, from 16 to 32 MiB', () => {
-  const sizes = Array.from({ length: 200 }, () => new WriteBuffers(1).take('g1-1'));
+  const sizes = Array.from({ length: 200 }, () => new WriteBuffers(1).acquire('g1-1'));
   expect(Math.min(...sizes)).toBeGreaterThanOrEqual(16 * MIB);
   expect(Math.max(...sizes)).toBeLessThanOrEqual(32 * MIB);
   expect(Math.max(...sizes) - Math.min(...sizes)).toBeGreaterThan(8 * MIB);

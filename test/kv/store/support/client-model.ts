@@ -8,7 +8,7 @@ import type {
   PutCommand,
   WriteCommand,
 } from '../../../../src/kv/store/index.js';
-import { IDEMPOTENCY_LIFE_MS } from '../../../../src/kv/store/index.js';
+import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/store/index.js';
 
 interface Remembered {
   readonly fingerprint: Uint8Array;
@@ -42,7 +42,7 @@ export class ClientModel {
         expect(result).toEqual(same ? first.result : { kind: 'conflict' });
         return;
       }
-      const untilMs = clockMs + IDEMPOTENCY_LIFE_MS;
+      const untilMs = clockMs + IDEMPOTENCY_TTL_MS;
       this.#remembered.set(place, { fingerprint: idempotency.fingerprint, result, untilMs });
     }
     this.#judgeEffect(command, result, clockMs);
@@ -65,7 +65,7 @@ export class ClientModel {
   checkLookup(machine: KvStateMachine, key: Uint8Array): void {
     const found = machine.lookup(key);
     const is = found.kind === 'found' ? inWords(found.record) : found.kind;
-    const known = this.recordOf(key, machine.clock_ms);
+    const known = this.recordOf(key, machine.clockMs);
     const due = known === undefined ? 'missing' : inWords(known);
     if (is !== due) throw new Error(`key ${JSON.stringify(textOf(key))} is ${is}, but should be ${due}`);
   }

@@ -4,7 +4,7 @@
 
 import { Table } from '../../../../src/kv/store/format/key-layout.js';
 import { encodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../../src/kv/store/index.js';
-import { SumsTable } from '../../../../src/kv/store/state/totals-table.js';
+import { TotalsTable } from '../../../../src/kv/store/state/totals-table.js';
 import {
   type EngineOp,
   type EngineSnapshot,
@@ -131,10 +131,10 @@ export class Machine {
    */
   async dump(): Promise<string[]> {
     const rows = await this.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
-    const blocks = rows.filter(({ key }) => key[0] === Table.Sums);
-    const journal = rows.filter(({ key }) => key[0] === Table.SumsJournal);
+    const blocks = rows.filter(({ key }) => key[0] === Table.Totals);
+    const journal = rows.filter(({ key }) => key[0] === Table.TotalsJournal);
     const others = rows.filter((row) => !blocks.includes(row) && !journal.includes(row));
-    const sums = new SumsTable();
+    const sums = new TotalsTable();
     sums.open(blocks, journal);
     const lines = others.map(({ key, value }) => `${key.toString('hex')}=${value.toString('hex')}`);
     for (let slot = 0; slot < SLOT_COUNT; slot++) {

@@ -77,7 +77,7 @@ export function install(
 /** Says how many records went with each command. */
 export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<number[]> {
   const counts: number[] = [];
-  const pass = shard.machine.purgePass(move, slots);
+  const pass = shard.machine.scanForPurge(move, slots);
   for (let found = await pass.next(limit); found !== null; found = await pass.next(limit)) {
     counts.push(found.parts.reduce((sum, part) => sum + part.keys.length + part.idempotency.length, 0));
     await shard.run(found);

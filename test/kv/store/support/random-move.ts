@@ -110,7 +110,7 @@ export class RandomMove {
     const leader = this.#from.machine;
     if (this.#copied === null) return { leader, since: null, upTo: 0, cursor: null };
     const since = this.#copied.leader === leader ? this.#copied.upTo : 0;
-    return { leader, since, upTo: leader.newestNote, cursor: null };
+    return { leader, since, upTo: leader.changeSequence, cursor: null };
   }
 
   #pageBytes(): number {

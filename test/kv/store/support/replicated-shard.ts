@@ -19,7 +19,7 @@ const SNAPSHOT = 0.05;
 
 interface Purge {
   readonly leader: KvStateMachine;
-  readonly pass: ReturnType<KvStateMachine['purgePass']>;
+  readonly pass: ReturnType<KvStateMachine['scanForPurge']>;
 }
 
 /**
@@ -95,7 +95,7 @@ export class ReplicatedShard {
   }
 
   get #clockMs(): number {
-    return Math.max(this.nowMs, this.machine.clock_ms);
+    return Math.max(this.nowMs, this.machine.clockMs);
   }
 
   /**
@@ -106,13 +106,13 @@ export class ReplicatedShard {
     const gone = await this.expire(Number.POSITIVE_INFINITY);
     await this.#endRound();
     await this.#follower.reopen();
-    expect(await this.#follower.machine.dueKeys(this.#clockMs, 1)).toBeNull();
+    expect(await this.#follower.machine.nextExpireCommand(this.#clockMs, 1)).toBeNull();
     return gone;
   }
 
   /** Whatever is found due must go. Returns how much it was. */
   async expire(limit: number): Promise<number> {
-    const due = await this.machine.dueKeys(this.#clockMs, limit);
+    const due = await this.machine.nextExpireCommand(this.#clockMs, limit);
     if (due === null) return 0;
     const keys = due.keys.length + due.idempotency.length;
     expect(await this.run(due)).toEqual({ kind: 'expired', keys });
@@ -130,7 +130,7 @@ export class ReplicatedShard {
 
   /** Some notes of moves that are over. False: there are none. */
   async forgetSome(): Promise<boolean> {
-    const piece = this.machine.notesLeft(this.#random.int(1, 12));
+    const piece = this.machine.nextForgetCommand(this.#random.int(1, 12));
     if (piece === null) return false;
     expect(await this.run(piece)).toEqual({ kind: 'ok' });
     return true;
@@ -141,7 +141,7 @@ export class ReplicatedShard {
     const slots = unionSlots(leader.slotsInState(SlotState.Purging), leader.slotsWithLeftovers());
     if (slots.length === 0) return null;
     const slot = this.#random.pick([...eachSlot(slots)]);
-    return { leader, pass: leader.purgePass(leader.moveOf(slot) || leader.floorOf(slot), slots) };
+    return { leader, pass: leader.scanForPurge(leader.moveOf(slot) || leader.highestMoveOf(slot), slots) };
   }
 
   /** Both replicas have the same rows, which are what their records call for; nothing is left of the slots that are `gone`. */

@@ -1,14 +1,14 @@
 /** A replica's rows at a mark in its log, and what there is to say of them. Of several replicas it is the one that is read from. */
-import type { MarkedView, Pace, ViewReport, ViewRequest } from '../../../../src/kv/store/index.js';
+import type { Checkpoint, CheckpointReport, CheckpointRequest, ScanThrottle } from '../../../../src/kv/store/index.js';
 import { NO_SLOTS } from '../../../../src/shardctrl/index.js';
 import type { Shard } from './moves.js';
 
-export const AT_ONCE: Pace = async () => true;
-export const FULL: ViewRequest = { records: true, gone: NO_SLOTS };
+export const AT_ONCE: ScanThrottle = async () => true;
+export const FULL: CheckpointRequest = { records: true, gone: NO_SLOTS };
 
-export async function mark(shard: Shard, name = 'run/s1'): Promise<MarkedView> {
-  let taken: MarkedView | null = null;
-  shard.machine.expectMark(name, (view) => {
+export async function mark(shard: Shard, name = 'run/s1'): Promise<Checkpoint> {
+  let taken: Checkpoint | null = null;
+  shard.machine.expectCheckpoint(name, (view) => {
     taken = view;
   });
   await shard.run({ kind: 'mark', token: name });
@@ -16,7 +16,7 @@ export async function mark(shard: Shard, name = 'run/s1'): Promise<MarkedView> {
   return taken;
 }
 
-export async function reported(shard: Shard, request = FULL): Promise<ViewReport> {
+export async function reported(shard: Shard, request = FULL): Promise<CheckpointReport> {
   const view = await mark(shard);
   const report = await view.read(request, AT_ONCE);
   await view.close();

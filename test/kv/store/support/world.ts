@@ -200,7 +200,7 @@ export class World {
       case 'next':
         if (
           this.phase === 'aborted' &&
-          this.shards[from]!.machine.floorOf(0) === move &&
+          this.shards[from]!.machine.highestMoveOf(0) === move &&
           this.shards[from]!.machine.serves(0)
         ) {
           if (this.shards[from]!.machine.moveOf(0) === move) return;

@@ -25,8 +25,8 @@ export interface LogRepair {
   /** The file that was cut, where and why; null when every log was whole. */
   readonly cut: {
     readonly file: string;
-    readonly at_bytes: number;
-    readonly lost_bytes: number;
+    readonly atBytes: number;
+    readonly lostBytes: number;
     readonly reason: string;
   } | null;
   /** Logs removed because they come after the break. */
@@ -116,7 +116,7 @@ export async function repairLevelLogs(
     await removeAll(directory, later(i + 1));
     if (broken === null) return { cut: null, removed: later(i + 1) };
     await cut(join(directory, name), end);
-    const lost = { file: name, at_bytes: end, lost_bytes: file.length - end, reason: broken };
+    const lost = { file: name, atBytes: end, lostBytes: file.length - end, reason: broken };
     return { cut: lost, removed: later(i + 1) };
   }
   return { cut: null, removed: [] };

@@ -12,7 +12,7 @@ import { COMPARATOR, type LevelManifest } from './manifest.js';
 import { encodeRecord } from './record-format.js';
 
 /** What 200,000 tables take, that is 400 GiB. */
-const LONG_BYTES = 16 * 1024 * 1024;
+const REWRITE_BYTES = 16 * 1024 * 1024;
 
 function varint(value: number): Buffer {
   const bytes: number[] = [];
@@ -39,8 +39,8 @@ function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tabl
 }
 
 /** The old one is in force until the new one is durable. LevelDB removes it, as it removes what a crash leaves of this. */
-export async function renewLongManifest(directory: string, manifest: LevelManifest): Promise<void> {
-  if (manifest.sizeBytes < LONG_BYTES) return;
+export async function rewriteLargeManifest(directory: string, manifest: LevelManifest): Promise<void> {
+  if (manifest.sizeBytes < REWRITE_BYTES) return;
   const number = String(manifest.nextFile).padStart(6, '0');
   const temporary = join(directory, `${number}.dbtmp`);
   await writeFile(join(directory, `MANIFEST-${number}`), encodeManifest(manifest), { flush: true });

@@ -21,8 +21,8 @@
  */
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LevelFileError } from '../engine-damaged-error.js';
-import { BLOCK_BYTES, RecordWalker, recordBeginsBehind } from './record-format.js';
+import { LevelFileError } from '../errors.js';
+import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
 import { VarintReader } from './varint-reader.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
@@ -31,7 +31,7 @@ const TORN_BYTES_MAX = 64 * 1024;
 /** Behind each key in a table: its sequence number and what it is. */
 const TRAILER_BYTES = 8;
 /** Read at a time: months of edits may not fit into memory, and Node reads no file of 2 GiB as a whole. */
-const PIECE_BYTES = 32 * BLOCK_BYTES;
+const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
 export interface LevelTable {
   readonly sizeBytes: number;
@@ -116,7 +116,7 @@ async function readAt(file: FileHandle, from: number, length: number): Promise<B
 async function isTorn(file: FileHandle, sizeBytes: number, end: number): Promise<boolean> {
   if (sizeBytes - end > TORN_BYTES_MAX) return false;
   const block = end - (end % BLOCK_BYTES);
-  return !recordBeginsBehind(await readAt(file, block, sizeBytes - block), end - block);
+  return !hasRecordAfter(await readAt(file, block, sizeBytes - block), end - block);
 }
 
 /** Throws LevelFileError when the bytes are not a MANIFEST that LevelDB could have left behind. */
@@ -135,8 +135,8 @@ async function parseManifest(name: string, file: FileHandle): Promise<LevelManif
     return unreadable;
   });
   const { size: sizeBytes } = await file.stat();
-  for (let at = 0; at < sizeBytes; at += PIECE_BYTES) {
-    if (!walker.push(await readAt(file, at, Math.min(PIECE_BYTES, sizeBytes - at)))) break;
+  for (let at = 0; at < sizeBytes; at += CHUNK_BYTES) {
+    if (!walker.push(await readAt(file, at, Math.min(CHUNK_BYTES, sizeBytes - at)))) break;
   }
   const { end, broken } = walker.finish();
   if (unreadable !== null) throw new LevelFileError(name, unreadable);

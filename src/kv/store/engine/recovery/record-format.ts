@@ -80,14 +80,14 @@ export class RecordWalker {
   }
 
   /** False: what comes behind does not matter. */
-  push(piece: Buffer): boolean {
+  push(chunk: Buffer): boolean {
     for (let at = 0; this.#broken === null; ) {
-      const next = readFragment(piece, at);
+      const next = readFragment(chunk, at);
       if (next.kind === 'end') break;
       if (next.kind === 'fragment') at = next.end;
       this.#broken = next.kind === 'broken' ? next.reason : this.#take(next.type, next.data, this.#before + at);
     }
-    this.#before += piece.length;
+    this.#before += chunk.length;
     return this.#broken === null;
   }
 
@@ -104,9 +104,9 @@ export class RecordWalker {
     const whole = type === FULL || type === LAST;
     this.#parts = whole ? null : parts;
     if (!whole) return null;
-    const refusal = this.#visit(type === FULL ? data : Buffer.concat(parts));
-    if (refusal === null) this.#end = end;
-    return refusal;
+    const rejection = this.#visit(type === FULL ? data : Buffer.concat(parts));
+    if (rejection === null) this.#end = end;
+    return rejection;
   }
 }
 
@@ -118,11 +118,11 @@ export function walkRecords(file: Buffer, visit: (record: Buffer) => string | nu
 
 /** One logical record, as it stands at the start of a file. */
 export function encodeRecord(record: Buffer): Buffer {
-  const room = BLOCK_BYTES - HEADER_BYTES;
+  const capacity = BLOCK_BYTES - HEADER_BYTES;
   const fragments: Buffer[] = [];
-  for (let at = 0; at === 0 || at < record.length; at += room) {
-    const data = record.subarray(at, at + room);
-    const last = at + room >= record.length;
+  for (let at = 0; at === 0 || at < record.length; at += capacity) {
+    const data = record.subarray(at, at + capacity);
+    const last = at + capacity >= record.length;
     const fragment = Buffer.alloc(HEADER_BYTES + data.length);
     fragment.writeUInt16LE(data.length, 4);
     fragment[6] = at === 0 ? (last ? FULL : FIRST) : last ? LAST : MIDDLE;
@@ -134,7 +134,7 @@ export function encodeRecord(record: Buffer): Buffer {
 }
 
 /** Whether a record begins anywhere behind the header at `brokenAt`: what is broken there then is not merely the end of the file. */
-export function recordBeginsBehind(file: Buffer, brokenAt: number): boolean {
+export function hasRecordAfter(file: Buffer, brokenAt: number): boolean {
   for (let at = headerAt(brokenAt) + 1; at + HEADER_BYTES <= file.length; at++) {
     const fragment = readFragment(file, at);
     if (fragment.kind === 'fragment' && (fragment.type === FULL || fragment.type === FIRST)) return true;

@@ -13,7 +13,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LevelFileError } from '../engine-damaged-error.js';
+import { LevelFileError } from '../errors.js';
 import type { LevelManifest } from './manifest.js';
 import { maskedCrc } from './record-format.js';
 import { decodeSnappy } from './snappy-decoder.js';

@@ -3,12 +3,13 @@
  * come late, twice and in any order and still make the same slot; a removal is remembered until Install.
  */
 import { containsSlot, MoveOutcome, type SlotRanges, type SlotResponse, SlotState } from '../../../shardctrl/index.js';
-import { BadBytes } from '../format/byte-reader.js';
+import { DecodeError } from '../format/byte-reader.js';
 import type { Malformed, PageCommand } from '../format/commands.js';
 import { idempotencyExpires } from '../format/idempotency-codec.js';
-import { placeOf, recordKey } from '../format/key-layout.js';
+import { idempotencyId, recordKey } from '../format/key-layout.js';
 import { decodePageRecord, type PageItem } from '../format/page-codec.js';
 import { revisionOf } from '../format/record-codec.js';
+import { type Subject, SubjectKind } from '../state/change-table.js';
 import {
   peekRecord,
   putIdempotency,
@@ -17,18 +18,17 @@ import {
   removeIdempotency,
   removeRecord,
 } from '../state/record-table.js';
-import { type Subject, SubjectKind } from '../state/side-table.js';
 import type { StoreState } from '../state/store-state.js';
-import { judgePage } from './move-guards.js';
-import { answerOf, judgeAll, stepSlot } from './moves.js';
+import { checkPage } from './move-guards.js';
+import { answerOf, judgeAll, stepSlot } from './slot-commands.js';
 
 export function applyPage(state: StoreState, command: PageCommand): SlotResponse | Malformed {
   const items = decodeItems(command);
   if (!Array.isArray(items)) return items;
   const { move, slots } = command;
-  const verdict = judgeAll(slots, (slot) => judgePage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
+  const verdict = judgeAll(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
   if (verdict !== 'do') return answerOf(state, command, verdict);
-  open(state, move, slots);
+  openImport(state, move, slots);
   for (const item of items) merge(state, item);
   return { kind: 'ok' };
 }
@@ -40,30 +40,30 @@ function decodeItems(command: PageCommand): PageItem[] | Malformed {
     try {
       const item = decodePageRecord(record);
       if (!containsSlot(command.slots, item.slot))
-        throw new BadBytes('has a page record of a slot that is not in the move');
+        throw new DecodeError('has a page record of a slot that is not in the move');
       items.push(item);
     } catch (error) {
-      if (error instanceof BadBytes) return { kind: 'malformed', detail: `command ${error.message}` };
+      if (error instanceof DecodeError) return { kind: 'malformed', detail: `command ${error.message}` };
       throw error;
     }
   }
   return items;
 }
 
-function open(state: StoreState, move: number, slots: SlotRanges): void {
+function openImport(state: StoreState, move: number, slots: SlotRanges): void {
   const step = {
     state: SlotState.Importing,
     outcome: MoveOutcome.Open,
     move,
-    floor: move,
+    highestMove: move,
     freezeRound: 0,
-    barredRound: 0,
+    fencedRound: 0,
   };
   for (const [first, last] of slots) {
     for (let slot = first; slot <= last; slot++) {
       if (state.slots.control.state[slot] !== SlotState.None) continue;
       stepSlot(state, slot, step);
-      state.arrivals.open(slot);
+      state.importMarks.open(slot);
     }
   }
 }
@@ -85,7 +85,7 @@ const idempotencySubject = (key: Uint8Array, token: string): Subject => ({ kind:
 function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): void {
   const { slot, key, row } = item;
   const rowKey = recordKey(key);
-  const old = state.arrivals.isNew(slot, key) ? undefined : peekRecord(state, key, rowKey);
+  const old = state.importMarks.isNew(slot, key) ? undefined : peekRecord(state, key, rowKey);
   const revision = revisionOf(row);
   if (old !== undefined && revisionOf(old) >= revision) return;
   if (state.tombstones.revisionOf(slot, keySubject(key)) >= revision) return;
@@ -93,12 +93,12 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
 }
 
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
-  const { slot, key, token, place, row } = item;
-  const old = readIdempotency(state, place);
+  const { slot, key, token, id, row } = item;
+  const old = readIdempotency(state, id);
   const expiresMs = idempotencyExpires(row);
   if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
   if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;
-  putIdempotency(state, slot, place, old, Buffer.from(row));
+  putIdempotency(state, slot, id, old, Buffer.from(row));
 }
 
 function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'removed' }>): void {
@@ -107,11 +107,11 @@ function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'remove
     const rowKey = recordKey(key);
     const old = peekRecord(state, key, rowKey);
     if (old !== undefined && revisionOf(old) <= revision) removeRecord(state, slot, key, rowKey, old);
-    state.tombstones.raise(state.rows, slot, keySubject(key), revision);
+    state.tombstones.record(state.rows, slot, keySubject(key), revision);
     return;
   }
-  const place = placeOf(slot, key, token);
-  const old = readIdempotency(state, place);
-  if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, slot, place, old);
-  state.tombstones.raise(state.rows, slot, idempotencySubject(key, token), revision);
+  const id = idempotencyId(slot, key, token);
+  const old = readIdempotency(state, id);
+  if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, slot, id, old);
+  state.tombstones.record(state.rows, slot, idempotencySubject(key, token), revision);
 }

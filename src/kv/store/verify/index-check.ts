@@ -6,7 +6,7 @@
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { addHash, hashPair, subtractHash } from '../format/digest.js';
 
-export type DerivedKind = 'index' | 'expiry' | 'idempotencyExpiry';
+export type IndexKind = 'index' | 'expiry' | 'idempotencyExpiry';
 
 interface Balance {
   readonly seed: number;
@@ -16,7 +16,7 @@ interface Balance {
 
 const balance = (seed: number): Balance => ({ seed, counts: new Int32Array(SLOT_COUNT) });
 
-const WORDS: Readonly<Record<DerivedKind, string>> = {
+const LABELS: Readonly<Record<IndexKind, string>> = {
   index: 'of the index of keys',
   expiry: 'of keys that expire',
   idempotencyExpiry: 'of idempotency records that expire',
@@ -25,43 +25,45 @@ const KINDS = ['index', 'expiry', 'idempotencyExpiry'] as const;
 
 const rows = (count: number): string => `${count} ${count === 1 ? 'row' : 'rows'}`;
 
-export class DerivedRows {
-  readonly #left = new Uint32Array(SLOT_COUNT * 4);
-  readonly #balances: Readonly<Record<DerivedKind, Balance>> = {
+export class IndexCheck {
+  readonly #difference = new Uint32Array(SLOT_COUNT * 4);
+  readonly #balances: Readonly<Record<IndexKind, Balance>> = {
     index: balance(0x1d3a7c11),
     expiry: balance(0x1d3a7c13),
     idempotencyExpiry: balance(0x1d3a7c14),
   };
 
   /** A record calls for this row. */
-  due(kind: DerivedKind, slot: number, key: Uint8Array, value: Uint8Array): void {
+  expected(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
-    addHash(this.#left, slot);
+    addHash(this.#difference, slot);
     counts[slot] = counts[slot]! + 1;
   }
 
   /** This row is there. */
-  found(kind: DerivedKind, slot: number, key: Uint8Array, value: Uint8Array): void {
+  found(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
-    subtractHash(this.#left, slot);
+    subtractHash(this.#difference, slot);
     counts[slot] = counts[slot]! - 1;
   }
 
   /** What is wrong with the slot's rows, once all have been read; null: nothing. */
   fault(slot: number): string | null {
-    if (this.#isEven(slot)) return null;
+    if (this.#isBalanced(slot)) return null;
     const parts = KINDS.flatMap((kind) => {
-      const left = this.#balances[kind].counts[slot]!;
-      if (left === 0) return [];
-      return left > 0 ? [`${rows(left)} ${WORDS[kind]} missing`] : [`${rows(-left)} ${WORDS[kind]} too many`];
+      const missing = this.#balances[kind].counts[slot]!;
+      if (missing === 0) return [];
+      return missing > 0
+        ? [`${rows(missing)} ${LABELS[kind]} missing`]
+        : [`${rows(-missing)} ${LABELS[kind]} too many`];
     });
     return parts.length === 0 ? 'rows of its index are those of other keys' : parts.join(', ');
   }
 
-  #isEven(slot: number): boolean {
-    for (let i = slot * 4; i < slot * 4 + 4; i++) if (this.#left[i] !== 0) return false;
+  #isBalanced(slot: number): boolean {
+    for (let i = slot * 4; i < slot * 4 + 4; i++) if (this.#difference[i] !== 0) return false;
     return true;
   }
 }

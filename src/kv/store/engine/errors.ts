@@ -1,5 +1,5 @@
 /** The one error that says something about the files: they can't be trusted and no retry will help. */
-export class EngineDamagedError extends Error {
+export class EngineCorruptError extends Error {
   readonly code = 'ENGINE_DAMAGED';
   readonly engine: string;
 
@@ -19,7 +19,7 @@ export class LevelFileError extends Error {
 }
 
 /** LevelDB's word for what it can't decode, as damage of the engine; any other error as it is. */
-export function asDamage(engine: string, error: unknown): unknown {
+export function mapCorruption(engine: string, error: unknown): unknown {
   if (!(error instanceof Error) || (error as NodeJS.ErrnoException).code !== 'LEVEL_CORRUPTION') return error;
-  return new EngineDamagedError(engine, error.message, { cause: error });
+  return new EngineCorruptError(engine, error.message, { cause: error });
 }

@@ -2,22 +2,29 @@
  * The steps of a move (resharding.md). Every slot of a command is judged first; the command is carried out on all of them
  * or on none.
  */
-import type { MoveId, SlotCommand, SlotRanges, SlotResponse } from '../../../shardctrl/index.js';
-import { eachSlot, MoveOutcome, SlotState } from '../../../shardctrl/index.js';
+import {
+  eachSlot,
+  type MoveId,
+  MoveOutcome,
+  type SlotCommand,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../shardctrl/index.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotControl } from '../state/slot-control.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
-import { clearNotes } from './change-tracking.js';
+import { clearChanges } from './forget-command.js';
 import {
-  judgeAbortImport,
-  judgeBar,
-  judgeBeginExport,
-  judgeDelete,
-  judgeFreeze,
-  judgeInstall,
-  judgeThaw,
-  judgeUnfreeze,
+  checkAbortImport,
+  checkBar,
+  checkBeginExport,
+  checkDelete,
+  checkFreeze,
+  checkInstall,
+  checkThaw,
+  checkUnfreeze,
   type Verdict,
 } from './move-guards.js';
 
@@ -32,16 +39,16 @@ export function applySlotCommand(state: StoreState, command: SlotCommand, index:
         state: SlotState.Exporting,
         outcome: MoveOutcome.Open,
         move,
-        floor: move,
+        highestMove: move,
         freezeRound: 0,
-        barredRound: 0,
+        fencedRound: 0,
       });
     case 'freeze':
       return freeze(state, command, index);
     case 'install':
       return install(state, command, index);
     case 'bar':
-      return take(state, command, nothing, { barredRound: command.round });
+      return take(state, command, nothing, { fencedRound: command.round });
     case 'thaw':
       take(state, command, nothing, { state: SlotState.Exporting });
       return { kind: 'thawed' };
@@ -50,7 +57,7 @@ export function applySlotCommand(state: StoreState, command: SlotCommand, index:
         state: SlotState.None,
         outcome: MoveOutcome.Aborted,
         move: 0,
-        floor: move,
+        highestMove: move,
       });
       return { kind: 'aborted' };
     case 'unfreeze':
@@ -58,7 +65,7 @@ export function applySlotCommand(state: StoreState, command: SlotCommand, index:
         state: SlotState.Own,
         outcome: MoveOutcome.Undone,
         move: 0,
-        floor: move,
+        highestMove: move,
       });
     case 'delete':
       return give(state, command);
@@ -69,21 +76,21 @@ function judge(control: SlotControl, slot: number, command: SlotCommand): Verdic
   const { move } = command;
   switch (command.kind) {
     case 'begin_export':
-      return judgeBeginExport(control, slot, move);
+      return checkBeginExport(control, slot, move);
     case 'freeze':
-      return judgeFreeze(control, slot, move, command.round);
+      return checkFreeze(control, slot, move, command.round);
     case 'install':
-      return judgeInstall(control, slot, move, command.round);
+      return checkInstall(control, slot, move, command.round);
     case 'bar':
-      return judgeBar(control, slot, move, command.round);
+      return checkBar(control, slot, move, command.round);
     case 'thaw':
-      return judgeThaw(control, slot, move, command.round);
+      return checkThaw(control, slot, move, command.round);
     case 'abort_import':
-      return judgeAbortImport(control, slot, move);
+      return checkAbortImport(control, slot, move);
     case 'unfreeze':
-      return judgeUnfreeze(control, slot, move);
+      return checkUnfreeze(control, slot, move);
     case 'delete':
-      return judgeDelete(control, slot, move);
+      return checkDelete(control, slot, move);
   }
 }
 
@@ -123,7 +130,7 @@ export function answerOf(
   return verdict === 'frozen' ? frozen(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
 }
 
-const frozen = ({ sums, revision, clock_ms: clockMs, index }: Receipt): SlotResponse => ({
+const frozen = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
   kind: 'frozen',
   receipt: { ...sums, revision, clock_ms: clockMs, index },
 });
@@ -131,14 +138,14 @@ const frozen = ({ sums, revision, clock_ms: clockMs, index }: Receipt): SlotResp
 type Cleanup = (state: StoreState, slots: SlotRanges) => void;
 
 const nothing: Cleanup = () => {};
-const endExport: Cleanup = (state, slots) => clearNotes(state, state.noted, slots);
+const endExport: Cleanup = (state, slots) => clearChanges(state, state.dirtyKeys, slots);
 const beginExport: Cleanup = (state, slots) => {
   endExport(state, slots);
-  state.noted.begin(slots);
+  state.dirtyKeys.begin(slots);
 };
 const endImport: Cleanup = (state, slots) => {
-  clearNotes(state, state.tombstones, slots);
-  for (const slot of eachSlot(slots)) state.arrivals.close(slot);
+  clearChanges(state, state.tombstones, slots);
+  for (const slot of eachSlot(slots)) state.importMarks.close(slot);
 };
 
 function take(
@@ -157,31 +164,31 @@ export function stepSlot(state: StoreState, slot: number, step: SlotStep): void 
   const served = control.serves(slot);
   const over = state.slots.step(slot, step);
   if (!served && control.serves(slot)) {
-    state.due.keys.served();
-    state.due.idempotency.served();
+    state.due.keys.slotServed();
+    state.due.idempotency.slotServed();
   }
-  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.forget(slot);
+  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.evict(slot);
   if (over !== 0) state.receipts.drop(state.rows, over);
 }
 
 function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze' }>, index: number): SlotResponse {
   const { move, round, slots } = command;
   take(state, command, nothing, { state: SlotState.Frozen, freezeRound: round });
-  const { revision, clock_ms: clockMs } = state;
-  const receipt: Receipt = { kind: 'freeze', round, index, revision, clock_ms: clockMs, sums: state.slots.sums(slots) };
+  const { revision, clockMs } = state;
+  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
   state.receipts.put(state.rows, move, receipt);
   return frozen(receipt);
 }
 
 function install(state: StoreState, command: Extract<SlotCommand, { kind: 'install' }>, index: number): SlotResponse {
   const { move, round, slots, digest } = command;
-  const sums = state.slots.sums(slots);
+  const sums = state.slots.rangeTotals(slots);
   if (sums.digest !== digest) return { kind: 'mismatch', sums };
   take(state, command, endImport, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
   state.revision = Math.max(state.revision, command.revision);
-  state.clock_ms = Math.max(state.clock_ms, command.clock_ms);
-  const { revision, clock_ms: clockMs } = state;
-  state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clock_ms: clockMs, sums });
+  state.clockMs = Math.max(state.clockMs, command.clock_ms);
+  const { revision, clockMs } = state;
+  state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
   return { kind: 'installed', index, sums };
 }
 
@@ -211,7 +218,7 @@ export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): vo
 export function applyInit(state: StoreState, slots: SlotRanges): SlotResponse {
   const { control } = state.slots;
   const verdict = judgeAll(slots, (slot) => {
-    if (control.floor[slot] !== 0) return 'stale';
+    if (control.highestMove[slot] !== 0) return 'stale';
     return control.state[slot] === SlotState.None ? 'do' : 'ok';
   });
   if (verdict !== 'do') return { kind: verdict === 'ok' ? 'ok' : 'stale' };

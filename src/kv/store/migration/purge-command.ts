@@ -9,15 +9,15 @@ import { slotsOf } from '../../../shardctrl/index.js';
 import type { PurgeCommand, SlotPurge } from '../format/commands.js';
 import {
   idempotencyExpiryKey,
-  idempotencyKey,
+  idempotencyId,
+  idempotencyRowKey,
   keyExpiryKey,
-  placeOf,
   recordKey,
   slotIndexKey,
 } from '../format/key-layout.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
-import { endPurge } from './moves.js';
+import { endPurge } from './slot-commands.js';
 
 /** purge batch(m). Returns how many records are left of those slots of the command that may be purged. */
 export function applyPurge(state: StoreState, { move, parts }: PurgeCommand): number {
@@ -33,16 +33,16 @@ export function applyPurge(state: StoreState, { move, parts }: PurgeCommand): nu
   return left;
 }
 
-function purgeSlot({ rows, slots }: StoreState, { slot, left, keys, idempotency }: SlotPurge): void {
+function purgeSlot({ rows, slots }: StoreState, { slot, remaining: left, keys, idempotency }: SlotPurge): void {
   for (const { key, expires_ms: expiresMs } of keys) {
     rows.delete(recordKey(key));
     rows.delete(slotIndexKey(slot, key));
     if (expiresMs !== 0) rows.delete(keyExpiryKey(expiresMs, key));
   }
   for (const { key, idempotencyKey: token, expires_ms: expiresMs } of idempotency) {
-    const place = placeOf(slot, key, token);
-    rows.delete(idempotencyKey(place));
-    rows.delete(idempotencyExpiryKey(expiresMs, place));
+    const id = idempotencyId(slot, key, token);
+    rows.delete(idempotencyRowKey(id));
+    rows.delete(idempotencyExpiryKey(expiresMs, id));
   }
-  slots.setSums(slot, left);
+  slots.setTotals(slot, left);
 }

@@ -7,10 +7,10 @@ import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../format
 import {
   encodeKeyExpiry,
   idempotencyExpiryKey,
+  idOfIdempotencyRow,
   keyExpiryKey,
   keyOfRecord,
   keyOfSlotIndex,
-  placeOfIdempotency,
   subjectOfExpiry,
   Table,
   tableStart,
@@ -18,20 +18,20 @@ import {
 import { expiresOf, hashRecord, headFault, recordFault, revisionOf, slotOf } from '../format/record-codec.js';
 import type { SlotArrays } from '../format/slot-totals.js';
 import type { RowReader } from '../state/slot-table.js';
-import { DerivedRows } from './derived-rows.js';
 import type { Findings } from './findings.js';
+import { IndexCheck } from './index-check.js';
 import { countRecord, newSlotArrays } from './slot-arrays.js';
-import { eachRow, type Pace } from './view-rows.js';
+import { eachRow, type ScanThrottle } from './throttled-scan.js';
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 const TIME_BYTES = 9;
-const PLACE_BYTES_MIN = 5;
+const ID_BYTES_MIN = 5;
 
-export class RecordReading {
-  readonly sums: SlotArrays = newSlotArrays();
-  readonly derived: DerivedRows = new DerivedRows();
+export class RecordScan {
+  readonly totals: SlotArrays = newSlotArrays();
+  readonly indexes: IndexCheck = new IndexCheck();
   /** Slots with a record that cannot be added up, because it is not what was written. */
-  readonly rotten: Set<number> = new Set();
+  readonly corruptSlots: Set<number> = new Set();
   readonly #findings: Findings;
   /** Of records and idempotency records, as the state counts bytes. */
   recordBytes = 0;
@@ -41,16 +41,16 @@ export class RecordReading {
   }
 
   /** False: the pace has ended it. Rejects as the view does. */
-  async run(reader: RowReader, pace: Pace): Promise<boolean> {
+  async run(reader: RowReader, throttle: ScanThrottle): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
       [Table.SlotIndex, (key, value) => this.#indexed(key, value)],
-      [Table.Idempotency, (key, value) => this.#idempotency(placeOfIdempotency(key), value)],
+      [Table.Idempotency, (key, value) => this.#idempotency(idOfIdempotencyRow(key), value)],
       [Table.KeyExpiry, (key, value) => this.#keyExpiry(key, value)],
       [Table.IdempotencyExpiry, (key, value) => this.#idempotencyExpiry(key, value)],
     ];
     for (const [table, visit] of tables) {
-      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), pace, (row) => {
+      const all = await eachRow(reader, tableStart(table), tableStart(table + 1), throttle, (row) => {
         visit(row.key, row.value);
         return true;
       });
@@ -63,61 +63,61 @@ export class RecordReading {
     const slot = slotOfKey(key);
     const bytes = key.length + row.length;
     this.recordBytes += bytes;
-    this.derived.due('index', slot, key, NOTHING);
+    this.indexes.expected('index', slot, key, EMPTY);
     const inHead = headFault(key, row);
     const fault = inHead ?? recordFault(key, row);
     if (fault !== null) this.#findings.add('rotten', [[slot, slot]], key, fault);
     if (inHead !== null) {
-      this.rotten.add(slot);
-      countRecord(this.sums, slot, bytes, true, false);
+      this.corruptSlots.add(slot);
+      countRecord(this.totals, slot, bytes, true, false);
       return;
     }
     if (slotOf(row) !== slot) {
       this.#findings.add('rotten', [[slot, slot]], key, `the record says that its slot is ${slotOf(row)}`);
     }
     hashRecord(key, row);
-    countRecord(this.sums, slot, bytes, true, true);
+    countRecord(this.totals, slot, bytes, true, true);
     const expiresMs = expiresOf(row);
     if (expiresMs === 0) return;
-    this.derived.due('expiry', slot, keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
+    this.indexes.expected('expiry', slot, keyExpiryKey(expiresMs, key), encodeKeyExpiry(slot, revisionOf(row)));
   }
 
   #indexed(row: Buffer, value: Buffer): void {
     const slot = row.length < 4 ? SLOT_COUNT : row.readUInt16BE(1);
-    if (slot >= SLOT_COUNT) return this.#broken('index', row);
-    this.derived.found('index', slot, keyOfSlotIndex(row), value);
+    if (slot >= SLOT_COUNT) return this.#invalidKey('index', row);
+    this.indexes.found('index', slot, keyOfSlotIndex(row), value);
   }
 
-  #idempotency(place: Buffer, row: Buffer): void {
-    const fault = idempotencyFault(place, row);
-    const slot = place.length < PLACE_BYTES_MIN ? SLOT_COUNT : place.readUInt16BE(0);
-    if (slot >= SLOT_COUNT) return this.#findings.addUnplaced('rotten', fault ?? 'idempotency record of no slot');
-    const bytes = place.length + row.length;
+  #idempotency(id: Buffer, row: Buffer): void {
+    const fault = idempotencyFault(id, row);
+    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
+    if (slot >= SLOT_COUNT) return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record of no slot');
+    const bytes = id.length + row.length;
     this.recordBytes += bytes;
     if (fault !== null) {
       this.#findings.add('rotten', [[slot, slot]], null, fault);
-      this.rotten.add(slot);
-      countRecord(this.sums, slot, bytes, false, false);
+      this.corruptSlots.add(slot);
+      countRecord(this.totals, slot, bytes, false, false);
       return;
     }
-    hashIdempotency(place, row);
-    countRecord(this.sums, slot, bytes, false, true);
-    this.derived.due('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), place), NOTHING);
+    hashIdempotency(id, row);
+    countRecord(this.totals, slot, bytes, false, true);
+    this.indexes.expected('idempotencyExpiry', slot, idempotencyExpiryKey(idempotencyExpires(row), id), EMPTY);
   }
 
   #keyExpiry(row: Buffer, value: Buffer): void {
-    if (row.length <= TIME_BYTES) return this.#broken('expiry', row);
-    this.derived.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
+    if (row.length <= TIME_BYTES) return this.#invalidKey('expiry', row);
+    this.indexes.found('expiry', slotOfKey(subjectOfExpiry(row)), row, value);
   }
 
   #idempotencyExpiry(row: Buffer, value: Buffer): void {
-    const place = subjectOfExpiry(row);
-    const slot = place.length < PLACE_BYTES_MIN ? SLOT_COUNT : place.readUInt16BE(0);
-    if (slot >= SLOT_COUNT) return this.#broken('expiry', row);
-    this.derived.found('idempotencyExpiry', slot, row, value);
+    const id = subjectOfExpiry(row);
+    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
+    if (slot >= SLOT_COUNT) return this.#invalidKey('expiry', row);
+    this.indexes.found('idempotencyExpiry', slot, row, value);
   }
 
-  #broken(what: 'index' | 'expiry', row: Buffer): void {
-    this.#findings.addUnplaced('rotten', `a row of the ${what} has the key ${row.toString('hex')}, which is none`);
+  #invalidKey(what: 'index' | 'expiry', row: Buffer): void {
+    this.#findings.addWithoutSlot('rotten', `a row of the ${what} has the key ${row.toString('hex')}, which is none`);
   }
 }

@@ -6,7 +6,7 @@ import type { EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem, ListPage, ListRequest } from '../format/commands.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
-import { after, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
+import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
 import { decodeRecord, expiresOf, headFault, recordFault, slotOf } from '../format/record-codec.js';
 import { servedInBlock } from '../state/slot-control.js';
 import { decodeMeta, type StoreState } from '../state/store-state.js';
@@ -18,15 +18,15 @@ const BYTES_PER_READ = 1024 * 1024;
  * millions of keys, for as long as it takes to copy and to purge them (each counts for a kilobyte more than its value); and a thousand
  * keys may have a gigabyte of values behind them, which the engine reads along.
  */
-const HIDDEN_BYTES_MAX = 16 * 1024 * 1024;
-const HIDDEN_ROW_BYTES = 1024;
+const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
+const SKIPPED_ROW_BYTES = 1024;
 const NO_VALUE = Buffer.alloc(0);
 
 interface View {
   readonly served: SlotRanges;
   /** The same, 1 for each slot. */
   readonly serves: Uint8Array;
-  readonly clock_ms: number;
+  readonly clockMs: number;
 }
 
 /**
@@ -58,7 +58,7 @@ async function readView(snapshot: EngineSnapshot): Promise<View> {
     });
     if (fault !== null) throw new CorruptStateError(fault);
   }
-  return { served: normalizeSlots(runs), serves, clock_ms: meta === undefined ? 0 : decodeMeta(meta.value).clock_ms };
+  return { served: normalizeSlots(runs), serves, clockMs: meta === undefined ? 0 : decodeMeta(meta.value).clockMs };
 }
 
 async function collect(
@@ -70,37 +70,37 @@ async function collect(
   const lt = request.end === null ? tableStart(Table.Record + 1) : recordKey(request.end);
   let bytes = 0;
   // Where nothing is shown of what was read (expired, or of a slot that comes or goes), there may be a million more of it.
-  let hidden = false;
-  let hiddenBytes = 0;
+  let allSkipped = false;
+  let skippedBytes = 0;
   for (let gte = recordKey(request.start); Buffer.compare(gte, lt) < 0; ) {
-    if (hiddenBytes >= HIDDEN_BYTES_MAX) return { items, next: keyOfRecord(gte) };
-    const limit = hidden ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
+    if (skippedBytes >= SKIPPED_BYTES_MAX) return { items, next: keyOfRecord(gte) };
+    const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
     const rows = await snapshot.range({ gte, lt, limit, maxBytes: BYTES_PER_READ });
-    hidden = true;
+    allSkipped = true;
     for (const row of rows) {
       const key = keyOfRecord(row.key);
-      if (!shows(view, key, row.value)) {
-        hiddenBytes += HIDDEN_ROW_BYTES + row.value.length;
+      if (!isVisible(view, key, row.value)) {
+        skippedBytes += SKIPPED_ROW_BYTES + row.value.length;
         continue;
       }
-      hidden = false;
+      allSkipped = false;
       if (items.length >= request.limit || bytes >= request.maxBytes) return { items, next: Buffer.from(key) };
       const item = listItem(key, row.value, request.keysOnly);
       items.push(item);
       bytes += key.length + item.value.length;
-      if (request.keysOnly) hiddenBytes += row.value.length;
+      if (request.keysOnly) skippedBytes += row.value.length;
     }
     if (rows.length === 0) break;
-    gte = after(rows[rows.length - 1]!.key);
+    gte = keyAfter(rows[rows.length - 1]!.key);
   }
   return { items, next: null };
 }
 
-function shows(view: View, key: Buffer, row: Buffer): boolean {
+function isVisible(view: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
   if (fault !== null) throw new CorruptStateError(fault);
   const expiresMs = expiresOf(row);
-  return view.serves[slotOf(row)] === 1 && (expiresMs === 0 || expiresMs > view.clock_ms);
+  return view.serves[slotOf(row)] === 1 && (expiresMs === 0 || expiresMs > view.clockMs);
 }
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {

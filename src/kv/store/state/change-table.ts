@@ -14,7 +14,7 @@ import { eachSlot, type SlotRanges } from '../../../shardctrl/index.js';
 import { crc32cOf } from '../format/checksum.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { addHash, hashPair, subtractHash } from '../format/digest.js';
-import { after, tableStart } from '../format/key-layout.js';
+import { keyAfter, tableStart } from '../format/key-layout.js';
 import type { RowReader } from './slot-table.js';
 
 export const SubjectKind = { Key: 0, Idempotency: 1 } as const;
@@ -28,28 +28,28 @@ export interface Subject {
 }
 
 /** `revision` and `order` are those of the latest event. */
-export interface Noted extends Subject {
+export interface TrackedChange extends Subject {
   readonly revision: number;
-  readonly order: number;
+  readonly sequence: number;
 }
 
-interface SideRow extends Noted {
+interface ChangeRow extends TrackedChange {
   readonly row: Buffer;
   revision: number;
-  order: number;
+  sequence: number;
 }
 
 const HASH_SEED = 0x0d15ea5e;
 const HEAD_BYTES = 6;
 const ROWS_PER_READ = 1_000;
 
-export class SideTable {
+export class ChangeTable {
   readonly #table: number;
-  readonly #slots = new Map<number, Map<string, SideRow>>();
+  readonly #slots = new Map<number, Map<string, ChangeRow>>();
   readonly #hash: Uint32Array;
   /** By slot that had rows of an earlier move when the present one began: the number of the latest event then. */
-  readonly #begunAt = new Map<number, number>();
-  #newest = 0;
+  readonly #moveStart = new Map<number, number>();
+  #sequence = 0;
 
   /** `hash` takes in the rows' hashes. */
   constructor(table: number, hash: Uint32Array) {
@@ -64,23 +64,23 @@ export class SideTable {
       const page = await engine.range({ gte, lt, limit: ROWS_PER_READ });
       for (const row of page) this.#load(row);
       if (page.length < ROWS_PER_READ) return;
-      gte = after(page.at(-1)!.key);
+      gte = keyAfter(page.at(-1)!.key);
     }
   }
 
   #load({ key, value }: EngineRow): void {
-    const fault = sideFault(key, value);
+    const fault = changeRowFault(key, value);
     if (fault !== null) throw new CorruptStateError(fault);
     const keyEnd = HEAD_BYTES + key.readUInt16BE(4);
     const kind = key[3] === SubjectKind.Key ? SubjectKind.Key : SubjectKind.Idempotency;
     const subject = { kind, key: key.subarray(HEAD_BYTES, keyEnd), token: key.toString('latin1', keyEnd) };
-    const row = { ...subject, row: key, revision: value.readDoubleLE(0), order: ++this.#newest };
-    this.#of(key.readUInt16BE(1)).set(key.toString('latin1'), row);
+    const row = { ...subject, row: key, revision: value.readDoubleLE(0), sequence: ++this.#sequence };
+    this.#rowsOf(key.readUInt16BE(1)).set(key.toString('latin1'), row);
     hashPair(HASH_SEED, key, value);
     addHash(this.#hash, 0);
   }
 
-  #of(slot: number): Map<string, SideRow> {
+  #rowsOf(slot: number): Map<string, ChangeRow> {
     let rows = this.#slots.get(slot);
     if (rows === undefined) {
       rows = new Map();
@@ -101,18 +101,18 @@ export class SideTable {
   }
 
   /** A revision never goes down. */
-  raise(rows: StateRows, slot: number, subject: Subject, revision: number): void {
+  record(rows: StateRows, slot: number, subject: Subject, revision: number): void {
     const row = this.#rowKey(slot, subject);
     const text = row.toString('latin1');
-    const slotRows = this.#of(slot);
-    const known = slotRows.get(text);
-    const order = ++this.#newest;
-    if (known !== undefined) {
-      known.order = order;
-      if (known.revision >= revision) return;
-      hashPair(HASH_SEED, row, rowValue(row, known.revision));
+    const slotRows = this.#rowsOf(slot);
+    const existing = slotRows.get(text);
+    const sequence = ++this.#sequence;
+    if (existing !== undefined) {
+      existing.sequence = sequence;
+      if (existing.revision >= revision) return;
+      hashPair(HASH_SEED, row, rowValue(row, existing.revision));
       subtractHash(this.#hash, 0);
-      known.revision = revision;
+      existing.revision = revision;
     } else {
       const { kind, token } = subject;
       slotRows.set(text, {
@@ -121,7 +121,7 @@ export class SideTable {
         key: row.subarray(HEAD_BYTES, row.length - token.length),
         row,
         revision,
-        order,
+        sequence,
       });
     }
     const value = rowValue(row, revision);
@@ -140,8 +140,8 @@ export class SideTable {
   /** A move begins: what is there now is none of its events. After a restart nobody can tell, and all count. */
   begin(slots: SlotRanges): void {
     for (const slot of eachSlot(slots)) {
-      if (this.count(slot) > 0) this.#begunAt.set(slot, this.#newest);
-      else this.#begunAt.delete(slot);
+      if (this.count(slot) > 0) this.#moveStart.set(slot, this.#sequence);
+      else this.#moveStart.delete(slot);
     }
   }
 
@@ -161,14 +161,14 @@ export class SideTable {
   remove(rows: StateRows, slot: number, row: Buffer): void {
     const slotRows = this.#slots.get(slot);
     const text = row.toString('latin1');
-    const known = slotRows?.get(text);
-    if (slotRows === undefined || known === undefined) return;
-    this.#drop(rows, known);
+    const existing = slotRows?.get(text);
+    if (slotRows === undefined || existing === undefined) return;
+    this.#drop(rows, existing);
     slotRows.delete(text);
     if (slotRows.size === 0) this.#slots.delete(slot);
   }
 
-  #drop(rows: StateRows, { row, revision }: SideRow): void {
+  #drop(rows: StateRows, { row, revision }: ChangeRow): void {
     hashPair(HASH_SEED, row, rowValue(row, revision));
     subtractHash(this.#hash, 0);
     rows.delete(row);
@@ -188,33 +188,33 @@ export class SideTable {
   }
 
   /** The number of the latest event. */
-  get newest(): number {
-    return this.#newest;
+  get sequence(): number {
+    return this.#sequence;
   }
 
   /** The subjects of the slots that have an event of the present move after the one of this number. */
-  after(slots: SlotRanges, order: number): Noted[] {
-    const found: Noted[] = [];
+  after(slots: SlotRanges, sequence: number): TrackedChange[] {
+    const found: TrackedChange[] = [];
     for (const slot of eachSlot(slots)) {
-      const from = this.#since(slot, order);
-      for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.order > from) found.push(subject);
+      const from = this.#since(slot, sequence);
+      for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.sequence > from) found.push(subject);
     }
     return found;
   }
 
   /** How many they are: asked after each page of a copy, of which all events count that its move has seen. */
-  countAfter(slots: SlotRanges, order: number): number {
+  countAfter(slots: SlotRanges, sequence: number): number {
     let count = 0;
     for (const slot of eachSlot(slots)) {
-      const from = this.#since(slot, order);
+      const from = this.#since(slot, sequence);
       if (from === 0) count += this.count(slot);
-      else for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.order > from) count++;
+      else for (const subject of this.#slots.get(slot)?.values() ?? []) if (subject.sequence > from) count++;
     }
     return count;
   }
 
-  #since(slot: number, order: number): number {
-    return Math.max(order, this.#begunAt.get(slot) ?? 0);
+  #since(slot: number, sequence: number): number {
+    return Math.max(sequence, this.#moveStart.get(slot) ?? 0);
   }
 
   count(slot: number): number {
@@ -232,7 +232,7 @@ function rowValue(row: Buffer, revision: number): Buffer {
 const checksum = (row: Buffer, value: Buffer): number => crc32cOf(value, 0, 8, crc32cOf(row, 0, row.length));
 
 /** What is wrong with a row of such a table, or null (F38). */
-export function sideFault(key: Buffer, row: Buffer): string | null {
-  const sound = row.length === 12 && row.readUInt32LE(8) === checksum(key, row);
-  return sound ? null : 'checksum of a noted change does not match';
+export function changeRowFault(key: Buffer, row: Buffer): string | null {
+  const valid = row.length === 12 && row.readUInt32LE(8) === checksum(key, row);
+  return valid ? null : 'checksum of a noted change does not match';
 }

@@ -7,21 +7,21 @@ import type { PageRecord } from '../format/commands.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
 import {
-  after,
-  idempotencyKey,
+  idempotencyId,
+  idempotencyRowKey,
   idempotencyStart,
+  idOfIdempotencyRow,
+  keyAfter,
   keyOfSlotIndex,
-  parsePlace,
-  placeOf,
-  placeOfIdempotency,
+  parseIdempotencyId,
   recordKey,
   slotIndexKey,
   slotOfIndex,
 } from '../format/key-layout.js';
 import { encodePageRecord, encodeRemoval, PageKind } from '../format/page-codec.js';
 import { recordFault } from '../format/record-codec.js';
-import { recordsAtOnce } from '../state/record-table.js';
-import { type Noted, SubjectKind } from '../state/side-table.js';
+import { SubjectKind, type TrackedChange } from '../state/change-table.js';
+import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 
 /** Keys, then idempotency records. */
@@ -40,7 +40,7 @@ interface RecordsCursor {
 
 /** What had changed when the copy began, and which of it comes next. */
 interface ChangesCursor {
-  readonly changes: readonly Noted[];
+  readonly changes: readonly TrackedChange[];
   readonly next: number;
 }
 
@@ -58,7 +58,7 @@ interface PassPage {
 
 const ROWS_PER_READ = 256;
 const EMPTY = Buffer.alloc(0);
-const FOLLOWING = { keys: 'idempotency', idempotency: null } as const;
+const NEXT_PASS = { keys: 'idempotency', idempotency: null } as const;
 
 /**
  * The next records of the slots, up to the one that reaches `maxBytes`, of all ranges as far as that goes.
@@ -75,24 +75,24 @@ export async function exportRecords(
   maxBytes: number,
 ): Promise<ExportPage> {
   if (cursor !== null && 'changes' in cursor) return exportChanges(state, cursor, maxBytes);
-  if (since !== null) return exportChanges(state, { changes: state.noted.after(slots, since), next: 0 }, maxBytes);
-  if (cursor === null) for (const slot of eachSlot(slots)) state.exported.forget(slot);
+  if (since !== null) return exportChanges(state, { changes: state.dirtyKeys.after(slots, since), next: 0 }, maxBytes);
+  if (cursor === null) for (const slot of eachSlot(slots)) state.exported.evict(slot);
   const at: RecordsCursor = cursor ?? { range: 0, pass: 'keys', from: EMPTY };
   const records: PageRecord[] = [];
-  let left = maxBytes;
+  let remainingBytes = maxBytes;
   for (let next: RecordsCursor | null = at; next !== null; ) {
     const current: RecordsCursor = next;
-    const page = await runPass(state, slots[current.range]!, current, left);
-    for (const record of page.records) left -= record.length;
+    const page = await runPass(state, slots[current.range]!, current, remainingBytes);
+    for (const record of page.records) remainingBytes -= record.length;
     records.push(...page.records);
     next = page.from === null ? passAfter(slots, current) : { ...current, from: page.from };
-    if (left <= 0) return { records, next };
+    if (remainingBytes <= 0) return { records, next };
   }
   return { records, next: null };
 }
 
 function passAfter(slots: SlotRanges, { range, pass }: RecordsCursor): RecordsCursor | null {
-  const following = FOLLOWING[pass];
+  const following = NEXT_PASS[pass];
   if (following !== null) return { range, pass: following, from: EMPTY };
   return range + 1 < slots.length ? { range: range + 1, pass: 'keys', from: EMPTY } : null;
 }
@@ -108,9 +108,9 @@ function runPass(state: StoreState, [first, last]: SlotRange, at: RecordsCursor,
 
 /** What does not go with a page is read again for the next: of large values no more than it has room for. */
 function rowsPerRead(state: StoreState, range: SlotRange, maxBytes: number): number {
-  const { keys, bytes, idempotencyRecords } = state.slots.sums([range]);
-  const room = Math.ceil((maxBytes * (keys + idempotencyRecords)) / Math.max(1, bytes));
-  return Math.max(1, Math.min(ROWS_PER_READ, recordsAtOnce(bytes), room));
+  const { keys, bytes, idempotencyRecords } = state.slots.rangeTotals([range]);
+  const fitting = Math.ceil((maxBytes * (keys + idempotencyRecords)) / Math.max(1, bytes));
+  return Math.max(1, Math.min(ROWS_PER_READ, recordsPerRead(bytes), fitting));
 }
 
 /** Of all slots as far as one page goes: each page is a commit, and clients may be waiting for the last one. */
@@ -118,7 +118,7 @@ function exportChanges(state: StoreState, { changes, next }: ChangesCursor, maxB
   const records: PageRecord[] = [];
   let bytes = 0;
   for (let i = next; i < changes.length; i++) {
-    const record = presentRecord(state, changes[i]!);
+    const record = currentRecord(state, changes[i]!);
     records.push(record);
     bytes += record.length;
     if (bytes >= maxBytes) return { records, next: i + 1 < changes.length ? { changes, next: i + 1 } : null };
@@ -143,7 +143,7 @@ async function exportKeys(
       const row = rows[i];
       const slot = slotOfIndex(index[i]!.key);
       if (row === undefined) {
-        if (state.exporting(slot)) state.exported.missing(slot);
+        if (state.exporting(slot)) state.exported.invalidate(slot);
         continue;
       }
       const fault = recordFault(keys[i]!, row);
@@ -152,10 +152,10 @@ async function exportKeys(
       const record = encodePageRecord(PageKind.Key, keys[i]!, '', row);
       records.push(record);
       bytes += record.length;
-      if (bytes >= maxBytes) return { records, from: after(index[i]!.key) };
+      if (bytes >= maxBytes) return { records, from: keyAfter(index[i]!.key) };
     }
     if (index.length < limit) return { records, from: null };
-    gte = after(index[index.length - 1]!.key);
+    gte = keyAfter(index[index.length - 1]!.key);
   }
 }
 
@@ -165,27 +165,27 @@ async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, ma
   for (let gte = from; ; ) {
     const rows = await state.engine.range({ gte, lt: to, limit: ROWS_PER_READ });
     for (const { key: rowKey, value } of rows) {
-      const place = placeOfIdempotency(rowKey);
-      const fault = idempotencyFault(place, value);
+      const id = idOfIdempotencyRow(rowKey);
+      const fault = idempotencyFault(id, value);
       if (fault !== null) throw new CorruptStateError(fault);
-      const parsed = parsePlace(place);
-      if (state.exporting(parsed.slot)) state.exported.idempotency(place, parsed, value);
+      const parsed = parseIdempotencyId(id);
+      if (state.exporting(parsed.slot)) state.exported.addIdempotency(id, parsed, value);
       const record = encodePageRecord(PageKind.Idempotency, parsed.key, parsed.token, value);
       records.push(record);
       bytes += record.length;
-      if (bytes >= maxBytes) return { records, from: after(rowKey) };
+      if (bytes >= maxBytes) return { records, from: keyAfter(rowKey) };
     }
     if (rows.length < ROWS_PER_READ) return { records, from: null };
-    gte = after(rows[rows.length - 1]!.key);
+    gte = keyAfter(rows[rows.length - 1]!.key);
   }
 }
 
 /** What has become of a noted key or idempotency record: as it is now, or that it is gone. */
-function presentRecord(state: StoreState, { kind, key, token, revision }: Noted): PageRecord {
-  const place = kind === SubjectKind.Key ? null : placeOf(slotOfKey(key), key, token);
-  const row = state.rows.get(place === null ? recordKey(key) : idempotencyKey(place));
+function currentRecord(state: StoreState, { kind, key, token, revision }: TrackedChange): PageRecord {
+  const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);
+  const row = state.rows.get(id === null ? recordKey(key) : idempotencyRowKey(id));
   if (row === undefined) return encodeRemoval(key, token, revision);
-  const fault = place === null ? recordFault(key, row) : idempotencyFault(place, row);
+  const fault = id === null ? recordFault(key, row) : idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
-  return encodePageRecord(place === null ? PageKind.Key : PageKind.Idempotency, key, token, row);
+  return encodePageRecord(id === null ? PageKind.Key : PageKind.Idempotency, key, token, row);
 }

@@ -1,6 +1,6 @@
 /** Reads the rows of a view page by page, no faster than whoever reads wants to. */
 import type { EngineRow } from '../../../raft/index.js';
-import { after } from '../format/key-layout.js';
+import { keyAfter } from '../format/key-layout.js';
 import type { RowReader } from '../state/slot-table.js';
 
 /** Small enough that handling a page takes less than a millisecond. */
@@ -8,14 +8,14 @@ const PAGE_ROWS = 256;
 const PAGE_BYTES = 256 * 1024;
 
 /** Told how many bytes have been read. Resolves when the next page may be; false: read no further. */
-export type Pace = (bytes: number) => Promise<boolean>;
+export type ScanThrottle = (bytes: number) => Promise<boolean>;
 
 /** Calls `visit` for each row of the range, in order, until it returns false. False: the pace has ended it. */
 export async function eachRow(
   reader: RowReader,
   from: Buffer,
   to: Buffer,
-  pace: Pace,
+  throttle: ScanThrottle,
   visit: (row: EngineRow) => boolean,
 ): Promise<boolean> {
   for (let gte = from; ; ) {
@@ -27,7 +27,7 @@ export async function eachRow(
     }
     const last = page.at(-1);
     if (last === undefined) return true;
-    gte = after(last.key);
-    if (!(await pace(bytes))) return false;
+    gte = keyAfter(last.key);
+    if (!(await throttle(bytes))) return false;
   }
 }

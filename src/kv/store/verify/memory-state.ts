@@ -9,40 +9,43 @@ import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js'
 import { hashSlot } from '../state/slot-hash.js';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';
 import { copySlotArrays } from './slot-arrays.js';
-import type { Pace } from './view-rows.js';
+import type { ScanThrottle } from './throttled-scan.js';
 
-export interface KeptState {
+export interface MemoryState {
   readonly index: number;
-  readonly sums: SlotArrays;
+  readonly totals: SlotArrays;
   readonly control: SlotControl;
   /** Hash of noted changes, removals and receipts. */
-  readonly side: string;
+  readonly migrationHash: string;
   readonly meta: Meta;
 }
 
-export function keptState(state: StoreState, index: number): KeptState {
-  const { slots, revision, clock_ms: clockMs } = state;
+export function copyMemoryState(state: StoreState, index: number): MemoryState {
+  const { slots, revision, clockMs } = state;
   return {
     index,
-    sums: copySlotArrays(slots),
+    totals: copySlotArrays(slots),
     control: slots.control.copy(),
-    side: state.sideHash(),
-    meta: { revision, clock_ms: clockMs },
+    migrationHash: state.migrationHash(),
+    meta: { revision, clockMs },
   };
 }
 
 /** As `StateMachine.stateHash` was at the index; null: the pace has ended it. */
-export async function hashOfKept({ control, sums, side, meta }: KeptState, pace: Pace): Promise<string | null> {
+export async function hashMemoryState(
+  { control, totals, migrationHash, meta }: MemoryState,
+  throttle: ScanThrottle,
+): Promise<string | null> {
   const hashes = new Uint32Array(BLOCKS * BLOCK_SLOTS * 4);
   const sum = new Uint32Array(4);
   for (let block = 0; block < BLOCKS; block++) {
     for (let slot = block * BLOCK_SLOTS; slot < (block + 1) * BLOCK_SLOTS; slot++) {
-      hashSlot(control, sums, slot, hashes);
+      hashSlot(control, totals, slot, hashes);
       addSum(sum, hashes, slot);
     }
-    if (block % BLOCKS_AT_ONCE === 0 && !(await pace(0))) return null;
+    if (block % BLOCKS_PER_SLICE === 0 && !(await throttle(0))) return null;
   }
-  return stateHashOf(digestText(sum), side, meta);
+  return stateHashOf(digestText(sum), migrationHash, meta);
 }
 
-const BLOCKS_AT_ONCE = 8;
+const BLOCKS_PER_SLICE = 8;

@@ -6,11 +6,11 @@ import { slotOfKey } from '../../../shardctrl/index.js';
 import type { ExpireCommand } from '../format/commands.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import {
-  after,
   decodeKeyExpiry,
   idempotencyExpiryKey,
+  keyAfter,
   keyExpiryKey,
-  parsePlace,
+  parseIdempotencyId,
   recordKey,
   subjectOfExpiry,
   tableStart,
@@ -53,38 +53,42 @@ export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
  * or while an earlier call is still at work on it. Reads nothing while nothing can be due. The rows of all applied entries
  * should be in the engine; what is not there yet is found by the next call.
  */
-export async function dueKeys(state: StoreState, nowMs: number, limit: number): Promise<ExpireCommand | null> {
+export async function nextExpireCommand(
+  state: StoreState,
+  nowMs: number,
+  limit: number,
+): Promise<ExpireCommand | null> {
   const keys: { key: Buffer; revision: number }[] = [];
   const idempotency: { key: Buffer; idempotencyKey: string }[] = [];
-  const room = (): boolean => keys.length + idempotency.length < limit;
-  await takeDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
+  const hasCapacity = (): boolean => keys.length + idempotency.length < limit;
+  await scanDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new CorruptStateError('an expiry row is not what was written');
     if (!state.slots.control.serves(entry.slot)) return 'passed';
     keys.push({ key: subjectOfExpiry(row), revision: entry.revision });
-    return room() ? 'taken' : 'last';
+    return hasCapacity() ? 'taken' : 'last';
   });
-  if (room()) {
-    await takeDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
-      const { slot, key, token } = parsePlace(subjectOfExpiry(row));
+  if (hasCapacity()) {
+    await scanDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
+      const { slot, key, token } = parseIdempotencyId(subjectOfExpiry(row));
       if (!state.slots.control.serves(slot)) return 'passed';
       idempotency.push({ key, idempotencyKey: token });
-      return room() ? 'taken' : 'last';
+      return hasCapacity() ? 'taken' : 'last';
     });
   }
   return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
 }
 
 /** `passed`: its slot is not served. `last`: taken, and there is no room for more. */
-type Taking = 'taken' | 'passed' | 'last';
+type ScanAction = 'taken' | 'passed' | 'last';
 
 /** Shows `take` what is due of one table, the earliest first. `startOf`: where the rows of a time begin. */
-async function takeDue(
+async function scanDue(
   state: StoreState,
   hint: DueHint,
   startOf: (timeMs: number) => Buffer,
   nowMs: number,
-  take: (row: Buffer, value: Buffer) => Taking,
+  take: (row: Buffer, value: Buffer) => ScanAction,
 ): Promise<void> {
   const fromMs = hint.begin(nowMs);
   if (fromMs === null) return;
@@ -93,14 +97,14 @@ async function takeDue(
   try {
     let takenMs = Number.POSITIVE_INFINITY;
     await scan(state, startOf(fromMs), startOf(nowMs + 1), (row, value) => {
-      const taking = take(row, value);
-      if (taking === 'passed') hint.pass(timeOfExpiry(row));
+      const action = take(row, value);
+      if (action === 'passed') hint.rowSkipped(timeOfExpiry(row));
       else takenMs = Math.min(takenMs, timeOfExpiry(row));
-      return taking !== 'last';
+      return action !== 'last';
     });
     // What was taken is there until it is removed, which may come to nothing.
-    const leftMs = takenMs <= nowMs ? takenMs : await firstFrom(state, startOf(nowMs + 1));
-    nextMs = Math.min(recentMs, leftMs);
+    const earliestMs = takenMs <= nowMs ? takenMs : await firstFrom(state, startOf(nowMs + 1));
+    nextMs = Math.min(recentMs, earliestMs);
   } finally {
     hint.end(nextMs);
   }
@@ -123,6 +127,6 @@ async function scan(
     const rows = await state.engine.range({ gte, lt: to, limit: SCAN_ROWS });
     for (const { key, value } of rows) if (!visit(key, value)) return;
     if (rows.length < SCAN_ROWS) return;
-    gte = after(rows[rows.length - 1]!.key);
+    gte = keyAfter(rows[rows.length - 1]!.key);
   }
 }

@@ -2,44 +2,49 @@
 import type { SlotPurge } from '../format/commands.js';
 import { addHash, addSum } from '../format/digest.js';
 import { hashIdempotency, idempotencyExpires } from '../format/idempotency-codec.js';
-import type { Place } from '../format/key-layout.js';
+import type { IdempotencyId } from '../format/key-layout.js';
 import { expiresOf, hashRecord } from '../format/record-codec.js';
-import type { RecordSums } from '../format/slot-totals.js';
+import type { RecordTotals } from '../format/slot-totals.js';
 
-export interface FoundRecords {
+export interface PurgeBatch {
   readonly keys: SlotPurge['keys'][number][];
   readonly idempotency: SlotPurge['idempotency'][number][];
-  readonly sums: { keys: number; bytes: number; idempotency: number; readonly digest: Uint32Array };
+  readonly totals: { keys: number; bytes: number; idempotency: number; readonly digest: Uint32Array };
 }
 
-export const noSums = (): FoundRecords['sums'] => ({ keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) });
+export const emptyTotals = (): PurgeBatch['totals'] => ({
+  keys: 0,
+  bytes: 0,
+  idempotency: 0,
+  digest: new Uint32Array(4),
+});
 
-export const noRecords = (): FoundRecords => ({ keys: [], idempotency: [], sums: noSums() });
+export const emptyBatch = (): PurgeBatch => ({ keys: [], idempotency: [], totals: emptyTotals() });
 
 /** Of a row without fault. `key` is kept, the row is not. */
-export function addKey({ keys, sums }: FoundRecords, key: Buffer, row: Buffer): void {
+export function addKey({ keys, totals }: PurgeBatch, key: Buffer, row: Buffer): void {
   keys.push({ key, expires_ms: expiresOf(row) });
   hashRecord(key, row);
-  addHash(sums.digest, 0);
-  sums.keys++;
-  sums.bytes += key.length + row.length;
+  addHash(totals.digest, 0);
+  totals.keys++;
+  totals.bytes += key.length + row.length;
 }
 
 /** Of a row without fault. `place` is kept, the row is not. */
 export function addIdempotency(
-  { idempotency, sums }: FoundRecords,
-  place: Buffer,
-  { key, token }: Place,
+  { idempotency, totals }: PurgeBatch,
+  id: Buffer,
+  { key, token }: IdempotencyId,
   row: Buffer,
 ): void {
   idempotency.push({ key, idempotencyKey: token, expires_ms: idempotencyExpires(row) });
-  hashIdempotency(place, row);
-  addHash(sums.digest, 0);
-  sums.idempotency++;
-  sums.bytes += place.length + row.length;
+  hashIdempotency(id, row);
+  addHash(totals.digest, 0);
+  totals.idempotency++;
+  totals.bytes += id.length + row.length;
 }
 
-export function addSums(to: FoundRecords['sums'], { keys, bytes, idempotency, digest }: RecordSums): void {
+export function addTotals(to: PurgeBatch['totals'], { keys, bytes, idempotency, digest }: RecordTotals): void {
   to.keys += keys;
   to.bytes += bytes;
   to.idempotency += idempotency;
@@ -47,9 +52,9 @@ export function addSums(to: FoundRecords['sums'], { keys, bytes, idempotency, di
 }
 
 /** As many records, of as many bytes. */
-export const sameCounts = (a: RecordSums, b: RecordSums): boolean =>
+export const sameCounts = (a: RecordTotals, b: RecordTotals): boolean =>
   a.keys === b.keys && a.bytes === b.bytes && a.idempotency === b.idempotency;
 
 /** The very same records. */
-export const sameSums = (a: RecordSums, b: RecordSums): boolean =>
+export const sameTotals = (a: RecordTotals, b: RecordTotals): boolean =>
   sameCounts(a, b) && a.digest.every((word, i) => word === b.digest[i]);

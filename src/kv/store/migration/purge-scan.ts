@@ -15,28 +15,28 @@ import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { subtractSum } from '../format/digest.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
 import {
-  after,
   idempotencyStart,
+  idOfIdempotencyRow,
+  keyAfter,
   keyOfSlotIndex,
-  parsePlace,
-  placeOfIdempotency,
+  parseIdempotencyId,
   recordKey,
   slotIndexKey,
   slotOfIndex,
 } from '../format/key-layout.js';
 import { headFault } from '../format/record-codec.js';
-import type { RecordSums } from '../format/slot-totals.js';
+import type { RecordTotals } from '../format/slot-totals.js';
 import {
   addIdempotency,
   addKey,
-  addSums,
-  type FoundRecords,
-  noRecords,
-  noSums,
+  addTotals,
+  emptyBatch,
+  emptyTotals,
+  type PurgeBatch,
   sameCounts,
-  sameSums,
-} from '../state/found-records.js';
-import { recordsAtOnce } from '../state/record-table.js';
+  sameTotals,
+} from '../state/purge-batch.js';
+import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
 
@@ -50,14 +50,14 @@ interface LargeSlot {
 }
 
 /** A large slot whose records a copy has read: what is left of them. */
-interface KnownSlot {
+interface CachedSlot {
   readonly slot: number;
-  readonly pieces: FoundRecords[];
+  readonly batches: PurgeBatch[];
 }
 
 /** All records of one command are in memory at once. */
-const BYTES_AT_ONCE = 1024 * 1024;
-const NOTHING = Buffer.alloc(0);
+const BATCH_BYTES_MAX = 1024 * 1024;
+const EMPTY = Buffer.alloc(0);
 
 /**
  * One way through the records of those of the slots whose records may go: given away (PURGING), or left over (NONE). When it has
@@ -67,25 +67,25 @@ const NOTHING = Buffer.alloc(0);
  * Every replica will believe what is said here of a slot's sums. So a slot goes only if its records are all that the sums say:
  * where they are not, this replica is damaged, and nobody else.
  */
-export class PurgePass {
+export class PurgeScan {
   readonly #state: StoreState;
   readonly #move: MoveId;
   /** Ascending. */
-  readonly #waiting: number[] = [];
+  readonly #pending: number[] = [];
   /** What the sums of slots are, once all commands of this pass have been applied. */
-  readonly #sums = new Map<number, RecordSums>();
+  readonly #totals = new Map<number, RecordTotals>();
   /** The slot that is under way, where it does not go at once. */
-  #large: LargeSlot | KnownSlot | null = null;
+  #large: LargeSlot | CachedSlot | null = null;
 
   constructor(state: StoreState, move: MoveId, slots: SlotRanges) {
     this.#state = state;
     this.#move = move;
     for (const slot of eachSlot(slots)) {
       if (state.slots.isEmpty(slot) || !mayPurge(state.slots.control, slot, move)) continue;
-      this.#waiting.push(slot);
-      this.#sums.set(slot, state.slots.sumsOf(slot));
+      this.#pending.push(slot);
+      this.#totals.set(slot, state.slots.totalsOf(slot));
     }
-    this.#waiting.reverse();
+    this.#pending.reverse();
   }
 
   /**
@@ -96,13 +96,13 @@ export class PurgePass {
     for (;;) {
       const parts = await this.#nextParts(limit);
       if (parts.length > 0) return { kind: 'purge', move: this.#move, parts };
-      if (this.#waiting.length === 0 && this.#large === null) return null;
+      if (this.#pending.length === 0 && this.#large === null) return null;
     }
   }
 
   #nextParts(limit: number): SlotPurge[] | Promise<SlotPurge[]> {
     if (this.#large === null) return this.#wholeSlots(limit);
-    return 'pieces' in this.#large ? this.#pieceOf(this.#large) : this.#partOf(this.#large, limit);
+    return 'batches' in this.#large ? this.#nextCachedPart(this.#large) : this.#nextScannedPart(this.#large, limit);
   }
 
   /** Empty: they have changed meanwhile; or the next one is large, and is begun. */
@@ -110,25 +110,25 @@ export class PurgePass {
     const slots = this.#takeSlots(limit);
     const [first] = slots;
     if (first === undefined) return [];
-    if (!fits(this.#sums.get(first)!, limit)) {
+    if (!fits(this.#totals.get(first)!, limit)) {
       await this.#beginLarge(first, limit);
       return [];
     }
-    const found = new Map<number, FoundRecords>();
+    const found = new Map<number, PurgeBatch>();
     for (const slot of slots) {
-      const pieces = this.#exported(slot);
-      if (pieces?.length === 1) found.set(slot, pieces[0]!);
+      const batches = this.#takeCached(slot);
+      if (batches?.length === 1) found.set(slot, batches[0]!);
     }
     for (const range of slotsOf(slots.filter((slot) => !found.has(slot)))) {
       const everything = Number.MAX_SAFE_INTEGER;
-      await this.#readKeys(found, range, NOTHING, everything);
-      await this.#readIdempotency(found, range, NOTHING, everything);
+      await this.#readKeys(found, range, EMPTY, everything);
+      await this.#readIdempotency(found, range, EMPTY, everything);
     }
     const parts: SlotPurge[] = [];
     for (const slot of slots) {
-      if (!this.#isAsExpected(slot)) continue;
-      const records = foundOf(found, slot);
-      this.#mustBe(slot, records.sums);
+      if (!this.#isUnchanged(slot)) continue;
+      const records = batchFor(found, slot);
+      this.#assertTotals(slot, records.totals);
       parts.push(this.#part(slot, records));
     }
     return parts;
@@ -137,62 +137,62 @@ export class PurgePass {
   /** Those that come next and go together; one alone may be larger. */
   #takeSlots(limit: number): number[] {
     const slots: number[] = [];
-    const together = noSums();
-    for (let slot = this.#waiting.at(-1); slot !== undefined; slot = this.#waiting.at(-1)) {
-      if (this.#isAsExpected(slot)) {
-        const { keys, bytes, idempotency } = this.#sums.get(slot)!;
+    const together = emptyTotals();
+    for (let slot = this.#pending.at(-1); slot !== undefined; slot = this.#pending.at(-1)) {
+      if (this.#isUnchanged(slot)) {
+        const { keys, bytes, idempotency } = this.#totals.get(slot)!;
         together.keys += keys;
         together.bytes += bytes;
         together.idempotency += idempotency;
         if (slots.length > 0 && !fits(together, limit)) break;
         slots.push(slot);
       }
-      this.#waiting.pop();
+      this.#pending.pop();
     }
     return slots;
   }
 
-  #exported(slot: number): FoundRecords[] | null {
-    return this.#state.exported.take(slot, this.#sums.get(slot)!);
+  #takeCached(slot: number): PurgeBatch[] | null {
+    return this.#state.exported.take(slot, this.#totals.get(slot)!);
   }
 
   async #beginLarge(slot: number, limit: number): Promise<void> {
-    const pieces = this.#exported(slot);
-    if (pieces?.every(({ sums }) => sums.keys + sums.idempotency <= limit) === true) {
-      this.#large = { slot, pieces };
+    const batches = this.#takeCached(slot);
+    if (batches?.every(({ totals }) => totals.keys + totals.idempotency <= limit) === true) {
+      this.#large = { slot, batches };
       return;
     }
-    const sums = this.#sums.get(slot)!;
-    const bytes = sums.bytes / (sums.keys + sums.idempotency);
-    if (await this.#isWhole(slot, bytes, limit)) this.#large = { slot, bytes, pass: 'keys', from: NOTHING };
+    const totals = this.#totals.get(slot)!;
+    const bytes = totals.bytes / (totals.keys + totals.idempotency);
+    if (await this.#verifyLargeSlot(slot, bytes, limit)) this.#large = { slot, bytes, pass: 'keys', from: EMPTY };
   }
 
-  #pieceOf({ slot, pieces }: KnownSlot): SlotPurge[] {
-    const piece = this.#isAsExpected(slot) ? pieces.shift() : undefined;
-    if (piece !== undefined) return [this.#part(slot, piece)];
+  #nextCachedPart({ slot, batches }: CachedSlot): SlotPurge[] {
+    const batch = this.#isUnchanged(slot) ? batches.shift() : undefined;
+    if (batch !== undefined) return [this.#part(slot, batch)];
     this.#large = null;
     return [];
   }
 
   /** Reads it through before the first of it goes. False: it has changed meanwhile. */
-  async #isWhole(slot: number, bytes: number, limit: number): Promise<boolean> {
-    const all = noSums();
-    const whole: LargeSlot = { slot, bytes, pass: 'keys', from: NOTHING };
+  async #verifyLargeSlot(slot: number, bytes: number, limit: number): Promise<boolean> {
+    const all = emptyTotals();
+    const whole: LargeSlot = { slot, bytes, pass: 'keys', from: EMPTY };
     for (;;) {
       const { found, next } = await this.#chunk(whole, limit);
-      if (!this.#isAsExpected(slot)) return false;
-      addSums(all, found.sums);
+      if (!this.#isUnchanged(slot)) return false;
+      addTotals(all, found.totals);
       if (next === null) break;
       Object.assign(whole, next);
     }
-    this.#mustBe(slot, all);
+    this.#assertTotals(slot, all);
     return true;
   }
 
-  async #partOf(large: LargeSlot, limit: number): Promise<SlotPurge[]> {
+  async #nextScannedPart(large: LargeSlot, limit: number): Promise<SlotPurge[]> {
     const { slot } = large;
     const { found, next } = await this.#chunk(large, limit);
-    if (!this.#isAsExpected(slot)) {
+    if (!this.#isUnchanged(slot)) {
       this.#large = null;
       return [];
     }
@@ -201,69 +201,69 @@ export class PurgePass {
     return found.keys.length + found.idempotency.length === 0 ? [] : [this.#part(slot, found)];
   }
 
-  #part(slot: number, { keys, idempotency, sums }: FoundRecords): SlotPurge {
-    return { slot, digest: this.#sums.get(slot)!.digest, left: this.#leave(slot, sums), keys, idempotency };
+  #part(slot: number, { keys, idempotency, totals }: PurgeBatch): SlotPurge {
+    return { slot, digest: this.#totals.get(slot)!.digest, remaining: this.#subtract(slot, totals), keys, idempotency };
   }
 
   /** `next` null: that was all of the slot. */
   async #chunk(
     { slot, bytes, pass, from }: LargeSlot,
     limit: number,
-  ): Promise<{ readonly found: FoundRecords; readonly next: Pick<LargeSlot, 'pass' | 'from'> | null }> {
-    const count = Math.max(1, Math.min(limit, Math.floor(BYTES_AT_ONCE / bytes)));
+  ): Promise<{ readonly found: PurgeBatch; readonly next: Pick<LargeSlot, 'pass' | 'from'> | null }> {
+    const count = Math.max(1, Math.min(limit, Math.floor(BATCH_BYTES_MAX / bytes)));
     const read = pass === 'keys' ? this.#readKeys : this.#readIdempotency;
-    const found = new Map<number, FoundRecords>();
+    const found = new Map<number, PurgeBatch>();
     const last = await read.call(this, found, [slot, slot], from, count);
     const next: Pick<LargeSlot, 'pass' | 'from'> | null =
-      last !== null ? { pass, from: after(last) } : pass === 'keys' ? { pass: 'idempotency', from: NOTHING } : null;
-    return { found: foundOf(found, slot), next };
+      last !== null ? { pass, from: keyAfter(last) } : pass === 'keys' ? { pass: 'idempotency', from: EMPTY } : null;
+    return { found: batchFor(found, slot), next };
   }
 
   // ------------------------------------------------------------------------------------------------------------ reading
 
   /** Resolves with the last row's key if there may be more. */
   async #readKeys(
-    found: Map<number, FoundRecords>,
+    found: Map<number, PurgeBatch>,
     range: SlotRange,
     from: Buffer,
     limit: number,
   ): Promise<Buffer | null> {
     const index = await this.#rows(slotIndexKey, range, from, limit);
-    const atOnce = Math.min(index.length, recordsAtOnce(this.#state.slots.sums([range]).bytes));
-    for (let i = 0; i < index.length; i += atOnce) await this.#readRecords(found, index.slice(i, i + atOnce));
+    const perRead = Math.min(index.length, recordsPerRead(this.#state.slots.rangeTotals([range]).bytes));
+    for (let i = 0; i < index.length; i += perRead) await this.#readRecords(found, index.slice(i, i + perRead));
     return index.length === limit ? index.at(-1)!.key : null;
   }
 
-  async #readRecords(found: Map<number, FoundRecords>, index: readonly EngineRow[]): Promise<void> {
+  async #readRecords(found: Map<number, PurgeBatch>, index: readonly EngineRow[]): Promise<void> {
     const keys = index.map(({ key }) => keyOfSlotIndex(key));
     const rows = await this.#state.engine.getMany(keys.map(recordKey));
     for (const [i, key] of keys.entries()) {
       const slot = slotOfIndex(index[i]!.key);
-      if (!this.#isAsExpected(slot)) continue;
+      if (!this.#isUnchanged(slot)) continue;
       const row = rows[i];
       if (row === undefined || slotOfKey(key) !== slot)
         throw new CorruptStateError(`slot ${slot}: a row of the index names no record`);
       const fault = headFault(key, row);
       if (fault !== null) throw new CorruptStateError(fault);
-      addKey(foundOf(found, slot), key, row);
+      addKey(batchFor(found, slot), key, row);
     }
   }
 
   /** Resolves with the last row's key if there may be more. */
   async #readIdempotency(
-    found: Map<number, FoundRecords>,
+    found: Map<number, PurgeBatch>,
     range: SlotRange,
     from: Buffer,
     limit: number,
   ): Promise<Buffer | null> {
     const rows = await this.#rows(idempotencyStart, range, from, limit);
     for (const { key: rowKey, value } of rows) {
-      const place = placeOfIdempotency(rowKey);
-      const parsed = parsePlace(place);
-      if (!this.#isAsExpected(parsed.slot)) continue;
-      const fault = idempotencyFault(place, value);
+      const id = idOfIdempotencyRow(rowKey);
+      const parsed = parseIdempotencyId(id);
+      if (!this.#isUnchanged(parsed.slot)) continue;
+      const fault = idempotencyFault(id, value);
       if (fault !== null) throw new CorruptStateError(fault);
-      addIdempotency(foundOf(found, parsed.slot), place, parsed, value);
+      addIdempotency(batchFor(found, parsed.slot), id, parsed, value);
     }
     return rows.length === limit ? rows.at(-1)!.key : null;
   }
@@ -282,43 +282,43 @@ export class PurgePass {
   // ------------------------------------------------------------------------------------------------------------ judging
 
   /** False: somebody else has purged it, or something else has begun with it since. */
-  #isAsExpected(slot: number): boolean {
+  #isUnchanged(slot: number): boolean {
     const { slots } = this.#state;
-    return mayPurge(slots.control, slot, this.#move) && slots.hasDigest(slot, this.#sums.get(slot)!.digest);
+    return mayPurge(slots.control, slot, this.#move) && slots.hasDigest(slot, this.#totals.get(slot)!.digest);
   }
 
-  #mustBe(slot: number, read: RecordSums): void {
-    const due = this.#sums.get(slot)!;
-    if (sameSums(read, due)) return;
+  #assertTotals(slot: number, read: RecordTotals): void {
+    const expected = this.#totals.get(slot)!;
+    if (sameTotals(read, expected)) return;
     throw new CorruptStateError(
-      `slot ${slot} has ${read.keys} keys and ${read.idempotency} idempotency records, of ${read.bytes} bytes; its sums say ${due.keys}, ${due.idempotency} and ${due.bytes}${sameCounts(read, due) ? ', and others' : ''}`,
+      `slot ${slot} has ${read.keys} keys and ${read.idempotency} idempotency records, of ${read.bytes} bytes; its sums say ${expected.keys}, ${expected.idempotency} and ${expected.bytes}${sameCounts(read, expected) ? ', and others' : ''}`,
     );
   }
 
   /** What is left of the slot without these. */
-  #leave(slot: number, gone: RecordSums): RecordSums {
-    const before = this.#sums.get(slot)!;
+  #subtract(slot: number, purged: RecordTotals): RecordTotals {
+    const before = this.#totals.get(slot)!;
     const digest = before.digest.slice();
-    subtractSum(digest, gone.digest, 0);
-    const left: RecordSums = {
-      keys: before.keys - gone.keys,
-      bytes: before.bytes - gone.bytes,
-      idempotency: before.idempotency - gone.idempotency,
+    subtractSum(digest, purged.digest, 0);
+    const left: RecordTotals = {
+      keys: before.keys - purged.keys,
+      bytes: before.bytes - purged.bytes,
+      idempotency: before.idempotency - purged.idempotency,
       digest,
     };
-    this.#sums.set(slot, left);
+    this.#totals.set(slot, left);
     return left;
   }
 }
 
-const fits = ({ keys, bytes, idempotency }: RecordSums, limit: number): boolean =>
-  keys + idempotency <= limit && bytes <= BYTES_AT_ONCE;
+const fits = ({ keys, bytes, idempotency }: RecordTotals, limit: number): boolean =>
+  keys + idempotency <= limit && bytes <= BATCH_BYTES_MAX;
 
-function foundOf(found: Map<number, FoundRecords>, slot: number): FoundRecords {
-  let one = found.get(slot);
-  if (one === undefined) {
-    one = noRecords();
-    found.set(slot, one);
+function batchFor(found: Map<number, PurgeBatch>, slot: number): PurgeBatch {
+  let batch = found.get(slot);
+  if (batch === undefined) {
+    batch = emptyBatch();
+    found.set(slot, batch);
   }
-  return one;
+  return batch;
 }

@@ -13,14 +13,14 @@
 import { eachSlot, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
 import type { ForgetCommand } from '../format/commands.js';
 import { Table } from '../format/key-layout.js';
-import type { SideTable } from '../state/side-table.js';
+import type { ChangeTable } from '../state/change-table.js';
 import type { StoreState } from '../state/store-state.js';
 
 /** With the step that ends a move, of all its slots together: a few milliseconds. */
-const CLEARED_AT_ONCE = 1_000;
+const CLEAR_ROWS_MAX = 1_000;
 
 /** Those of slots that are exported or frozen are still to be told to the destination. */
-const needsNoted = ({ slots }: StoreState, slot: number): boolean => {
+const needsDirtyKeys = ({ slots }: StoreState, slot: number): boolean => {
   const state = slots.control.state[slot];
   return state === SlotState.Exporting || state === SlotState.Frozen;
 };
@@ -28,22 +28,22 @@ const needsTombstones = ({ slots }: StoreState, slot: number): boolean =>
   slots.control.state[slot] === SlotState.Importing;
 
 /** Slots with more than there is room for keep all of theirs. The same on every replica: how many there are is replicated. */
-export function clearNotes({ rows }: StoreState, table: SideTable, slots: SlotRanges): void {
-  let room = CLEARED_AT_ONCE;
+export function clearChanges({ rows }: StoreState, table: ChangeTable, slots: SlotRanges): void {
+  let budget = CLEAR_ROWS_MAX;
   for (const slot of eachSlot(slots)) {
     const count = table.count(slot);
-    if (count === 0 || count > room) continue;
-    room -= count;
+    if (count === 0 || count > budget) continue;
+    budget -= count;
     table.clear(rows, slot);
   }
 }
 
 /** Up to `limit` rows that no move needs any more, and in the end, while no move needs any, a command without rows; null: nothing is left to do. */
-export function notesLeft(state: StoreState, limit: number): ForgetCommand | null {
-  const noted = state.noted.rowsWhere((slot) => !needsNoted(state, slot), limit);
-  const tombstones = state.tombstones.rowsWhere((slot) => !needsTombstones(state, slot), limit - noted.length);
-  const rows = [...noted, ...tombstones];
-  return rows.length === 0 && (state.notesAgree || inMove(state)) ? null : { kind: 'forget', rows };
+export function nextForgetCommand(state: StoreState, limit: number): ForgetCommand | null {
+  const dirtyKeys = state.dirtyKeys.rowsWhere((slot) => !needsDirtyKeys(state, slot), limit);
+  const tombstones = state.tombstones.rowsWhere((slot) => !needsTombstones(state, slot), limit - dirtyKeys.length);
+  const rows = [...dirtyKeys, ...tombstones];
+  return rows.length === 0 && (state.changeTablesReset || inMove(state)) ? null : { kind: 'forget', rows };
 }
 
 const inMove = ({ slots }: StoreState): boolean =>
@@ -55,16 +55,16 @@ export function applyForget(state: StoreState, command: ForgetCommand): void {
   for (const bytes of command.rows) {
     const row = Buffer.from(bytes);
     const slot = row.readUInt16BE(1);
-    if (row[0] === Table.Noted && !needsNoted(state, slot)) state.noted.remove(state.rows, slot, row);
+    if (row[0] === Table.DirtyKey && !needsDirtyKeys(state, slot)) state.dirtyKeys.remove(state.rows, slot, row);
     if (row[0] === Table.Tombstone && !needsTombstones(state, slot)) state.tombstones.remove(state.rows, slot, row);
   }
 }
 
 function forgetAll(state: StoreState): void {
-  state.noted.clearWhere(state.rows, (slot) => !needsNoted(state, slot));
+  state.dirtyKeys.clearWhere(state.rows, (slot) => !needsDirtyKeys(state, slot));
   state.tombstones.clearWhere(state.rows, (slot) => !needsTombstones(state, slot));
-  if (!inMove(state)) state.notesAgree = true;
+  if (!inMove(state)) state.changeTablesReset = true;
 }
 
-export const hasNotes = ({ noted, tombstones }: StoreState, slot: number): boolean =>
-  noted.count(slot) + tombstones.count(slot) > 0;
+export const hasTrackedChanges = ({ dirtyKeys, tombstones }: StoreState, slot: number): boolean =>
+  dirtyKeys.count(slot) + tombstones.count(slot) > 0;

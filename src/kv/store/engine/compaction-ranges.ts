@@ -5,19 +5,19 @@
 import { readdir } from 'node:fs/promises';
 import { readManifest } from './recovery/manifest.js';
 
-const PIECE_BYTES = 16 * 1024 * 1024;
+const RANGE_BYTES = 16 * 1024 * 1024;
 
 /** In order; none where there is little, or where the MANIFEST, which is in use, cannot be read. */
-export async function cutsOf(directory: string): Promise<Buffer[]> {
+export async function compactionBoundaries(directory: string): Promise<Buffer[]> {
   const manifest = await readManifest(directory, await readdir(directory)).catch(() => null);
   const tables = [...(manifest?.tables.values() ?? [])].sort((a, b) => Buffer.compare(a.lastKey, b.lastKey));
-  const cuts: Buffer[] = [];
+  const boundaries: Buffer[] = [];
   let bytes = 0;
   for (const { sizeBytes, lastKey } of tables) {
     bytes += sizeBytes;
-    if (bytes < PIECE_BYTES) continue;
-    cuts.push(lastKey);
+    if (bytes < RANGE_BYTES) continue;
+    boundaries.push(lastKey);
     bytes = 0;
   }
-  return cuts;
+  return boundaries;
 }
