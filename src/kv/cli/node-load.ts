@@ -10,7 +10,7 @@ export interface NodeLoad {
 
 type Parts = Pick<ClusterView, 'shards' | 'controller'>;
 
-export function loadOf(node: string, { shards, controller }: Parts): NodeLoad {
+export function replicasOn(node: string, { shards, controller }: Parts): NodeLoad {
   const ids = (held: (shard: ClusterView['shards'][number]) => boolean) => shards.filter(held).map((shard) => shard.id);
   return {
     replicas: ids((shard) => shard.members.some((member) => member.node === node)),

@@ -1,7 +1,7 @@
 /** Shards of two replicas, in words: they lose writes as soon as one node is away. */
 
 /** null: there are none. */
-export function pairWarning(
+export function twoReplicaWarning(
   shards: readonly { readonly id: string; readonly members: readonly unknown[] }[],
 ): string | null {
   const pairs = shards.filter(({ members }) => members.length === 2).map(({ id }) => id);

@@ -4,30 +4,36 @@
  */
 import { readFileSync } from 'node:fs';
 import yargs, { type Argv } from 'yargs';
-import { Exit, explain, UsageError } from './cli-error.js';
-import { balanceCommand } from './commands/balance.js';
+import { markLiterals, unmarkArguments, withoutMarks } from './args/argv.js';
+import {
+  checkBooleanFlags,
+  checkShortFlags,
+  type GlobalOptions,
+  joinRepeated,
+  withGlobalOptions,
+} from './args/values.js';
+import { mapCommand } from './commands/cluster/map.js';
+import { nodesCommand } from './commands/cluster/nodes.js';
+import { settingsCommand } from './commands/cluster/settings.js';
+import { statusCommand } from './commands/cluster/status.js';
+import { verifyCommand } from './commands/cluster/verify.js';
 import { configCommand } from './commands/config-print.js';
-import { delCommand } from './commands/del.js';
 import { devCommand } from './commands/dev.js';
-import { getCommand } from './commands/get.js';
-import { listCommand } from './commands/list.js';
-import { locateCommand } from './commands/locate.js';
-import { mapCommand } from './commands/map.js';
-import { moveCommand } from './commands/move.js';
+import { delCommand } from './commands/keys/del.js';
+import { getCommand } from './commands/keys/get.js';
+import { listCommand } from './commands/keys/list.js';
+import { locateCommand } from './commands/keys/locate.js';
+import { txnCommand, watchCommand } from './commands/keys/not-implemented.js';
+import { putCommand } from './commands/keys/put.js';
 import { nodeCommand } from './commands/node.js';
-import { nodesCommand } from './commands/nodes.js';
-import { txnCommand, watchCommand } from './commands/not-implemented.js';
-import { putCommand } from './commands/put.js';
-import { reshardCommand } from './commands/reshard.js';
-import { settingsCommand } from './commands/settings.js';
+import { balanceCommand } from './commands/reshard/balance.js';
+import { moveCommand } from './commands/reshard/move.js';
+import { reshardCommand } from './commands/reshard/reshard.js';
 import { shardsCommand } from './commands/shards.js';
-import { statusCommand } from './commands/status.js';
-import { verifyCommand } from './commands/verify.js';
-import { checkLetters, checkSwitches, type Globals, joinRepeated, withGlobals } from './flags.js';
-import { markLiterals, unmarkArguments, withoutMarks } from './literal-arguments.js';
-import { say } from './output.js';
+import { describeError, ExitCode, UsageError } from './common/errors.js';
+import { info } from './common/output.js';
 
-const COMMANDS: readonly ((yargs: Argv<Globals>) => Argv<Globals>)[] = [
+const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,
   nodeCommand,
   configCommand,
@@ -58,8 +64,8 @@ function version(): string {
   return text;
 }
 
-function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<Globals> {
-  checkLetters(args);
+function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
+  checkShortFlags(args);
   const bare = yargs(markLiterals(joinRepeated(args, REPEATED)))
     .scriptName('quorate')
     .usage('$0 <command>\n\nA sharded key-value store that does not lose data.')
@@ -71,14 +77,14 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<Globals> 
       'duplicate-arguments-array': false,
     })
     .middleware(unmarkArguments)
-    .middleware((parsed) => checkSwitches(args, parsed))
+    .middleware((parsed) => checkBooleanFlags(args, parsed))
     .locale('en')
     .exitProcess(false)
     .version(version())
     .help()
     .alias('help', 'h')
     .wrap(process.stdout.isTTY === true ? Math.min(120, process.stdout.columns) : 100);
-  let all = withGlobals(bare, env);
+  let all = withGlobalOptions(bare, env);
   for (const command of COMMANDS) all = command(all);
   return all
     .completion('completion', 'print a script for the shell: quorate completion >> ~/.bashrc')
@@ -95,11 +101,11 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<Globals> 
 export async function run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<number> {
   try {
     await parser(args, env).parseAsync();
-    return Exit.Done;
+    return ExitCode.Done;
   } catch (error) {
-    const { exit, line } = explain(error);
-    const help = exit === Exit.Usage && !line.includes('--help') ? " (see 'quorate --help')" : '';
-    say(`quorate: ${line}${help}`);
+    const { exitCode: exit, line } = describeError(error);
+    const help = exit === ExitCode.Usage && !line.includes('--help') ? " (see 'quorate --help')" : '';
+    info(`quorate: ${line}${help}`);
     return exit;
   }
 }

@@ -143,10 +143,10 @@ export function bootstrapOf(config: CheckedConfig): CheckedConfig['bootstrap'] {
 function checkJoin(config: CheckedConfig): string | null {
   const { join } = config;
   if (join.length > 0 && bootstrapOf(config) !== undefined) return 'join: excludes bootstrap';
-  const again = join.findIndex((peer, i) => join.indexOf(peer) !== i);
-  return again === -1
+  const duplicate = join.findIndex((peer, i) => join.indexOf(peer) !== i);
+  return duplicate === -1
     ? null
-    : `join.${again}: has the same address ${join[again]} as join.${join.indexOf(join[again]!)}`;
+    : `join.${duplicate}: has the same address ${join[duplicate]} as join.${join.indexOf(join[duplicate]!)}`;
 }
 
 function checkBootstrap(config: CheckedConfig): string | null {

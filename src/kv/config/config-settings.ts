@@ -72,11 +72,11 @@ export type ParsedText =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: string };
 
-const words = (text: string): string[] =>
+const splitList = (text: string): string[] =>
   text
     .split(',')
-    .map((word) => word.trim())
-    .filter((word) => word !== '');
+    .map((item) => item.trim())
+    .filter((item) => item !== '');
 
 /** Reads a setting from the environment or a flag. Ranges and shapes are the schema's business, not this function's. */
 export function parseSettingText(kind: SettingKind, text: string): ParsedText {
@@ -88,15 +88,15 @@ export function parseSettingText(kind: SettingKind, text: string): ParsedText {
         ? { ok: true, value: Number(text) }
         : { ok: false, error: `must be a whole number, not ${JSON.stringify(text)}` };
     case 'list':
-      return { ok: true, value: words(text) };
+      return { ok: true, value: splitList(text) };
     case 'map': {
       const entries: [string, string][] = [];
-      for (const word of words(text)) {
-        const at = word.indexOf('=');
+      for (const item of splitList(text)) {
+        const at = item.indexOf('=');
         if (at < 1) return { ok: false, error: `must look like name=value,name=value, not ${JSON.stringify(text)}` };
-        const name = word.slice(0, at);
+        const name = item.slice(0, at);
         if (entries.some(([other]) => other === name)) return { ok: false, error: `names ${name} twice` };
-        entries.push([name, word.slice(at + 1)]);
+        entries.push([name, item.slice(at + 1)]);
       }
       return { ok: true, value: Object.fromEntries(entries) };
     }

@@ -130,7 +130,7 @@ function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
   return { sources, error: null };
 }
 
-function complete(checked: CheckedConfig): NodeConfig {
+function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const listen = { http: checked.listen.http ?? '127.0.0.1:7001', peer: checked.listen.peer ?? '127.0.0.1:7101' };
   const { raft, limits } = checked;
   const bootstrap = bootstrapOf(checked);
@@ -157,7 +157,7 @@ function complete(checked: CheckedConfig): NodeConfig {
 }
 
 /** The file's names for what is in force. */
-function inForce(checked: CheckedConfig, config: NodeConfig): Fields {
+function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise } = config;
   const bootstrap = config.bootstrap === null ? {} : { ...config.bootstrap, replicas: replicasOf(config.bootstrap) };
   return { ...checked, listen, advertise, bootstrap };
@@ -180,11 +180,11 @@ export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
     if (issue === undefined) throw new Error('invariant: a refusal of the schema has an issue');
     return { ok: false, error: describeIssue(issue) };
   }
-  const config = complete(checked.data);
-  const impossible = checkCombinations(checked.data, config.listen, config.advertise);
-  if (impossible !== null) return { ok: false, error: impossible };
+  const config = toNodeConfig(checked.data);
+  const conflict = checkCombinations(checked.data, config.listen, config.advertise);
+  if (conflict !== null) return { ok: false, error: conflict };
 
-  const values = inForce(checked.data, config);
+  const values = effectiveValues(checked.data, config);
   const provenance: ConfigValue[] = [];
   for (const { path } of SETTINGS) {
     const value = read(values, path);

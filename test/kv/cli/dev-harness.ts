@@ -2,7 +2,7 @@
  * `quorate dev` with other nodes: flags as JSON in the first argument, the node's program after it. Run with tsx:
  * the built program has no modules to import.
  */
-import { explain } from '../../../src/kv/cli/cli-error.js';
+import { describeError } from '../../../src/kv/cli/common/errors.js';
 import { runDev } from '../../../src/kv/cli/dev/run-dev.js';
 
 const [flags, ...program] = process.argv.slice(2);
@@ -19,7 +19,7 @@ try {
     program,
   });
 } catch (error) {
-  const { exit, line } = explain(error);
+  const { exitCode: exit, line } = describeError(error);
   console.error(`quorate: ${line}`);
   process.exitCode = exit;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { colorsFor, renderTable } from '../../../src/kv/cli/output.js';
+import { colorsFor, renderTable } from '../../../src/kv/cli/common/output.js';
 import { against, json } from './run-cli.js';
 
 const item = (key: string, value: string) => ({

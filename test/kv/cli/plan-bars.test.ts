@@ -1,6 +1,6 @@
 import { Writable } from 'node:stream';
 import { expect, test, vi } from 'vitest';
-import { planBars } from '../../../src/kv/cli/plan-bars.js';
+import { planBars } from '../../../src/kv/cli/render/plan-progress.js';
 import type { PlanMoveView, PlanView } from '../../../src/kv/client/index.js';
 
 /** A terminal of 24 lines of 80 columns that keeps what is written to it. */

@@ -2,7 +2,7 @@
 import { stripVTControlCharacters } from 'node:util';
 import pc from 'picocolors';
 import { describe, expect, test } from 'vitest';
-import { renderRing } from '../../../src/kv/cli/ring-report.js';
+import { renderRing } from '../../../src/kv/cli/render/ring.js';
 import { cellOwners } from '../../../src/kv/cli/slot-bar.js';
 import { slotRanges } from '../../../src/kv/cli/slot-text.js';
 import { against, json } from './run-cli.js';

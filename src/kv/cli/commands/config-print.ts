@@ -1,8 +1,8 @@
 import type { Argv } from 'yargs';
 import type { ConfigValue } from '../../config/config.js';
-import { CliError } from '../cli-error.js';
-import type { Globals } from '../flags.js';
-import { type Colors, print, renderTable } from '../output.js';
+import type { GlobalOptions } from '../args/values.js';
+import { CliError } from '../common/errors.js';
+import { type Colors, print, renderTable } from '../common/output.js';
 
 const valueText = (value: unknown): string =>
   typeof value === 'string' || typeof value === 'number' ? String(value) : JSON.stringify(value);
@@ -16,15 +16,15 @@ function render(colors: Colors, values: readonly ConfigValue[]): Promise<string>
   return renderTable(colors, [{ title: 'FIELD' }, { title: 'VALUE' }, { title: 'FROM' }], rows);
 }
 
-export const configCommand = (yargs: Argv<Globals>) =>
+export const configCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('config', "a node's configuration", (command) =>
     command
       .command(
         'print',
         'the configuration in force, and where each value came from',
-        async (sub) => (await import('../node-settings.js')).withNodeSettings(sub),
+        async (sub) => (await import('../node/config-flags.js')).withConfigFlags(sub),
         async (args) => {
-          const { nodeConfigSources } = await import('../node-settings.js');
+          const { nodeConfigSources } = await import('../node/config-flags.js');
           const { loadNodeConfig } = await import('../../config/config.js');
           const loaded = loadNodeConfig(nodeConfigSources(args, process.env));
           if (!loaded.ok) throw new CliError(loaded.error);

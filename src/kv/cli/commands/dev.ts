@@ -1,16 +1,16 @@
 import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
-import { type Globals, wholeNumber } from '../flags.js';
-import { NODE_FLAGS } from '../node-flags.js';
+import { type GlobalOptions, parseInteger } from '../args/values.js';
+import { NODE_FLAGS } from '../node/runtime-flags.js';
 
 const NODES_MAX = 50;
 const REPLICAS_MIN = 2;
 const PORT_MAX = 65_535;
 
 const optional = (flag: string, text: string | undefined, min: number, max: number): number | undefined =>
-  text === undefined ? undefined : wholeNumber(flag, text, min, max);
+  text === undefined ? undefined : parseInteger(flag, text, min, max);
 
-export const devCommand = (yargs: Argv<Globals>) =>
+export const devCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'dev',
     'run a whole cluster on this machine',

@@ -1,18 +1,18 @@
 import type { Argv } from 'yargs';
-import { CliError } from '../cli-error.js';
-import type { Globals } from '../flags.js';
+import type { GlobalOptions } from '../args/values.js';
+import { CliError } from '../common/errors.js';
 
-export const nodeCommand = (yargs: Argv<Globals>) =>
+export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'node',
     'run one node in the foreground',
-    async (command) => (await import('../node-settings.js')).withNodeSettings(command),
+    async (command) => (await import('../node/config-flags.js')).withConfigFlags(command),
     async (args) => {
-      const { nodeConfigSources } = await import('../node-settings.js');
+      const { nodeConfigSources } = await import('../node/config-flags.js');
       const { loadNodeConfig } = await import('../../config/config.js');
       const loaded = loadNodeConfig(nodeConfigSources(args, process.env));
       if (!loaded.ok) throw new CliError(loaded.error);
-      const { runNode } = await import('../run-node.js');
+      const { runNode } = await import('../node/run-node.js');
       await runNode(loaded.config);
     },
   );

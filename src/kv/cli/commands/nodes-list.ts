@@ -1,10 +1,10 @@
 import type { Argv } from 'yargs';
-import type { Globals } from '../flags.js';
-import { renderNodes } from '../node-table.js';
-import { print } from '../output.js';
-import { withClient } from '../with-client.js';
+import type { GlobalOptions } from '../args/values.js';
+import { print } from '../common/output.js';
+import { renderNodes } from '../render/cluster.js';
+import { withClient } from './with-client.js';
 
-export const nodesListCommand = (yargs: Argv<Globals>) =>
+export const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
     'who they are, how they are, and what they carry',

@@ -1,10 +1,10 @@
 import type { Argv } from 'yargs';
-import { UsageError, withHints } from '../cli-error.js';
-import type { Globals } from '../flags.js';
-import { print } from '../output.js';
-import { withClient } from '../with-client.js';
+import type { GlobalOptions } from '../args/values.js';
+import { UsageError, withHints } from '../common/errors.js';
+import { print } from '../common/output.js';
+import { withClient } from './with-client.js';
 
-export const shardsTransferLeaderCommand = (yargs: Argv<Globals>) =>
+export const shardsTransferLeaderCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'transfer-leader <shard>',
     'give the leadership of a shard to another member',

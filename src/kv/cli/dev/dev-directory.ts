@@ -25,8 +25,8 @@ import {
 import { join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import * as z from 'zod';
-import { CliError } from '../cli-error.js';
-import { makeDirectory } from '../make-directory.js';
+import { CliError } from '../common/errors.js';
+import { makeDirectory } from '../common/make-directory.js';
 
 const FORMAT = 1;
 const MARKER = 'quorate-dev.json';
@@ -43,7 +43,7 @@ const markerSchema = z.strictObject({
 });
 
 /** What a cluster is made of; fixed when its directory is made. */
-export interface Shape {
+export interface Topology {
   readonly nodes: number;
   readonly shards: number;
   readonly replicas: number;
@@ -62,7 +62,7 @@ export interface NodeFiles {
 const HOST = '127.0.0.1';
 
 /** null: nothing is there yet. Throws where something is that is not ours, or of a version that we do not know. */
-export function readShape(directory: string): Shape | null {
+export function readTopology(directory: string): Topology | null {
   const file = join(directory, MARKER);
   if (!existsSync(file)) {
     if (existsSync(directory) && readdirSync(directory).some((name) => name !== LOCK)) {
@@ -86,9 +86,9 @@ export function readShape(directory: string): Shape | null {
   return { nodes, shards, replicas, port };
 }
 
-export function writeShape(directory: string, shape: Shape): void {
+export function writeTopology(directory: string, topology: Topology): void {
   mkdirSync(directory, { recursive: true });
-  writeFileSync(join(directory, MARKER), `${JSON.stringify({ format: FORMAT, ...shape }, null, 2)}\n`);
+  writeFileSync(join(directory, MARKER), `${JSON.stringify({ format: FORMAT, ...topology }, null, 2)}\n`);
 }
 
 /** Throws the data away. Refuses a directory that does not bear our mark. The lock must be held, and stays. */
@@ -104,8 +104,8 @@ export function wipe(directory: string): void {
   rmSync(join(directory, MARKER));
 }
 
-export function filesOf(directory: string, shape: Shape, httpPort: number): NodeFiles[] {
-  return Array.from({ length: shape.nodes }, (_, i) => {
+export function filesOf(directory: string, topology: Topology, httpPort: number): NodeFiles[] {
+  return Array.from({ length: topology.nodes }, (_, i) => {
     const id = `n${i + 1}`;
     const home = join(resolve(directory), id);
     return {
@@ -114,13 +114,13 @@ export function filesOf(directory: string, shape: Shape, httpPort: number): Node
       config: join(home, 'node.yaml'),
       log: join(home, 'node.log'),
       httpPort: httpPort + i,
-      peerPort: shape.port + PEER_PORT_OFFSET + i,
+      peerPort: topology.port + PEER_PORT_OFFSET + i,
     };
   });
 }
 
 /** Written anew at every start, so that a new version's needs are met; settings are tuned by `QUORATE_*`. */
-export function writeNodeConfigs(nodes: readonly NodeFiles[], shape: Shape): void {
+export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology): void {
   const peers = Object.fromEntries(nodes.map((node) => [node.id, `${HOST}:${node.peerPort}`]));
   for (const node of nodes) {
     mkdirSync(node.directory, { recursive: true });
@@ -128,7 +128,7 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], shape: Shape): voi
       id: node.id,
       data_dir: join(node.directory, 'data'),
       listen: { http: `${HOST}:${node.httpPort}`, peer: `${HOST}:${node.peerPort}` },
-      bootstrap: { nodes: peers, shards: shape.shards, replicas: shape.replicas },
+      bootstrap: { nodes: peers, shards: topology.shards, replicas: topology.replicas },
     });
     writeFileSync(
       node.config,
@@ -141,7 +141,7 @@ export const baseUrl = (node: NodeFiles): string => `http://${HOST}:${node.httpP
 
 export interface DirectoryLock {
   /** True: whoever held it before died without giving it back, so its nodes may still be ending. */
-  readonly inherited: boolean;
+  readonly wasStale: boolean;
   release(): void;
 }
 
@@ -149,7 +149,7 @@ export interface DirectoryLock {
  * When a process began, in the kernel's ticks since boot (field 22 of /proc/PID/stat); empty where that cannot be seen.
  * Tells a process from a later one that was given the same id.
  */
-function beginningOf(pid: number): string {
+function startTimeOf(pid: number): string {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
     // The name in the second field may hold anything, parentheses too.
@@ -161,7 +161,7 @@ function beginningOf(pid: number): string {
 
 /** `PID BEGINNING`, as the lock file has it. */
 function isRunning(owner: string): boolean {
-  const [pidText, beginning] = owner.trim().split(' ');
+  const [pidText, startTime] = owner.trim().split(' ');
   const pid = Number.parseInt(pidText ?? '', 10);
   if (!Number.isInteger(pid) || pid <= 0) return false;
   try {
@@ -169,8 +169,8 @@ function isRunning(owner: string): boolean {
   } catch (error) {
     return (error as NodeJS.ErrnoException).code === 'EPERM';
   }
-  const now = beginningOf(pid);
-  return now === '' || beginning === undefined || beginning === now;
+  const now = startTimeOf(pid);
+  return now === '' || startTime === undefined || startTime === now;
 }
 
 /** A directory that nothing was put into goes as it came. */
@@ -183,13 +183,13 @@ function unlock(directory: string, file: string): void {
 export function lockDirectory(directory: string): DirectoryLock {
   const file = join(directory, LOCK);
   makeDirectory(directory);
-  let inherited = false;
+  let wasStale = false;
   for (let attempt = 0; attempt < 3; attempt++) {
     try {
       const fd = openSync(file, 'wx');
-      writeSync(fd, `${process.pid} ${beginningOf(process.pid)}\n`);
+      writeSync(fd, `${process.pid} ${startTimeOf(process.pid)}\n`);
       closeSync(fd);
-      return { inherited, release: () => unlock(directory, file) };
+      return { wasStale, release: () => unlock(directory, file) };
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     }
@@ -198,7 +198,7 @@ export function lockDirectory(directory: string): DirectoryLock {
       const pid = owner.split(' ')[0];
       throw new CliError(`another quorate dev (process ${pid}) runs on ${directory}; stop it, or use another --data`);
     }
-    inherited = true;
+    wasStale = true;
     unlinkSync(file);
   }
   throw new CliError(`cannot take ${file}: another quorate dev is starting on ${directory}`);

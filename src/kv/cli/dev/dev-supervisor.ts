@@ -4,36 +4,36 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView, HttpSend } from '../../client/index.js';
-import { CliError } from '../cli-error.js';
+import { CliError } from '../common/errors.js';
 import { baseUrl, type NodeFiles } from './dev-directory.js';
 import { NodeProcess } from './node-process.js';
 import { probeCluster } from './readiness.js';
 
 const POLL_MS = 150;
-const PATIENCE_MS = 15_000;
+const REMINDER_INTERVAL_MS = 15_000;
 const STOP_GRACE_MS = 5_000;
 /** A node that dies so often before the cluster is up will not come up. */
-const DEATHS_MAX = 3;
+const STARTUP_CRASHES_MAX = 3;
 
 export interface SupervisorOptions {
   readonly nodes: readonly NodeFiles[];
   readonly program: readonly string[];
   readonly restart: boolean;
   readonly send: HttpSend;
-  readonly say: (line: string) => void;
+  readonly report: (line: string) => void;
 }
 
 export class DevSupervisor {
   readonly #options: SupervisorOptions;
   readonly #processes: readonly NodeProcess[];
-  #hopeless: CliError | null = null;
+  #startupError: CliError | null = null;
   #stopped = false;
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
-    const { program, restart, say } = options;
+    const { program, restart, report } = options;
     this.#processes = options.nodes.map(
-      (files) => new NodeProcess({ files, program, restart, say, died: (node) => this.#died(node) }),
+      (files) => new NodeProcess({ files, program, restart, report, onCrash: (node) => this.#onCrash(node) }),
     );
   }
 
@@ -41,20 +41,22 @@ export class DevSupervisor {
     for (const node of this.#processes) node.start();
   }
 
-  #died(node: NodeProcess): void {
-    const none = this.#processes.every((other) => !other.running);
+  #onCrash(node: NodeProcess): void {
+    const allDown = this.#processes.every((other) => !other.running);
     const { restart } = this.#options;
-    if (node.deaths < DEATHS_MAX && (restart || !none)) return;
-    this.#hopeless ??= new CliError(`${node.files.id} does not start: ${lastWords(node.files)}; see ${node.files.log}`);
+    if (node.crashes < STARTUP_CRASHES_MAX && (restart || !allDown)) return;
+    this.#startupError ??= new CliError(
+      `${node.files.id} does not start: ${lastLogLine(node.files)}; see ${node.files.log}`,
+    );
   }
 
   /** The cluster once every shard has a leader and every node that runs is ready; null where it was stopped before. */
   async ready(): Promise<ClusterView | null> {
-    const { send, say } = this.#options;
-    let reminderMs = performance.now() + PATIENCE_MS;
+    const { send, report } = this.#options;
+    let reminderMs = performance.now() + REMINDER_INTERVAL_MS;
     for (;;) {
       if (this.#stopped) return null;
-      if (this.#hopeless !== null) throw this.#hopeless;
+      if (this.#startupError !== null) throw this.#startupError;
       // A node that stays dead is nobody to wait for.
       const awaited = this.#processes.filter((node) => this.#options.restart || node.running);
       const state = await probeCluster(
@@ -63,8 +65,8 @@ export class DevSupervisor {
       );
       if (state.ready) return state.view;
       if (performance.now() > reminderMs) {
-        reminderMs += PATIENCE_MS;
-        if (!this.#stopped) say(`still waiting: ${state.waitingFor}; the nodes' logs: ${this.#logs()}`);
+        reminderMs += REMINDER_INTERVAL_MS;
+        if (!this.#stopped) report(`still waiting: ${state.waitingFor}; the nodes' logs: ${this.#logs()}`);
       }
       await sleep(POLL_MS);
     }
@@ -88,7 +90,7 @@ export class DevSupervisor {
 }
 
 /** The last line a node wrote: most often why it died. */
-function lastWords({ log }: NodeFiles): string {
+function lastLogLine({ log }: NodeFiles): string {
   try {
     const lines = readFileSync(log, 'utf8').trimEnd().split('\n');
     return lines.at(-1)?.slice(0, 300) ?? 'it said nothing';

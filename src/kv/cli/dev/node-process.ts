@@ -5,16 +5,16 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, renameSync, statSync } from 'node:fs';
 import { environmentName } from '../../config/config.js';
 import { DEV_CHILD_VARIABLE } from '../dev-child.js';
-import { NODE_ENVIRONMENT } from '../node-flags.js';
+import { NODE_ENVIRONMENT } from '../node/runtime-flags.js';
 import type { NodeFiles } from './dev-directory.js';
 
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
 /** A node that has run so long starts afresh with the shortest pause. */
-const STEADY_MS = 30_000;
+const STABLE_UPTIME_MS = 30_000;
 const LOG_BYTES_MAX = 16 * 1024 * 1024;
 
 /** What makes one node differ from the next: taken from its own file, never from the environment of all. */
-const PER_NODE = [
+const PER_NODE_VARIABLES = [
   'id',
   'data_dir',
   'listen.http',
@@ -32,14 +32,14 @@ export interface NodeProcessOptions {
   /** Program and first arguments; `node --config FILE` follows. */
   readonly program: readonly string[];
   readonly restart: boolean;
-  readonly say: (line: string) => void;
+  readonly report: (line: string) => void;
   /** Called after each death that was not asked for. */
-  readonly died: (node: NodeProcess) => void;
+  readonly onCrash: (node: NodeProcess) => void;
 }
 
 function childEnvironment(): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...NODE_ENVIRONMENT, ...process.env, [DEV_CHILD_VARIABLE]: '1' };
-  for (const name of [...PER_NODE, 'QUORATE_CONFIG']) delete env[name];
+  for (const name of [...PER_NODE_VARIABLES, 'QUORATE_CONFIG']) delete env[name];
   return env;
 }
 
@@ -48,10 +48,10 @@ export class NodeProcess {
   #child: ChildProcess | null = null;
   #timer: NodeJS.Timeout | null = null;
   #stopping = false;
-  #pauseMs: number = BACKOFF_MS.first;
+  #backoffMs: number = BACKOFF_MS.first;
   /** Deaths since it last ran steadily. */
-  #deaths = 0;
-  #gone: Promise<void> = Promise.resolve();
+  #crashes = 0;
+  #exited: Promise<void> = Promise.resolve();
 
   constructor(options: NodeProcessOptions) {
     this.#options = options;
@@ -61,8 +61,8 @@ export class NodeProcess {
     return this.#options.files;
   }
 
-  get deaths(): number {
-    return this.#deaths;
+  get crashes(): number {
+    return this.#crashes;
   }
 
   get running(): boolean {
@@ -85,35 +85,35 @@ export class NodeProcess {
     });
     closeSync(log);
     this.#child = child;
-    this.#gone = new Promise((resolve) => {
-      const ended = (how: string) => {
+    this.#exited = new Promise((resolve) => {
+      const onExit = (cause: string) => {
         if (this.#child !== child) return;
         this.#child = null;
         resolve();
-        this.#ended(how, performance.now() - startedMs);
+        this.#onExit(cause, performance.now() - startedMs);
       };
-      child.once('error', (error) => ended(error.message));
-      child.once('exit', (code, signal) => ended(signal ?? `exit code ${code}`));
+      child.once('error', (error) => onExit(error.message));
+      child.once('exit', (code, signal) => onExit(signal ?? `exit code ${code}`));
     });
   }
 
-  #ended(how: string, livedMs: number): void {
+  #onExit(cause: string, uptimeMs: number): void {
     if (this.#stopping) return;
-    const { files, restart, say, died } = this.#options;
-    if (livedMs > STEADY_MS) {
-      this.#pauseMs = BACKOFF_MS.first;
-      this.#deaths = 0;
+    const { files, restart, report, onCrash } = this.#options;
+    if (uptimeMs > STABLE_UPTIME_MS) {
+      this.#backoffMs = BACKOFF_MS.first;
+      this.#crashes = 0;
     }
-    this.#deaths++;
+    this.#crashes++;
     if (restart) {
-      const pauseMs = this.#pauseMs;
-      this.#pauseMs = Math.min(BACKOFF_MS.max, pauseMs * 2);
-      say(`${files.id} died (${how}); starting it again in ${pauseMs / 1_000} s; its log: ${files.log}`);
-      this.#timer = setTimeout(() => this.start(), pauseMs);
+      const delayMs = this.#backoffMs;
+      this.#backoffMs = Math.min(BACKOFF_MS.max, delayMs * 2);
+      report(`${files.id} died (${cause}); starting it again in ${delayMs / 1_000} s; its log: ${files.log}`);
+      this.#timer = setTimeout(() => this.start(), delayMs);
     } else {
-      say(`${files.id} died (${how}) and stays dead (--no-restart); its log: ${files.log}`);
+      report(`${files.id} died (${cause}) and stays dead (--no-restart); its log: ${files.log}`);
     }
-    died(this);
+    onCrash(this);
   }
 
   /** SIGTERM, and SIGKILL to whoever has not ended after `grace_ms`. */
@@ -124,7 +124,7 @@ export class NodeProcess {
     if (child === null) return;
     child.kill('SIGTERM');
     const killer = setTimeout(() => child.kill('SIGKILL'), graceMs);
-    await this.#gone;
+    await this.#exited;
     clearTimeout(killer);
   }
 

@@ -1,7 +1,7 @@
 /** Whether the ports a cluster needs are free, before anything is started on them. */
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CliError } from '../cli-error.js';
+import { CliError } from '../common/errors.js';
 
 const HOST = '127.0.0.1';
 const RETRY_MS = 100;
@@ -19,8 +19,8 @@ function probe(port: number): Promise<string | null> {
  * Throws with a line that names the first port that is taken. `patienceMs`: how long to wait for ports that are being
  * given up.
  */
-export async function checkPorts(ports: readonly number[], patienceMs: number): Promise<void> {
-  const endMs = performance.now() + patienceMs;
+export async function checkPorts(ports: readonly number[], waitMs: number): Promise<void> {
+  const endMs = performance.now() + waitMs;
   for (const port of ports) {
     for (;;) {
       const code = await probe(port);

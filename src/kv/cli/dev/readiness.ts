@@ -9,15 +9,15 @@ export type Readiness =
 
 const waitingFor = (what: string): Readiness => ({ ready: false, waitingFor: what });
 
-function judge(view: ClusterView): Readiness {
+function checkLeaders(view: ClusterView): Readiness {
   if (view.controller.leader === null) return waitingFor('the controller has no leader');
   if (view.shards.length === 0) return waitingFor('there is no shard yet');
-  const headless = view.shards.find((shard) => shard.leader === null);
-  return headless === undefined ? { ready: true, view } : waitingFor(`shard ${headless.id} has no leader`);
+  const leaderless = view.shards.find((shard) => shard.leader === null);
+  return leaderless === undefined ? { ready: true, view } : waitingFor(`shard ${leaderless.id} has no leader`);
 }
 
 /** As the node says; nothing where it does not. */
-function whyNot({ body }: HttpResponse): string {
+function detailSuffix({ body }: HttpResponse): string {
   try {
     const { detail } = JSON.parse(body.toString('utf8')) as { readonly detail?: unknown };
     return typeof detail === 'string' ? `: ${detail}` : '';
@@ -31,10 +31,10 @@ export async function probeCluster(bases: readonly string[], send: HttpSend): Pr
   let last: Readiness = waitingFor('no node is running');
   for (const base of bases) {
     try {
-      const answer = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
-      if (answer.status !== 200) return waitingFor(`${base} is not ready${whyNot(answer)}`);
+      const response = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
+      if (response.status !== 200) return waitingFor(`${base} is not ready${detailSuffix(response)}`);
       const client = new QuorateClient({ endpoints: [base], send, timeoutMs: PROBE_MS, direct: false });
-      last = judge(await client.cluster());
+      last = checkLeaders(await client.cluster());
       if (!last.ready) return last;
     } catch {
       return waitingFor(`${base} does not answer`);

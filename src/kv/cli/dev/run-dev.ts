@@ -1,10 +1,10 @@
 /** `quorate dev`: from flags to a running cluster, and to its end. */
 import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
-import { UsageError } from '../cli-error.js';
-import type { OutputFormat } from '../flags.js';
-import { print, say, warn } from '../output.js';
-import { pairWarning } from '../pair-text.js';
+import type { OutputFormat } from '../args/values.js';
+import { UsageError } from '../common/errors.js';
+import { info, print, warn } from '../common/output.js';
+import { twoReplicaWarning } from '../pair-text.js';
 import {
   baseUrl,
   type DirectoryLock,
@@ -12,11 +12,11 @@ import {
   lockDirectory,
   type NodeFiles,
   PEER_PORT_OFFSET,
-  readShape,
-  type Shape,
+  readTopology,
+  type Topology,
   wipe,
   writeNodeConfigs,
-  writeShape,
+  writeTopology,
 } from './dev-directory.js';
 import { DevSupervisor } from './dev-supervisor.js';
 import { checkPorts } from './ports.js';
@@ -35,11 +35,11 @@ export interface DevOptions {
   readonly program: readonly string[];
 }
 
-const DEFAULTS: Shape = { nodes: 3, shards: 2, replicas: 3, port: 7001 };
+const DEFAULTS: Topology = { nodes: 3, shards: 2, replicas: 3, port: 7001 };
 /** Nodes of a `dev` that was killed need a moment to notice. */
-const INHERITED_PATIENCE_MS = 6_000;
+const STALE_LOCK_WAIT_MS = 6_000;
 
-function newShape(options: DevOptions): Shape {
+function newTopology(options: DevOptions): Topology {
   const nodes = options.nodes ?? DEFAULTS.nodes;
   const replicas = options.replicas ?? Math.min(DEFAULTS.replicas, nodes);
   if (nodes < 2) throw new UsageError('--nodes: a cluster needs at least two nodes, so that a shard lives on two');
@@ -48,10 +48,10 @@ function newShape(options: DevOptions): Shape {
 }
 
 /** Flags that shape a new cluster do nothing to one that exists; that is said once. */
-function warnIgnored(options: DevOptions, shape: Shape, directory: string): void {
+function warnIgnored(options: DevOptions, topology: Topology, directory: string): void {
   const ignored = (['nodes', 'shards', 'replicas'] as const)
-    .filter((name) => options[name] !== undefined && options[name] !== shape[name])
-    .map((name) => `--${name} ${options[name]} (it has ${shape[name]})`);
+    .filter((name) => options[name] !== undefined && options[name] !== topology[name])
+    .map((name) => `--${name} ${options[name]} (it has ${topology[name]})`);
   if (ignored.length === 0) return;
   warn(
     `${directory} holds a cluster already: ignoring ${ignored.join(', ')}; 'quorate reshard' changes shards, --fresh starts anew`,
@@ -59,35 +59,35 @@ function warnIgnored(options: DevOptions, shape: Shape, directory: string): void
 }
 
 interface Prepared {
-  readonly shape: Shape;
+  readonly topology: Topology;
   readonly nodes: readonly NodeFiles[];
 }
 
 async function prepare(options: DevOptions, directory: string, lock: DirectoryLock): Promise<Prepared> {
-  const found = options.fresh ? null : readShape(directory);
+  const found = options.fresh ? null : readTopology(directory);
   // Flags that shape a new cluster are looked at only where there is none, and before anything is thrown away for it.
-  const shape = found ?? newShape(options);
+  const topology = found ?? newTopology(options);
   if (options.fresh) wipe(directory);
-  if (found !== null) warnIgnored(options, shape, directory);
-  const httpPort = options.port ?? shape.port;
-  if (httpPort !== shape.port) {
-    const first = shape.port + PEER_PORT_OFFSET;
+  if (found !== null) warnIgnored(options, topology, directory);
+  const httpPort = options.port ?? topology.port;
+  if (httpPort !== topology.port) {
+    const first = topology.port + PEER_PORT_OFFSET;
     warn(
       `the nodes of ${directory} know each other by the peer ports from ${first} on, which stay; HTTP goes to ${httpPort}`,
     );
   }
-  const nodes = filesOf(directory, shape, httpPort);
+  const nodes = filesOf(directory, topology, httpPort);
   const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort]);
   const highest = Math.max(...ports);
   if (highest > 65_535) throw new UsageError(`--port: the last of the ports needed would be ${highest}, beyond 65535`);
   if (new Set(ports).size < ports.length) throw new UsageError('--port: HTTP ports and peer ports would overlap');
-  await checkPorts(ports, lock.inherited ? INHERITED_PATIENCE_MS : 0);
-  if (found === null) writeShape(directory, shape);
-  writeNodeConfigs(nodes, shape);
-  return { shape, nodes };
+  await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
+  if (found === null) writeTopology(directory, topology);
+  writeNodeConfigs(nodes, topology);
+  return { topology, nodes };
 }
 
-function announce(options: DevOptions, directory: string, { shape, nodes }: Prepared): Promise<void> {
+function announce(options: DevOptions, directory: string, { topology, nodes }: Prepared): Promise<void> {
   const endpoints = nodes.map(baseUrl);
   const at = (i: number): string => endpoints[i % endpoints.length] ?? '';
   const curls = [
@@ -95,10 +95,10 @@ function announce(options: DevOptions, directory: string, { shape, nodes }: Prep
     `curl ${at(1)}/v1/kv/greeting`,
     `curl ${at(2)}/v1/cluster`,
   ];
-  const answer = { endpoints, data: directory, ...shape, curl: curls };
-  return print(options.output, answer, (colors) =>
+  const result = { endpoints, data: directory, ...topology, curl: curls };
+  return print(options.output, result, (colors) =>
     [
-      `${colors.green('ready')}: ${shape.nodes} nodes, data in ${directory}`,
+      `${colors.green('ready')}: ${topology.nodes} nodes, data in ${directory}`,
       ...nodes.map((node) => `  ${node.id}  ${baseUrl(node)}  log ${node.log}`),
       '',
       ...curls,
@@ -116,18 +116,18 @@ export async function runDev(options: DevOptions): Promise<void> {
   try {
     const prepared = await prepare(options, directory, lock);
     const { program, restart } = options;
-    const supervisor = new DevSupervisor({ nodes: prepared.nodes, program, restart, send, say });
-    const asked = askedToStop(supervisor);
+    const supervisor = new DevSupervisor({ nodes: prepared.nodes, program, restart, send, report: info });
+    const signalled = waitForSignal(supervisor);
     supervisor.start();
     try {
-      const view = await Promise.race([supervisor.ready(), asked]);
+      const view = await Promise.race([supervisor.ready(), signalled]);
       if (view !== null) {
         // By what is there: members may have changed since the cluster was made.
-        const pairs = pairWarning(view.shards);
-        if (pairs !== null) warn(pairs);
+        const warning = twoReplicaWarning(view.shards);
+        if (warning !== null) warn(warning);
         await announce(options, directory, prepared);
       }
-      await asked;
+      await signalled;
     } finally {
       await supervisor.stop();
     }
@@ -138,14 +138,14 @@ export async function runDev(options: DevOptions): Promise<void> {
 }
 
 /** Resolves with null at the first signal; a second one kills the nodes. */
-function askedToStop(supervisor: DevSupervisor): Promise<null> {
+function waitForSignal(supervisor: DevSupervisor): Promise<null> {
   return new Promise((resolve) => {
-    let asked = false;
+    let signalled = false;
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
       process.on(signal, () => {
-        if (asked) supervisor.kill();
-        else say('stopping');
-        asked = true;
+        if (signalled) supervisor.kill();
+        else info('stopping');
+        signalled = true;
         resolve(null);
       });
     }

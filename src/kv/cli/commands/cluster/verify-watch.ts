@@ -1,0 +1,75 @@
+/** Follows a verification to its end: one line on a terminal, a line for each change elsewhere. Looking changes nothing. */
+import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.js';
+import { CliError } from '../../common/errors.js';
+import { info } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
+import { byteText, durationText } from '../../render/format.js';
+import { progressLine } from '../../render/progress-line.js';
+
+const PERCENT = 100;
+
+/** Of one shard, from 0 to 1. */
+function shardProgress({ state, replicas }: VerifyShardView): number {
+  if (state === 'done') return 1;
+  const bytes = replicas.reduce((sum, replica) => sum + (replica.bytes ?? 0), 0);
+  const read = replicas.reduce((sum, replica) => sum + replica.read_bytes, 0);
+  return bytes === 0 ? 0 : Math.min(0.99, read / bytes);
+}
+
+export function totalProgress({ shards }: VerifyView): number {
+  return shards.length === 0 ? 0 : shards.reduce((sum, shard) => sum + shardProgress(shard), 0) / shards.length;
+}
+
+function progressText(view: VerifyView, elapsedMs: number): string {
+  const { shards, plan } = view;
+  const share = totalProgress(view);
+  const read = shards
+    .flatMap(({ replicas }) => replicas)
+    .reduce((sum, { read_bytes: readBytes }) => sum + readBytes, 0);
+  const busy = shards
+    .filter(({ state }) => state !== 'waiting' && state !== 'done')
+    .map(({ id, state }) => `${id} ${state}`);
+  const eta = share > 0.01 && share < 1 ? `, ETA ${durationText((elapsedMs * (1 - share)) / share)}` : '';
+  const receipts =
+    plan === null || plan.checked === plan.receipts ? '' : `${plan.checked} of ${plan.receipts} receipts, `;
+  return `${receipts}${Math.floor(share * PERCENT)} %, ${byteText(read)} read${busy.length === 0 ? '' : `, ${busy.join(', ')}`}${eta}`;
+}
+
+/** Where no terminal is: a line for each shard that has come further. */
+class StateChangeLog {
+  readonly #states = new Map<string, string>();
+
+  show({ shards }: VerifyView): void {
+    for (const { id, state, differences } of shards) {
+      if (state === 'waiting' || this.#states.get(id) === state) continue;
+      this.#states.set(id, state);
+      info(`${id} ${state}${state === 'done' ? `: ${differences.length} differences` : ''}`);
+    }
+  }
+}
+
+/** Resolves with the verification when it is over, whichever way. */
+export async function watchVerification(client: QuorateClient, started: VerifyView): Promise<VerifyView> {
+  const line = await progressLine(PERCENT);
+  const lines = process.stderr.isTTY === true ? null : new StateChangeLog();
+  const startedMs = performance.now();
+  try {
+    return await poll({
+      initial: started,
+      fetch: async () => {
+        const view = await client.verification(started.id);
+        if (view === null) {
+          throw new CliError(`verification ${started.id} is lost with the node that carried it on: verify again`);
+        }
+        return view;
+      },
+      isDone: ({ state }) => state !== 'running',
+      onUpdate: (view) => {
+        line.show(progressText(view, performance.now() - startedMs), Math.floor(totalProgress(view) * PERCENT));
+        lines?.show(view);
+      },
+    });
+  } finally {
+    line.end();
+  }
+}

@@ -1,0 +1,59 @@
+import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, parseDuration, parseKey } from '../../args/values.js';
+import { CliError } from '../../common/errors.js';
+import { print, write } from '../../common/output.js';
+import { encodedBytes, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+const NEWLINE = 0x0a;
+
+export const getCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'get <key>',
+    'print a value, byte for byte (-o json: with revision, version and type)',
+    (command) =>
+      command
+        .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
+        .option('enc', ENC_OPTION)
+        .option('consistency', {
+          choices: ['linearizable', 'stale'] as const,
+          requiresArg: true,
+          describe: 'stale: from any replica',
+        })
+        .option('max-staleness', {
+          type: 'string',
+          requiresArg: true,
+          describe: 'with stale: the oldest that will do',
+        }),
+    async (args) => {
+      const key = parseKey(args.key, args.enc);
+      const { consistency, maxStaleness } = args;
+      const found = await withClient(args, (client) =>
+        client.get(key, {
+          ...(consistency === undefined ? {} : { consistency }),
+          ...(maxStaleness === undefined ? {} : { maxStalenessMs: parseDuration('--max-staleness', maxStaleness) }),
+        }),
+      );
+      if (found === null) throw new CliError(`there is no key ${printable(key)}`);
+      if (args.output === 'table') {
+        await write(found.value);
+        // A terminal's prompt belongs on a line of its own; a file gets the value and nothing else.
+        if (process.stdout.isTTY && found.value.at(-1) !== NEWLINE) await write('\n');
+        return;
+      }
+      const { text, encoding } = encodedBytes(key);
+      const value = encodedBytes(found.value);
+      const result = {
+        key: text,
+        key_encoding: encoding,
+        value: value.text,
+        encoding: value.encoding,
+        revision: found.revision,
+        version: found.version,
+        content_type: found.contentType,
+        shard: found.shard,
+        ...(found.expiresInMs === null ? {} : { expires_in: found.expiresInMs }),
+      };
+      await print(args.output, result, () => '');
+    },
+  );

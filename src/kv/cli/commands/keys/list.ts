@@ -1,0 +1,107 @@
+import type { Argv } from 'yargs';
+import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
+import { ENC_OPTION, type GlobalOptions, parseInteger, parseKey } from '../../args/values.js';
+import { type Column, colorsFor, print, renderTable, write } from '../../common/output.js';
+import { byteText, durationText, encodedBytes, printable, shorten } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+
+const PAGE_SIZE = 1_000;
+const VALUE_WIDTH = 60;
+
+const COLUMNS: readonly Column[] = [
+  { title: 'KEY' },
+  { title: 'REVISION', right: true },
+  { title: 'VERSION', right: true },
+  { title: 'EXPIRES', right: true },
+  { title: 'TYPE' },
+  { title: 'SIZE', right: true },
+  { title: 'VALUE' },
+];
+
+/** More than is shown, so that it can be seen that there is more; not cut within a character. */
+function previewOf(value: Uint8Array): Uint8Array {
+  let end = Math.min(value.length, 4 * VALUE_WIDTH);
+  while (end > 0 && end < value.length && (value[end]! & 0xc0) === 0x80) end--;
+  return value.subarray(0, end);
+}
+
+function row(item: ListedKey): string[] {
+  const value = item.value ?? Buffer.alloc(0);
+  return [
+    printable(item.key),
+    item.revision,
+    String(item.version),
+    durationText(item.expiresInMs),
+    item.contentType ?? '-',
+    byteText(value.length),
+    shorten(printable(previewOf(value)), VALUE_WIDTH),
+  ];
+}
+
+function asJson(item: ListedKey) {
+  const key = encodedBytes(item.key);
+  const value = item.value === null ? null : encodedBytes(item.value);
+  return {
+    key: key.text,
+    key_encoding: key.encoding,
+    ...(value === null ? {} : { value: value.text, encoding: value.encoding }),
+    revision: item.revision,
+    version: item.version,
+    content_type: item.contentType,
+    ...(item.expiresInMs === null ? {} : { expires_in: item.expiresInMs }),
+  };
+}
+
+async function* pages(
+  client: QuorateClient,
+  options: ListOptions,
+  limit: number,
+): AsyncGenerator<readonly ListedKey[]> {
+  let remaining = limit;
+  for await (const items of client.listPages({ ...options, limit: Math.min(PAGE_SIZE, limit) })) {
+    yield items.slice(0, remaining);
+    remaining -= items.length;
+    if (remaining <= 0) return;
+  }
+}
+
+export const listCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'list [prefix]',
+    'print the keys, in byte order (-l: with values and the rest)',
+    (command) =>
+      command
+        .positional('prefix', { type: 'string', describe: 'only keys that begin with it' })
+        .option('enc', ENC_OPTION)
+        .option('long', { alias: 'l', type: 'boolean', default: false, describe: 'values, revisions, expiry, types' })
+        .option('keys-only', { type: 'boolean', default: false, describe: 'with -o json or yaml: without values' })
+        .option('start', { type: 'string', requiresArg: true, describe: 'from this key on' })
+        .option('end', { type: 'string', requiresArg: true, describe: 'up to before this key' })
+        .option('limit', { type: 'string', requiresArg: true, describe: 'at most so many keys' }),
+    async (args) => {
+      const limit = args.limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', args.limit, 1, 1e9);
+      const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));
+      const [prefix, start, end] = [bound(args.prefix), bound(args.start), bound(args.end)];
+      const plain = args.output === 'table' && !args.long;
+      const options: ListOptions = {
+        keysOnly: plain || (args.keysOnly && !args.long),
+        ...(prefix === undefined ? {} : { prefix }),
+        ...(start === undefined ? {} : { start }),
+        ...(end === undefined ? {} : { end }),
+      };
+      await withClient(args, async (client) => {
+        if (plain) {
+          for await (const items of pages(client, options, limit)) {
+            await write(items.map((item) => `${printable(item.key)}\n`).join(''));
+          }
+          return;
+        }
+        const all: ListedKey[] = [];
+        for await (const items of pages(client, options, limit)) all.push(...items);
+        if (args.output === 'table') {
+          return write(`${await renderTable(colorsFor(process.stdout), COLUMNS, all.map(row))}\n`);
+        }
+        return print(args.output, { items: all.map(asJson) }, () => '');
+      });
+    },
+  );

@@ -1,0 +1,20 @@
+/** Commands of the contract that this version does not carry out. They say so; they never half work. */
+import type { Argv } from 'yargs';
+import type { GlobalOptions } from '../../args/values.js';
+import { CliError } from '../../common/errors.js';
+
+function refuseNotImplemented(command: string): never {
+  throw new CliError(`${command} is not implemented in this version`);
+}
+
+/** Takes any arguments: none of them is wrong yet. */
+const placeholder = (name: string, describe: string) => (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    `${name} [args..]`,
+    `${describe} (not implemented yet)`,
+    (command) => command.strict(false),
+    () => refuseNotImplemented(name),
+  );
+
+export const watchCommand = placeholder('watch', 'follow changes of keys');
+export const txnCommand = placeholder('txn', 'an atomic transaction from a file');

@@ -1,0 +1,24 @@
+import type { Argv } from 'yargs';
+import { type GlobalOptions, PLAN_LIMIT_OPTIONS, parsePlanLimits } from '../../args/values.js';
+import { withClient } from '../with-client.js';
+import { runPlan } from './run-plan.js';
+
+export const moveCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'move',
+    'move slots to another shard',
+    (command) =>
+      command
+        .option('slots', { type: 'string', requiresArg: true, demandOption: true, describe: 'like 0-99,200' })
+        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'the shard, like s2' })
+        .option('dry-run', { type: 'boolean', default: false, describe: 'only show the plan' })
+        .options(PLAN_LIMIT_OPTIONS)
+        .option('watch', { type: 'boolean', default: false, describe: 'follow it to its end' }),
+    async (args) => {
+      const { slots, to, output, dryRun, watch } = args;
+      const limits = parsePlanLimits(args);
+      await withClient(args, (client) =>
+        runPlan(client, { output, dryRun, watch, submit: (dry) => client.move({ slots, to, dryRun: dry, ...limits }) }),
+      );
+    },
+  );
