@@ -4,7 +4,7 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { NODE_ENVIRONMENT, NODE_FLAGS } from '../../../src/kv/cli/node-flags.js';
+import { NODE_ENVIRONMENT, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
 import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
