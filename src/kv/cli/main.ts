@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 /** The program `quorate`. */
-import { ExitCode } from './common/errors.js';
-import { info } from './common/output.js';
 import { run } from './program.js';
+import { info } from './common/output.js';
+import { ExitCode } from './common/errors.js';
 
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   // A reader that has seen enough (`quorate list | head`) is no failure.

@@ -1,7 +1,8 @@
-import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
-import { type GlobalOptions, parseInteger } from '../args/values.js';
 import { NODE_FLAGS } from '../node/runtime-flags.js';
+import { type GlobalOptions, valueOption, booleanOption } from '../args/options.js';
+import { parseInteger } from '../args/values.js';
+import type { Argv } from 'yargs';
 
 const NODES_MAX = 50;
 const REPLICAS_MIN = 2;
@@ -16,22 +17,18 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
     'run a whole cluster on this machine',
     (command) =>
       command
-        .option('nodes', { type: 'string', requiresArg: true, describe: 'nodes of a new cluster [default: 3]' })
-        .option('shards', { type: 'string', requiresArg: true, describe: 'shards of a new cluster [default: 2]' })
-        .option('replicas', { type: 'string', requiresArg: true, describe: 'replicas of each shard [default: 3]' })
+        .option('nodes', valueOption('nodes of a new cluster [default: 3]'))
+        .option('shards', valueOption('shards of a new cluster [default: 2]'))
+        .option('replicas', valueOption('replicas of each shard [default: 3]'))
         .option('data', {
           type: 'string',
           requiresArg: true,
           default: './.quorate',
           describe: 'where the data is kept',
         })
-        .option('port', { type: 'string', requiresArg: true, describe: "the first node's HTTP port [default: 7001]" })
-        .option('fresh', { type: 'boolean', default: false, describe: 'throw earlier data of the directory away' })
-        .option('restart', {
-          type: 'boolean',
-          default: true,
-          describe: 'start a node that dies again (--no-restart: do not)',
-        }),
+        .option('port', valueOption("the first node's HTTP port [default: 7001]"))
+        .option('fresh', booleanOption('throw earlier data of the directory away'))
+        .option('restart', booleanOption('start a node that dies again (--no-restart: do not)', true)),
     async (args) => {
       const options = {
         nodes: optional('--nodes', args.nodes, 0, NODES_MAX),

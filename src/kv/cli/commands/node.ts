@@ -1,18 +1,46 @@
+import type { ConfigValue } from '../../config/config.js';
+import { withConfigFlags, loadConfig } from '../node/config-flags.js';
+import { type Colors, print } from '../common/output.js';
+import { renderTable } from '../render/table.js';
+import type { GlobalOptions } from '../args/options.js';
 import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../args/values.js';
-import { CliError } from '../common/errors.js';
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'node',
     'run one node in the foreground',
-    async (command) => (await import('../node/config-flags.js')).withConfigFlags(command),
+    withConfigFlags,
     async (args) => {
-      const { nodeConfigSources } = await import('../node/config-flags.js');
-      const { loadNodeConfig } = await import('../../config/config.js');
-      const loaded = loadNodeConfig(nodeConfigSources(args, process.env));
-      if (!loaded.ok) throw new CliError(loaded.error);
+      const loaded = await loadConfig(args);
       const { runNode } = await import('../node/run-node.js');
       await runNode(loaded.config);
     },
+  );
+
+
+const valueText = (value: unknown): string =>
+  typeof value === 'string' || typeof value === 'number' ? String(value) : JSON.stringify(value);
+
+function render(colors: Colors, values: readonly ConfigValue[]): Promise<string> {
+  const rows = values.map(({ path, value, source, origin }) => [
+    path,
+    valueText(value),
+    origin === '' ? colors.dim(source) : `${source} ${origin}`,
+  ]);
+  return renderTable(colors, [{ title: 'FIELD' }, { title: 'VALUE' }, { title: 'FROM' }], rows);
+}
+
+export const configCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('config', "a node's configuration", (command) =>
+    command
+      .command(
+        'print',
+        'the configuration in force, and where each value came from',
+        withConfigFlags,
+        async (args) => {
+          const loaded = await loadConfig(args);
+          await print(args.output, loaded.provenance, (colors) => render(colors, loaded.provenance));
+        },
+      )
+      .demandCommand(1, 'name what to do: print'),
   );

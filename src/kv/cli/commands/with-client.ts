@@ -1,6 +1,7 @@
 /** A client for the time of one command. Loaded only where a command really talks to nodes: start-up time is felt. */
 import type { QuorateClient } from '../../client/index.js';
-import { type GlobalOptions, parseDuration, parseEndpoints } from '../args/values.js';
+import type { GlobalOptions } from '../args/options.js';
+import { parseDuration, parseEndpoints } from '../args/values.js';
 
 const TIMEOUT_MS_MAX = 300_000;
 

@@ -4,7 +4,7 @@
  */
 import type { ErrorCode, QuorateError } from '../../client/index.js';
 
-export const ExitCode = { Done: 0, Failed: 1, Usage: 2, Unknown: 3 } as const;
+export const ExitCode = { Ok: 0, Failed: 1, Usage: 2, OutcomeUnknown: 3 } as const;
 export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
 
 export class CliError extends Error {
@@ -53,7 +53,7 @@ const isQuorateError = (error: Error): error is QuorateError =>
 function exitCodeOf({ code }: QuorateError): ExitCode {
   switch (code) {
     case 'outcome_unknown':
-      return ExitCode.Unknown;
+      return ExitCode.OutcomeUnknown;
     case 'invalid_key':
     case 'invalid_argument':
     case 'invalid_body':
@@ -79,7 +79,7 @@ export async function withHints<T>(hints: Partial<Record<ErrorCode, string>>, ca
     if (hint === undefined || unreachable) throw error;
     throw new CliError(
       `${error.detail}; ${hint}`,
-      error.code === 'outcome_unknown' ? ExitCode.Unknown : ExitCode.Failed,
+      error.code === 'outcome_unknown' ? ExitCode.OutcomeUnknown : ExitCode.Failed,
     );
   }
 }

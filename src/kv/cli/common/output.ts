@@ -2,11 +2,11 @@
  * What commands print. Answers go to stdout, everything said to a person beside them to stderr. Colours only on a terminal
  * and never under NO_COLOR (no-color.org).
  */
+import { ExitCode, CliError } from './errors.js';
 import { once } from 'node:events';
 import pc from 'picocolors';
-import type { OutputFormat } from '../args/values.js';
-import { type CliError, ExitCode } from './errors.js';
 
+export type OutputFormat = 'table' | 'json' | 'yaml';
 export type Colors = ReturnType<typeof pc.createColors>;
 
 /** Not left to picocolors: it also colours pipes where `CI` or `FORCE_COLOR` is set. */
@@ -54,71 +54,8 @@ export async function print(
  * be gone: then the program ends while it prints, and not as if all were well.
  */
 export async function printAndFail(failure: CliError | null, printResult: () => Promise<void>): Promise<void> {
-  process.exitCode = failure === null ? ExitCode.Done : failure.exitCode;
+  process.exitCode = failure === null ? ExitCode.Ok : failure.exitCode;
   await printResult();
   if (failure !== null) throw failure;
 }
 
-export interface Column {
-  readonly title: string;
-  readonly right?: boolean;
-}
-
-const NO_BORDERS = {
-  top: '',
-  'top-mid': '',
-  'top-left': '',
-  'top-right': '',
-  bottom: '',
-  'bottom-mid': '',
-  'bottom-left': '',
-  'bottom-right': '',
-  left: '',
-  'left-mid': '',
-  mid: '',
-  'mid-mid': '',
-  right: '',
-  'right-mid': '',
-  middle: '  ',
-};
-
-/** cli-table3 looks through all earlier rows for each cell: thousands at once take minutes. */
-const ROWS_PER_CHUNK = 100;
-
-/** Columns without borders: read by people, cut by awk. */
-export async function renderTable(
-  colors: Colors,
-  columns: readonly Column[],
-  rows: readonly (readonly string[])[],
-): Promise<string> {
-  const { default: Table } = await import('cli-table3');
-  const { default: widthOf } = await import('string-width');
-  const colWidths = columns.map(({ title }, i) =>
-    rows.reduce((max, row) => Math.max(max, widthOf(row[i] ?? '')), widthOf(title)),
-  );
-  const render = (head: string[], part: readonly (readonly string[])[]): string => {
-    const table = new Table({
-      head,
-      colWidths,
-      chars: NO_BORDERS,
-      colAligns: columns.map(({ right }) => (right === true ? 'right' : 'left')),
-      style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
-    });
-    for (const row of part) table.push([...row]);
-    return table.toString();
-  };
-  const parts = [
-    render(
-      columns.map(({ title }) => colors.bold(title)),
-      rows.slice(0, ROWS_PER_CHUNK),
-    ),
-  ];
-  for (let from = ROWS_PER_CHUNK; from < rows.length; from += ROWS_PER_CHUNK) {
-    parts.push(render([], rows.slice(from, from + ROWS_PER_CHUNK)));
-  }
-  return parts
-    .join('\n')
-    .split('\n')
-    .map((line) => line.trimEnd())
-    .join('\n');
-}

@@ -1,51 +1,48 @@
-/**
- * Waits for something that goes on by itself: asks where it is until it is over. Looking changes nothing, and a pause of those
- * who are asked (a leader is being chosen) ends nothing.
- */
+/** Polls a server-side operation until it finishes. Tolerates temporary failures such as a leader election. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const POLL_MS = 400;
-/** So long nobody may answer before waiting ends. */
-const SILENCE_MS_MAX = 60_000;
-/** So long nothing may change before it is called stuck. */
-const PATIENCE_MS = 30_000;
+/** Polling fails once retryable errors have lasted this long. */
+const OUTAGE_MS_MAX = 60_000;
+const STALL_MS_DEFAULT = 30_000;
 
-export interface PollOptions<T> {
+interface PollOptions<T> {
   readonly fetch: () => Promise<T>;
-  readonly isDone: (now: T) => boolean;
-  readonly onUpdate: (now: T) => void;
-  /** Where it is, as far as it can be told; with `stuck`. */
-  readonly progressKey?: (now: T) => string;
-  /** Nothing has changed for long: called once for each place. May throw to end the waiting. */
-  readonly onStall?: (now: T) => void | Promise<void>;
-  readonly stallMs?: number;
-  /** In place of the first answer. */
+  /** Replaces the first fetch. */
   readonly initial?: T;
+  readonly isDone: (state: T) => boolean;
+  readonly onUpdate: (state: T) => void;
+  /** The operation counts as stalled when this key has not changed for `stallMs`. */
+  readonly progressKey?: (state: T) => string;
+  /** Called once per stall. May throw to stop polling. */
+  readonly onStall?: (state: T) => void | Promise<void>;
+  readonly stallMs?: number;
 }
 
-const isPassing = (error: unknown): boolean =>
+const isRetryable = (error: unknown): boolean =>
   error instanceof Error && 'retryable' in error && error.retryable === true;
 
-/** Resolves with the first state that is over. @throws what `ask` throws and no waiting helps against, and what `stuck` throws */
+/** Resolves with the first state for which `isDone` is true. Rethrows errors that are not retryable. */
 export async function poll<T>(options: PollOptions<T>): Promise<T> {
-  const { fetch, isDone, onUpdate, progressKey: place = () => '', onStall = () => {}, stallMs = PATIENCE_MS } = options;
-  let now = options.initial ?? (await fetch());
-  let heardMs = performance.now();
-  let since = { place: place(now), atMs: heardMs, told: false };
+  const { fetch, isDone, onUpdate, progressKey = () => '', onStall, stallMs = STALL_MS_DEFAULT } = options;
+  let state = options.initial ?? (await fetch());
+  let fetchedMs = performance.now();
+  let progress = { key: progressKey(state), atMs: fetchedMs, reported: false };
   for (;;) {
-    onUpdate(now);
-    if (isDone(now)) return now;
-    if (place(now) !== since.place) since = { place: place(now), atMs: heardMs, told: false };
-    if (!since.told && performance.now() - since.atMs >= stallMs) {
-      since.told = true;
-      await onStall(now);
+    onUpdate(state);
+    if (isDone(state)) return state;
+    const key = progressKey(state);
+    if (key !== progress.key) progress = { key, atMs: fetchedMs, reported: false };
+    if (!progress.reported && performance.now() - progress.atMs >= stallMs) {
+      progress.reported = true;
+      await onStall?.(state);
     }
     await sleep(POLL_MS);
     try {
-      now = await fetch();
-      heardMs = performance.now();
+      state = await fetch();
+      fetchedMs = performance.now();
     } catch (error) {
-      if (!isPassing(error) || performance.now() - heardMs > SILENCE_MS_MAX) throw error;
+      if (!isRetryable(error) || performance.now() - fetchedMs > OUTAGE_MS_MAX) throw error;
     }
   }
 }

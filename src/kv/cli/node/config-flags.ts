@@ -1,21 +1,19 @@
 /** The flags that set a node's configuration, for `node` and `config print`: one for each setting, and the file. */
-import type { Argv } from 'yargs';
 import type { ConfigSources } from '../../config/config.js';
-import { flagName, SETTINGS } from '../../config/config.js';
+import { flagName, SETTINGS } from '../../config/config-settings.js';
+import { CliError } from '../common/errors.js';
+import { valueOption } from '../args/options.js';
+import type { Argv } from 'yargs';
 
 export function withConfigFlags<T>(yargs: Argv<T>): Argv<T & { config: string | undefined }> {
-  const withFile = yargs.option('config', {
-    type: 'string',
-    requiresArg: true,
-    describe: 'the YAML file (QUORATE_CONFIG)',
-  });
+  const withFile = yargs.option('config', valueOption('the YAML file (QUORATE_CONFIG)'));
   for (const { path, describe } of SETTINGS) {
     withFile.option(flagName(path), { type: 'string', requiresArg: true, describe, group: 'Settings:' });
   }
   return withFile;
 }
 
-export function nodeConfigSources(args: object, env: NodeJS.ProcessEnv): ConfigSources {
+function configSources(args: object, env: NodeJS.ProcessEnv): ConfigSources {
   const given = new Map<string, unknown>(Object.entries(args));
   const text = (name: string): string | undefined => {
     const value = given.get(name);
@@ -26,4 +24,12 @@ export function nodeConfigSources(args: object, env: NodeJS.ProcessEnv): ConfigS
     env,
     flags: Object.fromEntries(SETTINGS.map(({ path }) => [path, text(flagName(path))])),
   };
+}
+
+/** Loads the configuration from parsed flags, the environment and the file. Throws `CliError` if it is invalid. */
+export async function loadConfig(args: object) {
+  const { loadNodeConfig } = await import('../../config/config.js');
+  const loaded = loadNodeConfig(configSources(args, process.env));
+  if (!loaded.ok) throw new CliError(loaded.error);
+  return loaded;
 }

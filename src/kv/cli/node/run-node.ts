@@ -4,17 +4,17 @@
 
 import type { NodeConfig } from '../../config/config.js';
 import { startNode } from '../../node/index.js';
-import { describeError } from '../common/errors.js';
+import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
-import { DEV_CHILD_VARIABLE } from '../dev-child.js';
+import { describeError } from '../common/errors.js';
 
 /** How long a node may take to stop when nobody is left to kill it. */
 const ORPHAN_GRACE_MS = 4_000;
 /** 128 + SIGINT or SIGTERM, as shells count. */
 const SIGNAL_EXIT = { SIGINT: 130, SIGTERM: 143 } as const;
 
-type StopReason = { readonly kind: 'asked' } | { readonly kind: 'orphaned' };
+type StopReason = { readonly kind: 'signal' } | { readonly kind: 'orphaned' };
 
 /** Resolves at the first reason to leave; a second signal ends the process at once. */
 function waitForStop(): Promise<StopReason> {
@@ -24,7 +24,7 @@ function waitForStop(): Promise<StopReason> {
       process.on(signal, () => {
         if (signalled) process.exit(SIGNAL_EXIT[signal]);
         signalled = true;
-        resolve({ kind: 'asked' });
+        resolve({ kind: 'signal' });
       });
     }
     // Nodes of `quorate dev` end with it, however it ends: the kernel closes the channel between them.
@@ -36,9 +36,9 @@ function waitForStop(): Promise<StopReason> {
 
 /** The channel to a supervisor would keep a process alive whose node never came up. */
 function exitOnStartupError(error: unknown): never {
-  const { exitCode: exit, line } = describeError(error);
+  const { exitCode, line } = describeError(error);
   info(`quorate: ${line}`);
-  process.exit(exit);
+  process.exit(exitCode);
 }
 
 async function start(config: NodeConfig): ReturnType<typeof startNode> {

@@ -23,3 +23,7 @@ export const NODE_FLAGS: readonly string[] = [
  * environment when the process starts.
  */
 export const NODE_ENVIRONMENT: Readonly<Record<string, string>> = { UV_THREADPOOL_SIZE: '32' };
+
+
+/** Set to 1: this node ends when the channel to its parent closes. */
+export const DEV_CHILD_VARIABLE = 'QUORATE_DEV_CHILD';

@@ -1,10 +1,10 @@
 /** Nodes of a cluster as a table, for `status` and `nodes`. */
 import type { ClusterView, NodeView } from '../../client/index.js';
-import { type Colors, type Column, renderTable } from '../common/output.js';
-import { replicasOn } from '../node-load.js';
+import type { Colors } from '../common/output.js';
+import { type Column, renderTable } from './table.js';
 import { labelText } from './format.js';
 
-export function nodeStateText(colors: Colors, state: string): string {
+function nodeStateText(colors: Colors, state: string): string {
   return state === 'healthy' ? colors.green(state) : state === 'down' ? colors.red(state) : colors.yellow(state);
 }
 
@@ -27,4 +27,48 @@ export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: Cl
     return [id, nodeStateText(colors, state), ...counts, http, peer, labelText(labels), since];
   });
   return renderTable(colors, COLUMNS, rows);
+}
+
+
+interface NodeReplicas {
+  /** Ids of shards, in the cluster's order. */
+  readonly replicas: readonly string[];
+  readonly leads: readonly string[];
+  readonly controller: boolean;
+}
+
+
+export function replicasOn(node: string, { shards, controller }: ClusterView): NodeReplicas {
+  const ids = (held: (shard: ClusterView['shards'][number]) => boolean) => shards.filter(held).map((shard) => shard.id);
+  return {
+    replicas: ids((shard) => shard.members.some((member) => member.node === node)),
+    leads: ids((shard) => shard.leader === node),
+    controller: controller.members.includes(node),
+  };
+}
+
+
+type Missing = ClusterView['missing_replicas'][number];
+
+/** `s1, s2 lack a replica: n3 is down since …; rebuild is not allowed`. */
+export function missingReplicaLines(missing: readonly Missing[]): string[] {
+  const groups = new Map<string, string[]>();
+  for (const { group, node, since, reason } of missing) {
+    const cause = `${node} is down since ${since}; ${reason}`;
+    const name = group === 'controller' ? 'the controller' : group;
+    groups.set(cause, [...(groups.get(cause) ?? []), name]);
+  }
+  return [...groups].map(
+    ([cause, names]) => `${names.join(', ')} ${names.length === 1 ? 'lacks' : 'lack'} a replica: ${cause}`,
+  );
+}
+
+
+/** null: there are none. */
+export function twoReplicaWarning(
+  shards: readonly { readonly id: string; readonly members: readonly unknown[] }[],
+): string | null {
+  const pairs = shards.filter(({ members }) => members.length === 2).map(({ id }) => id);
+  if (pairs.length === 0) return null;
+  return `${pairs.join(', ')} ${pairs.length === 1 ? 'has' : 'have'} only two replicas: writes stop if either is down`;
 }

@@ -1,4 +1,5 @@
 /** Values in the words of people. */
+import { type SlotRanges, parseSlots } from '../../../shardctrl/model/slot-ranges.js';
 import { isUtf8 } from 'node:buffer';
 
 /** Bytes as JSON shows them: text where they are UTF-8, else base64. */
@@ -66,3 +67,19 @@ export function labelText(labels: Readonly<Record<string, string>>): string {
 /** Weights are shown where somebody has given one. */
 export const hasWeights = (shards: readonly { readonly weight?: number }[]): boolean =>
   shards.some(({ weight = 1 }) => weight !== 1);
+
+export const plural = (count: number, one: string): string => `${count} ${one}${count === 1 ? '' : 's'}`;
+
+export const percentText = (share: number): string => `${(share * 100).toFixed(1)} %`;
+
+/** Parses slots from a response (`0-99,200`) for display. Malformed text counts as no slots. */
+export function slotRanges(text: string): SlotRanges {
+  const parsed = parseSlots(text);
+  return parsed.ok ? parsed.slots : [];
+}
+
+/** The `key` and `key_encoding` fields of JSON output. */
+export function keyFields(key: Uint8Array) {
+  const { text, encoding } = encodedBytes(key);
+  return { key: text, key_encoding: encoding };
+}

@@ -1,7 +1,8 @@
 /** Which slots and keys are asked for most, in tables. */
 import type { HotView } from '../../client/index.js';
-import { type Colors, type Column, renderTable } from '../common/output.js';
-import { printable, shorten } from './format.js';
+import type { Colors } from '../common/output.js';
+import { type Column, renderTable } from './table.js';
+import { printable, shorten, percentText } from './format.js';
 
 const KEY_WIDTH = 48;
 
@@ -22,7 +23,6 @@ const KEYS: readonly Column[] = [
 
 /** Few digits: more would say more than is known. */
 const rateText = (rate: number): string => rate.toFixed(rate < 10 ? 1 : 0);
-const shareText = (share: number): string => `${(share * 100).toFixed(1)} %`;
 
 interface Load {
   readonly reads_per_s: number;
@@ -30,11 +30,7 @@ interface Load {
   readonly share: number;
 }
 
-const loadCells = ({ reads_per_s: readsPerSecond, writes_per_s: writesPerSecond, share }: Load): string[] => [
-  rateText(readsPerSecond),
-  rateText(writesPerSecond),
-  shareText(share),
-];
+const loadCells = (load: Load): string[] => [rateText(load.reads_per_s), rateText(load.writes_per_s), percentText(load.share)];
 
 function keyText({ key, key_encoding }: HotView['keys'][number]): string {
   return shorten(printable(Buffer.from(key, key_encoding)), KEY_WIDTH);

@@ -80,3 +80,24 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
     end: () => multi.stop(),
   };
 }
+
+/** Prints one line per state or phase change. For output that is not a terminal. */
+export function planLog(): PlanProgress {
+  const phases = new Map<string, string>();
+  let state = '';
+  return {
+    show(plan) {
+      if (plan.state !== state) {
+        state = plan.state;
+        info(`plan ${plan.id} ${state}${plan.reason === undefined ? '' : `: ${plan.reason}`}`);
+      }
+      for (const move of plan.moves) {
+        if (phases.get(move.id) === move.phase) continue;
+        phases.set(move.id, move.phase);
+        info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${amountText(move)}, ${rateAndEtaText(move)}`);
+      }
+    },
+    end() {},
+  };
+}
+

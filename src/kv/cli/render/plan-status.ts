@@ -1,61 +1,9 @@
 /** A plan in tables: what it would do before it starts, and what it proves when it has ended (the receipts). */
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
-import { type Colors, type Column, renderTable } from '../common/output.js';
-import { hasOutcomes, renderOutcomes } from '../plan-endings.js';
-import { byteText, countText, durationText, shorten } from './format.js';
-import { newShardText, predictedText, renderBalance, specText } from './plan-preview.js';
-
-const SLOTS_WIDTH = 48;
-
-const plural = (count: number, one: string): string => `${count} ${one}${count === 1 ? '' : 's'}`;
-
-const PLAN_COLUMNS: readonly Column[] = [
-  { title: 'MOVE' },
-  { title: 'FROM' },
-  { title: 'TO' },
-  { title: 'COUNT', right: true },
-];
-const SIZE_COLUMNS: readonly Column[] = [
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
-];
-const SLOTS_COLUMN: Column = { title: 'SLOTS' };
-
-export function planSummary(plan: PlanView): string {
-  const slots = plan.moves.reduce((sum, move) => sum + move.slot_count, 0);
-  return plan.moves.length === 0 ? 'nothing to move' : `${plural(plan.moves.length, 'move')}, ${plural(slots, 'slot')}`;
-}
-
-/** What is going to move where, and what will be there afterwards. */
-export async function renderPlan(colors: Colors, plan: PlanView): Promise<string> {
-  const spec = specText(plan);
-  const lines = [colors.bold(planSummary(plan) + (spec === '' ? '' : `; ${spec}`))];
-  if (plan.moves.length > 0) lines.push(await renderPlanned(colors, plan));
-  for (const shard of plan.new_shards ?? []) lines.push(newShardText(shard));
-  const retired = plan.retired_shards ?? [];
-  if (retired.length > 0) lines.push(`retired afterwards: ${retired.join(', ')}`);
-  const shares = Object.entries(plan.shares ?? {});
-  if (shares.length > 0) lines.push(`slots afterwards: ${shares.map(([id, count]) => `${id} ${count}`).join(', ')}`);
-  if ((plan.balance ?? []).length > 0) lines.push(await renderBalance(colors, plan));
-  const predicted = predictedText(plan);
-  if (predicted !== '') lines.push(predicted);
-  return lines.join('\n');
-}
-
-/** With keys and bytes where it is known what the slots hold. */
-function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
-  // Of a plan that runs they are what has moved so far.
-  const hasSizes = plan.state === 'planned' && plan.moves.some((move) => move.keys !== null);
-  const rows = plan.moves.map((move) => [
-    move.id,
-    move.from,
-    move.to,
-    String(move.slot_count),
-    ...(hasSizes ? [countText(move.keys), byteText(move.bytes)] : []),
-    shorten(move.slots, SLOTS_WIDTH),
-  ]);
-  return renderTable(colors, [...PLAN_COLUMNS, ...(hasSizes ? SIZE_COLUMNS : []), SLOTS_COLUMN], rows);
-}
+import type { Colors } from '../common/output.js';
+import { planSummary } from './plan-preview.js';
+import { type Column, renderTable } from './table.js';
+import { shorten, byteText, countText, durationText } from './format.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
@@ -80,7 +28,7 @@ export const rateAndEtaText = (move: PlanMoveView): string =>
   `${rateText(move)}${move.eta_ms === null ? '' : `, ETA ${durationText(move.eta_ms)}`}`;
 
 /** Every move as it stands; of finished ones this is the receipt. */
-export function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
+function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.map((move) => [
     move.id,
     move.from,
@@ -95,6 +43,40 @@ export function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
     move.checksum ?? '-',
   ]);
   return renderTable(colors, MOVE_COLUMNS, rows);
+}
+
+
+type Outcome = NonNullable<PlanMoveView['ending']>['outcome'];
+
+const OUTCOME_COLUMNS: readonly Column[] = [
+  { title: 'MOVE' },
+  { title: 'FROM' },
+  { title: 'TO' },
+  { title: 'OUTCOME' },
+  { title: 'FORWARD', right: true },
+  { title: 'UNDOING', right: true },
+  { title: 'UNDONE', right: true },
+  { title: 'NOT BEGUN', right: true },
+  { title: 'WHY' },
+];
+
+const OUTCOME_COLOR: Readonly<Record<Outcome, 'green' | 'yellow' | 'red'>> = {
+  forward: 'green',
+  undoing: 'yellow',
+  undone: 'red',
+};
+
+const hasOutcomes = (plan: PlanView): boolean => plan.moves.some(({ ending }) => ending !== undefined);
+
+/** In slots. */
+function renderOutcomes(colors: Colors, plan: PlanView): Promise<string> {
+  const rows = plan.moves.flatMap(({ id, from, to, ending }) => {
+    if (ending === undefined) return [];
+    const { outcome, forward, undoing, undone, not_begun, why } = ending;
+    const counts = [forward, undoing, undone, not_begun].map(({ slot_count }) => String(slot_count));
+    return [[id, from, to, colors[OUTCOME_COLOR[outcome]](outcome), ...counts, why]];
+  });
+  return renderTable(colors, OUTCOME_COLUMNS, rows);
 }
 
 const STATE_COLOR: Readonly<Record<PlanView['state'], 'green' | 'yellow' | 'red'>> = {

@@ -3,13 +3,58 @@
  * then what each node carries.
  */
 import type { ClusterView, MapView } from '../../client/index.js';
-import { type Colors, type Column, renderTable } from '../common/output.js';
-import { CELL_SLOTS, letterOf, shardColor, slotBar } from '../slot-bar.js';
-import { countSlots, SLOT_COUNT, slotRanges } from '../slot-text.js';
-import { shorten } from './format.js';
+import { type SlotRanges, countSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
+import type { Colors } from '../common/output.js';
+import { type Column, renderTable } from './table.js';
+import { shorten, percentText, slotRanges } from './format.js';
+
+
+const CELLS = 64;
+const CELL_SLOTS = SLOT_COUNT / CELLS;
+
+const LETTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
+const UNOWNED = '.';
+/** Four marks: each stands under the first slot of a quarter. */
+const QUARTERS = 4;
+
+/** With more shards than letters they begin again: neighbours still differ. */
+const letterOf = (index: number): string => LETTERS[index % LETTERS.length] ?? UNOWNED;
+
+function shardColor(colors: Colors, index: number, text: string): string {
+  const palette = [colors.cyan, colors.yellow, colors.magenta, colors.green, colors.blue, colors.red];
+  return palette[index % palette.length]?.(text) ?? text;
+}
+
+/** For each cell the index of the shard that has most of it, or null: nobody has any. The first of equals. */
+export function cellOwners(shards: readonly SlotRanges[]): (number | null)[] {
+  const maxCounts = new Array<number>(CELLS).fill(0);
+  const owners = new Array<number | null>(CELLS).fill(null);
+  shards.forEach((ranges, index) => {
+    const counts = new Array<number>(CELLS).fill(0);
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) counts[Math.floor(slot / CELL_SLOTS)]! += 1;
+    }
+    counts.forEach((count, cell) => {
+      if (count <= maxCounts[cell]!) return;
+      maxCounts[cell] = count;
+      owners[cell] = index;
+    });
+  });
+  return owners;
+}
+
+/** Two lines: the bar, and the slots below it. */
+function slotBar(colors: Colors, shards: readonly SlotRanges[]): string {
+  const bar = cellOwners(shards)
+    .map((owner) => (owner === null ? colors.dim(UNOWNED) : shardColor(colors, owner, letterOf(owner))))
+    .join('');
+  const quarter = (at: number): string => String((at * SLOT_COUNT) / QUARTERS).padEnd(CELLS / QUARTERS);
+  const scale = Array.from({ length: QUARTERS }, (_, at) => quarter(at)).join('');
+  return `${bar}\n${colors.dim(scale.trimEnd())}`;
+}
 
 /** Shard ids to the nodes that lead them; null: at that epoch nobody knows any more. */
-export type Leaders = ReadonlyMap<string, string> | null;
+type Leaders = ReadonlyMap<string, string> | null;
 
 export const leadersOf = (view: ClusterView): Leaders =>
   new Map(view.shards.flatMap(({ id, leader }) => (leader === null ? [] : [[id, leader] as const])));
@@ -39,7 +84,7 @@ function renderShards(colors: Colors, { shards }: MapView, leaders: Leaders): Pr
       shardColor(colors, index, letterOf(index)),
       id,
       String(count),
-      `${((100 * count) / SLOT_COUNT).toFixed(1)} %`,
+      percentText(count / SLOT_COUNT),
       members.map((node) => (node === leader ? colors.bold(`${node}*`) : node)).join(', '),
     ];
   });

@@ -1,11 +1,13 @@
-import type { Argv } from 'yargs';
 import type { MapView } from '../../../client/index.js';
-import { type GlobalOptions, parseInteger } from '../../args/values.js';
-import { type Colors, print, renderTable } from '../../common/output.js';
-import { hasWeights, labelText, shorten } from '../../render/format.js';
+import { countSlots } from '../../../../shardctrl/model/slot-ranges.js';
+import { type Colors, print } from '../../common/output.js';
 import { leadersOf, renderRing } from '../../render/ring.js';
-import { countSlots, slotRanges } from '../../slot-text.js';
+import { renderTable } from '../../render/table.js';
+import { shorten, labelText, hasWeights, slotRanges } from '../../render/format.js';
+import { type GlobalOptions, valueOption, booleanOption } from '../../args/options.js';
+import { parseInteger } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 async function render(colors: Colors, view: MapView): Promise<string> {
   const weighted = hasWeights(view.shards);
@@ -42,8 +44,8 @@ export const mapCommand = (yargs: Argv<GlobalOptions>) =>
     'which shard owns which slots, now or at an earlier epoch',
     (command) =>
       command
-        .option('epoch', { type: 'string', requiresArg: true, describe: 'the map as it was then' })
-        .option('ring', { type: 'boolean', default: false, describe: 'as a picture: slots, shards and nodes' })
+        .option('epoch', valueOption('the map as it was then'))
+        .option('ring', booleanOption('as a picture: slots, shards and nodes'))
         .example('$0 map --ring', 'see how evenly slots, replicas and leaders are spread'),
     async (args) => {
       const epoch =

@@ -1,12 +1,13 @@
-import type { Argv } from 'yargs';
-import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
-import type { GlobalOptions } from '../../args/values.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
+import type { ClusterView, QuorateClient, NodeView } from '../../../client/index.js';
+import { parseAddress } from '../../../../raft/transport/address.js';
 import { poll } from '../../common/poll.js';
+import { print } from '../../common/output.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { renderNodes } from '../../render/cluster.js';
 import { progressLine } from '../../render/progress-line.js';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 const HINTS = {
   unavailable: 'is the node started, with join in its configuration, and is this the address of its peer port?',
@@ -56,10 +57,9 @@ export const nodesAddCommand = (yargs: Argv<GlobalOptions>) =>
           demandOption: true,
           describe: 'host:port where the node, started with join, listens for other nodes',
         })
-        .option('wait', { type: 'boolean', default: true, describe: '--no-wait: only add it' })
+        .option('wait', WAIT_OPTION)
         .example('$0 nodes add 10.0.0.4:7101', 'a node whose join cannot reach the cluster, or to wait for one'),
     async (args) => {
-      const { parseAddress } = await import('../../../config/config.js');
       if (parseAddress(args.peer) === null) {
         throw new UsageError(`peer: must be host:port, not ${JSON.stringify(args.peer)}`);
       }

@@ -1,13 +1,13 @@
-import type { Argv } from 'yargs';
-import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
-import type { GlobalOptions } from '../../args/values.js';
-import { withHints } from '../../common/errors.js';
-import { print } from '../../common/output.js';
+import type { ClusterView, QuorateClient, NodeView } from '../../../client/index.js';
 import { poll } from '../../common/poll.js';
-import { replicasOn } from '../../node-load.js';
+import { print } from '../../common/output.js';
+import { withHints } from '../../common/errors.js';
 import { shorten } from '../../render/format.js';
+import { replicasOn } from '../../render/cluster.js';
 import { progressLine } from '../../render/progress-line.js';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 const SHARDS_WIDTH = 48;
 
@@ -105,7 +105,7 @@ export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command
         .positional('id', { type: 'string', demandOption: true, describe: 'the node, like n3' })
-        .option('wait', { type: 'boolean', default: true, describe: '--no-wait: only begin' })
+        .option('wait', WAIT_OPTION)
         .example('$0 nodes drain n3', 'before the machine of n3 is switched off'),
     async (args) => {
       const { id, wait } = args;

@@ -1,8 +1,22 @@
-import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../../args/values.js';
-import { nodesListCommand } from '../nodes-list.js';
+import { print } from '../../common/output.js';
+import { renderNodes } from '../../render/cluster.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { withClient } from '../with-client.js';
 import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
+import type { Argv } from 'yargs';
+
+
+const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'list',
+    'who they are, how they are, and what they carry',
+    (command) => command,
+    async (args) => {
+      const view = await withClient(args, (client) => client.cluster());
+      await print(args.output, { nodes: view.nodes }, (colors) => renderNodes(colors, view.nodes, view));
+    },
+  );
 
 export const nodesCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('nodes', 'the nodes of the cluster: who they are, and how they come and go', (command) =>

@@ -1,12 +1,14 @@
-import type { Argv } from 'yargs';
-import type { MembersView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, parseNameLists } from '../../args/values.js';
-import { CliError, withHints } from '../../common/errors.js';
-import { type Colors, print, renderTable, warn } from '../../common/output.js';
+import type { QuorateClient, MembersView } from '../../../client/index.js';
 import { poll } from '../../common/poll.js';
-import { twoReplicaWarning } from '../../pair-text.js';
+import { type Colors, warn, print } from '../../common/output.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
+import { renderTable } from '../../render/table.js';
+import { twoReplicaWarning } from '../../render/cluster.js';
 import { progressLine } from '../../render/progress-line.js';
+import { type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
+import { parseNameLists } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 interface Change {
   readonly add: readonly string[];
@@ -75,16 +77,16 @@ async function waitForChange(
   }
 }
 
-export const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
+const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'members <shard>',
     'show the members of a shard, or change them and wait until it is done',
     (command) =>
       command
         .positional('shard', { type: 'string', demandOption: true, describe: 'like s1' })
-        .option('add', { type: 'string', requiresArg: true, describe: 'nodes that are to be members, like n4,n5' })
-        .option('remove', { type: 'string', requiresArg: true, describe: 'members that are to go, like n1' })
-        .option('wait', { type: 'boolean', default: true, describe: '--no-wait: only begin' })
+        .option('add', valueOption('nodes that are to be members, like n4,n5'))
+        .option('remove', valueOption('members that are to go, like n1'))
+        .option('wait', WAIT_OPTION)
         .example('$0 shards members s1 --add n4 --remove n1', 'move a replica from n1 to n4'),
     async (args) => {
       const { shard, wait } = args;
@@ -102,4 +104,36 @@ export const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
       if (warning !== null) warn(warning);
       await print(args.output, view, (colors) => render(colors, view));
     },
+  );
+
+const shardsTransferLeaderCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'transfer-leader <shard>',
+    'give the leadership of a shard to another member',
+    (command) =>
+      command
+        .positional('shard', { type: 'string', demandOption: true, describe: 'like s1' })
+        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'the member, like n2' })
+        .example('$0 shards transfer-leader s1 --to n2', 'n2 leads s1'),
+    async (args) => {
+      const { shard, to } = args;
+      // For a node this and somebody who is no member are both an invalid argument; only about the second is there something to do.
+      if (!/^s[1-9][0-9]{0,8}$/.test(shard)) {
+        throw new UsageError(`shard: must be a name like s1, not ${JSON.stringify(shard)}`);
+      }
+      const hints = {
+        conflict: `'quorate shards members ${shard}' shows what is in progress`,
+        invalid_argument: `'quorate shards members ${shard}' shows who could lead`,
+      };
+      const view = await withClient(args, (client) => withHints(hints, () => client.transferLeader(shard, to)));
+      await print(args.output, view, (colors) => `${view.id}  leader ${colors.bold(view.leader)}  term ${view.term}`);
+    },
+  );
+
+export const shardsCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command('shards', 'members and leaders of shards', (command) =>
+    shardsTransferLeaderCommand(shardsMembersCommand(command)).demandCommand(
+      1,
+      'name what to do: members or transfer-leader',
+    ),
   );

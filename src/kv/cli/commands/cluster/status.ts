@@ -1,13 +1,14 @@
-import type { Argv } from 'yargs';
 import type { ClusterView } from '../../../client/index.js';
-import { type GlobalOptions, parseInteger } from '../../args/values.js';
+import { type Colors, print } from '../../common/output.js';
 import { UsageError } from '../../common/errors.js';
-import { type Colors, type Column, print, renderTable } from '../../common/output.js';
-import { missingReplicaLines } from '../../missing-text.js';
-import { renderNodes } from '../../render/cluster.js';
-import { byteText, countText, hasWeights } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
+import { type Column, renderTable } from '../../render/table.js';
+import { byteText, countText, hasWeights } from '../../render/format.js';
+import { renderNodes, missingReplicaLines } from '../../render/cluster.js';
+import { type GlobalOptions, valueOption, booleanOption } from '../../args/options.js';
+import { parseInteger } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 type Shard = ClusterView['shards'][number];
 
@@ -89,8 +90,8 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
     'how the cluster is: health, shards and nodes',
     (command) =>
       command
-        .option('hot', { type: 'boolean', default: false, describe: 'the slots and keys that are asked for most' })
-        .option('limit', { type: 'string', requiresArg: true, describe: 'with --hot: so many of each; default: 10' })
+        .option('hot', booleanOption('the slots and keys that are asked for most'))
+        .option('limit', valueOption('with --hot: so many of each; default: 10'))
         .example('$0 status --hot --limit 20', 'see where the load comes from'),
     async (args) => {
       if (args.hot) {

@@ -1,8 +1,8 @@
 /** Follows a verification to its end: one line on a terminal, a line for each change elsewhere. Looking changes nothing. */
 import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.js';
-import { CliError } from '../../common/errors.js';
-import { info } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
+import { info } from '../../common/output.js';
+import { CliError } from '../../common/errors.js';
 import { byteText, durationText } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 
@@ -16,7 +16,7 @@ function shardProgress({ state, replicas }: VerifyShardView): number {
   return bytes === 0 ? 0 : Math.min(0.99, read / bytes);
 }
 
-export function totalProgress({ shards }: VerifyView): number {
+function totalProgress({ shards }: VerifyView): number {
   return shards.length === 0 ? 0 : shards.reduce((sum, shard) => sum + shardProgress(shard), 0) / shards.length;
 }
 

@@ -1,11 +1,13 @@
-import type { Argv } from 'yargs';
-import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.js';
-import { type GlobalOptions, localOptions, parseDuration, parseInteger, parseNameLists } from '../../args/values.js';
+import type { QuorateClient, VerifyView, VerifyRunsView } from '../../../client/index.js';
+import { type Colors, info, warn, print, printAndFail } from '../../common/output.js';
 import { CliError, withHints } from '../../common/errors.js';
-import { type Colors, info, print, printAndFail, renderTable, warn } from '../../common/output.js';
-import { renderVerification, verifyFailure, verifyHeadline } from '../../render/verification.js';
+import { verifyHeadline, renderVerification, verifyFailure } from '../../render/verification.js';
+import { renderTable } from '../../render/table.js';
+import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.js';
+import { parseDuration, parseInteger, parseNameLists } from '../../args/values.js';
 import { withClient } from '../with-client.js';
 import { watchVerification } from './verify-watch.js';
+import type { Argv } from 'yargs';
 
 const MIB_PER_S_MAX = 1_024;
 
@@ -78,11 +80,11 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
   );
 
 const OPTIONS = localOptions({
-  shard: { type: 'string', requiresArg: true, describe: 'these only, like s1,s2; may be repeated (default: all)' },
-  plan: { type: 'string', requiresArg: true, describe: 'its receipts too, and that they still hold' },
-  'mib-per-s': { type: 'string', requiresArg: true, describe: 'what each node reads at most (default: 8)' },
-  'give-up-after': { type: 'string', requiresArg: true, describe: 'how long a node may take (default: 6h)' },
-  watch: { type: 'boolean', default: false, describe: 'follow it to its end' },
+  shard: valueOption('these only, like s1,s2; may be repeated (default: all)'),
+  plan: valueOption('its receipts too, and that they still hold'),
+  'mib-per-s': valueOption('what each node reads at most (default: 8)'),
+  'give-up-after': valueOption('how long a node may take (default: 6h)'),
+  watch: WATCH_OPTION,
 });
 
 export const verifyCommand = (yargs: Argv<GlobalOptions>) =>

@@ -1,9 +1,10 @@
-import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions, parseKey } from '../../args/values.js';
-import { CliError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
-import { encodedBytes, printable } from '../../render/format.js';
+import { CliError, withHints, WRITE_HINTS } from '../../common/errors.js';
+import { printable, keyFields } from '../../render/format.js';
+import { type GlobalOptions, valueOption, IDEMPOTENCY_KEY_OPTION, ENC_OPTION } from '../../args/options.js';
+import { parseKey } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 export const delCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -13,12 +14,8 @@ export const delCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
         .option('enc', ENC_OPTION)
-        .option('if-match', { type: 'string', requiresArg: true, describe: 'only if the key has this revision' })
-        .option('idempotency-key', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'makes repeating this very command safe',
-        }),
+        .option('if-match', valueOption('only if the key has this revision'))
+        .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
     async (args) => {
       const key = parseKey(args.key, args.enc);
       const { ifMatch, idempotencyKey } = args;
@@ -31,8 +28,7 @@ export const delCommand = (yargs: Argv<GlobalOptions>) =>
         ),
       );
       if (deleted === null) throw new CliError(`there is no key ${printable(key)}`);
-      const { text, encoding } = encodedBytes(key);
-      const result = { key: text, key_encoding: encoding, revision: deleted.revision, deleted: true };
+      const result = { ...keyFields(key), revision: deleted.revision, deleted: true };
       await print(
         args.output,
         result,

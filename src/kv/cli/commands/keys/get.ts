@@ -1,9 +1,10 @@
-import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions, parseDuration, parseKey } from '../../args/values.js';
+import { write, print } from '../../common/output.js';
 import { CliError } from '../../common/errors.js';
-import { print, write } from '../../common/output.js';
-import { encodedBytes, printable } from '../../render/format.js';
+import { encodedBytes, printable, keyFields } from '../../render/format.js';
+import { type GlobalOptions, valueOption, ENC_OPTION } from '../../args/options.js';
+import { parseDuration, parseKey } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 const NEWLINE = 0x0a;
 
@@ -20,11 +21,7 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
           requiresArg: true,
           describe: 'stale: from any replica',
         })
-        .option('max-staleness', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'with stale: the oldest that will do',
-        }),
+        .option('max-staleness', valueOption('with stale: the oldest that will do')),
     async (args) => {
       const key = parseKey(args.key, args.enc);
       const { consistency, maxStaleness } = args;
@@ -41,11 +38,9 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
         if (process.stdout.isTTY && found.value.at(-1) !== NEWLINE) await write('\n');
         return;
       }
-      const { text, encoding } = encodedBytes(key);
       const value = encodedBytes(found.value);
       const result = {
-        key: text,
-        key_encoding: encoding,
+        ...keyFields(key),
         value: value.text,
         encoding: value.encoding,
         revision: found.revision,

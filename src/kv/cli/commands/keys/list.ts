@@ -1,9 +1,11 @@
-import type { Argv } from 'yargs';
-import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
-import { ENC_OPTION, type GlobalOptions, parseInteger, parseKey } from '../../args/values.js';
-import { type Column, colorsFor, print, renderTable, write } from '../../common/output.js';
-import { byteText, durationText, encodedBytes, printable, shorten } from '../../render/format.js';
+import type { QuorateClient, ListedKey, ListOptions } from '../../../client/index.js';
+import { colorsFor, write, print } from '../../common/output.js';
+import { type Column, renderTable } from '../../render/table.js';
+import { encodedBytes, printable, shorten, byteText, durationText, keyFields } from '../../render/format.js';
+import { type GlobalOptions, valueOption, booleanOption, ENC_OPTION } from '../../args/options.js';
+import { parseInteger, parseKey } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 const PAGE_SIZE = 1_000;
 const VALUE_WIDTH = 60;
@@ -39,11 +41,9 @@ function row(item: ListedKey): string[] {
 }
 
 function asJson(item: ListedKey) {
-  const key = encodedBytes(item.key);
   const value = item.value === null ? null : encodedBytes(item.value);
   return {
-    key: key.text,
-    key_encoding: key.encoding,
+    ...keyFields(item.key),
     ...(value === null ? {} : { value: value.text, encoding: value.encoding }),
     revision: item.revision,
     version: item.version,
@@ -74,10 +74,10 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('prefix', { type: 'string', describe: 'only keys that begin with it' })
         .option('enc', ENC_OPTION)
         .option('long', { alias: 'l', type: 'boolean', default: false, describe: 'values, revisions, expiry, types' })
-        .option('keys-only', { type: 'boolean', default: false, describe: 'with -o json or yaml: without values' })
-        .option('start', { type: 'string', requiresArg: true, describe: 'from this key on' })
-        .option('end', { type: 'string', requiresArg: true, describe: 'up to before this key' })
-        .option('limit', { type: 'string', requiresArg: true, describe: 'at most so many keys' }),
+        .option('keys-only', booleanOption('with -o json or yaml: without values'))
+        .option('start', valueOption('from this key on'))
+        .option('end', valueOption('up to before this key'))
+        .option('limit', valueOption('at most so many keys')),
     async (args) => {
       const limit = args.limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', args.limit, 1, 1e9);
       const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));

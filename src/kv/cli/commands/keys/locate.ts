@@ -1,8 +1,9 @@
-import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions, parseKey } from '../../args/values.js';
 import { print } from '../../common/output.js';
-import { encodedBytes, printable } from '../../render/format.js';
+import { printable, keyFields } from '../../render/format.js';
+import { type GlobalOptions, ENC_OPTION } from '../../args/options.js';
+import { parseKey } from '../../args/values.js';
 import { withClient } from '../with-client.js';
+import type { Argv } from 'yargs';
 
 export const locateCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -15,8 +16,7 @@ export const locateCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const key = parseKey(args.key, args.enc);
       const location = await withClient(args, (client) => client.locate(key));
-      const { text, encoding } = encodedBytes(key);
-      await print(args.output, { key: text, key_encoding: encoding, ...location }, (colors) => {
+      await print(args.output, { ...keyFields(key), ...location }, (colors) => {
         const leader = location.leader ?? colors.red('none');
         const members = location.members.join(', ');
         return `${printable(key)}  slot ${location.slot}  shard ${location.shard}  leader ${leader}  members ${members}  epoch ${location.epoch}`;

@@ -1,10 +1,11 @@
+import { info, print } from '../../common/output.js';
+import { UsageError, withHints, WRITE_HINTS } from '../../common/errors.js';
+import { printable, keyFields } from '../../render/format.js';
+import { type GlobalOptions, valueOption, IDEMPOTENCY_KEY_OPTION, ENC_OPTION } from '../../args/options.js';
+import { parseDuration, parseText, parseKey } from '../../args/values.js';
+import { withClient } from '../with-client.js';
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
-import { ENC_OPTION, type GlobalOptions, parseDuration, parseKey, parseText } from '../../args/values.js';
-import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
-import { info, print } from '../../common/output.js';
-import { encodedBytes, printable } from '../../render/format.js';
-import { withClient } from '../with-client.js';
 
 async function valueFromStdin(): Promise<Buffer> {
   if (process.stdin.isTTY) info('reading the value from the terminal; end it with Ctrl-D');
@@ -20,19 +21,11 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
         .positional('value', { type: 'string', describe: 'the value' })
         .option('enc', ENC_OPTION)
-        .option('ttl', { type: 'string', requiresArg: true, describe: 'expires after this time, like 90s or 30d' })
-        .option('content-type', { type: 'string', requiresArg: true, describe: 'stored and given back' })
-        .option('if-match', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'only if the key has this revision; * if it exists',
-        })
-        .option('if-none-match', { type: 'string', requiresArg: true, describe: '*: only if the key does not exist' })
-        .option('idempotency-key', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'makes repeating this very command safe',
-        })
+        .option('ttl', valueOption('expires after this time, like 90s or 30d'))
+        .option('content-type', valueOption('stored and given back'))
+        .option('if-match', valueOption('only if the key has this revision; * if it exists'))
+        .option('if-none-match', valueOption('*: only if the key does not exist'))
+        .option('idempotency-key', IDEMPOTENCY_KEY_OPTION)
         .example('$0 put users/42 \'{"name":"Ada"}\'', 'a value from the command line')
         .example('$0 put flags/17 -- --verbose', 'what follows -- is taken as it is')
         .example('$0 put photos/1 --content-type image/png < photo.png', 'a file'),
@@ -59,8 +52,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
           }),
         ),
       );
-      const { text, encoding } = encodedBytes(key);
-      await print(args.output, { key: text, key_encoding: encoding, ...stored }, (colors) => {
+      await print(args.output, { ...keyFields(key), ...stored }, (colors) => {
         const done = colors.green(stored.created ? 'created' : 'replaced');
         return `${done} ${printable(key)}  revision ${stored.revision}  version ${stored.version}  shard ${stored.shard}`;
       });

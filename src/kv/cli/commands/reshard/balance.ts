@@ -1,18 +1,13 @@
-import type { Argv } from 'yargs';
-import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
-import {
-  type GlobalOptions,
-  PLAN_LIMIT_OPTIONS,
-  type PlanLimits,
-  parseDuration,
-  parseInteger,
-  parsePlanLimits,
-} from '../../args/values.js';
+import type { PlanView, QuorateClient, BalanceSettingsView, BalanceView } from '../../../client/index.js';
+import { type Colors, print } from '../../common/output.js';
 import { CliError, UsageError } from '../../common/errors.js';
-import { type Colors, type Column, print, renderTable } from '../../common/output.js';
-import { byteText, durationText } from '../../render/format.js';
+import { type Column, renderTable } from '../../render/table.js';
+import { byteText, durationText, percentText } from '../../render/format.js';
+import { type GlobalOptions, valueOption, booleanOption, WATCH_OPTION, PLAN_LIMIT_OPTIONS, type PlanLimits, parsePlanLimits } from '../../args/options.js';
+import { parseDuration, parseInteger } from '../../args/values.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
+import type { Argv } from 'yargs';
 
 const COLUMNS: readonly Column[] = [
   { title: 'SHARD' },
@@ -26,7 +21,6 @@ const COLUMNS: readonly Column[] = [
 const LIMIT_MAX = 1_000;
 const HOLD_S_MAX = 86_400;
 
-const percent = (share: number): string => `${(share * 100).toFixed(1)} %`;
 
 function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
   const when = `a shard is overloaded at ${limit_percent} % above its fair share for ${durationText(holdSeconds * 1_000)}`;
@@ -37,10 +31,10 @@ async function render(colors: Colors, view: BalanceView): Promise<string> {
   const rows = view.shards.map((shard) => [
     shard.id,
     shard.requests_per_s.toFixed(0),
-    percent(shard.load_share),
+    percentText(shard.load_share),
     byteText(shard.bytes),
-    percent(shard.bytes_share),
-    percent(shard.fair_share),
+    percentText(shard.bytes_share),
+    percentText(shard.fair_share),
   ]);
   return [
     view.state === 'balanced' ? colors.green(view.detail) : colors.yellow(view.detail),
@@ -72,20 +66,16 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
     'move slots off shards that carry too much load or data',
     (command) =>
       command
-        .option('dry-run', { type: 'boolean', default: false, describe: 'only show how things stand, and the plan' })
+        .option('dry-run', booleanOption('only show how things stand, and the plan'))
         .option('auto', {
           choices: ['on', 'off'] as const,
           requiresArg: true,
           describe: 'whether it happens by itself',
         })
-        .option('limit', { type: 'string', requiresArg: true, describe: 'above its fair share, like 30%: overloaded' })
-        .option('hold', {
-          type: 'string',
-          requiresArg: true,
-          describe: 'it counts once it has lasted so long, like 2m',
-        })
+        .option('limit', valueOption('above its fair share, like 30%: overloaded'))
+        .option('hold', valueOption('it counts once it has lasted so long, like 2m'))
         .options(PLAN_LIMIT_OPTIONS)
-        .option('watch', { type: 'boolean', default: false, describe: 'follow it to its end' })
+        .option('watch', WATCH_OPTION)
         .example('$0 balance --dry-run', 'see what shards carry, and what would move')
         .example('$0 balance --auto on', 'let the cluster do so by itself from now on'),
     async (args) => {

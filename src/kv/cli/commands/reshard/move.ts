@@ -1,7 +1,7 @@
-import type { Argv } from 'yargs';
-import { type GlobalOptions, PLAN_LIMIT_OPTIONS, parsePlanLimits } from '../../args/values.js';
+import { type GlobalOptions, booleanOption, WATCH_OPTION, PLAN_LIMIT_OPTIONS, parsePlanLimits } from '../../args/options.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
+import type { Argv } from 'yargs';
 
 export const moveCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -11,9 +11,9 @@ export const moveCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .option('slots', { type: 'string', requiresArg: true, demandOption: true, describe: 'like 0-99,200' })
         .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'the shard, like s2' })
-        .option('dry-run', { type: 'boolean', default: false, describe: 'only show the plan' })
+        .option('dry-run', booleanOption('only show the plan'))
         .options(PLAN_LIMIT_OPTIONS)
-        .option('watch', { type: 'boolean', default: false, describe: 'follow it to its end' }),
+        .option('watch', WATCH_OPTION),
     async (args) => {
       const { slots, to, output, dryRun, watch } = args;
       const limits = parsePlanLimits(args);

@@ -1,23 +1,84 @@
-import type { Argv } from 'yargs';
-import type { GlobalOptions } from '../../args/values.js';
+import type { QuorateClient, PlanAction } from '../../../client/index.js';
+import { colorsFor, write, print, printAndFail } from '../../common/output.js';
 import { CliError } from '../../common/errors.js';
-import { colorsFor, print, write } from '../../common/output.js';
-import { watchPlan } from '../../plan-watch.js';
-import { renderCancellation } from '../../render/plan-status.js';
+import { planHeadline, renderStatus, renderCancellation, renderReceipts } from '../../render/plan-status.js';
+import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
 import { withClient } from '../with-client.js';
+import { planFailure, watchPlan } from './run-plan.js';
+import type { Argv } from 'yargs';
 
-export const reshardCancelCommand = (yargs: Argv<GlobalOptions>) =>
+const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
+const PLAN_ID = { type: 'string', describe: 'Plan ID (default: the latest plan)' } as const;
+
+async function latestPlanId(client: QuorateClient): Promise<string> {
+  const plan = await client.planStatus();
+  if (plan === null) throw new CliError(NO_PLAN);
+  return plan.id;
+}
+
+const status = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'status [id]',
+    'the latest plan, or the one named',
+    (command) =>
+      command
+        .positional('id', PLAN_ID)
+        .options(localOptions({ watch: WATCH_OPTION })),
+    async (args) => {
+      const plan = await withClient(args, async (client) => {
+        const found = await client.planStatus(args.id);
+        return found !== null && args.watch ? watchPlan(client, found) : found;
+      });
+      if (plan === null) {
+        throw new CliError(args.id === undefined ? NO_PLAN : `there is no plan ${args.id}`);
+      }
+      // Who follows a plan wants to know whether it went well; who only asks for it gets his answer.
+      await printAndFail(args.watch ? planFailure(plan) : null, () =>
+        print(args.output, plan, (colors) => renderStatus(colors, plan)),
+      );
+    },
+  );
+
+const receipts = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'receipts [id]',
+    'what each batch of the latest plan, or of the one named, has proved',
+    (command) => command.positional('id', PLAN_ID),
+    async (args) => {
+      const [id, found] = await withClient(args, async (client) => {
+        const plan = args.id ?? (await latestPlanId(client));
+        return [plan, await client.planReceipts(plan)] as const;
+      });
+      await print(args.output, { id, receipts: found }, (colors) => renderReceipts(colors, id, found));
+    },
+  );
+
+const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    `${action} [id]`,
+    describe,
+    (command) => command.positional('id', PLAN_ID),
+    async (args) => {
+      const plan = await withClient(args, async (client) => {
+        const id = args.id ?? (await latestPlanId(client));
+        return client.planAction(id, action);
+      });
+      await print(args.output, plan, (colors) => planHeadline(colors, plan));
+    },
+  );
+
+
+const cancel = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'cancel [id]',
     'roll back what is not installed, finish what is, and say which',
     (command) =>
       command
-        .positional('id', { type: 'string', describe: 'id of the plan; default: the latest' })
-        .option('watch', { type: 'boolean', default: false, describe: 'follow it to its end' }),
+        .positional('id', PLAN_ID)
+        .option('watch', WATCH_OPTION),
     async (args) => {
       const plan = await withClient(args, async (client) => {
-        const id = args.id ?? (await client.planStatus())?.id;
-        if (id === undefined) throw new CliError('there has been no reshard yet');
+        const id = args.id ?? (await latestPlanId(client));
         const cancelled = await client.planAction(id, 'cancel');
         if (!args.watch) return cancelled;
         if (args.output === 'table') await write(`${await renderCancellation(colorsFor(process.stdout), cancelled)}\n`);
@@ -26,3 +87,5 @@ export const reshardCancelCommand = (yargs: Argv<GlobalOptions>) =>
       await print(args.output, plan, (colors) => renderCancellation(colors, plan));
     },
   );
+
+export const PLAN_COMMANDS = [status, receipts, control('pause', 'Pause a plan after the batches in flight'), control('resume', 'Resume a paused plan'), cancel];

@@ -1,0 +1,91 @@
+/** Options shared by several commands. */
+import type { OutputFormat } from '../common/output.js';
+import { UsageError } from '../common/errors.js';
+import { parseDuration, parseByteSize } from './values.js';
+import type { Argv, Options } from 'yargs';
+
+export interface GlobalOptions {
+  endpoints: string;
+  output: OutputFormat;
+  timeout: string;
+}
+
+const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003';
+const FORMATS: readonly OutputFormat[] = ['table', 'json', 'yaml'];
+
+/** To `quorate` itself; commands inherit them. */
+export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
+  const endpoints = env['QUORATE_ENDPOINTS'];
+  return yargs
+    .option('endpoints', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'nodes to talk to, separated by commas (QUORATE_ENDPOINTS)',
+      default: endpoints === undefined || endpoints === '' ? DEFAULT_ENDPOINTS : endpoints,
+    })
+    .option('output', {
+      alias: 'o',
+      choices: FORMATS,
+      requiresArg: true,
+      describe: 'how to print answers',
+      default: 'table' as OutputFormat,
+    })
+    .option('timeout', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'for each request with its retries',
+      default: '10s',
+    });
+}
+
+/** Of a command with subcommands, which would inherit them otherwise: `reshard cancel --dry-run` would be taken, and cancel. */
+export function localOptions<O extends Readonly<Record<string, Options>>>(options: O): O {
+  const own = Object.entries(options).map(([name, option]) => [name, { ...option, global: false }]);
+  return Object.fromEntries(own) as O;
+}
+
+/** An option with a value. Values are always strings: commands parse numbers themselves, for better errors. */
+export const valueOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+
+export const booleanOption = (describe: string, initial = false) => ({ type: 'boolean', default: initial, describe }) as const;
+
+export const WATCH_OPTION = booleanOption('Show progress until finished');
+export const WAIT_OPTION = booleanOption('Wait for completion (--no-wait returns immediately)', true);
+export const IDEMPOTENCY_KEY_OPTION = valueOption('Token that makes it safe to rerun this command for 10 minutes');
+
+export const ENC_OPTION = {
+  choices: ['utf8', 'b64url'] as const,
+  requiresArg: true,
+  describe: 'how the key is written on the command line',
+  default: 'utf8' as 'utf8' | 'b64url',
+};
+
+/** What both kinds of plans may be held to. */
+export const PLAN_LIMIT_OPTIONS = {
+  'max-pause': valueOption('the pause to aim at; some slots may take longer'),
+  'max-rate': valueOption('what its copies may send each second, like 10MiB'),
+} as const;
+
+export interface PlanLimits {
+  readonly maxPauseMs?: number;
+  readonly maxRateBytes?: number;
+}
+
+const RATE_BYTES_MIN = 1024;
+
+/** Of `PLAN_LIMIT_OPTIONS`: only what was said. */
+export function parsePlanLimits(args: {
+  readonly maxPause: string | undefined;
+  readonly maxRate: string | undefined;
+}): PlanLimits {
+  const { maxPause, maxRate } = args;
+  const rateBytes = maxRate === undefined ? undefined : parseByteSize('--max-rate', maxRate);
+  if (rateBytes !== undefined && rateBytes < RATE_BYTES_MIN) {
+    throw new UsageError(`--max-rate: must be 1KiB or more, not ${JSON.stringify(maxRate)}`);
+  }
+  return {
+    ...(maxPause === undefined ? {} : { maxPauseMs: parseDuration('--max-pause', maxPause) }),
+    ...(rateBytes === undefined ? {} : { maxRateBytes: rateBytes }),
+  };
+}
+

@@ -1,0 +1,66 @@
+/** Borderless tables. */
+import type { Colors } from '../common/output.js';
+
+export interface Column {
+  readonly title: string;
+  readonly right?: boolean;
+}
+
+const NO_BORDERS = {
+  top: '',
+  'top-mid': '',
+  'top-left': '',
+  'top-right': '',
+  bottom: '',
+  'bottom-mid': '',
+  'bottom-left': '',
+  'bottom-right': '',
+  left: '',
+  'left-mid': '',
+  mid: '',
+  'mid-mid': '',
+  right: '',
+  'right-mid': '',
+  middle: '  ',
+};
+
+/** cli-table3 looks through all earlier rows for each cell: thousands at once take minutes. */
+const ROWS_PER_CHUNK = 100;
+
+/** Columns without borders: read by people, cut by awk. */
+export async function renderTable(
+  colors: Colors,
+  columns: readonly Column[],
+  rows: readonly (readonly string[])[],
+): Promise<string> {
+  const { default: Table } = await import('cli-table3');
+  const { default: widthOf } = await import('string-width');
+  const colWidths = columns.map(({ title }, i) =>
+    rows.reduce((max, row) => Math.max(max, widthOf(row[i] ?? '')), widthOf(title)),
+  );
+  const render = (head: string[], part: readonly (readonly string[])[]): string => {
+    const table = new Table({
+      head,
+      colWidths,
+      chars: NO_BORDERS,
+      colAligns: columns.map(({ right }) => (right === true ? 'right' : 'left')),
+      style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
+    });
+    for (const row of part) table.push([...row]);
+    return table.toString();
+  };
+  const parts = [
+    render(
+      columns.map(({ title }) => colors.bold(title)),
+      rows.slice(0, ROWS_PER_CHUNK),
+    ),
+  ];
+  for (let from = ROWS_PER_CHUNK; from < rows.length; from += ROWS_PER_CHUNK) {
+    parts.push(render([], rows.slice(from, from + ROWS_PER_CHUNK)));
+  }
+  return parts
+    .join('\n')
+    .split('\n')
+    .map((line) => line.trimEnd())
+    .join('\n');
+}
