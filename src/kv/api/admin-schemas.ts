@@ -2,6 +2,7 @@
  * JSON bodies of the administration. Unknown members are refused: a misspelt `dryrun` must not start a reshard.
  */
 import * as z from 'zod';
+import { parseAddress } from '../../raft/transport/address.js';
 import {
   HOLD_S_MAX,
   LIMIT_PERCENT_MAX,
@@ -14,7 +15,6 @@ import {
   WEIGHT_MAX,
   WEIGHT_MIN,
 } from '../../shardctrl/index.js';
-import { parseAddress } from '../config/config.js';
 import type { Parsed } from '../http/server/query.js';
 import { parseDuration } from './duration.js';
 import type {

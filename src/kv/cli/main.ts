@@ -1,8 +1,8 @@
 #!/usr/bin/env node
+import { ExitCode } from './common/errors.js';
+import { info } from './common/output.js';
 /** The program `quorate`. */
 import { run } from './program.js';
-import { info } from './common/output.js';
-import { ExitCode } from './common/errors.js';
 
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   // A reader that has seen enough (`quorate list | head`) is no failure.

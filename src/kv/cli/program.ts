@@ -2,29 +2,37 @@
  * All commands under one parser. Command modules are small and load what they need when they run, so that `quorate put`
  * does not pay for `quorate dev`.
  */
-import { info } from './common/output.js';
-import { ExitCode, UsageError, describeError } from './common/errors.js';
-import { type GlobalOptions, withGlobalOptions } from './args/options.js';
-import { markLiterals, withoutMarks, unmarkArguments, joinRepeated, checkBooleanFlags, checkShortFlags } from './args/argv.js';
-import { devCommand } from './commands/dev.js';
-import { nodeCommand, configCommand } from './commands/node.js';
-import { balanceCommand } from './commands/reshard/balance.js';
-import { reshardCommand } from './commands/reshard/reshard.js';
-import { moveCommand } from './commands/reshard/move.js';
-import { locateCommand } from './commands/keys/locate.js';
-import { delCommand } from './commands/keys/del.js';
-import { listCommand } from './commands/keys/list.js';
-import { getCommand } from './commands/keys/get.js';
-import { putCommand } from './commands/keys/put.js';
-import { watchCommand, txnCommand } from './commands/keys/not-implemented.js';
-import { settingsCommand } from './commands/cluster/settings.js';
-import { mapCommand } from './commands/cluster/map.js';
-import { statusCommand } from './commands/cluster/status.js';
-import { verifyCommand } from './commands/cluster/verify.js';
-import { shardsCommand } from './commands/cluster/shards.js';
-import { nodesCommand } from './commands/cluster/nodes.js';
+
 import { readFileSync } from 'node:fs';
 import yargs, { type Argv } from 'yargs';
+import {
+  checkBooleanFlags,
+  checkShortFlags,
+  joinRepeated,
+  markLiterals,
+  unmarkArguments,
+  withoutMarks,
+} from './args/argv.js';
+import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { mapCommand } from './commands/cluster/map.js';
+import { nodesCommand } from './commands/cluster/nodes.js';
+import { settingsCommand } from './commands/cluster/settings.js';
+import { shardsCommand } from './commands/cluster/shards.js';
+import { statusCommand } from './commands/cluster/status.js';
+import { verifyCommand } from './commands/cluster/verify.js';
+import { devCommand } from './commands/dev.js';
+import { delCommand } from './commands/keys/del.js';
+import { getCommand } from './commands/keys/get.js';
+import { listCommand } from './commands/keys/list.js';
+import { locateCommand } from './commands/keys/locate.js';
+import { txnCommand, watchCommand } from './commands/keys/not-implemented.js';
+import { putCommand } from './commands/keys/put.js';
+import { configCommand, nodeCommand } from './commands/node.js';
+import { balanceCommand } from './commands/reshard/balance.js';
+import { moveCommand } from './commands/reshard/move.js';
+import { reshardCommand } from './commands/reshard/reshard.js';
+import { describeError, ExitCode, UsageError } from './common/errors.js';
+import { info } from './common/output.js';
 
 const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[] = [
   devCommand,

@@ -4,6 +4,7 @@
  * the name of the field.
  */
 import * as z from 'zod';
+import { parseAddress } from '../../raft/transport/address.js';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX } from '../api/cluster-limits.js';
 
 export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
@@ -14,16 +15,6 @@ const DEFAULT_REPLICAS = 3;
 const MAX_JOIN_ADDRESSES = 32;
 
 const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
-const ADDRESS = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:[\]/]+)):([0-9]{1,5})$/;
-
-/** The two halves of `host:port` (an IPv6 host in brackets), or null. */
-export function parseAddress(address: string): { readonly host: string; readonly port: number } | null {
-  const match = ADDRESS.exec(address);
-  if (match === null) return null;
-  const port = Number(match[3]);
-  if (port < 1 || port > 65_535) return null;
-  return { host: match[1] ?? match[2] ?? '', port };
-}
 
 const shortText = z.string().max(CLUSTER_TEXT_MAX, { error: `must have at most ${CLUSTER_TEXT_MAX} characters` });
 const address = shortText.refine((text) => parseAddress(text) !== null, {

@@ -15,8 +15,7 @@ import {
 } from './config-schema.js';
 import { environmentName, flagName, parseSettingText, SETTINGS, unknownVariable } from './config-settings.js';
 
-export { type LogLevel, parseAddress } from './config-schema.js';
-export { environmentName, flagName, SETTINGS, type Setting, type SettingKind } from './config-settings.js';
+export type { LogLevel } from './config-schema.js';
 
 export interface AddressPair {
   /** `host:port`, for clients. */

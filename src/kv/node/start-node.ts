@@ -12,7 +12,8 @@ import {
   type RaftSettings,
   type TcpTransportOptions,
 } from '../../raft/index.js';
-import { type NodeConfig, parseAddress } from '../config/config.js';
+import { parseAddress } from '../../raft/transport/address.js';
+import type { NodeConfig } from '../config/config.js';
 import { createHttpApi } from '../http/http-api.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';

@@ -7,6 +7,7 @@
  */
 import { isIP, type Socket } from 'node:net';
 import type { DiscoveredNode, Timer } from '../ports.js';
+import { parseAddress } from './address.js';
 import {
   checkIdentity,
   decodeHelloResponse,
@@ -18,7 +19,7 @@ import {
 } from './handshake.js';
 import type { LinkContext, TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
-import { dial, parseAddress } from './tcp-sockets.js';
+import { dial } from './tcp-sockets.js';
 
 export class Discovery {
   /** Who is there, or null: nobody answered in time, was refused, or was no node of this protocol version. Never rejects. */

@@ -1,4 +1,6 @@
 /** Frames between nodes, and the codec of Raft messages. */
+
+export { type HostPort, parseAddress } from './address.js';
 export type { Identity } from './handshake.js';
 export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits, type TransportStats } from './link-context.js';
 export { MalformedFrame } from './malformed-frame.js';
@@ -9,5 +11,5 @@ export {
   MAX_BATCH_FRAME_BYTES,
   messageSize,
 } from './message-codec.js';
-export { type HostPort, parseAddress, type TransportTls } from './tcp-sockets.js';
+export type { TransportTls } from './tcp-sockets.js';
 export { openTcpTransport, type TcpTransport, type TcpTransportOptions } from './tcp-transport.js';

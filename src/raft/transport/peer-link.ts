@@ -9,6 +9,7 @@
 import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import { Channel, type PeerAddress, type PeerEvent, type Timer } from '../ports.js';
+import { parseAddress } from './address.js';
 import {
   checkIdentity,
   clusterIdStillMatches,
@@ -24,7 +25,7 @@ import {
 import type { LinkContext } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
 import { SendQueue } from './send-queue.js';
-import { dial, parseAddress } from './tcp-sockets.js';
+import { dial } from './tcp-sockets.js';
 
 /** A connection that lasted less than this is not dialled again at once: it would be broken again at once. */
 const STABLE_AFTER_ms = 1000;

@@ -2,11 +2,7 @@
 import { lookup as lookUp } from 'node:dns';
 import { createServer, connect as dialTcp, type LookupFunction, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, connect as dialTls, type PeerCertificate } from 'node:tls';
-
-export interface HostPort {
-  readonly host: string;
-  readonly port: number;
-}
+import type { HostPort } from './address.js';
 
 /** PEM. Both sides show their certificate and check the other's against `ca`. */
 export interface TransportTls {
@@ -15,14 +11,6 @@ export interface TransportTls {
   readonly ca: string | Buffer;
   /** Replaces the check that the certificate names the host that was dialled. */
   readonly checkServerIdentity?: (host: string, certificate: PeerCertificate) => Error | undefined;
-}
-
-/** `host:port`, with an IPv6 host in brackets. Null if it is neither. */
-export function parseAddress(address: string): HostPort | null {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(address);
-  const port = Number(match?.[3]);
-  if (match === null || port < 1 || port > 65535) return null;
-  return { host: (match[1] ?? match[2])!, port };
 }
 
 type LookedUp = Parameters<LookupFunction>[2];

@@ -4,6 +4,7 @@
  */
 import type { NodeId } from '../core/index.js';
 import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
+import type { HostPort } from './address.js';
 import { Discovery } from './discovery.js';
 import type { Identity } from './handshake.js';
 import { InboundConnection, type InboundOwner } from './inbound-connection.js';
@@ -17,7 +18,7 @@ import {
   type TransportStats,
 } from './link-context.js';
 import { PeerLink, TICK_ms } from './peer-link.js';
-import { type HostPort, type Listener, listen, type TransportTls } from './tcp-sockets.js';
+import { type Listener, listen, type TransportTls } from './tcp-sockets.js';
 import { CHANNELS } from './wire-frame.js';
 
 export interface TcpTransportOptions {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { renderTable } from '../../../src/kv/cli/render/table.js';
 import { colorsFor } from '../../../src/kv/cli/common/output.js';
+import { renderTable } from '../../../src/kv/cli/render/table.js';
 import { against, json } from './run-cli.js';
 
 const item = (key: string, value: string) => ({

@@ -2,9 +2,8 @@
 import { stripVTControlCharacters } from 'node:util';
 import pc from 'picocolors';
 import { describe, expect, test } from 'vitest';
-import { renderRing } from '../../../src/kv/cli/render/ring.js';
-import { cellOwners } from '../../../src/kv/cli/render/ring.js';
 import { slotRanges } from '../../../src/kv/cli/render/format.js';
+import { cellOwners, renderRing } from '../../../src/kv/cli/render/ring.js';
 import { against, json } from './run-cli.js';
 
 const map = (shards: readonly (readonly [slots: string, members: readonly string[]])[]) => ({

@@ -6,6 +6,7 @@
  */
 import { UsageError } from '../common/errors.js';
 import { shorten } from '../render/format.js';
+
 const MARK = '\0';
 /** As yargs' completion script asks. */
 const COMPLETIONS = '--get-yargs-completions';
@@ -89,4 +90,3 @@ export function checkShortFlags(args: readonly string[]): void {
     );
   }
 }
-

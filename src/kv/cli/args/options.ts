@@ -1,8 +1,9 @@
 /** Options shared by several commands. */
-import type { OutputFormat } from '../common/output.js';
-import { UsageError } from '../common/errors.js';
-import { parseDuration, parseByteSize } from './values.js';
+
 import type { Argv, Options } from 'yargs';
+import { UsageError } from '../common/errors.js';
+import type { OutputFormat } from '../common/output.js';
+import { parseByteSize, parseDuration } from './values.js';
 
 export interface GlobalOptions {
   endpoints: string;
@@ -47,7 +48,8 @@ export function localOptions<O extends Readonly<Record<string, Options>>>(option
 /** An option with a value. Values are always strings: commands parse numbers themselves, for better errors. */
 export const valueOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
-export const booleanOption = (describe: string, initial = false) => ({ type: 'boolean', default: initial, describe }) as const;
+export const booleanOption = (describe: string, initial = false) =>
+  ({ type: 'boolean', default: initial, describe }) as const;
 
 export const WATCH_OPTION = booleanOption('Show progress until finished');
 export const WAIT_OPTION = booleanOption('Wait for completion (--no-wait returns immediately)', true);
@@ -88,4 +90,3 @@ export function parsePlanLimits(args: {
     ...(rateBytes === undefined ? {} : { maxRateBytes: rateBytes }),
   };
 }
-

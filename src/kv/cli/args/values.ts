@@ -111,4 +111,3 @@ export function parseKey(text: string, enc: string): Uint8Array {
   }
   return bytes;
 }
-

@@ -1,8 +1,8 @@
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
-import { NODE_FLAGS } from '../node/runtime-flags.js';
-import { type GlobalOptions, valueOption, booleanOption } from '../args/options.js';
-import { parseInteger } from '../args/values.js';
 import type { Argv } from 'yargs';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/index.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
+import { parseInteger } from '../args/values.js';
+import { NODE_FLAGS } from '../node/runtime-flags.js';
 
 const NODES_MAX = 50;
 const REPLICAS_MIN = 2;

@@ -1,22 +1,16 @@
-import type { ConfigValue } from '../../config/config.js';
-import { withConfigFlags, loadConfig } from '../node/config-flags.js';
-import { type Colors, print } from '../common/output.js';
-import { renderTable } from '../render/table.js';
-import type { GlobalOptions } from '../args/options.js';
 import type { Argv } from 'yargs';
+import type { ConfigValue } from '../../config/config.js';
+import type { GlobalOptions } from '../args/options.js';
+import { type Colors, print } from '../common/output.js';
+import { loadConfig, withConfigFlags } from '../node/config-flags.js';
+import { renderTable } from '../render/table.js';
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command(
-    'node',
-    'run one node in the foreground',
-    withConfigFlags,
-    async (args) => {
-      const loaded = await loadConfig(args);
-      const { runNode } = await import('../node/run-node.js');
-      await runNode(loaded.config);
-    },
-  );
-
+  yargs.command('node', 'run one node in the foreground', withConfigFlags, async (args) => {
+    const loaded = await loadConfig(args);
+    const { runNode } = await import('../node/run-node.js');
+    await runNode(loaded.config);
+  });
 
 const valueText = (value: unknown): string =>
   typeof value === 'string' || typeof value === 'number' ? String(value) : JSON.stringify(value);
@@ -36,7 +30,7 @@ export const configCommand = (yargs: Argv<GlobalOptions>) =>
       .command(
         'print',
         'the configuration in force, and where each value came from',
-        withConfigFlags,
+        (sub) => withConfigFlags(sub),
         async (args) => {
           const loaded = await loadConfig(args);
           await print(args.output, loaded.provenance, (colors) => render(colors, loaded.provenance));

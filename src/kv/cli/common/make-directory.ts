@@ -2,9 +2,10 @@
  * A directory with those above it, made one after the other. Node's own `recursive` tries for ever, and hears no signal, where
  * the one above is there and takes no directories, as `/proc`.
  */
-import { CliError } from './errors.js';
+
 import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { CliError } from './errors.js';
 
 export function makeDirectory(path: string): void {
   const directory = resolve(path);

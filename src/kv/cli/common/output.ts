@@ -2,9 +2,10 @@
  * What commands print. Answers go to stdout, everything said to a person beside them to stderr. Colours only on a terminal
  * and never under NO_COLOR (no-color.org).
  */
-import { ExitCode, CliError } from './errors.js';
+
 import { once } from 'node:events';
 import pc from 'picocolors';
+import { type CliError, ExitCode } from './errors.js';
 
 export type OutputFormat = 'table' | 'json' | 'yaml';
 export type Colors = ReturnType<typeof pc.createColors>;
@@ -58,4 +59,3 @@ export async function printAndFail(failure: CliError | null, printResult: () => 
   await printResult();
   if (failure !== null) throw failure;
 }
-

@@ -9,8 +9,7 @@
  * DIR/n1/node.log        what it says; the previous one is node.log.1
  * ```
  */
-import { makeDirectory } from '../common/make-directory.js';
-import { CliError } from '../common/errors.js';
+
 import {
   closeSync,
   existsSync,
@@ -27,6 +26,8 @@ import {
 import { join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import * as z from 'zod';
+import { CliError } from '../common/errors.js';
+import { makeDirectory } from '../common/make-directory.js';
 
 const FORMAT = 1;
 const MARKER = 'quorate-dev.json';

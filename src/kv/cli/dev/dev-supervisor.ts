@@ -1,13 +1,14 @@
 /**
  * A whole cluster on this machine: a process for each node, watched over until somebody ends it all.
  */
-import type { ClusterView, HttpSend } from '../../client/index.js';
-import { probeCluster } from './readiness.js';
-import { NodeProcess } from './node-process.js';
-import { type NodeFiles, baseUrl } from './dev-directory.js';
-import { CliError } from '../common/errors.js';
+
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClusterView, HttpSend } from '../../client/index.js';
+import { CliError } from '../common/errors.js';
+import { baseUrl, type NodeFiles } from './dev-directory.js';
+import { NodeProcess } from './node-process.js';
+import { probeCluster } from './readiness.js';
 
 const POLL_MS = 150;
 const REMINDER_INTERVAL_MS = 15_000;

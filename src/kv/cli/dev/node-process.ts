@@ -1,11 +1,12 @@
 /**
  * One node's process under `dev`: started, started again with growing pauses when it dies, stopped in the end.
  */
-import { environmentName } from '../../config/config-settings.js';
-import { NODE_ENVIRONMENT, DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
-import type { NodeFiles } from './dev-directory.js';
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, renameSync, statSync } from 'node:fs';
+import { environmentName } from '../../config/config-settings.js';
+import { DEV_CHILD_VARIABLE, NODE_ENVIRONMENT } from '../node/runtime-flags.js';
+import type { NodeFiles } from './dev-directory.js';
 
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
 /** A node that has run so long starts afresh with the shortest pause. */

@@ -1,7 +1,8 @@
 /** Whether the ports a cluster needs are free, before anything is started on them. */
-import { CliError } from '../common/errors.js';
+
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { CliError } from '../common/errors.js';
 
 const HOST = '127.0.0.1';
 const RETRY_MS = 100;

@@ -1,5 +1,5 @@
 /** Whether a whole development cluster can take requests: every node ready, every shard and the controller led. */
-import { type ClusterView, QuorateClient, type HttpResponse, type HttpSend } from '../../client/index.js';
+import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } from '../../client/index.js';
 
 const PROBE_MS = 1_000;
 

@@ -1,12 +1,25 @@
 /** `quorate dev`: from flags to a running cluster, and to its end. */
+
+import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
+import { UsageError } from '../common/errors.js';
+import { info, type OutputFormat, print, warn } from '../common/output.js';
+import { twoReplicaWarning } from '../render/cluster.js';
+import {
+  baseUrl,
+  type DirectoryLock,
+  filesOf,
+  lockDirectory,
+  type NodeFiles,
+  PEER_PORT_OFFSET,
+  readTopology,
+  type Topology,
+  wipe,
+  writeNodeConfigs,
+  writeTopology,
+} from './dev-directory.js';
 import { DevSupervisor } from './dev-supervisor.js';
 import { checkPorts } from './ports.js';
-import { PEER_PORT_OFFSET, type Topology, type NodeFiles, readTopology, writeTopology, wipe, filesOf, writeNodeConfigs, baseUrl, type DirectoryLock, lockDirectory } from './dev-directory.js';
-import { type OutputFormat, info, warn, print } from '../common/output.js';
-import { UsageError } from '../common/errors.js';
-import { twoReplicaWarning } from '../render/cluster.js';
-import { resolve } from 'node:path';
 
 /** undefined: not given. */
 export interface DevOptions {

@@ -1,9 +1,10 @@
 /** The flags that set a node's configuration, for `node` and `config print`: one for each setting, and the file. */
+
+import type { Argv } from 'yargs';
 import type { ConfigSources } from '../../config/config.js';
 import { flagName, SETTINGS } from '../../config/config-settings.js';
-import { CliError } from '../common/errors.js';
 import { valueOption } from '../args/options.js';
-import type { Argv } from 'yargs';
+import { CliError } from '../common/errors.js';
 
 export function withConfigFlags<T>(yargs: Argv<T>): Argv<T & { config: string | undefined }> {
   const withFile = yargs.option('config', valueOption('the YAML file (QUORATE_CONFIG)'));

@@ -4,10 +4,10 @@
 
 import type { NodeConfig } from '../../config/config.js';
 import { startNode } from '../../node/index.js';
-import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
+import { describeError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
-import { describeError } from '../common/errors.js';
+import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 
 /** How long a node may take to stop when nobody is left to kill it. */
 const ORPHAN_GRACE_MS = 4_000;

@@ -24,6 +24,5 @@ export const NODE_FLAGS: readonly string[] = [
  */
 export const NODE_ENVIRONMENT: Readonly<Record<string, string>> = { UV_THREADPOOL_SIZE: '32' };
 
-
 /** Set to 1: this node ends when the channel to its parent closes. */
 export const DEV_CHILD_VARIABLE = 'QUORATE_DEV_CHILD';

@@ -1,8 +1,8 @@
 /** Nodes of a cluster as a table, for `status` and `nodes`. */
 import type { ClusterView, NodeView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
-import { type Column, renderTable } from './table.js';
 import { labelText } from './format.js';
+import { type Column, renderTable } from './table.js';
 
 function nodeStateText(colors: Colors, state: string): string {
   return state === 'healthy' ? colors.green(state) : state === 'down' ? colors.red(state) : colors.yellow(state);
@@ -29,14 +29,12 @@ export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: Cl
   return renderTable(colors, COLUMNS, rows);
 }
 
-
 interface NodeReplicas {
   /** Ids of shards, in the cluster's order. */
   readonly replicas: readonly string[];
   readonly leads: readonly string[];
   readonly controller: boolean;
 }
-
 
 export function replicasOn(node: string, { shards, controller }: ClusterView): NodeReplicas {
   const ids = (held: (shard: ClusterView['shards'][number]) => boolean) => shards.filter(held).map((shard) => shard.id);
@@ -46,7 +44,6 @@ export function replicasOn(node: string, { shards, controller }: ClusterView): N
     controller: controller.members.includes(node),
   };
 }
-
 
 type Missing = ClusterView['missing_replicas'][number];
 
@@ -62,7 +59,6 @@ export function missingReplicaLines(missing: readonly Missing[]): string[] {
     ([cause, names]) => `${names.join(', ')} ${names.length === 1 ? 'lacks' : 'lack'} a replica: ${cause}`,
   );
 }
-
 
 /** null: there are none. */
 export function twoReplicaWarning(

@@ -1,6 +1,7 @@
 /** Values in the words of people. */
-import { type SlotRanges, parseSlots } from '../../../shardctrl/model/slot-ranges.js';
+
 import { isUtf8 } from 'node:buffer';
+import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
 
 /** Bytes as JSON shows them: text where they are UTF-8, else base64. */
 export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {

@@ -1,8 +1,8 @@
 /** Which slots and keys are asked for most, in tables. */
 import type { HotView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
+import { percentText, printable, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
-import { printable, shorten, percentText } from './format.js';
 
 const KEY_WIDTH = 48;
 
@@ -30,7 +30,11 @@ interface Load {
   readonly share: number;
 }
 
-const loadCells = (load: Load): string[] => [rateText(load.reads_per_s), rateText(load.writes_per_s), percentText(load.share)];
+const loadCells = (load: Load): string[] => [
+  rateText(load.reads_per_s),
+  rateText(load.writes_per_s),
+  percentText(load.share),
+];
 
 function keyText({ key, key_encoding }: HotView['keys'][number]): string {
   return shorten(printable(Buffer.from(key, key_encoding)), KEY_WIDTH);

@@ -1,8 +1,8 @@
 /** What a plan would bring, for people: shares before and after, where new shards go, how long it takes. */
 import type { PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
+import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
-import { shorten, byteText, countText, durationText, plural } from './format.js';
 
 type Balance = NonNullable<PlanView['balance']>[number];
 type NewShard = NonNullable<PlanView['new_shards']>[number];
@@ -112,4 +112,3 @@ function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
   ]);
   return renderTable(colors, [...PLAN_COLUMNS, ...(hasSizes ? SIZE_COLUMNS : []), SLOTS_COLUMN], rows);
 }
-

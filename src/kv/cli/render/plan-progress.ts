@@ -100,4 +100,3 @@ export function planLog(): PlanProgress {
     end() {},
   };
 }
-

@@ -1,9 +1,9 @@
 /** A plan in tables: what it would do before it starts, and what it proves when it has ended (the receipts). */
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
+import { byteText, countText, durationText, shorten } from './format.js';
 import { planSummary } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
-import { shorten, byteText, countText, durationText } from './format.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
@@ -44,7 +44,6 @@ function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   ]);
   return renderTable(colors, MOVE_COLUMNS, rows);
 }
-
 
 type Outcome = NonNullable<PlanMoveView['ending']>['outcome'];
 

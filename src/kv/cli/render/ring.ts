@@ -2,12 +2,12 @@
  * The map as a picture, so that a person sees the balance: the slots by shard, then the share and the members of each shard,
  * then what each node carries.
  */
-import type { ClusterView, MapView } from '../../client/index.js';
-import { type SlotRanges, countSlots, SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
-import type { Colors } from '../common/output.js';
-import { type Column, renderTable } from './table.js';
-import { shorten, percentText, slotRanges } from './format.js';
 
+import { countSlots, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
+import type { ClusterView, MapView } from '../../client/index.js';
+import type { Colors } from '../common/output.js';
+import { percentText, shorten, slotRanges } from './format.js';
+import { type Column, renderTable } from './table.js';
 
 const CELLS = 64;
 const CELL_SLOTS = SLOT_COUNT / CELLS;

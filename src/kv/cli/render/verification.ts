@@ -1,8 +1,14 @@
 /** A verification in tables: what was compared, and what differs; and what to do about it. */
-import type { VerifyDifference, VerifyPlanView, VerifyReplicaView, VerifyShardView, VerifyView } from '../../client/index.js';
+import type {
+  VerifyDifference,
+  VerifyPlanView,
+  VerifyReplicaView,
+  VerifyShardView,
+  VerifyView,
+} from '../../client/index.js';
 import type { Colors } from '../common/output.js';
+import { byteText, countText, printable, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
-import { printable, shorten, byteText, countText } from './format.js';
 
 const SLOTS_WIDTH = 40;
 

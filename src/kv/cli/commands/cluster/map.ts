@@ -1,13 +1,13 @@
-import type { MapView } from '../../../client/index.js';
+import type { Argv } from 'yargs';
 import { countSlots } from '../../../../shardctrl/model/slot-ranges.js';
+import type { MapView } from '../../../client/index.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseInteger } from '../../args/values.js';
 import { type Colors, print } from '../../common/output.js';
+import { hasWeights, labelText, shorten, slotRanges } from '../../render/format.js';
 import { leadersOf, renderRing } from '../../render/ring.js';
 import { renderTable } from '../../render/table.js';
-import { shorten, labelText, hasWeights, slotRanges } from '../../render/format.js';
-import { type GlobalOptions, valueOption, booleanOption } from '../../args/options.js';
-import { parseInteger } from '../../args/values.js';
 import { withClient } from '../with-client.js';
-import type { Argv } from 'yargs';
 
 async function render(colors: Colors, view: MapView): Promise<string> {
   const weighted = hasWeights(view.shards);

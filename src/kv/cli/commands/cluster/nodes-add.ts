@@ -1,13 +1,13 @@
-import type { ClusterView, QuorateClient, NodeView } from '../../../client/index.js';
+import type { Argv } from 'yargs';
 import { parseAddress } from '../../../../raft/transport/address.js';
-import { poll } from '../../common/poll.js';
-import { print } from '../../common/output.js';
+import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { CliError, UsageError, withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
 import { renderNodes } from '../../render/cluster.js';
 import { progressLine } from '../../render/progress-line.js';
-import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withClient } from '../with-client.js';
-import type { Argv } from 'yargs';
 
 const HINTS = {
   unavailable: 'is the node started, with join in its configuration, and is this the address of its peer port?',

@@ -1,13 +1,13 @@
-import type { ClusterView, QuorateClient, NodeView } from '../../../client/index.js';
-import { poll } from '../../common/poll.js';
-import { print } from '../../common/output.js';
-import { withHints } from '../../common/errors.js';
-import { shorten } from '../../render/format.js';
-import { replicasOn } from '../../render/cluster.js';
-import { progressLine } from '../../render/progress-line.js';
-import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
-import { withClient } from '../with-client.js';
 import type { Argv } from 'yargs';
+import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
+import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
+import { withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
+import { replicasOn } from '../../render/cluster.js';
+import { shorten } from '../../render/format.js';
+import { progressLine } from '../../render/progress-line.js';
+import { withClient } from '../with-client.js';
 
 const SHARDS_WIDTH = 48;
 

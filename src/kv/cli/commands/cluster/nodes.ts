@@ -1,11 +1,10 @@
+import type { Argv } from 'yargs';
+import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
 import { renderNodes } from '../../render/cluster.js';
-import type { GlobalOptions } from '../../args/options.js';
 import { withClient } from '../with-client.js';
 import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
-import type { Argv } from 'yargs';
-
 
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

@@ -1,11 +1,11 @@
+import type { Argv } from 'yargs';
 import type { SettingsView } from '../../../client/index.js';
-import { type Colors, print } from '../../common/output.js';
-import { UsageError } from '../../common/errors.js';
-import { renderTable } from '../../render/table.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
+import { UsageError } from '../../common/errors.js';
+import { type Colors, print } from '../../common/output.js';
+import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
-import type { Argv } from 'yargs';
 
 const REBUILD_AFTER = 'rebuild-after';
 const OFF = 'off';

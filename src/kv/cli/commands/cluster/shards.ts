@@ -1,14 +1,14 @@
-import type { QuorateClient, MembersView } from '../../../client/index.js';
-import { poll } from '../../common/poll.js';
-import { type Colors, warn, print } from '../../common/output.js';
-import { CliError, UsageError, withHints } from '../../common/errors.js';
-import { renderTable } from '../../render/table.js';
-import { twoReplicaWarning } from '../../render/cluster.js';
-import { progressLine } from '../../render/progress-line.js';
+import type { Argv } from 'yargs';
+import type { MembersView, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
 import { parseNameLists } from '../../args/values.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
+import { type Colors, print, warn } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
+import { twoReplicaWarning } from '../../render/cluster.js';
+import { progressLine } from '../../render/progress-line.js';
+import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
-import type { Argv } from 'yargs';
 
 interface Change {
   readonly add: readonly string[];

@@ -1,14 +1,14 @@
+import type { Argv } from 'yargs';
 import type { ClusterView } from '../../../client/index.js';
-import { type Colors, print } from '../../common/output.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseInteger } from '../../args/values.js';
 import { UsageError } from '../../common/errors.js';
+import { type Colors, print } from '../../common/output.js';
+import { missingReplicaLines, renderNodes } from '../../render/cluster.js';
+import { byteText, countText, hasWeights } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
 import { type Column, renderTable } from '../../render/table.js';
-import { byteText, countText, hasWeights } from '../../render/format.js';
-import { renderNodes, missingReplicaLines } from '../../render/cluster.js';
-import { type GlobalOptions, valueOption, booleanOption } from '../../args/options.js';
-import { parseInteger } from '../../args/values.js';
 import { withClient } from '../with-client.js';
-import type { Argv } from 'yargs';
 
 type Shard = ClusterView['shards'][number];
 

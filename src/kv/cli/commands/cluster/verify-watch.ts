@@ -1,8 +1,8 @@
 /** Follows a verification to its end: one line on a terminal, a line for each change elsewhere. Looking changes nothing. */
 import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.js';
-import { poll } from '../../common/poll.js';
-import { info } from '../../common/output.js';
 import { CliError } from '../../common/errors.js';
+import { info } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
 import { byteText, durationText } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 

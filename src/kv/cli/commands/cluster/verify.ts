@@ -1,13 +1,13 @@
-import type { QuorateClient, VerifyView, VerifyRunsView } from '../../../client/index.js';
-import { type Colors, info, warn, print, printAndFail } from '../../common/output.js';
-import { CliError, withHints } from '../../common/errors.js';
-import { verifyHeadline, renderVerification, verifyFailure } from '../../render/verification.js';
-import { renderTable } from '../../render/table.js';
+import type { Argv } from 'yargs';
+import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.js';
 import { parseDuration, parseInteger, parseNameLists } from '../../args/values.js';
+import { CliError, withHints } from '../../common/errors.js';
+import { type Colors, info, print, printAndFail, warn } from '../../common/output.js';
+import { renderTable } from '../../render/table.js';
+import { renderVerification, verifyFailure, verifyHeadline } from '../../render/verification.js';
 import { withClient } from '../with-client.js';
 import { watchVerification } from './verify-watch.js';
-import type { Argv } from 'yargs';
 
 const MIB_PER_S_MAX = 1_024;
 

@@ -1,10 +1,10 @@
-import { print } from '../../common/output.js';
-import { CliError, withHints, WRITE_HINTS } from '../../common/errors.js';
-import { printable, keyFields } from '../../render/format.js';
-import { type GlobalOptions, valueOption, IDEMPOTENCY_KEY_OPTION, ENC_OPTION } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { withClient } from '../with-client.js';
 import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
+import { parseKey } from '../../args/values.js';
+import { CliError, WRITE_HINTS, withHints } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
 
 export const delCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

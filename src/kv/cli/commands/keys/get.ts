@@ -1,10 +1,10 @@
-import { write, print } from '../../common/output.js';
-import { CliError } from '../../common/errors.js';
-import { encodedBytes, printable, keyFields } from '../../render/format.js';
-import { type GlobalOptions, valueOption, ENC_OPTION } from '../../args/options.js';
-import { parseDuration, parseKey } from '../../args/values.js';
-import { withClient } from '../with-client.js';
 import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey } from '../../args/values.js';
+import { CliError } from '../../common/errors.js';
+import { print, write } from '../../common/output.js';
+import { encodedBytes, keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
 
 const NEWLINE = 0x0a;
 

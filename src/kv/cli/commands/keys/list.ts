@@ -1,11 +1,11 @@
-import type { QuorateClient, ListedKey, ListOptions } from '../../../client/index.js';
-import { colorsFor, write, print } from '../../common/output.js';
-import { type Column, renderTable } from '../../render/table.js';
-import { encodedBytes, printable, shorten, byteText, durationText, keyFields } from '../../render/format.js';
-import { type GlobalOptions, valueOption, booleanOption, ENC_OPTION } from '../../args/options.js';
-import { parseInteger, parseKey } from '../../args/values.js';
-import { withClient } from '../with-client.js';
 import type { Argv } from 'yargs';
+import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
+import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseInteger, parseKey } from '../../args/values.js';
+import { colorsFor, print, write } from '../../common/output.js';
+import { byteText, durationText, encodedBytes, keyFields, printable, shorten } from '../../render/format.js';
+import { type Column, renderTable } from '../../render/table.js';
+import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
 const VALUE_WIDTH = 60;

@@ -1,9 +1,9 @@
-import { print } from '../../common/output.js';
-import { printable, keyFields } from '../../render/format.js';
-import { type GlobalOptions, ENC_OPTION } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
-import { withClient } from '../with-client.js';
 import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions } from '../../args/options.js';
+import { parseKey } from '../../args/values.js';
+import { print } from '../../common/output.js';
+import { keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
 
 export const locateCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

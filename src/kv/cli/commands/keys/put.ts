@@ -1,11 +1,11 @@
-import { info, print } from '../../common/output.js';
-import { UsageError, withHints, WRITE_HINTS } from '../../common/errors.js';
-import { printable, keyFields } from '../../render/format.js';
-import { type GlobalOptions, valueOption, IDEMPOTENCY_KEY_OPTION, ENC_OPTION } from '../../args/options.js';
-import { parseDuration, parseText, parseKey } from '../../args/values.js';
-import { withClient } from '../with-client.js';
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
+import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
+import { parseDuration, parseKey, parseText } from '../../args/values.js';
+import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
+import { info, print } from '../../common/output.js';
+import { keyFields, printable } from '../../render/format.js';
+import { withClient } from '../with-client.js';
 
 async function valueFromStdin(): Promise<Buffer> {
   if (process.stdin.isTTY) info('reading the value from the terminal; end it with Ctrl-D');

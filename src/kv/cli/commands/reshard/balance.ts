@@ -1,13 +1,21 @@
-import type { PlanView, QuorateClient, BalanceSettingsView, BalanceView } from '../../../client/index.js';
-import { type Colors, print } from '../../common/output.js';
-import { CliError, UsageError } from '../../common/errors.js';
-import { type Column, renderTable } from '../../render/table.js';
-import { byteText, durationText, percentText } from '../../render/format.js';
-import { type GlobalOptions, valueOption, booleanOption, WATCH_OPTION, PLAN_LIMIT_OPTIONS, type PlanLimits, parsePlanLimits } from '../../args/options.js';
+import type { Argv } from 'yargs';
+import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
+import {
+  booleanOption,
+  type GlobalOptions,
+  PLAN_LIMIT_OPTIONS,
+  type PlanLimits,
+  parsePlanLimits,
+  valueOption,
+  WATCH_OPTION,
+} from '../../args/options.js';
 import { parseDuration, parseInteger } from '../../args/values.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { type Colors, print } from '../../common/output.js';
+import { byteText, durationText, percentText } from '../../render/format.js';
+import { type Column, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
-import type { Argv } from 'yargs';
 
 const COLUMNS: readonly Column[] = [
   { title: 'SHARD' },
@@ -20,7 +28,6 @@ const COLUMNS: readonly Column[] = [
 
 const LIMIT_MAX = 1_000;
 const HOLD_S_MAX = 86_400;
-
 
 function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
   const when = `a shard is overloaded at ${limit_percent} % above its fair share for ${durationText(holdSeconds * 1_000)}`;

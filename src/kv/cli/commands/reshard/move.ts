@@ -1,7 +1,13 @@
-import { type GlobalOptions, booleanOption, WATCH_OPTION, PLAN_LIMIT_OPTIONS, parsePlanLimits } from '../../args/options.js';
+import type { Argv } from 'yargs';
+import {
+  booleanOption,
+  type GlobalOptions,
+  PLAN_LIMIT_OPTIONS,
+  parsePlanLimits,
+  WATCH_OPTION,
+} from '../../args/options.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
-import type { Argv } from 'yargs';
 
 export const moveCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(

@@ -1,11 +1,11 @@
-import type { QuorateClient, PlanAction } from '../../../client/index.js';
-import { colorsFor, write, print, printAndFail } from '../../common/output.js';
-import { CliError } from '../../common/errors.js';
-import { planHeadline, renderStatus, renderCancellation, renderReceipts } from '../../render/plan-status.js';
+import type { Argv } from 'yargs';
+import type { PlanAction, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
+import { CliError } from '../../common/errors.js';
+import { colorsFor, print, printAndFail, write } from '../../common/output.js';
+import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { planFailure, watchPlan } from './run-plan.js';
-import type { Argv } from 'yargs';
 
 const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
 const PLAN_ID = { type: 'string', describe: 'Plan ID (default: the latest plan)' } as const;
@@ -20,10 +20,7 @@ const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status [id]',
     'the latest plan, or the one named',
-    (command) =>
-      command
-        .positional('id', PLAN_ID)
-        .options(localOptions({ watch: WATCH_OPTION })),
+    (command) => command.positional('id', PLAN_ID).options(localOptions({ watch: WATCH_OPTION })),
     async (args) => {
       const plan = await withClient(args, async (client) => {
         const found = await client.planStatus(args.id);
@@ -67,15 +64,11 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
     },
   );
 
-
 const cancel = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'cancel [id]',
     'roll back what is not installed, finish what is, and say which',
-    (command) =>
-      command
-        .positional('id', PLAN_ID)
-        .option('watch', WATCH_OPTION),
+    (command) => command.positional('id', PLAN_ID).option('watch', WATCH_OPTION),
     async (args) => {
       const plan = await withClient(args, async (client) => {
         const id = args.id ?? (await latestPlanId(client));
@@ -88,4 +81,10 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
     },
   );
 
-export const PLAN_COMMANDS = [status, receipts, control('pause', 'Pause a plan after the batches in flight'), control('resume', 'Resume a paused plan'), cancel];
+export const PLAN_COMMANDS = [
+  status,
+  receipts,
+  control('pause', 'Pause a plan after the batches in flight'),
+  control('resume', 'Resume a paused plan'),
+  cancel,
+];

@@ -1,11 +1,19 @@
+import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../../api/index.js';
-import { UsageError } from '../../common/errors.js';
-import { type GlobalOptions, localOptions, valueOption, booleanOption, WATCH_OPTION, PLAN_LIMIT_OPTIONS, parsePlanLimits } from '../../args/options.js';
+import {
+  booleanOption,
+  type GlobalOptions,
+  localOptions,
+  PLAN_LIMIT_OPTIONS,
+  parsePlanLimits,
+  valueOption,
+  WATCH_OPTION,
+} from '../../args/options.js';
 import { parseInteger, parseNameLists, parseWeights } from '../../args/values.js';
+import { UsageError } from '../../common/errors.js';
 import { withClient } from '../with-client.js';
 import { PLAN_COMMANDS } from './plan-commands.js';
 import { runPlan } from './run-plan.js';
-import type { Argv } from 'yargs';
 
 const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
 

@@ -1,11 +1,11 @@
 /** What `reshard` and `move` share: show the plan first, then start it, then perhaps watch it. */
 import type { PlanView, QuorateClient } from '../../../client/index.js';
+import { CliError, ExitCode } from '../../common/errors.js';
+import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
-import { type OutputFormat, colorsFor, write, info, warn, print, printAndFail } from '../../common/output.js';
-import { ExitCode, CliError } from '../../common/errors.js';
 import { renderPlan } from '../../render/plan-preview.js';
 import { planBars, planLog } from '../../render/plan-progress.js';
-import { planHeadline, renderStatus, isFinished } from '../../render/plan-status.js';
+import { isFinished, planHeadline, renderStatus } from '../../render/plan-status.js';
 
 export interface PlanRun {
   readonly output: OutputFormat;
@@ -55,7 +55,6 @@ export function planFailure(plan: PlanView): CliError | null {
   const reason = plan.reason === undefined ? '' : `: ${plan.reason}`;
   return new CliError(`plan ${plan.id} ${plan.state}${reason}; 'quorate status' shows what is wrong`);
 }
-
 
 /** Resolves with the plan when it is over, whichever way. */
 export async function watchPlan(client: QuorateClient, started: PlanView): Promise<PlanView> {
