@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 import * as guards from '../../src/kv/store/migration/move-guards.js';
 import { SlotControl } from '../../src/kv/store/state/slot-control.js';
 import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
-import { cell, type GuardedKind, type Place } from '../sim/invariants/guards-table.js';
+import { cell, type GuardedKind, type Place } from '../sim/invariants/migration/guards-table.js';
 import { MODEL, read, violations } from './spin.js';
 import { VARIANTS } from './variants.js';
 

@@ -2,12 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readFlags, valued, whole } from '../command-line.js';
-import { FAULTS, type Fault } from './faults.js';
-import { currentHashes, enter, ledgerText, totalOf } from './ledger.js';
-import { runJobs } from './pool.js';
-import { shrink } from './shrink.js';
-import { Simulation, type SimulationResult } from './simulation.js';
-import type { Job } from './worker.js';
+import { FAULTS, type Fault } from './faults/catalog.js';
+import { runJobs } from './runner/pool.js';
+import { shrink } from './runner/shrink.js';
+import { Simulation, type SimulationResult } from './runner/simulation.js';
+import type { Job } from './runner/worker.js';
 
 const flags = readFlags(
   {
@@ -32,8 +31,6 @@ const flags = readFlags(
     shrink: { type: 'boolean', default: false, describe: 'with --seed: look for fewer faults, and less time' },
     first: { type: 'boolean', default: false, describe: 'stop at the first seed that finds something' },
     fresh: { type: 'boolean', default: false, describe: 'without the seeds of seeds.txt' },
-    ledger: { type: 'boolean', default: false, describe: 'enter the run into ledger.jsonl' },
-    total: { type: 'boolean', default: false, describe: 'how much of the present code has been simulated' },
   },
 );
 const { seconds, only } = flags;
@@ -99,19 +96,9 @@ async function shrinkOne(seed: number): Promise<number> {
   return 1;
 }
 
-async function total(): Promise<number> {
-  const { src } = await currentHashes();
-  const { seeds, simulated_s: simulatedSeconds, failed } = totalOf(ledgerText(), src);
-  console.log(
-    `src ${src}: ${seeds} seeds, ${(simulatedSeconds / 3600).toFixed(1)} simulated hours, ${failed.length} failed ${failed.join(' ')}`,
-  );
-  return failed.length === 0 ? 0 : 1;
-}
-
 /** `next` gives one seed after the other, and undefined at the end. */
-async function many(next: () => Play | undefined, from: number): Promise<number> {
+async function many(next: () => Play | undefined): Promise<number> {
   const started = performance.now();
-  const hashes = await currentHashes();
   const failed: number[] = [];
   let done = 0;
   let simulatedMs = 0;
@@ -143,28 +130,14 @@ async function many(next: () => Play | undefined, from: number): Promise<number>
   console.log(
     `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations`,
   );
-  if (flags.ledger) {
-    enter({
-      ...hashes,
-      date: new Date().toISOString().slice(0, 10),
-      seconds,
-      from,
-      seeds: done,
-      failed,
-      simulated_s: Math.round(simulatedMs / 1000),
-      cpu_s: Math.round(cpuMs / 1000),
-    });
-  }
   console.log(`sim: ${done - failed.length} passed, ${failed.length} failed`);
   return failed.length === 0 ? 0 : 1;
 }
 
-if (flags.total) process.exitCode = await total();
-else if (flags.seed !== undefined) {
+if (flags.seed !== undefined) {
   process.exitCode = await (flags.shrink ? shrinkOne(flags.seed) : one(flags.seed));
 } else {
-  // The ledger counts a range of seeds: those of seeds.txt are not a part of it.
-  process.exitCode = await many(seedsToPlay(flags.fresh || flags.ledger ? [] : knownSeeds()), flags.from);
+  process.exitCode = await many(seedsToPlay(flags.fresh ? [] : knownSeeds()));
 }
 
 /** Known ones first, then as many as were asked for, or as there is time for. */

@@ -1,6 +1,6 @@
 /** Clients append to lists in many slots while shards come and go, restart, and the network misbehaves. */
 import { describe, expect, it } from 'vitest';
-import { networkFaults } from '../../sim/faults.js';
+import { networkFaults } from '../../sim/faults/catalog.js';
 import { Appenders } from './appenders.js';
 import {
   expectExact,

@@ -3,7 +3,7 @@
  * other things go wrong in the same moment: the breach itself comes about far more often.
  */
 import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { before, standIn, withStandIns } from '../stand-in.js';
+import { before, standIn, withStandIns } from '../common/spy.js';
 
 /** A core is one life of one replica. */
 export interface CoreListener {

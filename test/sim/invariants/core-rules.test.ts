@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { EntryKind, type Message, MessageType, type RaftCore, type Ready } from '../../../src/raft/core/index.js';
 import type { CoreListener } from './core-listener.js';
-import { ElectedByQuorum } from './elected-by-quorum.js';
-import { ElectionRestriction } from './election-restriction.js';
-import { LaggardsAreAsked } from './laggards-are-asked.js';
-import { LaterTermsAreLearned } from './later-terms-are-learned.js';
-import { LaterTermsAreTold } from './later-terms-are-told.js';
-import { OneChangeAtATime } from './one-change-at-a-time.js';
-import { RefusedCandidates } from './refused-candidates.js';
-import { WorthyAreNotRefused } from './worthy-are-not-refused.js';
+import { ElectedByQuorum } from './election/elected-by-quorum.js';
+import { ElectionRestriction } from './election/election-restriction.js';
+import { LaterTermsAreLearned } from './election/higher-term-adopted.js';
+import { LaterTermsAreTold } from './election/higher-term-reported.js';
+import { WorthyAreNotRefused } from './election/pre-vote-granted.js';
+import { RefusedCandidates } from './election/rejected-candidate-restarts.js';
+import { OneChangeAtATime } from './membership/one-change-at-a-time.js';
+import { LaggardsAreAsked } from './replication/append-retried.js';
 
 type Rule = new (failed: (what: string) => void) => CoreListener;
 

@@ -4,9 +4,9 @@ import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
 import { SimDisk } from '../../support/disk.js';
 import { DurableLog } from '../../support/durable-log.js';
 import { SimRandom } from '../../support/random.js';
-import { strangeDisk } from './known-disks.js';
-import { ReserveIsUsed } from './reserve-is-used.js';
-import { powerCutFault } from './survives-power-cuts.js';
+import { powerCutFault } from './durability/survives-power-cuts.js';
+import { strangeDisk } from './membership/peer-incarnation.js';
+import { ReserveIsUsed } from './replication/log-reserve-limit.js';
 
 describe('the disk of a peer', () => {
   it('is the one that was known, if any was', () => {

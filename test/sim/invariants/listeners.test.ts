@@ -9,9 +9,9 @@ import {
   ControllerStateMachine,
   encodeControllerCommand,
 } from '../../../src/shardctrl/index.js';
-import { AskedOnce } from './asked-once.js';
-import { RefusedForGood } from './refused-for-good.js';
-import { SettingsKept } from './settings-kept.js';
+import { AskedOnce } from './controller/proposed-once.js';
+import { SettingsKept } from './controller/settings-kept.js';
+import { RefusedForGood } from './idempotency/rejection-is-final.js';
 
 describe('what is asked of the controller', () => {
   const command: ControllerCommand = { kind: 'change_settings', rebuildAfter_ms: 1_000 };

@@ -1,7 +1,7 @@
 /** Invariants that judge what nodes say of time by the true one: each must hear what is wrong, and no more. */
 import { describe, expect, it } from 'vitest';
-import { StampsKeepTime } from './stamps-keep-time.js';
-import { TrueAbsences } from './true-absences.js';
+import { StampsKeepTime } from './expiry/timestamps-advance.js';
+import { TrueAbsences } from './membership/downtime-bound.js';
 
 describe('F64: stamps, of which the first is 1000', () => {
   it.each([

@@ -1,0 +1,59 @@
+/**
+ * A write without an idempotency key has just been carried out, and nobody hears of it: the lines to the node that did it break, and so do
+ * those of its clients. A moment later others remove the key. Whoever sends such a write again, or takes silence for a refusal, shows it
+ * by that (F50). By chance answers are lost now and then, but hardly ever of the few writes for which it matters.
+ */
+import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
+import type { SimScheduler } from '../../../support/clock.js';
+import type { SimNetwork } from '../../../support/network.js';
+import type { SimRandom } from '../../../support/random.js';
+import type { SimHttp } from '../../../support/sim-http.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import type { Trace } from '../../common/trace.js';
+import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
+
+export interface LostAnswersOptions {
+  readonly scheduler: SimScheduler;
+  readonly network: Pick<SimNetwork, 'resetConnection'>;
+  readonly http: Pick<SimHttp, 'breakOff'>;
+  readonly nodes: readonly Pick<SimNode, 'id'>[];
+  readonly random: SimRandom;
+  readonly trace: Trace;
+  readonly leaders: () => readonly ReplicaView[];
+  /** Clients remove keys of these slots. */
+  readonly remove: (slots: SlotRanges) => void;
+}
+
+const LIKELIHOOD = 0.5;
+/** As long as an answer may be on its way. */
+const BROKEN_MS = 40;
+/** For writes of each kind of condition: few have any, and these are sent again by other rules. */
+const PAUSE_MS = 1_500;
+
+export class LostAnswers {
+  readonly #options: LostAnswersOptions;
+  readonly #nextMs = new Map<string, number>();
+
+  constructor(options: LostAnswersOptions) {
+    this.#options = options;
+  }
+
+  /** A shard has applied a command, which nobody had applied before. */
+  applied(command: KvCommand, answer: KvResult, group: number): void {
+    const { http, leaders, network, nodes, random, remove, scheduler, trace } = this.#options;
+    if (command.kind !== 'put' || command.idempotency !== null || answer.kind !== 'stored') return;
+    const leader = leaderOf(leaders(), group)?.node;
+    const { kind } = command.condition;
+    if (leader === undefined || scheduler.nowMs < (this.#nextMs.get(kind) ?? 0) || !random.chance(LIKELIHOOD)) return;
+    this.#nextMs.set(kind, scheduler.nowMs + PAUSE_MS);
+    const slot = slotOfKey(command.key);
+    const byClient = random.chance(0.5);
+    scheduler.after(0, () => {
+      trace.add('nemesis', `the answer to a write in slot ${slot} is lost on its way from ${leader}`);
+      if (byClient) http.breakOff(BROKEN_MS);
+      else for (const { id } of nodes) if (id !== leader) network.resetConnection(id, leader);
+    });
+    scheduler.after(random.between(0, random.pick([5, 100])), () => remove([[slot, slot]]));
+  }
+}

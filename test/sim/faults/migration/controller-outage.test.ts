@@ -1,0 +1,81 @@
+import { describe, expect, it } from 'vitest';
+import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import { SlotState } from '../../../../src/shardctrl/index.js';
+import { SimScheduler } from '../../../support/clock.js';
+import { SimRandom } from '../../../support/random.js';
+import { Trace } from '../../common/trace.js';
+import type { ReplicaView } from '../../invariants/invariant.js';
+import { Headless } from './controller-outage.js';
+
+const FREEZE: KvCommand = { kind: 'freeze', move: 7, round: 1, slots: [[1, 2]] };
+const FROZEN = { kind: 'frozen' } as unknown as KvResult;
+const INSTALL = { kind: 'install', move: 7 } as unknown as KvCommand;
+const INSTALLED = { kind: 'installed' } as unknown as KvResult;
+
+function world(destination = 'n2') {
+  const scheduler = new SimScheduler();
+  const failed: string[] = [];
+  const source = { term: 3, state: SlotState.Frozen as SlotState, commit: 9 };
+  let muted = false;
+  const view = (node: string, group: number, machine: object): ReplicaView =>
+    ({
+      node,
+      group,
+      replica: { leads: true, term: source.term, commit: source.commit, lastIndex: 9, machine },
+    }) as unknown as ReplicaView;
+  const headless = new Headless({
+    scheduler,
+    random: new SimRandom(3),
+    trace: new Trace(scheduler, false),
+    network: {
+      filterRaft: (filter) => {
+        muted = filter !== null;
+      },
+      delayRpc: () => {},
+    },
+    leaders: () => [
+      view('n3', 0, { batches: () => [{ move: 7, to: 2 }] }),
+      view('n1', 1, { stateOf: () => source.state, moveOf: () => 7 }),
+      view(destination, 2, {}),
+    ],
+    failed: (what) => failed.push(what),
+  });
+  /** Chance decides whether it comes to anything. */
+  const freeze = (): void => {
+    for (let i = 0; i < 30; i++) headless.applied(FREEZE, FROZEN, 1);
+  };
+  return { scheduler, failed, source, headless, freeze, muted: () => muted };
+}
+
+describe('a controller without a majority', () => {
+  it('comes as slots are frozen, and they must not stay so', async () => {
+    const { scheduler, failed, freeze, muted } = world();
+    freeze();
+    expect(muted()).toBe(true);
+    await scheduler.runFor(20_000);
+    expect(muted()).toBe(false);
+    expect(failed).toEqual([expect.stringContaining('slot 1 of s1 is frozen by move 7')]);
+  });
+
+  it('does no harm where they are thawed or installed, another leader would have to know of it, or no disk takes a thaw', async () => {
+    const thawed = world();
+    const installed = world();
+    const deposed = world();
+    const full = world();
+    for (const { freeze } of [thawed, installed, deposed, full]) freeze();
+    thawed.source.state = SlotState.Exporting;
+    installed.headless.applied(INSTALL, INSTALLED, 2);
+    deposed.source.term++;
+    full.source.commit = 8;
+    for (const { scheduler, failed } of [thawed, installed, deposed, full]) {
+      await scheduler.runFor(20_000);
+      expect(failed).toEqual([]);
+    }
+  });
+
+  it('does not come where nothing of the move crosses the network', () => {
+    const { freeze, muted } = world('n1');
+    freeze();
+    expect(muted()).toBe(false);
+  });
+});

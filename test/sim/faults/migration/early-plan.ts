@@ -1,0 +1,36 @@
+/**
+ * A plan that is asked for as soon as there is a map: shards may be given slots before they have taken those that they own from the
+ * start (F51). An operator's script does that, a person hardly ever.
+ */
+import { formatSlots, shardName } from '../../../../src/shardctrl/index.js';
+import type { SimScheduler } from '../../../support/clock.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import type { Trace } from '../../common/trace.js';
+
+export interface EarlyPlanOptions {
+  readonly scheduler: SimScheduler;
+  readonly node: SimNode;
+  readonly trace: Trace;
+}
+
+const RETRY_MS = 5;
+const TIMEOUT_MS = 3_000;
+
+/** All slots of the last shard go to the first, which can hardly be ready for them. */
+export function planEarly(options: EarlyPlanOptions): void {
+  const { node, scheduler, trace } = options;
+  const again = (): void => {
+    scheduler.after(RETRY_MS, () => planEarly(options));
+  };
+  const shards = node.node?.maps.map?.shards;
+  if (shards === undefined) return again();
+  if (shards.length < 2) return;
+  const [first, last] = [shards[0]!, shards.at(-1)!];
+  const request = { slots: formatSlots(last.slots), to: shardName(first.id), dry_run: false };
+  node.clock!.run(() => {
+    void node.node!.admin.move(request, TIMEOUT_MS).then((answer) => {
+      if (answer.ok) trace.add('nemesis', `${node.id} has begun plan ${answer.value.id} early`);
+      else again();
+    });
+  });
+}

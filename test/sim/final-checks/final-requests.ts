@@ -1,0 +1,107 @@
+/**
+ * When all is calm again every node does what it is asked, and each replica answers by itself what may be stale. The last that anybody
+ * writes to a shard has a time to live: nothing but the passing of time makes it go, on each disk (F64).
+ */
+import type { KvOutcome } from '../../../src/kv/api/index.js';
+import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.js';
+import type { SimScheduler } from '../../support/clock.js';
+import type { SimRandom } from '../../support/random.js';
+import type { SimHttp } from '../../support/sim-http.js';
+import { hostsOf, newestMap } from '../cluster/newest-map.js';
+import type { SimNode } from '../cluster/sim-node.js';
+
+export interface LastRequestsOptions {
+  readonly scheduler: SimScheduler;
+  readonly http: Pick<SimHttp, 'client'>;
+  readonly random: SimRandom;
+  /** Those that must serve. */
+  readonly nodes: readonly SimNode[];
+  readonly shards: ShardMap['shards'];
+  readonly failed: (what: string) => void;
+}
+
+/** Many times what a disk needs that takes 150 ms for each sync. */
+const TIMEOUT_MS = 3_000;
+/** The second must not be forgotten over the first. */
+const TTLS_MS = [300, 700] as const;
+/** Where clocks are wrong a key may live for longer. */
+const GONE_MS = 30_000;
+/** A replica that is moved away ends before the map says so. */
+const PUBLISHED_MS = 5_000;
+const EVERY_MS = 200;
+/** Of these some are in any shard that has more than a few slots. */
+const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
+const CONTEXT = { timeoutMs: TIMEOUT_MS, noForward: true, requestId: 'last' };
+
+export class LastRequests {
+  readonly #options: LastRequestsOptions;
+  #over = false;
+
+  constructor(options: LastRequestsOptions) {
+    this.#options = options;
+  }
+
+  get over(): boolean {
+    return this.#over;
+  }
+
+  begin(): void {
+    const { failed, nodes, random, shards } = this.#options;
+    const running = shards.map(async (shard) => {
+      const keys = NAMES.filter((name) => containsSlot(shard.slots, slotOfKey(name))).slice(0, TTLS_MS.length);
+      await Promise.all(keys.map((key, i) => this.#outlast(shard, key, TTLS_MS[i]!, random.pick(nodes).id)));
+    });
+    Promise.all(running)
+      .catch((error: unknown) => failed(`in a calm cluster ${(error as Error).message}`))
+      .finally(() => {
+        this.#over = true;
+      });
+  }
+
+  async #outlast({ id, members }: ShardMap['shards'][number], key: Buffer, ttl: number, asked: string): Promise<void> {
+    const { http, nodes, random } = this.#options;
+    const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
+    try {
+      await client.put(key, 'last', { ttl }).catch((error: unknown) => {
+        throw new Error(`${asked} refuses a write to ${shardName(id)}: ${(error as Error).message}`);
+      });
+    } finally {
+      client.close();
+    }
+    const hosts = nodes.filter((node) => members.some((member) => member.node === node.id));
+    await Promise.all(hosts.map((node) => this.#untilGone(node, id, key)));
+  }
+
+  async #untilGone(node: SimNode, shard: number, key: Buffer): Promise<void> {
+    const { scheduler } = this.#options;
+    const endMs = scheduler.nowMs + GONE_MS;
+    for (;;) {
+      const outcome = await this.#read(node, key);
+      if (outcome.kind === 'missing') return;
+      if (outcome.kind === 'failed') {
+        if (await this.#hasLeft(node, shard)) return;
+        throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
+      }
+      if (scheduler.nowMs > endMs)
+        throw new Error(`${node.id} still has ${key}, which was to live for less than a second, after ${GONE_MS} ms`);
+      await this.#rest();
+    }
+  }
+
+  /** The controller evens out replicas at any time. */
+  async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
+    const { nodes, scheduler } = this.#options;
+    const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);
+    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs; ) await this.#rest();
+    return !hosts();
+  }
+
+  #rest(): Promise<void> {
+    return new Promise((resolve) => this.#options.scheduler.after(EVERY_MS, resolve));
+  }
+
+  #read(node: SimNode, key: Buffer): Promise<KvOutcome> {
+    const request = { kind: 'get', key, consistency: 'stale', maxStalenessMs: null } as const;
+    return new Promise((resolve) => node.clock!.run(() => node.node!.kv.execute(request, CONTEXT, resolve)));
+  }
+}

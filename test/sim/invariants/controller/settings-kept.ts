@@ -1,0 +1,61 @@
+/**
+ * Who changes a setting changes that one and no other: rebuilding that was allowed is not forbidden by whoever sets a limit of the balance.
+ * Stands in front of the controller's state machines while a simulation runs.
+ */
+import { type Entry, EntryKind } from '../../../../src/raft/index.js';
+import {
+  type CheckedCommand,
+  ControllerStateMachine,
+  decodeControllerCommand,
+} from '../../../../src/shardctrl/index.js';
+import { standIn, withStandIns } from '../../common/spy.js';
+
+type Settings = ReturnType<ControllerStateMachine['settings']>;
+
+export class SettingsKept {
+  readonly #failed: (what: string) => void;
+
+  constructor(failed: (what: string) => void) {
+    this.#failed = failed;
+  }
+
+  during<T>(run: () => Promise<T>): Promise<T> {
+    const failed = this.#failed;
+    return withStandIns(run, [
+      standIn(
+        ControllerStateMachine.prototype,
+        'apply',
+        (apply) =>
+          function (this: ControllerStateMachine, entry: Entry) {
+            const before = this.settings();
+            const result = apply.call(this, entry);
+            const after = this.settings();
+            if (after !== before) {
+              const wrong = changeFault(before, after, entry);
+              if (wrong !== null) failed(`settings: ${wrong} at index ${entry.index}`);
+            }
+            return result;
+          },
+      ),
+    ]);
+  }
+}
+
+function changeFault(before: Settings, after: Settings, entry: Entry): string | null {
+  const decoded = entry.kind === EntryKind.Command ? decodeControllerCommand(entry.data) : null;
+  const due = decoded?.ok === true ? changed(before, decoded.command) : before;
+  const [found, wanted] = [JSON.stringify(after), JSON.stringify(due)];
+  return found === wanted ? null : `were to be ${wanted}, and are ${found}`;
+}
+
+function changed(before: Settings, command: CheckedCommand): Settings {
+  if (command.kind === 'change_settings') return { ...before, rebuildAfter_ms: command.rebuildAfter_ms };
+  if (command.kind !== 'balance_settings') return before;
+  const { auto, limit_percent, hold_s: holdSeconds } = before.balance;
+  const balance = {
+    auto: command.auto ?? auto,
+    limit_percent: command.limit_percent ?? limit_percent,
+    hold_s: command.hold_s ?? holdSeconds,
+  };
+  return { ...before, balance };
+}

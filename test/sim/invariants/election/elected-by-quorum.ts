@@ -1,0 +1,41 @@
+/** Whoever leads a term has been given the votes of a quorum for that term (dissertation, sections 3.4 and 4.3; F21). */
+import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
+import { type CoreListener, isQuorum } from '../core-listener.js';
+
+interface Ballot {
+  readonly term: number;
+  readonly votes: Set<number>;
+  won: boolean;
+}
+
+export class ElectedByQuorum implements CoreListener {
+  readonly #failed: (what: string) => void;
+  readonly #ballots = new WeakMap<RaftCore, Ballot>();
+
+  constructor(failed: (what: string) => void) {
+    this.#failed = failed;
+  }
+
+  heard(core: RaftCore, { type, from, term, reject }: Message): void {
+    if (type === MessageType.VoteResponse && !reject && term === core.term) this.#ballotOf(core).votes.add(from);
+  }
+
+  /** Nobody campaigns with a change of members to apply: at its first Ready a leader has the configuration that elected it. */
+  said(core: RaftCore): void {
+    if (core.role !== 'leader') return;
+    const ballot = this.#ballotOf(core);
+    ballot.won ||= isQuorum(core.conf, (id) => ballot.votes.has(id));
+    if (!ballot.won)
+      this.#failed(
+        `elected by a quorum: replica ${core.id} leads term ${core.term} by the votes of ${[...ballot.votes]} among ${JSON.stringify(core.conf)}`,
+      );
+  }
+
+  #ballotOf(core: RaftCore): Ballot {
+    const known = this.#ballots.get(core);
+    if (known?.term === core.term) return known;
+    const ballot = { term: core.term, votes: new Set([core.id]), won: false };
+    this.#ballots.set(core, ballot);
+    return ballot;
+  }
+}

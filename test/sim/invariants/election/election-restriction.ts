@@ -1,0 +1,38 @@
+/** Election restriction (dissertation, section 3.6.1; F2): no vote, and no promise of one, for a log that is less up to date than the voter's. */
+import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
+import type { CoreListener } from '../core-listener.js';
+
+/** The log of who asks for a vote is at least as good as this core's. */
+export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean {
+  const lastTerm = core.termAt(core.lastIndex) ?? 0;
+  return logTerm > lastTerm || (logTerm === lastTerm && index >= core.lastIndex);
+}
+
+export class ElectionRestriction implements CoreListener {
+  readonly #failed: (what: string) => void;
+  /** Candidates, each with its term, whose log was good enough when they asked. */
+  readonly #worthy = new WeakMap<RaftCore, Set<string>>();
+
+  constructor(failed: (what: string) => void) {
+    this.#failed = failed;
+  }
+
+  heard(core: RaftCore, request: Message): void {
+    const { type, from, term } = request;
+    if ((type !== MessageType.Vote && type !== MessageType.PreVote) || !isUpToDate(core, request)) return;
+    this.#worthy.set(core, (this.#worthy.get(core) ?? new Set<string>()).add(`${from} ${term}`));
+  }
+
+  said(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
+    for (const message of messages) this.#sends(core, message);
+    for (const message of messagesAfterAppend) this.#sends(core, message);
+  }
+
+  #sends(core: RaftCore, { type, to, term, reject }: Message): void {
+    if (reject || (type !== MessageType.VoteResponse && type !== MessageType.PreVoteResponse)) return;
+    if (!this.#worthy.get(core)?.has(`${to} ${term}`))
+      this.#failed(
+        `election restriction: replica ${core.id} is for ${to} in term ${term}, whose log is behind its own`,
+      );
+  }
+}

@@ -1,0 +1,26 @@
+/**
+ * Who hears of a later term goes over to it (dissertation, figure 3.1; F16). But requests for votes may be ignored (section 4.2.3), and a
+ * pre-vote that is granted is of a term that has not begun (section 9.6).
+ */
+import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
+import type { CoreListener } from '../core-listener.js';
+
+export class LaterTermsAreLearned implements CoreListener {
+  readonly #failed: (what: string) => void;
+  readonly #told = new WeakMap<RaftCore, number>();
+
+  constructor(failed: (what: string) => void) {
+    this.#failed = failed;
+  }
+
+  heard(core: RaftCore, { type, term, reject }: Message): void {
+    if (term <= core.term || type === MessageType.Vote || type === MessageType.PreVote) return;
+    if (type !== MessageType.PreVoteResponse || reject) this.#told.set(core, term);
+  }
+
+  said(core: RaftCore): void {
+    const told = this.#told.get(core) ?? 0;
+    if (core.term < told)
+      this.#failed(`later terms are learned: replica ${core.id} has heard of term ${told}, and stays in ${core.term}`);
+  }
+}

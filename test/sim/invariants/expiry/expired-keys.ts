@@ -1,0 +1,96 @@
+/** Keys whose time has come are not listed, and go from the disk (F64). By the rows themselves: what the product takes for due is what is judged. */
+
+import {
+  keyExpiryKey,
+  META_KEY,
+  subjectOfExpiry,
+  Table,
+  tableStart,
+} from '../../../../src/kv/store/format/key-layout.js';
+import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { decodeMeta } from '../../../../src/kv/store/state/store-state.js';
+import { slotOfKey } from '../../../../src/shardctrl/index.js';
+import type { SimEngine } from '../../../support/sim-engine-handle.js';
+import { standIn, withStandIns } from '../../common/spy.js';
+
+type Rows = Pick<SimEngine, 'first'>;
+
+/** A key that was due before this time and is still there, or null. */
+export function overdueKey(rows: Rows, byMs: number): string | null {
+  const row = rows.first(tableStart(Table.KeyExpiry), keyExpiryKey(byMs));
+  return row === undefined ? null : subjectOfExpiry(row.key).toString();
+}
+
+export class ExpiredKeys {
+  readonly #rowsOf: (machine: KvStateMachine) => Rows | undefined;
+  readonly #failed: (what: string) => void;
+  /** How many searches for what is due are under way. */
+  readonly #searches = new WeakMap<KvStateMachine, number>();
+
+  constructor(rowsOf: (machine: KvStateMachine) => Rows | undefined, failed: (what: string) => void) {
+    this.#rowsOf = rowsOf;
+    this.#failed = failed;
+  }
+
+  during<T>(run: () => Promise<T>): Promise<T> {
+    const self = this;
+    return withStandIns(run, [
+      standIn(
+        KvStateMachine.prototype,
+        'listPage',
+        (listPage) =>
+          function (this: KvStateMachine, request) {
+            const page = listPage.call(this, request);
+            void self.#listing(this, page);
+            return page;
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'nextExpireCommand',
+        (nextExpireCommand) =>
+          function (this: KvStateMachine, nowMs, limit) {
+            const found = nextExpireCommand.call(this, nowMs, limit);
+            self.#searching(this, found);
+            return found;
+          },
+      ),
+      standIn(
+        KvStateMachine.prototype,
+        'mayBeDue',
+        (mayBeDue) =>
+          function (this: KvStateMachine, nowMs) {
+            const may = mayBeDue.call(this, nowMs);
+            if (!may) self.#nothingDue(this, nowMs);
+            return may;
+          },
+      ),
+    ]);
+  }
+
+  #searching(machine: KvStateMachine, search: Promise<unknown>): void {
+    const count = (by: number): void => void this.#searches.set(machine, (this.#searches.get(machine) ?? 0) + by);
+    count(1);
+    void Promise.allSettled([search]).then(() => count(-1));
+  }
+
+  /** What a leader overlooks the next one finds: at the end nothing shows of it. */
+  #nothingDue(machine: KvStateMachine, nowMs: number): void {
+    const rows = (this.#searches.get(machine) ?? 0) > 0 ? undefined : this.#rowsOf(machine);
+    const key = rows === undefined ? null : overdueKey(rows, nowMs);
+    if (key !== null && machine.serves(slotOfKey(Buffer.from(key))))
+      this.#failed(`expiry: ${key} is due, and its shard does not look for it`);
+  }
+
+  /** A page is of the rows as they are when it is asked for, and of the clock among them. */
+  async #listing(machine: KvStateMachine, page: ReturnType<KvStateMachine['listPage']>): Promise<void> {
+    const meta = this.#rowsOf(machine)?.first(META_KEY, tableStart(Table.Meta + 1));
+    // A failure is for the one who has asked.
+    const found = await page.catch(() => null);
+    if (found === null || meta === undefined) return;
+    const { clockMs } = decodeMeta(meta.value);
+    const gone = found.items.find(({ expires_ms: expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs);
+    if (gone !== undefined)
+      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, and its time had come at ${gone.expires_ms}`);
+  }
+}

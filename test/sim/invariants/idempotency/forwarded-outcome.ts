@@ -1,0 +1,71 @@
+/**
+ * A write that another node has passed on, and that was proposed here, is refused only if its proposal was (F50): after a refusal the other
+ * node sends it again, or tells its client that it has certainly not been carried out. A history shows that only where the entry survives its
+ * leader and no idempotency key hides the second effect.
+ */
+import { decodeForwardReply } from '../../../../src/kv/routing/forward-codec.js';
+import { type Handler, Method, Rpc } from '../../../../src/kv/rpc/rpc.js';
+import { Replica } from '../../../../src/raft/runtime/replica.js';
+import { standIn, withStandIns } from '../../common/spy.js';
+
+interface Write {
+  mayHaveEffect: boolean;
+}
+
+export class UnknownStaysUnknown {
+  readonly #failed: (what: string) => void;
+  /** The one whose handler runs just now. */
+  #handled: Write | null = null;
+
+  constructor(failed: (what: string) => void) {
+    this.#failed = failed;
+  }
+
+  during<T>(run: () => Promise<T>): Promise<T> {
+    const self = this;
+    return withStandIns(run, [
+      standIn(
+        Rpc.prototype,
+        'handle',
+        (handle) =>
+          function (this: Rpc, method, handler) {
+            handle.call(this, method, method === Method.Write ? self.#judging(handler) : handler);
+          },
+      ),
+      standIn(
+        Replica.prototype,
+        'propose',
+        (propose) =>
+          function (this: Replica, data, waiter) {
+            const write = self.#handled;
+            if (write === null) return propose.call(this, data, waiter);
+            write.mayHaveEffect = true;
+            propose.call(this, data, {
+              applied: (result, index) => waiter.applied(result, index),
+              unknown: () => waiter.unknown(),
+              rejected: (reason) => {
+                write.mayHaveEffect = false;
+                waiter.rejected(reason);
+              },
+            });
+          },
+      ),
+    ]);
+  }
+
+  #judging(handler: Handler): Handler {
+    return (from, body, reply) => {
+      const write: Write = { mayHaveEffect: false };
+      this.#handled = write;
+      try {
+        handler(from, body, (answer) => {
+          if (write.mayHaveEffect && decodeForwardReply(Buffer.from(answer)).kind === 'refused')
+            this.#failed(`unknown stays unknown: ${from} is told that a write was refused which may be in the log`);
+          reply(answer);
+        });
+      } finally {
+        this.#handled = null;
+      }
+    };
+  }
+}

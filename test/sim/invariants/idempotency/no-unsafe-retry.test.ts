@@ -1,0 +1,23 @@
+import { expect, it } from 'vitest';
+import { NotSent } from '../../../../src/kv/client/index.js';
+import { SentOnce } from './no-unsafe-retry.js';
+
+const lost = new Error('timed out');
+
+it.each([
+  [{}, new NotSent('refused'), true],
+  [{}, lost, false],
+  [{ 'If-Match': '*' }, lost, false],
+  [{ 'If-None-Match': '*' }, lost, false],
+  [{ 'If-Match': '"7"' }, lost, true],
+  [{ 'Idempotency-Key': 'a' }, lost, true],
+])('a write with %j that met %s may go to the next node: %s', async (headers, error, may) => {
+  const failed: string[] = [];
+  const rule = new SentOnce((what) => failed.push(what));
+  for (const node of ['n1', 'n2']) {
+    const answer = Promise.reject(error);
+    rule.sent({ method: 'PUT', url: `http://${node}/v1/kv/k`, headers, body: Buffer.from('v'), timeoutMs: 1 }, answer);
+    await Promise.allSettled([answer]);
+  }
+  expect(failed.length === 0).toBe(may);
+});

@@ -1,0 +1,24 @@
+/** A state that is opened knows what an aborted import has left in it (F55). One that does not does harm only if it is the next to lead. */
+import { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { ALL_SLOTS, containsSlot, SlotState } from '../../../../src/shardctrl/index.js';
+import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+
+export class KnownLeftovers implements Invariant {
+  readonly name = 'left-overs are known';
+  readonly #seen = new WeakSet<object>();
+
+  check({ changed }: ClusterState): string | null {
+    for (const { node, group, replica } of changed) {
+      const { machine } = replica;
+      if (!(machine instanceof KvStateMachine) || this.#seen.has(machine)) continue;
+      this.#seen.add(machine);
+      const known = machine.slotsWithLeftovers();
+      const lost = machine
+        .slotStats(ALL_SLOTS)
+        .find(({ slot }) => machine.stateOf(slot) === SlotState.None && !containsSlot(known, slot));
+      if (lost !== undefined)
+        return `${nameOf(group)} on ${node} has records of slot ${lost.slot}, and would never purge them`;
+    }
+    return null;
+  }
+}

@@ -1,0 +1,67 @@
+/** The reads that wait at one replica. A flood brings tens of thousands at once: each is one small object, and none is looked up. */
+import type { Replica } from '../../../../src/raft/index.js';
+
+type Waiter = Parameters<Replica['read']>[0];
+
+export class WaitingReads {
+  /** In the order of asking. Those that were answered stay until none waits. */
+  #reads: WaitingRead[] = [];
+  #oldest = 0;
+  count = 0;
+  readonly onRefused: () => void;
+
+  constructor(onRefused: () => void) {
+    this.onRefused = onRefused;
+  }
+
+  /** When the oldest was asked; null: none waits. */
+  get oldestMs(): number | null {
+    return this.count === 0 ? null : this.#reads[this.#oldest]!.askedMs;
+  }
+
+  /** The answer stands in for `waiter`, and calls `served` before it says `ready`. */
+  add(askedMs: number, waiter: Waiter, served: () => void): Waiter {
+    const read = new WaitingRead(this, askedMs, waiter, served);
+    this.#reads.push(read);
+    this.count++;
+    return read;
+  }
+
+  remove(read: WaitingRead): void {
+    if (!read.waits) return;
+    read.waits = false;
+    if (--this.count > 0) {
+      while (!this.#reads[this.#oldest]!.waits) this.#oldest++;
+      return;
+    }
+    this.#reads = [];
+    this.#oldest = 0;
+  }
+}
+
+class WaitingRead {
+  readonly #among: WaitingReads;
+  readonly askedMs: number;
+  readonly #waiter: Waiter;
+  readonly #served: () => void;
+  waits = true;
+
+  constructor(among: WaitingReads, askedMs: number, waiter: Waiter, served: () => void) {
+    this.#among = among;
+    this.askedMs = askedMs;
+    this.#waiter = waiter;
+    this.#served = served;
+  }
+
+  ready(): void {
+    this.#among.remove(this);
+    this.#served();
+    this.#waiter.ready();
+  }
+
+  rejected(): void {
+    this.#among.remove(this);
+    this.#among.onRefused();
+    this.#waiter.rejected();
+  }
+}

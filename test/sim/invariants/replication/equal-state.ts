@@ -1,0 +1,54 @@
+/**
+ * F30: any two replicas of a group at the same applied index have the same state, whenever they were opened. Its hash goes over rows, and the controller answers
+ * from memory: so what it says is compared too.
+ */
+import type { Replica } from '../../../../src/raft/index.js';
+import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
+import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+
+/** States of the newest indexes of each group; replicas further apart than this are not compared. */
+const KEPT = 4_000;
+
+/** By name, as text. */
+type State = Readonly<Record<string, string>>;
+
+export class EqualState implements Invariant {
+  readonly name = 'equal state at equal applied index';
+  readonly #states = new Map<number, Map<number, { state: State; node: string }>>();
+
+  check({ changed }: ClusterState): string | null {
+    for (const { node, group, replica } of changed) {
+      if (!isWhole(replica)) continue;
+      const states = this.#states.get(group) ?? new Map<number, { state: State; node: string }>();
+      this.#states.set(group, states);
+      const state = stateOf(group, replica);
+      const known = states.get(replica.applied);
+      if (known === undefined) {
+        states.set(replica.applied, { state, node });
+        if (states.size > KEPT) states.delete(states.keys().next().value!);
+        continue;
+      }
+      const odd = Object.keys(state).find((name) => state[name] !== known.state[name]);
+      if (odd !== undefined)
+        return `${nameOf(group)} at index ${replica.applied}: ${node} has ${odd} ${state[odd]}, ${known.node} had ${known.state[odd]}`;
+    }
+    return null;
+  }
+}
+
+function stateOf(group: number, { machine }: Replica): State {
+  const state = machine.stateHash();
+  return group === 0 ? { state, ...answersOf(machine as ControllerStateMachine) } : { state };
+}
+
+function answersOf(machine: ControllerStateMachine): State {
+  const answers = {
+    settings: machine.settings(),
+    map: machine.map(),
+    plan: machine.latestPlan(),
+    batches: machine.batches(),
+    changes: machine.changes().sort((a, b) => a.id - b.id),
+    retired: machine.retired(),
+  };
+  return Object.fromEntries(Object.entries(answers).map(([name, answer]) => [name, JSON.stringify(answer)]));
+}

@@ -1,0 +1,26 @@
+/**
+ * A leader commits by counting replicas only entries of its own term (dissertation, section 3.6.2; F2). That an earlier one is
+ * then overwritten takes three more elections, as in figure 3.7: this sees the first step.
+ */
+import type { Replica } from '../../../../src/raft/index.js';
+import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+
+export class OwnTermCommits implements Invariant {
+  readonly name = 'leaders commit in their own term';
+  /** Of leaders, as of the last look. */
+  readonly #seen = new WeakMap<Replica, { readonly term: number; readonly commit: number }>();
+
+  check({ changed }: ClusterState): string | null {
+    for (const { node, group, replica } of changed) {
+      if (replica.role !== 'leader') continue;
+      const { term, commit } = replica;
+      const before = this.#seen.get(replica);
+      this.#seen.set(replica, { term, commit });
+      if (before?.term !== term || commit === before.commit) continue;
+      const of = replica.termAt(commit);
+      if (of !== null && of !== term)
+        return `${node} leads ${nameOf(group)} in term ${term}, and has committed up to entry ${commit} of term ${of}`;
+    }
+    return null;
+  }
+}

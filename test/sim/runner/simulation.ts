@@ -1,0 +1,325 @@
+/**
+ * One seed, one run: a cluster is made, clients work, things go wrong; then comes calm, in which everything must make
+ * progress; then every history and every replica is checked.
+ */
+
+import { HistoryRecorder } from '../../checker/history.js';
+import { registerModel } from '../../checker/register-model.js';
+import { checkLinearizable } from '../../checker/wgl.js';
+import { SimScheduler } from '../../support/clock.js';
+import { SimNetwork } from '../../support/network.js';
+import { ProcessGone } from '../../support/process-gone.js';
+import { SimRandom } from '../../support/random.js';
+import { SimHttp } from '../../support/sim-http.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import { newestMap } from '../cluster/newest-map.js';
+import { CALM_LIMIT_MS } from '../cluster/run-context.js';
+import { SimNode } from '../cluster/sim-node.js';
+import { CHECKOUT, Trace } from '../common/trace.js';
+import { drawFaults, type Fault } from '../faults/catalog.js';
+import { ShortLists } from '../faults/client/short-lists.js';
+import { planEarly } from '../faults/migration/early-plan.js';
+import { SmallBatches } from '../faults/migration/small-batches.js';
+import { Nemesis } from '../faults/nemesis.js';
+import { giveLastOrder } from '../final-checks/final-admin-operation.js';
+import { LastRequests } from '../final-checks/final-requests.js';
+import { giveImpossibleOrders } from '../final-checks/invalid-requests.js';
+import { stopInOrder } from '../final-checks/leader-transfer.js';
+import { stayAway } from '../final-checks/long-outage.js';
+import { type AuditedRun, auditAtRest } from '../final-checks/quiescent-audit.js';
+import { SentOnce } from '../invariants/idempotency/no-unsafe-retry.js';
+import { playEpilogues } from '../scenarios/all.js';
+import { Workload, type WorkloadStats } from '../workload/workload.js';
+import { Invariants } from './all-invariants.js';
+import { type ClusterShape, drawShape } from './cluster-shape.js';
+
+export interface SimulationOptions {
+  readonly seed: number;
+  /** Simulated seconds of faults; start and calm come on top. */
+  readonly seconds: number;
+  readonly keepTrace: boolean;
+  /** Only these, of those that the seed draws. */
+  readonly only?: readonly Fault[];
+}
+
+export interface SimulationResult {
+  readonly seed: number;
+  /** null: nothing was violated. */
+  readonly violation: string | null;
+  readonly digest: string;
+  readonly simulatedMs: number;
+  readonly steps: number;
+  readonly faults: readonly Fault[];
+  readonly operations: WorkloadStats;
+  readonly epochs: number;
+  readonly trace: readonly string[];
+}
+
+const START_LIMIT_MS = 60_000;
+/** In so many runs a plan is asked for as soon as there is a map. */
+const EARLY_PLAN = 0.15;
+/** By how much a stale read may be older than it says: what a leader may not know yet for an election timeout, clocks that run apart. */
+const STALE_TOLERANCE_MS = 2_000;
+
+/** How often the simulation looks whether what it waits for has come. */
+const BEAT_MS = 25;
+
+export class Simulation {
+  readonly #options: SimulationOptions;
+  readonly #random: SimRandom;
+  readonly #scheduler = new SimScheduler();
+  readonly #trace: Trace;
+  readonly #network: SimNetwork;
+  readonly #nodes: readonly SimNode[];
+  readonly #faults: Set<Fault>;
+  readonly #shape: ClusterShape;
+  readonly #cluster: ClusterView;
+  readonly #invariants: Invariants;
+  #violation: string | null = null;
+  /** Replicas have come or gone. */
+  #stale = true;
+  #nextMilestoneMs = 0;
+  #nemesis: Nemesis | null = null;
+
+  constructor(options: SimulationOptions) {
+    this.#options = options;
+    this.#random = new SimRandom(options.seed);
+    this.#trace = new Trace(this.#scheduler, options.keepTrace);
+    this.#network = new SimNetwork(this.#scheduler, this.#random);
+    this.#faults = drawFaults(this.#random.fork('faults'));
+    if (options.only !== undefined)
+      for (const fault of this.#faults) if (!options.only.includes(fault)) this.#faults.delete(fault);
+    this.#shape = drawShape(this.#random, this.#faults);
+    this.#nodes = this.#shape.nodes.map((drawn) => this.#makeNode(drawn));
+    this.#invariants = new Invariants({
+      scheduler: this.#scheduler,
+      network: this.#network,
+      nodes: this.#nodes,
+      faults: this.#faults,
+      limits: this.#shape.raft,
+      failed: (what) => this.#fail(what),
+    });
+    this.#cluster = this.#invariants.cluster;
+  }
+
+  #makeNode(drawn: ClusterShape['nodes'][number]): SimNode {
+    return new SimNode({
+      ...drawn,
+      scheduler: this.#scheduler,
+      network: this.#network,
+      random: this.#random.fork(drawn.id),
+      trace: this.#trace,
+      failed: (what) => this.#fail(what),
+      changed: () => {
+        this.#stale = true;
+      },
+      dying: () => this.#check(),
+      tornPages: this.#faults.has('torn_page'),
+      anyWiped: () => this.#nodes.some((node) => node.harm === 'wiped'),
+      ended: (node) => this.#nemesis?.ended(node),
+    });
+  }
+
+  #fail(what: string): void {
+    if (this.#violation !== null) return;
+    this.#violation = `${this.#scheduler.nowMs.toFixed(0)} ms: ${what}`;
+    // Stacks name the checkout, which a trace must not.
+    this.#trace.add('VIOLATION', what.replaceAll(CHECKOUT, '.'));
+  }
+
+  async run(): Promise<SimulationResult> {
+    const nodes = this.#nodes;
+    const http = new SimHttp(this.#scheduler, new Map(nodes.map((node) => [node.id, node])), this.#random);
+    const sentOnce = new SentOnce((what) => this.#fail(what));
+    http.onSent((request, response) => sentOnce.sent(request, response));
+    const history = new HistoryRecorder(() => this.#scheduler.nowMs);
+    const workload = new Workload({
+      scheduler: this.#scheduler,
+      http,
+      // Others they hear of.
+      endpoints: nodes.filter((node) => node.founder).map((node) => `http://${node.id}:80`),
+      random: this.#random,
+      history,
+      earlyMs: () => this.#invariants.expiryToleranceMs(),
+      lateMs: STALE_TOLERANCE_MS,
+      rotten: () => nodes.some((node) => node.harm === 'rotten'),
+      trace: this.#trace,
+      failed: (what) => this.#fail(what),
+    });
+    const lists = new ShortLists(this.#random.fork('short lists'));
+    const batches = new SmallBatches(this.#random.fork('small batches'));
+    const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
+    await this.#guarded(() => batches.during(() => lists.during(play)));
+    workload.close();
+    if (this.#violation === null) {
+      const verdict = checkLinearizable(registerModel, history.operations());
+      if (!verdict.ok) {
+        this.#fail(`the history: ${verdict.kind === 'violation' ? verdict.violation.message : verdict.message}`);
+      }
+    }
+    return {
+      seed: this.#options.seed,
+      violation: this.#violation,
+      simulatedMs: this.#scheduler.nowMs,
+      steps: this.#scheduler.steps,
+      faults: [...this.#faults],
+      operations: workload.stats,
+      epochs: Math.max(0, ...nodes.map((node) => node.node?.maps.epoch ?? 0)),
+      trace: this.#trace.lines,
+      digest: this.#trace.digest(),
+    };
+  }
+
+  /** What production code throws where nobody catches it is a violation too. */
+  async #guarded(run: () => Promise<void>): Promise<void> {
+    const onRejection = (error: unknown): void => {
+      if (!(error instanceof ProcessGone))
+        this.#fail(`unhandled rejection: ${(error as Error)?.stack ?? String(error)}`);
+    };
+    process.on('unhandledRejection', onRejection);
+    try {
+      await run();
+    } catch (error) {
+      this.#fail(`thrown: ${(error as Error).stack}`);
+    } finally {
+      process.off('unhandledRejection', onRejection);
+    }
+  }
+
+  async #play(http: SimHttp, workload: Workload): Promise<void> {
+    for (const node of this.#nodes) if (node.founder) node.start();
+    const early = this.#random.fork('early plan');
+    if (early.chance(EARLY_PLAN)) {
+      const node = early.pick(this.#nodes.filter(({ founder }) => founder));
+      planEarly({ scheduler: this.#scheduler, trace: this.#trace, node });
+    }
+    if (!(await this.#until(() => this.#cluster.healthy(), START_LIMIT_MS)))
+      return this.#fail(`no healthy cluster after ${START_LIMIT_MS} ms`);
+    let written = false;
+    workload.writeFixedKeys().then(
+      () => {
+        written = true;
+      },
+      (error: Error) => this.#fail(`the first keys were not taken: ${error.stack}`),
+    );
+    if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('the first keys were not taken');
+    workload.start();
+    const nemesis = new Nemesis({
+      scheduler: this.#scheduler,
+      network: this.#network,
+      http,
+      nodes: this.#nodes,
+      random: this.#random,
+      faults: this.#faults,
+      keys: workload.contended,
+      hurry: (slots, what) => workload.hurry(slots, what),
+      readAt: (node, slots, keys) => workload.readAt(node, slots, keys),
+      readRotten: (node, key) => workload.readRotten(node, key),
+      renewAt: (node, slots) => workload.renewAt(node, slots),
+      renewElsewhere: (nodes, slots) => workload.renewElsewhere(nodes, slots),
+      leaders: () => this.#cluster.replicas().filter((view) => view.replica.role === 'leader'),
+      committed: (group) => this.#invariants.committed.last(group),
+      replicas: this.#shape.replicas,
+      trace: this.#trace,
+      failed: (what) => this.#fail(what),
+      awoke: () => this.#invariants.awoke(),
+    });
+    this.#nemesis = nemesis;
+    this.#invariants.verdicts.onApplied((group, command, answer) => nemesis.applied(command, answer, group));
+    this.#invariants.watch.onLeader((view, what) => nemesis.leads(view, what));
+    nemesis.start();
+    const endMs = this.#scheduler.nowMs + this.#options.seconds * 1000;
+    await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
+    if (this.#violation !== null) return;
+    nemesis.calm();
+    const healed = (): boolean => nemesis.hasLetGo && this.#cluster.healthy() && this.#cluster.planOver();
+    await this.#until(healed, CALM_LIMIT_MS);
+    workload.stop();
+    const settled = await this.#until(
+      () => workload.open === 0 && healed() && this.#cluster.agree() && this.#cluster.untidy().length === 0,
+      CALM_LIMIT_MS,
+    );
+    if (!settled)
+      return this.#fail(
+        `no progress within ${CALM_LIMIT_MS} ms of calm: ${workload.open} operations open; ${this.#cluster.describe()}`,
+      );
+    await this.#atRest(http);
+  }
+
+  async #atRest(http: SimHttp): Promise<void> {
+    const run: AuditedRun = {
+      cluster: this.#cluster,
+      scheduler: this.#scheduler,
+      network: this.#network,
+      random: this.#random,
+      until: (condition, limitMs) => this.#until(condition, limitMs),
+      fail: (what) => this.#fail(what),
+      seed: this.#options.seed,
+      committed: this.#invariants.committed,
+      refused: this.#invariants.refused,
+      oldMaps: this.#invariants.oldMaps,
+      queues: this.#invariants.queues,
+      verdicts: this.#invariants.verdicts,
+      snapshotLogBytes: this.#shape.raft.snapshotLogBytes,
+      clocksAreTrue: !this.#faults.has('wall_jump') && !this.#faults.has('clock_rate'),
+    };
+    await auditAtRest(run);
+    if (this.#violation === null) await this.#serveAll(http);
+    const stopped = this.#violation === null && !(await giveLastOrder(run)) ? await stopInOrder(run) : null;
+    if (this.#violation === null && stopped !== null) await stayAway(run, stopped);
+    if (this.#violation === null) await giveImpossibleOrders(run);
+    await playEpilogues({ ...run, http }, () => this.#violation === null);
+  }
+
+  async #serveAll(http: SimHttp): Promise<void> {
+    const nodes = this.#nodes.filter((node) => this.#cluster.isSound(node));
+    const last = new LastRequests({
+      scheduler: this.#scheduler,
+      http,
+      random: this.#random.fork('last requests'),
+      nodes,
+      shards: newestMap(nodes)?.shards ?? [],
+      failed: (what) => this.#fail(what),
+    });
+    last.begin();
+    if (!(await this.#until(() => last.over, CALM_LIMIT_MS))) this.#fail('the last requests are not answered');
+  }
+
+  /** Runs, checking at every step, until the condition holds (true), the limit passes or something is violated (false). */
+  async #until(condition: () => boolean, limitMs: number): Promise<boolean> {
+    const untilMs = this.#scheduler.nowMs + limitMs;
+    let held = false;
+    // A timer keeps the clock going even if nothing else would.
+    const beat = (): void => {
+      this.#milestone();
+      held = condition();
+      if (!held && this.#scheduler.nowMs < untilMs) this.#scheduler.after(BEAT_MS, beat);
+    };
+    beat();
+    await this.#scheduler.runWhile(() => {
+      this.#check();
+      return !held && this.#violation === null;
+    }, untilMs);
+    return held && this.#violation === null;
+  }
+
+  /** Once a simulated second: so that two runs that part do so in the trace as well, whether or not anybody was told. */
+  #milestone(): void {
+    if (this.#scheduler.nowMs < this.#nextMilestoneMs) return;
+    this.#nextMilestoneMs = this.#scheduler.nowMs + 1_000;
+    const { delivered, lost, duplicated, reordered, resets } = this.#network.stats;
+    const logs = this.#invariants.watch.replicas.map(
+      ({ node, group, replica }) => `${node}/${group} ${replica.role} ${replica.term}:${replica.lastIndex}`,
+    );
+    const frames = `${delivered} frames, ${lost} lost, ${duplicated} repeated, ${reordered} late, ${resets} resets`;
+    this.#trace.add('simulation', `${this.#scheduler.steps} steps, ${frames}; ${logs.join(', ')}`);
+  }
+
+  #check(): void {
+    if (this.#stale) {
+      this.#stale = false;
+      this.#invariants.watch.refresh(this.#nodes);
+    }
+    this.#invariants.check();
+  }
+}

@@ -1,0 +1,24 @@
+/** Where a scene takes a member away, or holds it up, all others must be there: it is played on shards that lack nothing. */
+import type { ShardMap } from '../../../../src/shardctrl/index.js';
+import type { Run } from '../../cluster/run-context.js';
+import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
+import { unharmedMap } from './healthy-map.js';
+
+export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
+  readonly leader: ReplicaView;
+  readonly followers: readonly ReplicaView[];
+}
+
+/** Those that have slots, and so many members at least. None where a disk of the cluster has been harmed. */
+export function wholeShards(run: Run, membersMin: number): readonly WholeShard[] {
+  const shards = unharmedMap(run)?.shards ?? [];
+  const views = run.cluster.replicas();
+  return shards.flatMap(({ id, slots, members }) => {
+    const leader = newestLeaderOf(views, id);
+    if (leader === undefined || slots.length === 0 || members.length < membersMin) return [];
+    const followers = views.filter(
+      (view) => view.group === id && view !== leader && members.some(({ node }) => node === view.node),
+    );
+    return followers.length === members.length - 1 ? [{ id, slots, leader, followers }] : [];
+  });
+}

@@ -1,0 +1,42 @@
+/** Plans that cost next to nothing: new shards get a hundredth each of what one shard has, and no other takes part. */
+import type { ReshardRequest } from '../../../../src/kv/api/index.js';
+import { type ControllerStateMachine, countSlots, type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
+import { WEIGHT_MIN } from '../../../../src/shardctrl/planner/reshard-spec.js';
+import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { newestMap } from '../../cluster/newest-map.js';
+import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { newestLeaderOf } from '../../invariants/invariant.js';
+import type { Stage } from '../scenario.js';
+
+export const controllerOf = ({ cluster }: Stage): ControllerStateMachine | undefined =>
+  newestLeaderOf(cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
+
+const namesBySize = ({ shards }: ShardMap): string[] =>
+  [...shards].sort((a, b) => countSlots(b.slots) - countSlots(a.slots)).map(({ id }) => shardName(id));
+
+/** The one with the most slots. */
+export const largestShard = (map: ShardMap): string => namesBySize(map)[0]!;
+
+/** All shards but that one. */
+export const bystanders = (map: ShardMap): string[] => namesBySize(map).slice(1);
+
+/** False: it was not begun, or the run has failed. */
+export async function splitOff(stage: Stage, map: ShardMap, count: number, maxPauseMs: number): Promise<boolean> {
+  const retired = controllerOf(stage)?.retired();
+  if (retired === undefined) return false;
+  const next = Math.max(...retired, ...map.shards.map(({ id }) => id)) + 1;
+  const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), WEIGHT_MIN]));
+  const shards = map.shards.length + count;
+  return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms: maxPauseMs, dry_run: false });
+}
+
+/** False likewise. */
+export async function reshard(stage: Stage, request: ReshardRequest): Promise<boolean> {
+  const { cluster, fail, until } = stage;
+  if (!(await ask(stage, (admin) => [admin.reshard(request, TIMEOUT_MS)]))) return false;
+  const isDone = (): boolean =>
+    newestMap(cluster.nodes)!.shards.length === request.shards && cluster.planOver() && cluster.inOrder();
+  if (await until(isDone, CALM_LIMIT_MS)) return true;
+  fail(`a reshard to ${request.shards} by ${request.by ?? 'slots'} is not carried out: ${cluster.describe()}`);
+  return false;
+}

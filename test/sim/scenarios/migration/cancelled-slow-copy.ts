@@ -1,0 +1,44 @@
+/**
+ * A plan with a limited rate is cancelled amid a copy, and the same is asked for at a better rate. Such copies go one at a time: one that has
+ * ended without an answer must not be in the way of the next (F63), although the same driver stays in office.
+ */
+
+import type { KvStateMachine } from '../../../../src/kv/store/index.js';
+import { SlotState } from '../../../../src/shardctrl/index.js';
+import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { newestLeaderOf } from '../../invariants/invariant.js';
+import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
+import { controllerOf } from '../helpers/small-reshards.js';
+import type { Epilogue, Stage } from '../scenario.js';
+
+/** The least that can be asked for: what is written here takes seconds then. */
+const SLOW_BYTES = 1_024;
+const FAST_BYTES = 1024 * 1024;
+const VALUE_BYTES = 2_000;
+/** Disks may need 150 ms for each sync. */
+const FIRST_PAGE_MS = 2_000;
+
+export const cancelledSlowCopy: Epilogue = {
+  name: 'cancelled slow copy',
+  likelihood: 0.06,
+  async play(stage, random) {
+    const { cluster, until, fail } = stage;
+    const move = await prepareMove(stage, random, random.int(1, 3), VALUE_BYTES);
+    if (move === null || !(await beginMove(stage, move, SLOW_BYTES))) return;
+    const destination = (): KvStateMachine | undefined =>
+      newestLeaderOf(cluster.replicas(), move.to)?.replica.machine as KvStateMachine | undefined;
+    await until(() => destination()?.stateOf(move.slot) === SlotState.Importing, FIRST_PAGE_MS);
+    await cancel(stage);
+    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+      return fail(`a plan that was cancelled amid a slow copy does not end: ${cluster.describe()}`);
+    // The cancel may have come too late, or not at all.
+    if (destination()?.stateOf(move.slot) !== SlotState.None) return;
+    if (await beginMove(stage, move, FAST_BYTES)) await untilMoved(stage, move);
+  },
+};
+
+async function cancel(stage: Stage): Promise<void> {
+  const plan = controllerOf(stage)?.runningPlan() ?? null;
+  if (plan !== null) await ask(stage, (admin) => [admin.steerPlan(plan.id, 'cancel', TIMEOUT_MS)]);
+}

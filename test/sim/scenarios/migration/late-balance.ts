@@ -1,0 +1,78 @@
+/**
+ * An operator asks for a balance, and before that reaches the controller one of the slots that it is to move has gone elsewhere. Whatever
+ * he is answered, no plan may take slots from a shard that does not own them (`invariants/books.ts`).
+ */
+import type { PlanView } from '../../../../src/kv/api/index.js';
+import { Method } from '../../../../src/kv/rpc/rpc.js';
+import {
+  CONTROLLER_GROUP,
+  containsSlot,
+  LIMIT_PERCENT_MIN,
+  type ShardEntry,
+  slotOfKey,
+} from '../../../../src/shardctrl/index.js';
+import type { SimRandom } from '../../../support/random.js';
+import { bodyOf, requestedMethod } from '../../../support/rpc-frames.js';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { SHOWN_ONLY_PAUSE_MS } from '../../invariants/controller/accounting.js';
+import { awaitOrder, isAllWell, leaderNodeOf, mapOf, order } from '../helpers/membership.js';
+import type { Epilogue, Stage } from '../scenario.js';
+
+export const lateBalance: Epilogue = { name: 'a balance comes late', likelihood: 0.05, play };
+
+const HOT_KEYS = 16;
+const NAMES = 300;
+/** Over the minute that rates remember this is what counts as enough to compare. */
+const READS = 3_000;
+const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
+const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
+const READS_MS = 50;
+/** One slot has moved by then, and whoever proposes still waits. */
+const LATE_MS = 1_500;
+const LIMITS = { dry_run: false, max_pause_ms: TIMEOUT_MS };
+
+async function play(stage: Stage, random: SimRandom): Promise<void> {
+  const { cluster, fail, network, until } = stage;
+  const owners = mapOf(stage).shards.filter(({ slots }) => slots.length > 0);
+  if (!isAllWell(stage) || owners.length < 2) return;
+  const shown = await overload(stage, random.pick(owners));
+  const move = shown?.moves.find(({ slot_count }) => slot_count > 1);
+  if (move === undefined) return;
+  const asked = random.pick(mapOf(stage).nodes.filter(({ id }) => id !== leaderNodeOf(stage, CONTROLLER_GROUP)));
+  const { clock, node } = cluster.node(asked.id);
+  let [proposed, answered] = [false, false];
+  network.delayRpc((frame) => {
+    proposed ||= proposesBalance(frame);
+    return proposesBalance(frame);
+  }, LATE_MS);
+  clock!.run(async () => {
+    await node!.admin.startBalance(LIMITS, TIMEOUT_MS);
+    answered = true;
+  });
+  await until(() => proposed || answered, CALM_LIMIT_MS);
+  const slots = `${Number.parseInt(move.slots, 10)}`;
+  await order(stage, (admin) => admin.move({ slots, to: move.to, ...LIMITS }, TIMEOUT_MS));
+  if (!(await until(() => answered, CALM_LIMIT_MS))) fail('a balance that came late is not answered');
+  network.clearRpcDelays();
+  await awaitOrder(stage, 'a balance that came late');
+}
+
+/** Gives what a balance would do about it; null: nobody says. */
+async function overload(stage: Stage, { id, slots, members }: ShardEntry): Promise<PlanView | null> {
+  const keys = Array.from({ length: NAMES }, (_, i) => Buffer.from(`hot/${i}`))
+    .filter((key) => containsSlot(slots, slotOfKey(key)))
+    .slice(0, HOT_KEYS);
+  if (keys.length === 0) return null;
+  const { clock, node } = stage.cluster.node(leaderNodeOf(stage, id) ?? members[0]!.node);
+  clock!.run(() => {
+    for (let i = 0; i < READS; i++) node!.kv.execute({ ...READ, key: keys[i % keys.length]! }, CONTEXT, () => {});
+  });
+  await stage.until(() => false, READS_MS);
+  await order(stage, (admin) => admin.setBalance({ limit_percent: LIMIT_PERCENT_MIN }, TIMEOUT_MS));
+  return order(stage, (admin) => admin.startBalance({ dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS }, TIMEOUT_MS));
+}
+
+const proposesBalance = (frame: Uint8Array): boolean =>
+  requestedMethod(frame) === Method.Controller &&
+  (bodyOf(frame) as { readonly command?: { readonly kind: string } }).command?.kind === 'balance';

@@ -1,0 +1,61 @@
+/**
+ * A node is asked to stop, and its first orders to take over get lost. It goes on trying for as long as it has time (F15). With the default
+ * settings one attempt takes all of that time: so the node is first given a shorter election timeout, as an operator may.
+ */
+
+import { MessageType } from '../../../../src/raft/core/index.js';
+import type { Replica } from '../../../../src/raft/index.js';
+import { without } from '../../../support/raft-frames.js';
+import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import { nameOf, newestLeaderOf } from '../../invariants/invariant.js';
+import { wholeShards } from '../helpers/healthy-shards.js';
+import { awaitOrder } from '../helpers/membership.js';
+import type { Epilogue, Stage } from '../scenario.js';
+
+/** A node has two seconds to hand over: that is five attempts. */
+const ELECTION_TIMEOUT_MS = 400;
+const ORDERS_LOST = 2;
+/** Disks may need 150 ms for each vote. */
+const HAND_OVER_MS = 900;
+
+export const lostOrders: Epilogue = {
+  name: 'lost orders',
+  likelihood: 0.05,
+  async play(stage, random) {
+    const { cluster } = stage;
+    const shards = wholeShards(stage, 3);
+    if (shards.length === 0) return;
+    const { id, followers } = random.pick(shards);
+    const node = cluster.node(random.pick(followers).node);
+    node.crash('kill');
+    node.start({ electionTimeoutMs: ELECTION_TIMEOUT_MS });
+    if (!(await awaitOrder(stage, `${node.id} has got a shorter election timeout`))) return;
+    const replica = node.node!.host.get(id);
+    if (replica !== undefined && (await takeOffice(stage, node, replica))) await stopUnheard(stage, node, replica);
+    // Its next life has the settings of all others again.
+    node.crash('kill');
+  },
+};
+
+function takeOffice({ cluster, until }: Stage, node: SimNode, replica: Replica): Promise<boolean> {
+  const leader = newestLeaderOf(cluster.replicas(), replica.group);
+  if (leader !== undefined) cluster.node(leader.node).clock!.run(() => leader.replica.transferLeader(node.id));
+  return until(() => replica.isReadyLeader, HAND_OVER_MS);
+}
+
+async function stopUnheard({ network, until, fail }: Stage, node: SimNode, replica: Replica): Promise<void> {
+  const { group, term } = replica;
+  let orders = 0;
+  network.filterRaft((frame, from) =>
+    from === node.id
+      ? without(frame, group, ({ type }) => type === MessageType.TimeoutNow && ++orders <= ORDERS_LOST)
+      : frame,
+  );
+  node.stop(() => {});
+  await until(() => !node.up, CALM_LIMIT_MS);
+  network.filterRaft(null);
+  // Where it has asked nobody it knows of nobody who is well: it has only just started.
+  if (orders > 0 && replica.role === 'leader' && replica.term === term)
+    fail(`${node.id} has stopped as the leader of ${nameOf(group)}, after only ${orders} orders to take over`);
+}

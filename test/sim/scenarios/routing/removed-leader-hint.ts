@@ -1,0 +1,31 @@
+/**
+ * A shard's leader is dismissed. Its node is there and answers, but has no replica any more, and can name no successor: whoever has known
+ * that leader only by hearsay has to find the next one by himself. Amid faults the next crash or lost answer makes him forget it anyhow.
+ */
+import { shardName } from '../../../../src/shardctrl/index.js';
+import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { newestLeaderOf } from '../../invariants/invariant.js';
+import { keysOf } from '../helpers/client-requests.js';
+import { askOnce, drawOutsider } from '../helpers/non-member.js';
+import type { Epilogue } from '../scenario.js';
+
+export const dismissedLeader: Epilogue = {
+  name: 'dismissed leader',
+  likelihood: 0.15,
+  async play(stage, random) {
+    const { cluster, fail, until } = stage;
+    const outsider = drawOutsider(stage, random);
+    if (outsider === null) return;
+    const { node, shard } = outsider;
+    const keys = keysOf(shard, 'hearsay', random.int(1, 3));
+    if (!(await askOnce(stage, node, 'PUT', keys, 'in calm'))) return;
+    const leader = newestLeaderOf(cluster.replicas(), shard.id)?.node;
+    if (leader === undefined) return;
+    const name = shardName(shard.id);
+    if (!(await ask(stage, (admin) => [admin.changeMembers(name, { add: [], remove: [leader] }, TIMEOUT_MS)]))) return;
+    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+      return fail(`${leader} is not dismissed from ${name}: ${cluster.describe()}`);
+    await askOnce(stage, node, 'PUT', keys, `after ${leader} has left it`);
+  },
+};

@@ -1,0 +1,42 @@
+/**
+ * A follower's machine sleeps while a write is acknowledged, and a stale read with a bound lies in its sockets when it wakes. By its monotonic
+ * clock it has just heard of its leader, and it has had no tick yet: it must not answer with what it had before. Amid faults hardly any such
+ * read comes between the waking and the next tick.
+ */
+import type { SimRandom } from '../../../support/random.js';
+import { deafen } from '../helpers/depose-leader.js';
+import { wholeShards } from '../helpers/healthy-shards.js';
+import { SlotWriter } from '../helpers/slot-writer.js';
+import { readsStale } from '../helpers/stale-read.js';
+import type { Epilogue, Stage } from '../scenario.js';
+
+export const readUponWaking: Epilogue = { name: 'read upon waking', likelihood: 0.1, play };
+
+const NAME = 'overslept';
+/** From the write to the read: well beyond the bound, and beyond the second of sleep that a node need not notice. */
+const LATER_MS = [2_500, 4_000] as const;
+/** For the read to get there. */
+const WAY_MS = 100;
+/** Time enough to answer by himself. */
+const UNTOLD_MS = 200;
+
+async function play(stage: Stage, random: SimRandom): Promise<void> {
+  const { cluster, network, scheduler, until } = stage;
+  const shards = wholeShards(stage, 3);
+  if (shards.length === 0) return;
+  const { id, slots, leader, followers } = random.pick(shards);
+  const writer = SlotWriter.into(stage, slots, random);
+  if (writer === null) return;
+  const { node } = random.pick(followers);
+  const clock = cluster.node(node).clock!;
+  clock.suspend();
+  deafen(stage, node, id);
+  const acknowledged = await writer.put(leader.node, NAME, 10);
+  await until(() => false, random.between(...LATER_MS));
+
+  scheduler.after(WAY_MS, () => clock.resume());
+  const told = scheduler.after(WAY_MS + UNTOLD_MS, () => network.filterRaft(null));
+  await readsStale(stage, node, writer.key(NAME), acknowledged);
+  told.cancel();
+  network.filterRaft(null);
+}
