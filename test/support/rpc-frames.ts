@@ -1,7 +1,6 @@
 /** What a frame on the Rpc channel asks for, as far as faults are drawn by it. See rpc.ts. */
 
-import { Method } from '../../src/kv/rpc/rpc.js';
-import { unpack } from '../../src/kv/rpc/typed-rpc.js';
+import { Method, unpack } from '../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, type KvCommand } from '../../src/kv/store/index.js';
 
 const REQUEST = 0;

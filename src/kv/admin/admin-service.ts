@@ -2,11 +2,11 @@
  * What operators ask: the cluster as it is, the map as it is or was, where a key lives, and plans. Answers have the JSON
  * shapes of http-api.md; whoever is asked gathers what other nodes know.
  */
+
 import type { Clock, NodeId, ReplicaHost, Transport } from '../../raft/index.js';
 import {
   type ControllerCommand,
   type ControllerResult,
-  type ControllerStateMachine,
   formatSlots,
   parseShardName,
   parseSlots,
@@ -44,7 +44,9 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../api/index.js';
-import { CONTROLLER, type ControllerClient, type MapResponse } from '../cluster/controller-client.js';
+import { CONTROLLER, type ControllerClient } from '../cluster/controller-client.js';
+import type { MapResponse, PlanReport } from '../cluster/controller-methods.js';
+import { controllerMachineOf } from '../cluster/controller-service.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -60,7 +62,7 @@ import { BalanceAdmin } from './balance-admin.js';
 import { ClusterReporter } from './cluster-reporter.js';
 import { MembersAdmin, noShard } from './members-admin.js';
 import { limitsOf, PlanDrafts, wishOf } from './plan-drafts.js';
-import { type PlanReport, planView, receiptsView } from './plan-view.js';
+import { planView, receiptsView } from './plan-view.js';
 import { SettingsAdmin } from './settings-admin.js';
 
 export interface AdminServiceOptions {
@@ -144,7 +146,7 @@ export class AdminServiceImpl implements AdminService {
     if (maps.map?.epoch === epoch) return maps.map;
     const replica = host.get(CONTROLLER);
     if (replica === undefined || replica.damage !== null) return null;
-    return (replica.machine as ControllerStateMachine).mapAt(epoch);
+    return controllerMachineOf(replica).mapAt(epoch);
   }
 
   #waitForEpoch(epoch: number, timeoutMs: number): Promise<void> {

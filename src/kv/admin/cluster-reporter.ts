@@ -2,21 +2,23 @@
  * The cluster as it is now, put together from what each node says of its own replicas when it is asked. A node that does
  * not answer in time is shown as what it was last heard of; nothing here waits for it longer than the deadline.
  */
+
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
 import { countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
 import type { BalanceLine, ClusterView } from '../api/index.js';
-import { CONTROLLER, type ControllerClient, type PlanShards } from '../cluster/controller-client.js';
+import { CONTROLLER, type ControllerClient } from '../cluster/controller-client.js';
+import type { PlanShards } from '../cluster/controller-methods.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { BalanceService } from '../load/balance-service.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
-import type { KvStateMachine } from '../store/index.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
 
@@ -43,7 +45,7 @@ const replicaSchema = z.object({
   balance: balanceSchema.nullable().default(null),
 });
 type ReplicaReport = z.infer<typeof replicaSchema>;
-const reportSchema = z.array(replicaSchema);
+const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
 type NodeReport = readonly ReplicaReport[];
 
 /** The role of a replica that does not run. */
@@ -58,6 +60,8 @@ const SPARE_MS = 100;
  */
 const REST_MS = 10;
 
+const nodeReportMethod = defineMethod(Method.NodeReport, z.object({}), reportSchema);
+
 export interface ClusterReporterOptions {
   readonly self: NodeId;
   readonly clock: Clock;
@@ -70,7 +74,6 @@ export interface ClusterReporterOptions {
   readonly meter: Pick<LoadMeter, 'sum'>;
   readonly balance: Pick<BalanceService, 'lastStatus'>;
   readonly controllerNodes: () => readonly NodeId[];
-  readonly failed: (error: unknown) => void;
 }
 
 type ShardView = ClusterView['shards'][number];
@@ -84,7 +87,7 @@ export class ClusterReporter {
 
   constructor(options: ClusterReporterOptions) {
     this.#options = options;
-    handleJson(options.rpc, Method.NodeReport, z.object({}), async () => this.#own(), options.failed);
+    options.rpc.serve(nodeReportMethod, () => this.#own());
   }
 
   #own(): NodeReport {
@@ -140,8 +143,8 @@ export class ClusterReporter {
           return;
         }
         if (hello.state(id) === 'down') return;
-        const called = await callJson(rpc, id, Method.NodeReport, {}, reportSchema, askMs);
-        if (called.kind === 'answer') reports.set(id, called.value);
+        const called = await rpc.request(id, nodeReportMethod, {}, askMs);
+        if (called.kind === 'reply') reports.set(id, called.value);
       }),
     );
     const plan = await asked;
@@ -214,8 +217,7 @@ export class ClusterReporter {
 
 function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
   const status = replica.status();
-  const totals =
-    group !== CONTROLLER && replica.isReadyLeader ? (replica.machine as KvStateMachine).servedTotals() : null;
+  const totals = group !== CONTROLLER && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
   return {
     group,
     role: status.role === 'pre_candidate' ? 'candidate' : status.role,

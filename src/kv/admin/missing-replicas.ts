@@ -14,7 +14,7 @@ import {
 } from '../../shardctrl/index.js';
 import { formatDuration } from '../api/duration.js';
 import type { MissingReplicaView } from '../api/index.js';
-import type { MembersResponse, PlanShards } from '../cluster/controller-client.js';
+import type { MembersResponse, PlanShards } from '../cluster/controller-methods.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 
 /** Whether anything is missing, as this node sees it: only then the controller has to be asked. */

@@ -26,7 +26,8 @@ import {
   THROUGHPUT_DEFAULT,
 } from '../../shardctrl/index.js';
 import type { ApiError, PlanRequest, PlanView, ReshardRequest, Result } from '../api/index.js';
-import type { ControllerClient, MapResponse } from '../cluster/controller-client.js';
+import type { ControllerClient } from '../cluster/controller-client.js';
+import type { MapResponse } from '../cluster/controller-methods.js';
 import { draftView } from './plan-view.js';
 import { takeCensus } from './slot-stats-collector.js';
 

@@ -1,4 +1,5 @@
 /** Plans in the JSON shape of http-api.md. */
+
 import {
   type Batch,
   countSlots,
@@ -9,7 +10,6 @@ import {
   type PlanLimits,
   type PlanMove,
   type PlanState,
-  type PlanSummary,
   type PlanThroughput,
   type ShardMap,
   type SlotSizes,
@@ -17,16 +17,9 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import type { PlanMoveView, PlanView, ReceiptsView } from '../api/index.js';
+import type { PlanReport } from '../cluster/controller-methods.js';
 import { endingOf } from './plan-ending.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
-
-/** What the controller says of a plan. */
-export interface PlanReport {
-  readonly plan: PlanState | null;
-  readonly batches: readonly Batch[];
-  /** Empty where a plan was asked for by its id: that is done several times a second, and there may be years of them. */
-  readonly history: readonly PlanSummary[];
-}
 
 export function planView(report: PlanReport & { readonly plan: PlanState }, nowMs: number): PlanView {
   const { plan, batches } = report;

@@ -2,10 +2,12 @@
  * Where this node's shard map comes from: its own controller replica, as it applies; or, where it hosts none, the
  * controller's members, asked as soon as somebody shows a newer epoch.
  */
+
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
 import type { ControllerStateMachine } from '../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import { CONTROLLER, type ControllerClient } from './controller-client.js';
+import { controllerMachineOf } from './controller-service.js';
 import type { ShardMapCache } from './shard-map-cache.js';
 
 const POLL_MS = 1_000;
@@ -43,7 +45,7 @@ export class MapWatcher {
   controllerChanged(): void {
     const replica = this.#options.host.get(CONTROLLER);
     const sound = replica !== undefined && replica.damage === null;
-    const machine = sound ? (replica.machine as ControllerStateMachine) : null;
+    const machine = sound ? controllerMachineOf(replica) : null;
     if (machine === this.#machine) return;
     this.#unsubscribe();
     this.#machine = machine;

@@ -2,14 +2,16 @@
  * Asks the controller's leader, wherever it is, how the balance of shards stands: only it has been watching. It looks once more
  * when it is asked.
  */
+
 import * as z from 'zod';
 import type { Clock, ReplicaHost } from '../../raft/index.js';
-import { type BalanceDriver, type BalanceStatus, ShardUnavailable } from '../../shardctrl/index.js';
+import { type BalanceDriver, type BalanceStatus, ShardUnavailable, SLOT_COUNT } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
+import type { LeaderResponse } from '../cluster/leader-call.js';
+import { defineLeaderMethod } from '../cluster/leader-call.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderResponse, leaderAnswers } from '../replica/shard-methods.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { handleJson } from '../rpc/typed-rpc.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { Method } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
 
 const BARRIER_MS = 1_000;
@@ -25,18 +27,46 @@ export interface BalanceServiceOptions {
   readonly caller: ShardClient;
   /** This node's own; null: it does not lead the controller. */
   readonly driver: () => BalanceDriver | null;
-  readonly failed: (error: unknown) => void;
 }
 
-const requestSchema = z.object({ measure_ms: z.number() });
+const count = z.int().min(0);
+const slot = count.max(SLOT_COUNT - 1);
+const slots = z.array(z.tuple([slot, slot]));
+const fraction = z.number().min(0);
+const resource = z.enum(['load', 'bytes']);
+const overload = z.object({ shard: count, resource, share: fraction, fairShare: fraction });
+const burden = z.object({
+  id: count,
+  load: fraction,
+  bytes: fraction,
+  loadShare: fraction,
+  bytesShare: fraction,
+  fairShare: fraction,
+});
+
+const statusSchema: z.ZodType<BalanceStatus> = z.object({
+  settings: z.object({ auto: z.boolean(), limit_percent: z.number(), hold_s: z.number() }),
+  assessment: z
+    .object({
+      shards: z.array(burden),
+      worst: overload.nullable(),
+      rest: overload.nullable(),
+      moves: z.array(z.object({ from: count, to: count, slots })),
+      hot: z.array(z.object({ slot: count, shard: count, resource, share: fraction })),
+    })
+    .nullable(),
+  silent: z.array(count),
+  overloaded_ms: z.number().nullable(),
+});
+
+const balanceMethod = defineLeaderMethod(Method.Balance, z.object({ measure_ms: z.number() }), statusSchema);
 
 export class BalanceService {
   readonly #options: BalanceServiceOptions;
 
   constructor(options: BalanceServiceOptions) {
     this.#options = options;
-    const { rpc, failed } = options;
-    handleJson(rpc, Method.Balance, requestSchema, ({ measure_ms: measureMs }) => this.#here(measureMs), failed);
+    options.rpc.serve(balanceMethod, ({ measure_ms: measureMs }) => this.#here(measureMs));
   }
 
   /** As this node saw it last, if it leads the controller. */
@@ -48,17 +78,8 @@ export class BalanceService {
   async fetchStatus(timeoutMs: number): Promise<BalanceStatus | null> {
     const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
-    const here = (): Promise<LeaderResponse<BalanceStatus>> => this.#here(request.measure_ms);
     try {
-      return await caller.ask(
-        CONTROLLER,
-        Method.Balance,
-        () => request,
-        leaderAnswers.standing,
-        here,
-        timeoutMs,
-        ATTEMPT_MS,
-      );
+      return await caller.call(CONTROLLER, balanceMethod, request, timeoutMs, ATTEMPT_MS);
     } catch (error) {
       if (error instanceof ShardUnavailable) return null;
       throw error;

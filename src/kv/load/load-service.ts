@@ -2,12 +2,13 @@
  * The load of the whole cluster, put together from what each node says of what its own replicas have carried out. Nodes that do
  * not answer are left out, and the shards that nobody said it leads are named: nobody should conclude anything from them.
  */
+
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { type LoadMeasurement, type LoadPort, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
-import type { KvStateMachine } from '../store/index.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import {
   eachRate,
   eachSize,
@@ -19,6 +20,8 @@ import {
 } from './load-codec.js';
 import type { LoadMeter } from './load-meter.js';
 
+const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
+
 export interface LoadServiceOptions {
   readonly self: NodeId;
   readonly host: Pick<ReplicaHost, 'groups' | 'get'>;
@@ -26,7 +29,6 @@ export interface LoadServiceOptions {
   readonly meter: LoadMeter;
   /** The node has been silent for so long that nobody should wait for it. */
   readonly down: (node: NodeId) => boolean;
-  readonly failed: (error: unknown) => void;
 }
 
 /** In requests a second. */
@@ -56,8 +58,8 @@ export class LoadService implements LoadPort {
 
   constructor(options: LoadServiceOptions) {
     this.#options = options;
-    const { rpc, failed } = options;
-    handleJson(rpc, Method.Load, loadRequestSchema, async ({ sizes }) => this.#own(sizes), failed);
+    const { rpc } = options;
+    rpc.serve(loadMethod, ({ sizes }) => this.#own(sizes));
   }
 
   #own(sizes: boolean): LoadResponse {
@@ -71,7 +73,7 @@ export class LoadService implements LoadPort {
     return host.groups().flatMap((shard) => {
       const replica = host.get(shard);
       if (shard === CONTROLLER || replica?.isReadyLeader !== true) return [];
-      const machine = replica.machine as KvStateMachine;
+      const machine = kvMachineOf(replica);
       const stats = sizes ? machine.slotStats(machine.servedSlots()) : [];
       return [{ shard, term: replica.term, sizes: encodeSizes(stats) }];
     });
@@ -89,8 +91,8 @@ export class LoadService implements LoadPort {
     const ask = async (node: NodeId): Promise<void> => {
       if (node === self) answers.set(node, this.#own(wanted.sizes));
       else if (!down(node)) {
-        const called = await callJson(rpc, node, Method.Load, { sizes: wanted.sizes }, loadResponseSchema, timeoutMs);
-        if (called.kind === 'answer') answers.set(node, called.value);
+        const called = await rpc.request(node, loadMethod, { sizes: wanted.sizes }, timeoutMs);
+        if (called.kind === 'reply') answers.set(node, called.value);
       }
     };
     await Promise.all(map.nodes.map(({ id }) => ask(id)));

@@ -4,9 +4,8 @@
  */
 
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import { arrivedSchema, type OwnershipHint } from '../replica/shard-methods.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { handleJson, pack } from '../rpc/typed-rpc.js';
+import { type OwnershipHint, shardMethods } from '../replica/shard-methods.js';
+import type { Rpc } from '../rpc/rpc.js';
 
 const TIMEOUT_MS = 1_000;
 
@@ -15,7 +14,6 @@ export interface SlotNewsOptions {
   readonly maps: ShardMapCache;
   /** What waits for slots may go on. */
   readonly wake: () => void;
-  readonly failed: (error: unknown) => void;
 }
 
 export class SlotNews {
@@ -23,16 +21,15 @@ export class SlotNews {
 
   constructor(options: SlotNewsOptions) {
     this.#options = options;
-    const { rpc, failed } = options;
-    handleJson(rpc, Method.OwnershipHint, arrivedSchema, async (news) => this.#learn(news), failed);
+    const { rpc } = options;
+    rpc.serve(shardMethods.ownershipHint, (news) => this.#learn(news));
   }
 
   tell(news: OwnershipHint): void {
     const { rpc, maps } = this.#options;
     this.#learn(news);
-    const body = pack(news);
     for (const { id } of maps.map?.nodes ?? []) {
-      if (id !== rpc.self) rpc.call(id, Method.OwnershipHint, body, TIMEOUT_MS, () => {});
+      if (id !== rpc.self) void rpc.request(id, shardMethods.ownershipHint, news, TIMEOUT_MS);
     }
   }
 

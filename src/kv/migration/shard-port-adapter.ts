@@ -1,4 +1,5 @@
 /** The controller's `ShardPort`, carried out by messages to the shards' leaders, or to all members where disks are meant. */
+
 import * as z from 'zod';
 import type { Clock, GroupId, Index, NodeId, ReplicaHost } from '../../raft/index.js';
 import {
@@ -20,12 +21,13 @@ import {
 } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import type { MembersService } from '../replica/members-service.js';
+import { membersMethods } from '../replica/members-methods.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderResponse, leaderAnswers, type ShardQuery } from '../replica/shard-methods.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
-import { delay, withTimeout } from '../rpc/waiting.js';
+import { shardMethods } from '../replica/shard-methods.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { RequestOf } from '../rpc/typed-rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { delay } from '../rpc/waiting.js';
 
 const ATTEMPT_MS = 1_000;
 const RECLAIM_PAUSE_MS = 250;
@@ -37,6 +39,8 @@ const statusRequestSchema = z.object({ group: z.number() });
 const statusAnswerSchema = z.object({ hosted: z.boolean(), sound: z.number().nullable() });
 type Status = z.infer<typeof statusAnswerSchema>;
 
+const statusMethod = defineMethod(Method.NodeStatus, statusRequestSchema, statusAnswerSchema);
+
 export interface ShardPortOptions {
   readonly self: NodeId;
   readonly clock: Clock;
@@ -45,11 +49,8 @@ export interface ShardPortOptions {
   readonly maps: ShardMapCache;
   readonly caller: ShardClient;
   readonly room: Pick<DiskSpaceGuard, 'acceptsWrites'>;
-  /** What this node says of the groups that it leads itself. */
-  readonly members: MembersService;
   /** The node has been silent for so long that nobody should wait for it. */
   readonly down: (node: NodeId) => boolean;
-  readonly failed: (error: unknown) => void;
 }
 
 export class ShardPortAdapter implements ShardPort {
@@ -57,48 +58,25 @@ export class ShardPortAdapter implements ShardPort {
 
   constructor(options: ShardPortOptions) {
     this.#options = options;
-    handleJson(
-      options.rpc,
-      Method.NodeStatus,
-      statusRequestSchema,
-      async ({ group }) => this.#own(group),
-      options.failed,
-    );
+    options.rpc.serve(statusMethod, ({ group }) => this.#own(group));
   }
 
   slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse> {
     const request = { shard, command };
-    return this.#options.caller.ask(
-      shard,
-      Method.SlotCommand,
-      () => request,
-      leaderAnswers.slotCommand,
-      (service) => service.slotCommand(request),
-      timeoutMs,
-      ATTEMPT_MS,
-    );
+    return this.#options.caller.call(shard, shardMethods.slotCommand, request, timeoutMs, ATTEMPT_MS);
   }
 
   copy(order: CopyRequest, timeoutMs: number): Promise<CopyResponse> {
     // A copy rests as long as its time allows: a leader that is found late has only what is left of it.
     const request = (leftMs: number) => ({ ...order, timeout_ms: Math.round(leftMs) });
-    return this.#options.caller.ask(
-      order.from,
-      Method.Copy,
-      request,
-      leaderAnswers.copy,
-      (service, leftMs) => service.copy(request(leftMs)),
-      timeoutMs,
-    );
+    return this.#options.caller.call(order.from, shardMethods.copy, request, timeoutMs);
   }
 
   cutOver(order: CutoverRequest, timeoutMs: number): Promise<CutoverResponse> {
-    return this.#options.caller.ask(
+    return this.#options.caller.call(
       order.from,
-      Method.CutOver,
-      () => order,
-      leaderAnswers.cutOver,
-      (service) => service.cutOver(order),
+      shardMethods.cutOver,
+      order,
       timeoutMs,
       // Slots may be frozen: another member may lead them meanwhile.
       timeoutMs / 2,
@@ -106,19 +84,19 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]> {
-    return this.#query({ kind: 'stats', shard, slots }, leaderAnswers.stats, timeoutMs);
+    return this.#options.caller.call(shard, shardMethods.stats, { kind: 'stats', shard, slots }, timeoutMs);
   }
 
   purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean> {
-    return this.#query({ kind: 'purged', shard, slots }, leaderAnswers.flag, timeoutMs);
+    return this.#options.caller.call(shard, shardMethods.purged, { kind: 'purged', shard, slots }, timeoutMs);
   }
 
   async ready(shard: GroupId, timeoutMs: number): Promise<void> {
-    await this.#query({ kind: 'ready', shard }, leaderAnswers.done, timeoutMs);
+    await this.#options.caller.call(shard, shardMethods.ready, { kind: 'ready', shard }, timeoutMs);
   }
 
   async probeCommit(shard: GroupId, timeoutMs: number): Promise<void> {
-    await this.#query({ kind: 'mark', shard, token: NOBODYS_MARK }, leaderAnswers.index, timeoutMs);
+    await this.#options.caller.call(shard, shardMethods.mark, { kind: 'mark', shard, token: NOBODYS_MARK }, timeoutMs);
   }
 
   async probeWritable(shard: GroupId, timeoutMs: number): Promise<void> {
@@ -133,7 +111,7 @@ export class ShardPortAdapter implements ShardPort {
   async reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void> {
     const { clock, maps, down } = this.#options;
     const deadline = clock.monotonicMs() + timeoutMs;
-    const query: ShardQuery = { kind: 'reclaim', shard, run };
+    const query: RequestOf<typeof shardMethods.reclaim> = { kind: 'reclaim', shard, run };
     const members = maps.membersOf(shard);
     const pending = new Set(members);
     let done = false;
@@ -157,39 +135,29 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   /** Long work, asked for again and again: a node that has just started may have let the question fall. */
-  async #reclaimAt(node: NodeId, query: ShardQuery, timeoutMs: number): Promise<boolean> {
-    const { caller, clock, rpc, self } = this.#options;
-    if (node === self) {
-      const answer = await withTimeout(clock, caller.local.query(query), timeoutMs, null);
-      return answer?.ok === true;
-    }
-    const called = await callJson(rpc, node, Method.ShardQuery, query, leaderAnswers.done, timeoutMs);
-    return called.kind === 'answer' && called.value.ok;
-  }
-
-  #query<T>(query: ShardQuery, answer: z.ZodType<LeaderResponse<T>>, timeoutMs: number): Promise<T> {
-    return this.#options.caller.ask(
-      query.shard,
-      Method.ShardQuery,
-      () => query,
-      answer,
-      async (service) => (await service.query(query)) as LeaderResponse<T>,
-      timeoutMs,
-    );
+  async #reclaimAt(node: NodeId, query: RequestOf<typeof shardMethods.reclaim>, timeoutMs: number): Promise<boolean> {
+    const called = await this.#options.rpc.request(node, shardMethods.reclaim, query, timeoutMs);
+    return called.kind === 'reply' && called.value.ok;
   }
 
   membership(group: GroupId, timeoutMs: number): Promise<Membership> {
-    const { caller, members } = this.#options;
-    const here = (): Promise<LeaderResponse<Membership>> => members.membership(group);
-    const request = () => ({ kind: 'membership', group });
-    return caller.ask(group, Method.Members, request, leaderAnswers.membership, here, timeoutMs, ATTEMPT_MS);
+    return this.#options.caller.call(
+      group,
+      membersMethods.membership,
+      { kind: 'membership', group },
+      timeoutMs,
+      ATTEMPT_MS,
+    );
   }
 
   memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<MemberStepResponse> {
-    const { caller, members } = this.#options;
-    const here = async (): Promise<LeaderResponse<MemberStepResponse>> => members.step(group, seenAt, step);
-    const request = () => ({ kind: 'step', group, seenAt, step });
-    return caller.ask(group, Method.Members, request, leaderAnswers.step, here, timeoutMs, ATTEMPT_MS);
+    return this.#options.caller.call(
+      group,
+      membersMethods.step,
+      { kind: 'step', group, seenAt, step },
+      timeoutMs,
+      ATTEMPT_MS,
+    );
   }
 
   async isReplicaHealthy(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
@@ -223,7 +191,7 @@ export class ShardPortAdapter implements ShardPort {
     const { rpc, self, down } = this.#options;
     if (node === self) return this.#own(group);
     if (down(node)) return null;
-    const called = await callJson(rpc, node, Method.NodeStatus, { group }, statusAnswerSchema, timeoutMs);
-    return called.kind === 'answer' ? called.value : null;
+    const called = await rpc.request(node, statusMethod, { group }, timeoutMs);
+    return called.kind === 'reply' ? called.value : null;
   }
 }

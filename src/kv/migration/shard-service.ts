@@ -2,7 +2,7 @@
  * What a shard's leader does for the controller's driver and for other shards' leaders: slot commands and pages go into
  * its log, questions are answered from its applied state, copies run here. Disks are every member's own.
  */
-import type { z } from 'zod';
+
 import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
 import {
   CONTROLLER_GROUP,
@@ -15,22 +15,13 @@ import {
   SlotState,
 } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
+import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import {
-  type CopyRequest,
-  copyRequestSchema,
-  cutOverRequestSchema,
-  type LeaderResponse,
-  type OwnershipHint,
-  pageRequestSchema,
-  queryRequestSchema,
-  type ShardQuery,
-  slotRequestSchema,
-} from '../replica/shard-methods.js';
-import { readState } from '../replica/state-access.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { handleJson } from '../rpc/typed-rpc.js';
+import { type CopyRequest, type OwnershipHint, shardMethods } from '../replica/shard-methods.js';
+import { kvMachineOf, readState } from '../replica/state-access.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { RequestOf } from '../rpc/typed-rpc.js';
 import { delay, propose, readBarrier, withTimeout } from '../rpc/waiting.js';
 import { addsData, encodeCommand, type KvResult, type KvStateMachine, stampCommand } from '../store/index.js';
 import { COPY_PAGE_BYTES, type Copied, CopyPace, copySlots, type Installer, Lulls, type NodeWork } from './index.js';
@@ -65,8 +56,8 @@ export interface ShardServiceOptions {
   readonly failed: (error: unknown) => void;
 }
 
-type SlotRequest = z.infer<typeof slotRequestSchema>;
-type PageRequest = z.infer<typeof pageRequestSchema>;
+type SlotRequest = RequestOf<typeof shardMethods.slotCommand>;
+type PageRequest = RequestOf<typeof shardMethods.page>;
 
 /** Not sent after `endMs` (monotonic). */
 interface InstallOrder {
@@ -84,18 +75,22 @@ export class ShardService {
 
   constructor(options: ShardServiceOptions) {
     this.#options = options;
-    const { rpc, failed } = options;
+    const { rpc } = options;
     this.#lulls = new Lulls(options.clock);
     this.#orphans = new OrphanedMoves({
       ...options,
-      led: (shard) => this.#leading(shard)?.machine as KvStateMachine | undefined,
+      led: (shard) => this.#leaderMachine(shard),
       slotCommand: (shard, command) => this.slotCommand({ shard, command }),
     });
-    handleJson(rpc, Method.SlotCommand, slotRequestSchema, (request) => this.slotCommand(request), failed);
-    handleJson(rpc, Method.Page, pageRequestSchema, (request) => this.page(request), failed);
-    handleJson(rpc, Method.Copy, copyRequestSchema, (request) => this.copy(request), failed);
-    handleJson(rpc, Method.CutOver, cutOverRequestSchema, (request) => this.cutOver(request), failed);
-    handleJson(rpc, Method.ShardQuery, queryRequestSchema, (request) => this.query(request), failed);
+    rpc.serve(shardMethods.slotCommand, (request) => this.slotCommand(request));
+    rpc.serve(shardMethods.page, (request) => this.page(request));
+    rpc.serve(shardMethods.copy, (request) => this.copy(request));
+    rpc.serve(shardMethods.cutOver, (request) => this.cutOver(request));
+    rpc.serve(shardMethods.stats, ({ shard, slots }) => this.#read(shard, (machine) => machine.slotStats(slots)));
+    rpc.serve(shardMethods.purged, ({ shard, slots }) => this.#read(shard, (machine) => machine.purged(slots)));
+    rpc.serve(shardMethods.ready, ({ shard }) => this.#read(shard, () => true as const));
+    rpc.serve(shardMethods.mark, ({ shard, token }) => this.#mark(shard, token));
+    rpc.serve(shardMethods.reclaim, ({ shard, run }) => this.#reclaims.ask(shard, run, () => this.#reclaim(shard)));
   }
 
   async slotCommand(request: SlotRequest): Promise<LeaderResponse<SlotResponse>> {
@@ -122,7 +117,7 @@ export class ShardService {
   async #propose(shard: GroupId, command: Buffer): Promise<LeaderResponse<SlotResponse>> {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     stampCommand(command, this.#options.stampOf(shard).next(machine.clockMs));
     const proposed = await propose(replica, command);
     if (proposed.kind !== 'applied') return this.#elsewhere(shard);
@@ -223,7 +218,7 @@ export class ShardService {
 
   async #cutOver(order: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
     const { from, to, move, round, slots, since, max_pause_ms: maxPauseMs } = order;
-    const machine = this.#leading(from)?.machine as KvStateMachine | undefined;
+    const machine = this.#leaderMachine(from);
     const begins = machine?.stateOf(slots[0]![0]) === SlotState.Exporting;
     // No map of this epoch knows of what is done here; later ones may.
     const epoch = this.#options.epoch();
@@ -301,27 +296,23 @@ export class ShardService {
     const isFrozen = (group: GroupId): boolean => {
       const replica = host.get(group);
       if (group === CONTROLLER_GROUP || replica === undefined || replica.damage !== null) return false;
-      return (replica.machine as KvStateMachine).countIn(SlotState.Frozen) > 0;
+      return kvMachineOf(replica).countIn(SlotState.Frozen) > 0;
     };
     while (host.groups().some(isFrozen) && clock.monotonicMs() < endMs) await delay(clock, FROZEN_POLL_MS);
   }
 
-  async query(query: ShardQuery): Promise<LeaderResponse<unknown>> {
-    if (query.kind === 'reclaim') return this.#reclaims.ask(query.shard, query.run, () => this.#reclaim(query.shard));
-    if (query.kind === 'mark') return this.#mark(query.shard, query.token);
-    const replica = this.#leading(query.shard);
-    if (replica === null || !(await readBarrier(replica, this.#options.clock, BARRIER_MS))) {
-      return this.#elsewhere(query.shard);
-    }
-    const machine = replica.machine as KvStateMachine;
-    switch (query.kind) {
-      case 'stats':
-        return { ok: true, value: machine.slotStats(query.slots) };
-      case 'purged':
-        return { ok: true, value: machine.purged(query.slots) };
-      case 'ready':
-        return replica.isReadyLeader ? { ok: true, value: true } : this.#elsewhere(query.shard);
-    }
+  /** Reads the leader's state after a read barrier. */
+  async #read<T>(shard: GroupId, read: (machine: KvStateMachine) => T): Promise<LeaderResponse<T>> {
+    const replica = this.#leading(shard);
+    const confirmed = replica !== null && (await readBarrier(replica, this.#options.clock, BARRIER_MS));
+    return confirmed && replica.isReadyLeader
+      ? { ok: true, value: read(kvMachineOf(replica)) }
+      : this.#elsewhere(shard);
+  }
+
+  #leaderMachine(shard: GroupId): KvStateMachine | undefined {
+    const replica = this.#leading(shard);
+    return replica === null ? undefined : kvMachineOf(replica);
   }
 
   /** The index of the mark. */
@@ -329,7 +320,7 @@ export class ShardService {
     const replica = this.#leading(shard);
     if (replica === null) return this.#elsewhere(shard);
     // It is stamped for the format's sake: a mark changes nothing, the clock neither.
-    const command = encodeCommand({ kind: 'mark', token }, (replica.machine as KvStateMachine).clockMs);
+    const command = encodeCommand({ kind: 'mark', token }, kvMachineOf(replica).clockMs);
     const proposed = await propose(replica, command);
     return proposed.kind === 'applied' ? { ok: true, value: proposed.index } : this.#elsewhere(shard);
   }

@@ -3,7 +3,7 @@
  * What did not come to an answer here is begun anew with the next question.
  */
 import type { GroupId } from '../../raft/index.js';
-import type { LeaderResponse } from '../replica/shard-methods.js';
+import type { LeaderResponse } from '../cluster/leader-call.js';
 
 export class LastWork<T> {
   readonly #last = new Map<GroupId, { readonly name: string; readonly answer: Promise<LeaderResponse<T>> }>();

@@ -2,10 +2,13 @@
  * One node without the outside: replicas, routing, the controller's driver and the chores, wired over ports. The
  * composition root gives it real ones; HTTP stands in front of it.
  */
+
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { AdminServiceImpl } from '../admin/admin-service.js';
 import type { AdminService, KvService } from '../api/index.js';
-import { CONTROLLER, ControllerClient, type MapResponse } from '../cluster/controller-client.js';
+import { CONTROLLER, ControllerClient } from '../cluster/controller-client.js';
+import type { MapResponse } from '../cluster/controller-methods.js';
+import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { BalanceService } from '../load/balance-service.js';
@@ -48,7 +51,8 @@ export class ClusterNode {
     this.#setup = setup;
     const down = (node: NodeId): boolean => this.#neighbours.isDown(node);
     const controllerNodes = (): readonly NodeId[] => this.#neighbours.controllerNodes();
-    const controller = new ControllerClient({ ...basis, members: controllerNodes, stamp: stampOf(CONTROLLER) });
+    const controller = new ControllerClient({ ...basis, members: controllerNodes });
+    serveController({ ...basis, proposalClock: stampOf(CONTROLLER) });
     this.#controller = controller;
     this.#shards = new ShardWork({
       ...basis,

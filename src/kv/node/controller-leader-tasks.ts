@@ -2,6 +2,7 @@
  * The chores of the controller's leader: the first entry of a new cluster, nodes whose addresses have changed, and the
  * driver of the plan. All of it stops with the leadership; what matters is in the controller's log.
  */
+
 import type { Clock, EventSink, NodeId, Random, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import {
   BalanceDriver,
@@ -17,7 +18,8 @@ import {
   PlanDriver,
   type ShardPort,
 } from '../../shardctrl/index.js';
-import { CONTROLLER, proposeToController } from '../cluster/controller-client.js';
+import { CONTROLLER } from '../cluster/controller-client.js';
+import { controllerMachineOf, proposeToController } from '../cluster/controller-service.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { describeBalance } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
@@ -90,7 +92,7 @@ export class ControllerLeaderTasks {
       return;
     }
     if (this.#driver !== null && this.#driverTerm !== replica.term) this.#stopDriver();
-    const machine = replica.machine as ControllerStateMachine;
+    const machine = controllerMachineOf(replica);
     if (machine.map() !== null && this.#driver === null) this.#startDriver(replica);
     if (this.#busy) return;
     this.#busy = true;
@@ -184,9 +186,9 @@ export class ControllerLeaderTasks {
   #startDriver(replica: Replica): void {
     const { clock, shards, event } = this.#options;
     const controller: ControllerPort = {
-      state: () => replica.machine as ControllerStateMachine,
+      state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
-      onChange: (listener) => (replica.machine as ControllerStateMachine).onChange(listener),
+      onChange: (listener) => controllerMachineOf(replica).onChange(listener),
     };
     this.#driverTerm = replica.term;
     this.#driver = new PlanDriver({ clock, shards, controller, event });
@@ -202,13 +204,13 @@ export class ControllerLeaderTasks {
       clock,
       loads: this.#options.loads,
       shards,
-      state: () => replica.machine as ControllerStateMachine,
+      state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
       event,
       healthy,
       confirm,
       explain: (standing) => `by itself: ${describeBalance(standing)}`,
-      nowMs: () => this.#options.stamp.next((replica.machine as ControllerStateMachine).clockMs),
+      nowMs: () => this.#options.stamp.next(controllerMachineOf(replica).clockMs),
     });
     this.#balance.start();
   }

@@ -105,7 +105,9 @@ export async function openBasis(
   { silent, cutOff, toldNearlyFull, controllerNodes, changed }: Superstructure,
 ): Promise<NodeContext> {
   const self = setup.self.id;
-  const rpc = new Rpc(transport, clock, random);
+  const failed = (error: unknown): void =>
+    event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
+  const rpc = new Rpc(transport, clock, random, failed);
   const maps = new ShardMapCache();
   const clusterClock = new ClusterClock(clock, () => (maps.map?.nodes.length ?? setup.bootstrap?.nodes.size ?? 1) - 1);
   const host = await ReplicaHost.open({
@@ -132,8 +134,6 @@ export async function openBasis(
     stamps.set(group, stamp);
     return stamp;
   };
-  const failed = (error: unknown): void =>
-    event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
   const leaders = new LeaderCache({ self, clock, host, silent, cutOff });
   const room = new DiskSpaceGuard({ self, clock, maps, nearlyFull, toldNearlyFull });
   return { self, clock, random, transport, event, failed, rpc, host, maps, leaders, clusterClock, room, stampOf };

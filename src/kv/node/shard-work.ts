@@ -1,4 +1,5 @@
 /** What this node does for shards, its own and others', beside the requests of clients: moves, members, verification, chores. */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { intersectSlots, type SlotRanges, SlotState } from '../../shardctrl/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
@@ -6,7 +7,7 @@ import type { NodeWork } from '../migration/index.js';
 import { SlotNews } from '../migration/ownership-hints.js';
 import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
 import { ShardService } from '../migration/shard-service.js';
-import { MembersService } from '../replica/members-service.js';
+import { serveMembers } from '../replica/members-service.js';
 import { ShardClient } from '../replica/shard-client.js';
 import { ShardMaintenance } from '../replica/shard-maintenance.js';
 import type { KvStateMachine } from '../store/index.js';
@@ -34,7 +35,7 @@ export class ShardWork {
   constructor(options: ShardWorkOptions) {
     this.#options = options;
     const { maps, wake } = options;
-    this.caller = new ShardClient({ ...options, local: () => this.#service });
+    this.caller = new ShardClient(options);
     const news = new SlotNews(options);
     this.views = new ViewService({ ...options, undisturbed: () => this.#service.nothingFrozen() });
     this.#service = new ShardService({
@@ -45,7 +46,8 @@ export class ShardWork {
       arrived: (arrived) => news.tell(arrived),
       reclaiming: (shard) => this.views.giveWay(shard),
     });
-    this.port = new ShardPortAdapter({ ...options, caller: this.caller, members: new MembersService(options) });
+    this.port = new ShardPortAdapter({ ...options, caller: this.caller });
+    serveMembers(options);
   }
 
   /** Begins with the chores of shards that are led here. */

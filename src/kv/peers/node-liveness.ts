@@ -2,12 +2,13 @@
  * Nodes tell each other every second who they are, what time they have, which map they know and who leads the controller.
  * From this come node states, the cluster's clock, hints, and what the first entry of a new cluster says of its nodes.
  */
+
 import * as z from 'zod';
 import type { Clock, NodeId, Timer } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import type { Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { Introduced } from './address-book.js';
 
 const EVERY_MS = 1_000;
@@ -75,6 +76,8 @@ interface Heard {
   readonly healthyFromMs: number;
 }
 
+const heartbeatMethod = defineMethod(Method.Hello, helloSchema, helloSchema);
+
 export interface HelloOptions {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
@@ -108,16 +111,10 @@ export class NodeLiveness {
     this.#startedMs = options.clock.wallMs();
     this.#begunMs = options.clock.monotonicMs();
     this.#watchedMs = this.#begunMs;
-    handleJson(
-      options.rpc,
-      Method.Hello,
-      helloSchema,
-      async (hello, from) => {
-        this.#take(from, hello, null);
-        return this.#own();
-      },
-      options.failed,
-    );
+    options.rpc.serve(heartbeatMethod, (hello, from) => {
+      this.#take(from, hello, null);
+      return this.#own();
+    });
     this.#round();
   }
 
@@ -142,9 +139,9 @@ export class NodeLiveness {
     const { clock, rpc, failed } = this.#options;
     const askedMs = clock.monotonicMs();
     this.#asked.set(peer, (this.#asked.get(peer) ?? 0) + 1);
-    callJson(rpc, peer, Method.Hello, this.#own(), helloSchema, EVERY_MS).then((called) => {
+    rpc.request(peer, heartbeatMethod, this.#own(), EVERY_MS).then((called) => {
       this.#asked.set(peer, this.#asked.get(peer)! - 1);
-      if (called.kind !== 'answer') return;
+      if (called.kind !== 'reply') return;
       this.#answeredMs.set(peer, clock.monotonicMs());
       this.#take(peer, called.value, clock.monotonicMs() - askedMs);
     }, failed);

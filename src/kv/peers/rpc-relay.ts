@@ -3,11 +3,12 @@
  * may be broken for hours, in one direction or in both, while all groups are healthy: their leaders stay where they are, and whoever cannot
  * ask them would wait for as long. Who reaches whom nodes tell each other every second, so that nobody is asked in vain where a node is down.
  */
+
 import * as z from 'zod';
 import type { NodeId, ReplicaHost } from '../../raft/index.js';
-import { MAX_REQUEST_AGE_MS } from '../routing/operation.js';
-import { type CallResult, Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { CallResult, Rpc } from '../rpc/rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { NodeLiveness } from './node-liveness.js';
 
 /** Hellos find out which lines work. */
@@ -28,40 +29,42 @@ const requestSchema: z.ZodType<Question> = z.object({
 });
 /** What became of the question between whoever was to pass it on and the one it is for. */
 const answerSchema = z.discriminatedUnion('kind', [
-  z.object({ kind: z.literal('reply'), body: z.instanceof(Uint8Array) }),
+  z.object({ kind: z.literal('reply'), body: z.custom<Uint8Array>((body) => body instanceof Uint8Array) }),
   z.object({ kind: z.literal('unsent') }),
   z.object({ kind: z.literal('lost') }),
+  // Older nodes fail to parse this and treat the call as lost, which is also an unknown outcome.
+  z.object({ kind: z.literal('error'), message: z.string() }),
 ]);
+
+const relayMethod = defineMethod(Method.Relay, requestSchema, answerSchema);
 
 export interface DetourOptions {
   readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
   readonly rpc: Rpc;
   readonly hello: Pick<NodeLiveness, 'waysTo'>;
-  readonly failed: (error: unknown) => void;
 }
 
 /** From now on what is asked of a node behind a broken line goes by way of another one, another one each time. */
-export function openDetours({ host, rpc, hello, failed }: DetourOptions): void {
+export function openDetours({ host, rpc, hello }: DetourOptions): void {
   let turn = 0;
   const passOn = async (by: NodeId, question: Question): Promise<CallResult> => {
-    const called = await callJson(rpc, by, Method.Relay, question, answerSchema, question.timeout_ms);
-    if (called.kind !== 'answer') return called;
+    const called = await rpc.request(by, relayMethod, question, question.timeout_ms);
+    if (called.kind !== 'reply') return called;
     const { value } = called;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
   };
-  rpc.detourBy((to, method, body, timeoutMs) => {
+  rpc.setRelay((to, method, body, timeoutMs) => {
     if (NOT_PASSED_ON.includes(method)) return null;
     const ways = hello.waysTo(to);
     return ways.length === 0 ? null : passOn(ways[turn++ % ways.length]!, { to, method, body, timeout_ms: timeoutMs });
   });
-  handleJson(
-    rpc,
-    Method.Relay,
-    requestSchema,
+  rpc.serve(
+    relayMethod,
     // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
     // this: two nodes might each take the other for the way.
     async ({ to, method, body, timeout_ms: timeoutMs }) =>
-      host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS ? { kind: 'unsent' } : rpc.askDirectly(to, method, body, timeoutMs),
-    failed,
+      host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS
+        ? ({ kind: 'unsent' } as const)
+        : rpc.callDirect(to, method, body, timeoutMs),
   );
 }

@@ -3,10 +3,10 @@
  * core judges each step: one at a time, no newcomer that has not caught up, nothing that was found due under another
  * configuration.
  */
+
 import {
   type Clock,
   type ConfChange,
-  type GroupId,
   type Index,
   index,
   type NodeId,
@@ -16,10 +16,10 @@ import {
   term,
 } from '../../raft/index.js';
 import type { LearnerProgress, MemberStep, MemberStepResponse, Membership } from '../../shardctrl/index.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { handleJson } from '../rpc/typed-rpc.js';
+import type { LeaderResponse } from '../cluster/leader-call.js';
+import type { Rpc } from '../rpc/rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
-import { type LeaderResponse, type MembersRequest, membersRequestSchema } from './shard-methods.js';
+import { membersMethods } from './members-methods.js';
 
 const BARRIER_MS = 1_000;
 const ABREAST_ENTRIES = 1_000;
@@ -28,47 +28,35 @@ export interface MembersServiceOptions {
   readonly host: Pick<ReplicaHost, 'get'>;
   readonly clock: Clock;
   readonly rpc: Rpc;
-  readonly failed: (error: unknown) => void;
 }
 
-export class MembersService {
-  readonly #options: MembersServiceOptions;
+export function serveMembers({ host, clock, rpc }: MembersServiceOptions): void {
+  rpc.serve(membersMethods.membership, ({ group }) => readMembership(host.get(group), clock));
+  rpc.serve(membersMethods.step, ({ group, seenAt, step }) => takeStep(host.get(group), index(seenAt), step));
+}
 
-  constructor(options: MembersServiceOptions) {
-    this.#options = options;
-    const answer = async (request: MembersRequest): Promise<LeaderResponse<unknown>> =>
-      request.kind === 'membership'
-        ? await this.membership(request.group)
-        : this.step(request.group, index(request.seenAt), request.step);
-    handleJson(options.rpc, Method.Members, membersRequestSchema, answer, options.failed);
-  }
+/** Confirmed by a quorum: what a deposed leader believes must not end a change (F10, F12). */
+async function readMembership(replica: Replica | undefined, clock: Clock): Promise<LeaderResponse<Membership>> {
+  const confirmed = replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS));
+  if (!confirmed || !replica.isReadyLeader) return { ok: false, leader: replica?.leaderNode ?? null };
+  const { conf, confIndex, confSettled: settled, id: leader } = replica;
+  const newcomers = newcomersOf(replica);
+  const silent = silentOf(replica);
+  return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), newcomers, silent } };
+}
 
-  /** Confirmed by a quorum: what a deposed leader believes must not end a change (F10, F12). */
-  async membership(group: GroupId): Promise<LeaderResponse<Membership>> {
-    const { host, clock } = this.#options;
-    const replica = host.get(group);
-    const confirmed = replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS));
-    if (!confirmed || !replica.isReadyLeader) return { ok: false, leader: replica?.leaderNode ?? null };
-    const { conf, confIndex, confSettled: settled, id: leader } = replica;
-    const newcomers = newcomersOf(replica);
-    const silent = silentOf(replica);
-    return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), newcomers, silent } };
+function takeStep(replica: Replica | undefined, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {
+  if (replica?.isReadyLeader !== true) return { ok: false, leader: replica?.leaderNode ?? null };
+  if (step.kind === 'transfer') {
+    if (replica.confIndex !== seenAt) return refused('the members have changed meanwhile');
+    if (!isAbreast(replica, step.to)) return refused(`${step.to} has not caught up, or does not answer`);
+    const result = replica.transferLeader(step.to);
+    return result.ok ? BEGUN : refused(`${step.to} cannot take over now: ${result.reason}`);
   }
-
-  step(group: GroupId, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {
-    const replica = this.#options.host.get(group);
-    if (replica?.isReadyLeader !== true) return { ok: false, leader: replica?.leaderNode ?? null };
-    if (step.kind === 'transfer') {
-      if (replica.confIndex !== seenAt) return refused('the members have changed meanwhile');
-      if (!isAbreast(replica, step.to)) return refused(`${step.to} has not caught up, or does not answer`);
-      const result = replica.transferLeader(step.to);
-      return result.ok ? BEGUN : refused(`${step.to} cannot take over now: ${result.reason}`);
-    }
-    if (step.kind !== 'change') return refused(`"${step.kind}" is no step to take`);
-    if (!staysInQuorum(replica, step.change)) return refused('a majority of those who would be left does not answer');
-    const result = replica.proposeConfChange(step.change, seenAt);
-    return result.ok ? BEGUN : refused(`${result.reason}: ${result.detail}`);
-  }
+  if (step.kind !== 'change') return refused(`"${step.kind}" is no step to take`);
+  if (!staysInQuorum(replica, step.change)) return refused('a majority of those who would be left does not answer');
+  const result = replica.proposeConfChange(step.change, seenAt);
+  return result.ok ? BEGUN : refused(`${result.reason}: ${result.detail}`);
 }
 
 function newcomersOf(replica: Replica): LearnerProgress[] {

@@ -15,7 +15,8 @@
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
 import { type GroupMembers, groupsOf } from '../../shardctrl/index.js';
-import { CONTROLLER, type MapResponse } from '../cluster/controller-client.js';
+import { CONTROLLER } from '../cluster/controller-client.js';
+import type { MapResponse } from '../cluster/controller-methods.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
 const ASK_MS = 1_000;

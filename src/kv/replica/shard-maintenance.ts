@@ -2,6 +2,7 @@
  * The chores of a shard's leader: its first slots, keys whose time has come, left-overs of slots that have gone. Each is a
  * replicated decision: found here, proposed, decided when applied.
  */
+
 import type { Clock, GroupId, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { eachSlot, type MoveId, type SlotRanges, SlotState, slotsOf } from '../../shardctrl/index.js';
 import { CONTROLLER } from '../cluster/controller-client.js';
@@ -17,7 +18,7 @@ import {
   PURGE_RECORDS,
   type PurgeCommand,
 } from '../store/index.js';
-import { readState } from './state-access.js';
+import { kvMachineOf, readState } from './state-access.js';
 
 const EVERY_MS = 100;
 /** Removed in one go: what else the shard serves waits for it. */
@@ -68,7 +69,7 @@ export class ShardMaintenance {
   /** A chore is begun only where there is something to do: ten times a second, for each shard that is led here, there is nothing. */
   #lookAfter(group: GroupId, replica: Replica): void {
     const { stampOf, leaving } = this.#options;
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     if (this.#first.get(group)?.length !== 0 || hasRemains(machine))
       this.#tend('slots', group, replica, () => this.#tendSlots(group, replica, machine));
     // A purge that leaves the time to clients may take long: what is due goes meanwhile.
@@ -162,7 +163,7 @@ export class ShardMaintenance {
   }
 
   async #propose(group: GroupId, replica: Replica, command: KvCommand): Promise<boolean> {
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     const stampMs = this.#options.stampOf(group).next(machine.clockMs);
     const proposed = await propose(replica, encodeCommand(command, stampMs));
     return proposed.kind === 'applied';

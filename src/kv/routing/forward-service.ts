@@ -2,23 +2,18 @@
  * The other end of forwarding: carries out, on this node's replica, what another node's router passes on. It never passes
  * on further: it answers with what it knows of the leader, and the asker decides.
  */
+
 import type { Replica, ReplicaHost } from '../../raft/index.js';
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { RequestCounter } from '../load/load-meter.js';
 import { refusalOf } from '../replica/slot-rejection.js';
-import { readStateSync } from '../replica/state-access.js';
-import { Method, type Reply, type Rpc } from '../rpc/rpc.js';
-import {
-  addsData,
-  encodeLookup,
-  encodeResult,
-  type KvResult,
-  type KvStateMachine,
-  stampCommand,
-  writeTarget,
-} from '../store/index.js';
+import { kvMachineOf, readStateSync } from '../replica/state-access.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { Reply, Rpc } from '../rpc/rpc.js';
+import { Method } from '../rpc/typed-rpc.js';
+import { addsData, encodeLookup, encodeResult, type KvResult, stampCommand, writeTarget } from '../store/index.js';
 import {
   decodeGetRequest,
   decodeWriteRequest,
@@ -29,7 +24,6 @@ import {
   type Refusal,
   UNKNOWN_REPLY,
 } from './forward-codec.js';
-import { MAX_REQUEST_AGE_MS } from './operation.js';
 
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
@@ -61,7 +55,7 @@ export class ForwardService {
     const replica = host.get(request.shard);
     if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
     if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     const moved = replica.isReadyLeader ? refusalOf(machine, request.slot) : null;
     if (moved !== null) return reply(encodeResultReply(machine.clockMs, encodeResult(moved)));
     if (addsData(request.command) && !this.#options.room.acceptsWrites(request.shard)) {
@@ -108,7 +102,7 @@ export class ForwardService {
 
   #lookUp(replica: Replica, { key }: GetForward): Buffer {
     const { load } = this.#options;
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     const result = machine.lookup(key);
     if (result.kind !== 'not_serving' && load.countRead(slotOfKey(key))) load.sampleKey(key);
     return encodeResultReply(machine.clockMs, encodeLookup(result));

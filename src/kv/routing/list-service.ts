@@ -2,6 +2,7 @@
  * A list over all shards: each shard gives a page and says which slots it speaks for; shards are asked until every slot is
  * covered once (`list-coverage.ts`), also across a reshard (F65).
  */
+
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { countSlots, intersectSlots, shardName } from '../../shardctrl/index.js';
@@ -10,9 +11,9 @@ import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { readState } from '../replica/state-access.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
+import type { Rpc } from '../rpc/rpc.js';
 import { Semaphore } from '../rpc/semaphore.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay, readBarrier, timedOut, withTimeout } from '../rpc/waiting.js';
 import type { KvStateMachine, ListItem, ListPage, ListRequest } from '../store/index.js';
 import { ListCoverage } from './list-coverage.js';
@@ -88,6 +89,8 @@ const pageSchema: z.ZodType<ListPage | null> = z
   })
   .nullable();
 
+const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
+
 /** One try of every shard that is still missing. */
 interface Round {
   readonly attempt: number;
@@ -103,7 +106,7 @@ export class ListService {
   constructor(options: ListServiceOptions) {
     this.#options = options;
     this.#reads = new Semaphore(options.clock, READS_MAX);
-    handleJson(options.rpc, Method.List, requestSchema, (request) => this.#listHere(request), options.failed);
+    options.rpc.serve(listMethod, (request) => this.#listHere(request));
   }
 
   async list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome> {
@@ -195,8 +198,8 @@ export class ListService {
     const to = ask ? leader : others[attempt % Math.max(1, others.length)];
     if (to === undefined) return null;
     const there = list();
-    const called = await callJson(rpc, to, Method.List, there, pageSchema, there.timeout_ms);
-    return called.kind === 'answer' ? called.value : null;
+    const called = await rpc.request(to, listMethod, there, there.timeout_ms);
+    return called.kind === 'reply' ? called.value : null;
   }
 
   async #listHere(list: ShardList): Promise<ListPage | null> {

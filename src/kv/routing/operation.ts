@@ -2,9 +2,11 @@
  * One request on a key on its way: which attempts it made, what is still out, when it must be answered and what is said
  * then. Whether a write may have been applied is decided here and nowhere else.
  */
+
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
 import type { ApiError, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 /** Why an operation waits: what it says if its deadline comes meanwhile. */
 export type WaitReason =
@@ -17,12 +19,6 @@ export type WaitReason =
   | { readonly kind: 'overdue'; readonly shard: GroupId }
   | { readonly kind: 'disk_full'; readonly shard: GroupId }
   | { readonly kind: 'clock_unsure'; readonly shard: GroupId };
-
-/**
- * The machine slept for longer than any request may wait. Its monotonic clock stood still, so no deadline has come; but whoever asked has given
- * up, may have asked elsewhere under the same idempotency key, and what was kept of that for repetitions may be gone.
- */
-export const MAX_REQUEST_AGE_MS = 60_000;
 
 export class Operation {
   readonly request: KvRequest;

@@ -5,6 +5,7 @@
  *
  * One timer serves all operations; a waiting one is also woken by a newer map, by news of its slot, or by a change of leadership.
  */
+
 import type { Clock, GroupId, NodeId, ProposalRejection, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { SlotState, shardName } from '../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
@@ -15,15 +16,16 @@ import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { RequestCounter } from '../load/load-meter.js';
 import { refusalOf } from '../replica/slot-rejection.js';
-import { readStateSync } from '../replica/state-access.js';
-import { type CallResult, Method, type Rpc } from '../rpc/rpc.js';
+import { kvMachineOf, readStateSync } from '../replica/state-access.js';
+import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import type { CallResult, Rpc } from '../rpc/rpc.js';
+import { Method } from '../rpc/typed-rpc.js';
 import {
   addsData,
   decodeLookup,
   decodeResult,
   encodeCommand,
   type KvResult,
-  type KvStateMachine,
   type LookupResult,
   type NotServing,
   stampCommand,
@@ -40,7 +42,7 @@ import {
 } from './forward-codec.js';
 import { InflightRequests } from './inflight-requests.js';
 import { LeaderSearch } from './leader-search.js';
-import { MAX_REQUEST_AGE_MS, Operation, type WaitReason } from './operation.js';
+import { Operation, type WaitReason } from './operation.js';
 import { foundOutcome, writeOutcome } from './outcomes.js';
 
 const SWEEP_MS = 20;
@@ -173,7 +175,7 @@ export class Router implements AttemptOwner {
 
   #proposeHere(operation: Operation): void {
     const replica = this.#options.host.get(operation.shard)!;
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     const refusal = replica.isReadyLeader ? refusalOf(machine, operation.slot) : null;
     if (refusal !== null) return this.#notServing(operation, refusal);
     if (addsData(operation.command!) && !this.#options.room.acceptsWrites(operation.shard)) {
@@ -269,14 +271,14 @@ export class Router implements AttemptOwner {
     if (operation.finished) return;
     const replica = this.#options.leaders.localReplica(shard);
     if (replica === undefined) return this.refused(attempt, 'not_leader');
-    const { clockMs } = replica.machine as KvStateMachine;
+    const { clockMs } = kvMachineOf(replica);
     this.#lookedUp(operation, this.#lookUp(replica, operation), clockMs, shard, attempt.current);
   }
 
   /** On this node's own replica. */
   #lookUp(replica: Replica, { request, slot }: Operation): LookupResult {
     const { load } = this.#options;
-    const result = (replica.machine as KvStateMachine).lookup(request.key);
+    const result = kvMachineOf(replica).lookup(request.key);
     if (result.kind !== 'not_serving' && load.countRead(slot)) load.sampleKey(request.key);
     return result;
   }

@@ -4,6 +4,12 @@
  */
 import type { Clock } from '../../raft/index.js';
 
+/**
+ * Writes that may be older than this are dropped. After a host suspend or process pause, the client may have retried
+ * elsewhere long ago, and the idempotency record that would detect the duplicate may have expired.
+ */
+export const MAX_REQUEST_AGE_MS = 60_000;
+
 export class Deadline {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #atMs: number;

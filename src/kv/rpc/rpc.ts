@@ -1,120 +1,109 @@
 /**
- * Requests and answers between nodes, over the peer stream. A call ends in exactly one of three ways, and the difference
- * is what makes retries safe: answered, certainly not delivered, or unknown.
+ * Request/response calls between nodes over the peer transport. `serve` and `request` take a typed method; `handle` and
+ * `call` pass raw bytes and callbacks, for the hot path of forwarded reads and writes.
  *
- * frame := version:u8(1) kind:u8 method:u8 session:u32le id:u32le body       kind: 0 request, 1 reply
+ *   frame := version:u8(1) kind:u8 method:u8 session:u32le id:u32le body
+ *   kind  := 0 request | 1 reply | 2 error, with a UTF-8 message as its body
  *
- * The session is drawn at random when a process starts: a late answer to a call of its predecessor on the same node must
- * not be taken for the answer to a new call with the same number.
+ * The session is random per process, so that a late reply to a previous process cannot match a new call with the same
+ * id. Frames of an unknown kind are ignored: to a node that predates error frames, an error looks like a timeout.
  */
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../raft/index.js';
+import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
+import { withTimeout } from './waiting.js';
 
 const VERSION = 1;
-const REQUEST = 0;
-const REPLY = 1;
+const Kind = { Request: 0, Reply: 1, Error: 2 } as const;
 const HEADER_BYTES = 11;
 const SWEEP_MS = 50;
-/**
- * Longer answers, which are values and pages, have a lane of their own: behind dozens of them, on a line that takes seconds for those, a write's answer
- * would come after its deadline (F44).
- */
-const SHORT_BYTES = 16_384;
-const Lane = { Calls: 0, LongAnswers: 1 } as const;
-/** Of answers to one peer that wait for the connection to it. */
-const HELD_BYTES_MAX = 8 * 1024 * 1024;
-
-export const Method = {
-  Hello: 1,
-  Write: 2,
-  Get: 3,
-  List: 4,
-  SlotCommand: 5,
-  Copy: 6,
-  Page: 7,
-  ShardQuery: 8,
-  Controller: 9,
-  NodeStatus: 10,
-  NodeReport: 11,
-  Members: 12,
-  Load: 13,
-  Balance: 14,
-  View: 15,
-  Verify: 16,
-  CutOver: 17,
-  OwnershipHint: 18,
-  Relay: 19,
-} as const;
-export type Method = (typeof Method)[keyof typeof Method];
+/** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
+const SMALL_REPLY_BYTES = 16_384;
+const Lane = { Calls: 0, LargeReplies: 1 } as const;
+/** Limit on the replies queued for one disconnected peer, and on all requests queued during startup. */
+const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
+const MAX_ERROR_CHARS = 500;
 const METHODS: ReadonlySet<number> = new Set(Object.values(Method));
 
-export type CallResult =
-  | { readonly kind: 'reply'; readonly body: Buffer }
-  /** Never reached the peer. */
+/** Delay before retrying after an error reply. Errors return at once and tend to recur. */
+export const ERROR_BACKOFF_MS = 500;
+
+/** Only `unsent` guarantees that the request had no effect. The relay sends these objects to peers as they are. */
+export type CallFailure =
   | { readonly kind: 'unsent' }
-  /** May have been carried out. */
-  | { readonly kind: 'lost' };
+  /** The call timed out or the connection broke. */
+  | { readonly kind: 'lost' }
+  /** The handler threw, the method is unknown, or the request or response was invalid. */
+  | { readonly kind: 'error'; readonly message: string };
 
-const LOST: CallResult = { kind: 'lost' };
+export type CallResult = { readonly kind: 'reply'; readonly body: Buffer } | CallFailure;
+export type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
 
-/** The answer by another way than the line to the node; null: that line is as good as any. */
-export type Detour = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
+/** Sends a call through a third node. Returns null if the direct link should be used. */
+type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
 
-export type Reply = (body: Uint8Array) => void;
+/** Completes a request. An `Error` is sent as an error reply. */
+export type Reply = (response: Uint8Array | Error) => void;
 export type Handler = (from: NodeId, body: Buffer, reply: Reply) => void;
 
-/** A request that came before there was anyone here to answer it. */
-interface Early {
+interface TypedHandler<Request = unknown, Response = unknown> {
+  readonly method: RpcMethod<Request, Response>;
+  run(request: Request, from: NodeId): Response | Promise<Response>;
+  encode(response: Response): Uint8Array;
+}
+
+interface EarlyRequest {
   readonly from: NodeId;
   readonly method: number;
   readonly body: Buffer;
   readonly reply: Reply;
 }
 
-interface Held {
-  readonly frames: Buffer[];
-  bytes: number;
-}
-
-interface Call {
+interface PendingCall {
   readonly to: NodeId;
   readonly deadlineMs: number;
   done: (result: CallResult) => void;
 }
 
-const ANSWERED = (): void => {};
+const UNSENT: CallFailure = { kind: 'unsent' };
+const LOST: CallFailure = { kind: 'lost' };
+const NOOP = (): void => {};
 
 export class Rpc {
   readonly #transport: Transport;
   readonly #clock: Clock;
+  readonly #onError: (error: unknown) => void;
   readonly #handlers = new Map<number, Handler>();
-  readonly #calls = new Map<number, Call>();
-  /** Each direction has a stream of its own: a peer whose request has come may not be connected to yet, or not any more. */
-  readonly #held = new Map<NodeId, Held>();
+  readonly #typedHandlers = new Map<Method, TypedHandler[]>();
+  readonly #calls = new Map<number, PendingCall>();
+  /** Each direction has its own connection, so a request can arrive while the return connection is down. */
+  readonly #queuedReplies = new Map<NodeId, { readonly frames: Buffer[]; bytes: number }>();
   readonly #connected = new Set<NodeId>();
-  /** A starting node is connected to before it has read its disk: let fall, a write would be unknown at its deadline only. */
-  #early: Early[] = [];
+  /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
+  #early: EarlyRequest[] = [];
   #earlyBytes = 0;
   readonly #session: number;
   #nextId = 1;
   #sweeper: Timer | null = null;
-  #detour: Detour = () => null;
+  #relay: Relay = () => null;
   #closed = false;
 
-  constructor(transport: Transport, clock: Clock, random: Random) {
+  /** @param onError receives the exceptions thrown by this node's handlers */
+  constructor(transport: Transport, clock: Clock, random: Random, onError: (error: unknown) => void) {
     this.#session = Math.floor(random.next() * 2 ** 32) >>> 0;
     this.#transport = transport;
     this.#clock = clock;
+    this.#onError = onError;
     transport.onFrame(Channel.Rpc, (from, frame) => this.#onFrame(from, frame));
     transport.onPeer((peer, event) => {
       if (event.kind === 'up') {
         this.#connected.add(peer);
-        this.#sendHeld(peer);
+        this.#flushReplies(peer);
         return;
       }
       this.#connected.delete(peer);
-      this.#failAll(peer);
-      // Whoever asked is no more, or none of us.
-      if (event.kind !== 'lost') this.#held.delete(peer);
+      this.#failCallsTo(peer);
+      // The peer's process has exited or was rejected, so nobody is waiting for these replies.
+      if (event.kind !== 'lost') this.#queuedReplies.delete(peer);
     });
   }
 
@@ -122,87 +111,158 @@ export class Rpc {
     return this.#transport.self;
   }
 
+  /** Registers the handler of a typed method. Pass `encode` to cache the encoding of large responses. */
+  serve<Request, Response>(
+    method: RpcMethod<Request, Response>,
+    run: NoInfer<(request: Request, from: NodeId) => Response | Promise<Response>>,
+    encode: NoInfer<(response: Response) => Uint8Array> = pack,
+  ): void {
+    const handlers = [...(this.#typedHandlers.get(method.id) ?? []), { method, run, encode } as TypedHandler];
+    this.#typedHandlers.set(method.id, handlers);
+    this.handle(method.id, (from, body, reply) => void this.#runTyped(handlers, from, body, reply));
+  }
+
+  /** Calls a typed method. A request to this node goes straight to the handler, without encoding or validation. */
+  async request<Request, Response>(
+    to: NodeId,
+    method: RpcMethod<Request, Response>,
+    request: NoInfer<Request>,
+    timeoutMs: number,
+  ): Promise<RpcResult<Response>> {
+    if (to === this.self) return withTimeout(this.#clock, this.#runLocal(method, request), timeoutMs, LOST);
+    const result = await new Promise<CallResult>((done) => this.call(to, method.id, pack(request), timeoutMs, done));
+    if (result.kind !== 'reply') return result;
+    const parsed = method.response.safeParse(unpack(result.body));
+    return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
+  }
+
+  /** Registers a raw handler. `body` shares memory with other frames: copy it to keep it. */
   handle(method: Method, handler: Handler): void {
     this.#handlers.set(method, handler);
-    const mine = this.#early.filter((request) => request.method === method);
-    if (mine.length === 0) return;
+    const queued = this.#early.filter((request) => request.method === method);
+    if (queued.length === 0) return;
     this.#early = this.#early.filter((request) => request.method !== method);
-    // Not now: what the handler needs may not stand yet.
+    // Deferred because the handler's dependencies may still be under construction.
     this.#clock.soon(() => {
-      for (const { from, body, reply } of mine) {
+      for (const { from, body, reply } of queued) {
         this.#earlyBytes -= body.length;
-        if (!this.#closed) handler(from, body, reply);
+        if (!this.#closed) this.#dispatch(from, method, body, reply);
       }
     });
   }
 
-  detourBy(detour: Detour): void {
-    this.#detour = detour;
+  /** Sends raw bytes to a peer. Calls `done` exactly once, never synchronously. */
+  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
+    const relayed = this.#relay(to, method, body, timeoutMs);
+    if (relayed === null) this.#call(to, method, body, timeoutMs, done);
+    else void relayed.then(done);
   }
 
-  /** Calls `done` exactly once, not before it returns. */
-  call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
-    const around = this.#detour(to, method, body, timeoutMs);
-    if (around === null) this.#call(to, method, body, timeoutMs, done);
-    else void around.then(done);
+  /** Like `call`, but never uses the relay. */
+  callDirect(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
+    return new Promise((resolve) => this.#call(to, method, body, timeoutMs, resolve));
+  }
+
+  setRelay(relay: Relay): void {
+    this.#relay = relay;
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#sweeper?.cancel();
+    const calls = [...this.#calls.values()];
+    this.#calls.clear();
+    this.#queuedReplies.clear();
+    this.#early = [];
+    for (const call of calls) call.done(LOST);
   }
 
   #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: (result: CallResult) => void): void {
     const id = this.#nextId;
     this.#nextId = (this.#nextId + 1) >>> 0;
-    const taken = !this.#closed && this.#send(to, frameOf(REQUEST, method, this.#session, id, body));
-    if (!taken) {
-      this.#clock.soon(() => done({ kind: 'unsent' }));
+    if (this.#closed || !this.#send(to, encodeFrame(Kind.Request, method, this.#session, id, body))) {
+      this.#clock.soon(() => done(UNSENT));
       return;
     }
     this.#calls.set(id, { to, deadlineMs: this.#clock.monotonicMs() + timeoutMs, done });
     this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  ask(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
-    return new Promise((resolve) => this.call(to, method, body, timeoutMs, resolve));
-  }
-
-  /** Over the line to the node, or not at all. */
-  askDirectly(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number): Promise<CallResult> {
-    return new Promise((resolve) => this.#call(to, method, body, timeoutMs, resolve));
-  }
-
-  /** Hellos go before all else: they tell the time, and by how late they are who is there. */
+  /** Heartbeats bypass the lanes, because queueing would distort clock samples and failure detection. */
   #send(to: NodeId, frame: Buffer): boolean {
-    const lane = frame[1] === REPLY && frame.length > SHORT_BYTES ? Lane.LongAnswers : Lane.Calls;
+    const lane = frame[1] === Kind.Reply && frame.length > SMALL_REPLY_BYTES ? Lane.LargeReplies : Lane.Calls;
     return this.#transport.send(to, Channel.Rpc, frame, frame[2] === Method.Hello ? undefined : lane);
   }
 
   #onFrame(from: NodeId, frame: Buffer): void {
     if (this.#closed || frame.length < HEADER_BYTES || frame[0] !== VERSION) return;
+    const kind = frame[1];
     const method = frame[2]!;
     const session = frame.readUInt32LE(3);
     const id = frame.readUInt32LE(7);
     const body = frame.subarray(HEADER_BYTES);
-    if (frame[1] === REQUEST) {
-      const reply: Reply = (answer) => {
-        if (!this.#closed) this.#reply(from, frameOf(REPLY, method, session, id, answer));
-      };
-      const handler = this.#handlers.get(method);
-      if (handler === undefined) this.#keepEarly({ from, method, body, reply });
-      else handler(from, body, reply);
-      return;
+    if (kind === Kind.Request) {
+      return this.#dispatch(from, method, body, (response) => {
+        if (!this.#closed) this.#reply(from, encodeResponse(method, session, id, response));
+      });
     }
+    if (kind !== Kind.Reply && kind !== Kind.Error) return;
     const call = this.#calls.get(id);
-    if (frame[1] !== REPLY || session !== this.#session || call === undefined || call.to !== from) return;
+    if (session !== this.#session || call?.to !== from) return;
     this.#calls.delete(id);
     const { done } = call;
-    // Tables that the map has outgrown point at the call until a major collection: they must not keep its whole request alive.
-    call.done = ANSWERED;
-    done({ kind: 'reply', body });
+    // The Map's discarded hash tables reference the call until a major GC; do not let them retain the whole request.
+    call.done = NOOP;
+    done(kind === Kind.Reply ? { kind: 'reply', body } : { kind: 'error', message: body.toString() });
   }
 
-  /** Not hellos, which tell the time and are said again, nor what no version of this program answers. */
-  #keepEarly(request: Early): void {
+  #dispatch(from: NodeId, method: number, body: Buffer, reply: Reply): void {
+    const handler = this.#handlers.get(method);
+    if (handler === undefined) {
+      if (!METHODS.has(method)) return reply(new Error(`unknown method ${method}`));
+      return this.#queueEarly({ from, method, body, reply });
+    }
+    try {
+      handler(from, body, reply);
+    } catch (error) {
+      reply(new Error(this.#reportFailure(error)));
+    }
+  }
+
+  /** Runs the first of the handlers whose schema accepts the request. */
+  async #runTyped(handlers: readonly TypedHandler[], from: NodeId, body: Buffer, reply: Reply): Promise<void> {
+    try {
+      const request = unpack(body);
+      for (const { method, run, encode } of handlers) {
+        const parsed = method.request.safeParse(request);
+        if (parsed.success) return reply(encode(await run(parsed.data, from)));
+      }
+      reply(new Error('invalid request'));
+    } catch (error) {
+      reply(new Error(this.#reportFailure(error)));
+    }
+  }
+
+  async #runLocal<Response>(method: RpcMethod<unknown, Response>, request: unknown): Promise<RpcResult<Response>> {
+    const handler = this.#typedHandlers.get(method.id)?.find((candidate) => candidate.method === method);
+    if (handler === undefined) return UNSENT;
+    try {
+      return { kind: 'reply', value: (await handler.run(request, this.self)) as Response };
+    } catch (error) {
+      return { kind: 'error', message: this.#reportFailure(error) };
+    }
+  }
+
+  /** Reports a handler's exception on this node and returns the message for the caller. */
+  #reportFailure(error: unknown): string {
+    this.#onError(error);
+    return `handler failed: ${error instanceof Error ? error.message : String(error)}`.slice(0, MAX_ERROR_CHARS);
+  }
+
+  /** Heartbeats are dropped instead: they carry the time and are repeated anyway. */
+  #queueEarly(request: EarlyRequest): void {
     const { method, body } = request;
-    if (method === Method.Hello || !METHODS.has(method) || this.#earlyBytes + body.length > HELD_BYTES_MAX) return;
-    // The frame's buffer is shared with other frames.
+    if (method === Method.Hello || this.#earlyBytes + body.length > MAX_QUEUED_BYTES) return;
     this.#early.push({ ...request, body: Buffer.from(body) });
     this.#earlyBytes += body.length;
   }
@@ -210,25 +270,24 @@ export class Rpc {
   #reply(to: NodeId, frame: Buffer): void {
     if (this.#send(to, frame)) return;
     if (this.#connected.has(to)) {
-      // What is not taken is too much: the asker's deadline ends the call. But long answers must not cost a write its short one.
-      if (frame.length <= SHORT_BYTES) this.#transport.send(to, Channel.Rpc, frame);
+      // The send queue is full. Drop a large reply, but let a small one, which may acknowledge a write, skip the lanes.
+      if (frame.length <= SMALL_REPLY_BYTES) this.#transport.send(to, Channel.Rpc, frame);
       return;
     }
-    const held = this.#held.get(to) ?? { frames: [], bytes: 0 };
-    if (held.bytes + frame.length > HELD_BYTES_MAX) return;
-    held.frames.push(frame);
-    held.bytes += frame.length;
-    this.#held.set(to, held);
+    const queue = this.#queuedReplies.get(to) ?? { frames: [], bytes: 0 };
+    if (queue.bytes + frame.length > MAX_QUEUED_BYTES) return;
+    queue.frames.push(frame);
+    queue.bytes += frame.length;
+    this.#queuedReplies.set(to, queue);
   }
 
-  /** An answer that comes too late finds no call. */
-  #sendHeld(peer: NodeId): void {
-    const held = this.#held.get(peer);
-    this.#held.delete(peer);
-    for (const frame of held?.frames ?? []) this.#send(peer, frame);
+  #flushReplies(peer: NodeId): void {
+    const queue = this.#queuedReplies.get(peer);
+    this.#queuedReplies.delete(peer);
+    for (const frame of queue?.frames ?? []) this.#send(peer, frame);
   }
 
-  /** One timer for all calls: a deadline is kept to within a sweep. */
+  /** One timer serves all calls, so a timeout may fire up to `SWEEP_MS` late. */
   #sweep(): void {
     this.#sweeper = null;
     const now = this.#clock.monotonicMs();
@@ -240,26 +299,22 @@ export class Rpc {
     if (this.#calls.size > 0 && !this.#closed) this.#sweeper = this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  #failAll(peer: NodeId): void {
-    // A call that is made because another one was lost is none of those that the peer took with it.
+  #failCallsTo(peer: NodeId): void {
+    // Iterate over a copy: a retry issued from `done` must not fail with the old connection.
     for (const [id, call] of [...this.#calls]) {
       if (call.to !== peer || !this.#calls.delete(id)) continue;
       call.done(LOST);
     }
   }
-
-  close(): void {
-    this.#closed = true;
-    this.#sweeper?.cancel();
-    const calls = [...this.#calls.values()];
-    this.#calls.clear();
-    this.#held.clear();
-    this.#early = [];
-    for (const call of calls) call.done(LOST);
-  }
 }
 
-function frameOf(kind: number, method: number, session: number, id: number, body: Uint8Array): Buffer {
+function encodeResponse(method: number, session: number, id: number, response: Uint8Array | Error): Buffer {
+  return response instanceof Error
+    ? encodeFrame(Kind.Error, method, session, id, Buffer.from(response.message))
+    : encodeFrame(Kind.Reply, method, session, id, response);
+}
+
+function encodeFrame(kind: number, method: number, session: number, id: number, body: Uint8Array): Buffer {
   const frame = Buffer.allocUnsafe(HEADER_BYTES + body.length);
   frame[0] = VERSION;
   frame[1] = kind;

@@ -1,55 +1,60 @@
-/**
- * Rare calls between nodes carry their arguments and answers as msgpack behind a schema: what a peer sends is checked
- * before it is used.
- */
+/** Declarations of typed RPC methods: MessagePack bodies, validated with zod on both ends. */
 import { Packr } from 'msgpackr';
 import type { z } from 'zod';
-import type { NodeId } from '../../raft/index.js';
-import type { CallResult, Method, Rpc } from './rpc.js';
+
+/** Method numbers on the wire. Never reuse one. */
+export const Method = {
+  Hello: 1,
+  Write: 2,
+  Get: 3,
+  List: 4,
+  SlotCommand: 5,
+  Copy: 6,
+  Page: 7,
+  ShardQuery: 8,
+  Controller: 9,
+  NodeStatus: 10,
+  NodeReport: 11,
+  Members: 12,
+  Load: 13,
+  Balance: 14,
+  View: 15,
+  Verify: 16,
+  CutOver: 17,
+  OwnershipHint: 18,
+  Relay: 19,
+} as const;
+export type Method = (typeof Method)[keyof typeof Method];
+
+export interface RpcMethod<Request, Response> {
+  readonly id: Method;
+  readonly request: z.ZodType<Request>;
+  readonly response: z.ZodType<Response>;
+}
+
+export type RequestOf<M extends RpcMethod<unknown, unknown>> = z.infer<M['request']>;
+
+/**
+ * Declares a method for `Rpc.serve` and `Rpc.request`. Property names in the schemas are part of the peer protocol.
+ * Several methods may share a number if a literal field such as `kind` tells their requests apart.
+ */
+export function defineMethod<Request, Response>(
+  id: Method,
+  request: z.ZodType<Request>,
+  response: z.ZodType<Response>,
+): RpcMethod<Request, Response> {
+  return { id, request, response };
+}
 
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
 export const pack = (value: unknown): Buffer => packr.pack(value);
 
-/** undefined for bytes that are no msgpack. */
+/** Returns undefined if the bytes are not valid MessagePack. */
 export function unpack(bytes: Buffer): unknown {
   try {
     return packr.unpack(bytes);
   } catch {
     return undefined;
   }
-}
-
-export type Called<T> =
-  | { readonly kind: 'answer'; readonly value: T }
-  | { readonly kind: 'unsent' }
-  | { readonly kind: 'lost' };
-
-export async function callJson<T>(
-  rpc: Rpc,
-  to: NodeId,
-  method: Method,
-  request: unknown,
-  answer: z.ZodType<T>,
-  timeoutMs: number,
-): Promise<Called<T>> {
-  const result: CallResult = await rpc.ask(to, method, pack(request), timeoutMs);
-  if (result.kind !== 'reply') return result;
-  const parsed = answer.safeParse(unpack(result.body));
-  return parsed.success ? { kind: 'answer', value: parsed.data } : { kind: 'lost' };
-}
-
-/** A request that does not fit the schema, or a handler that throws, is not answered: the caller sees `lost`. */
-export function handleJson<T>(
-  rpc: Rpc,
-  method: Method,
-  schema: z.ZodType<T>,
-  handler: (request: T, from: NodeId) => Promise<unknown>,
-  failed: (error: unknown) => void,
-): void {
-  rpc.handle(method, (from, body, reply) => {
-    const parsed = schema.safeParse(unpack(body));
-    if (!parsed.success) return;
-    handler(parsed.data, from).then((value) => reply(pack(value)), failed);
-  });
 }

@@ -17,9 +17,9 @@ import {
 } from '../../shardctrl/index.js';
 import type { VerifyDifference, VerifyPlanView } from '../api/index.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
+import type { PlanAudit } from '../cluster/controller-methods.js';
 import { delay } from '../rpc/waiting.js';
 import type { Reported } from './compare-replicas.js';
-import type { PlanAudit } from './controller-audit.js';
 import { difference, names } from './difference.js';
 
 const PAGE_RECEIPTS = 200;

@@ -2,6 +2,7 @@
  * What operators ask of verifications. A run lives on the node that was asked to begin it, and its id tells which one that is:
  * any other node passes questions on. A node carries on one of its own at a time, and remembers the last ones until it ends.
  */
+
 import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../raft/index.js';
 import { parseShardName, type ShardMap, type ShardPort } from '../../shardctrl/index.js';
@@ -10,12 +11,13 @@ import type { ApiError, Result, VerifyRequest, VerifyRunsView, VerifySummary, Ve
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import { type LeaderResponse, leaderAnswers, type ShardQuery } from '../replica/shard-methods.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { callJson, handleJson } from '../rpc/typed-rpc.js';
+import { shardMethods } from '../replica/shard-methods.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { RequestOf } from '../rpc/typed-rpc.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
 import { VerifyRun } from './verify-run.js';
-import { type ViewAnswer, type ViewCall, viewAnswerSchema } from './view-schemas.js';
+import { scanMethod, type ViewAnswer, type ViewCall } from './view-schemas.js';
 import type { ViewService } from './view-service.js';
 
 const RUNS_KEPT = 20;
@@ -23,16 +25,18 @@ const LIST_MS = 1_000;
 /** A node's name, and what its runs have been numbered with. */
 const RUN_ID = /^(.+)-([0-9a-z]{8})$/;
 
-const requestSchema = z.discriminatedUnion('op', [
-  z.object({ op: z.literal('show'), id: z.string() }),
-  z.object({ op: z.literal('cancel'), id: z.string() }),
+/** Responds with the run in the API's shape, or null if there is no such run. */
+const runMethod = defineMethod(
+  Method.Verify,
+  z.object({ op: z.enum(['show', 'cancel']), id: z.string() }),
+  z.custom<VerifyView | null>((value) => typeof value === 'object'),
+);
+const listMethod = defineMethod(
+  Method.Verify,
   z.object({ op: z.literal('list') }),
-]);
-type Request = z.infer<typeof requestSchema>;
-
-/** Between nodes of one cluster: the shapes are those of the API. null: there is no such run. */
-const shownSchema = z.custom<VerifyView | null>((value) => typeof value === 'object');
-const listedSchema = z.custom<readonly VerifySummary[]>((value) => Array.isArray(value));
+  z.custom<readonly VerifySummary[]>(Array.isArray),
+);
+type Request = RequestOf<typeof runMethod>;
 
 export interface VerifyAdminOptions {
   readonly self: NodeId;
@@ -64,7 +68,8 @@ export class VerifyAdmin {
 
   constructor(options: VerifyAdminOptions) {
     this.#options = options;
-    handleJson(options.rpc, Method.Verify, requestSchema, async (request) => this.#here(request), options.failed);
+    options.rpc.serve(runMethod, (request) => this.#here(request));
+    options.rpc.serve(listMethod, () => this.#summaries());
   }
 
   // ----------------------------------------------------------------------------------------------------------- begin
@@ -133,18 +138,15 @@ export class VerifyAdmin {
   async #ask(node: NodeId, call: ViewCall, timeoutMs: number): Promise<ViewAnswer | null> {
     const { self, rpc, views } = this.#options;
     if (node === self) return views.answer(call);
-    const called = await callJson(rpc, node, Method.View, call, viewAnswerSchema, timeoutMs);
-    return called.kind === 'answer' ? called.value : null;
+    const called = await rpc.request(node, scanMethod, call, timeoutMs);
+    return called.kind === 'reply' ? called.value : null;
   }
 
   #mark(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
-    const query: ShardQuery = { kind: 'mark', shard, token };
-    return this.#options.caller.ask(
+    return this.#options.caller.call(
       shard,
-      Method.ShardQuery,
-      () => query,
-      leaderAnswers.index,
-      async (service) => (await service.query(query)) as LeaderResponse<number>,
+      shardMethods.mark,
+      { kind: 'mark', shard, token },
       timeoutMs,
       MARK_ATTEMPT_MS,
     );
@@ -167,17 +169,17 @@ export class VerifyAdmin {
     return this.#atItsNode({ op: 'cancel', id }, timeoutMs);
   }
 
-  async #atItsNode(request: Extract<Request, { id: string }>, timeoutMs: number): Promise<Result<VerifyView>> {
+  async #atItsNode(request: Request, timeoutMs: number): Promise<Result<VerifyView>> {
     const { self, rpc, maps } = this.#options;
     const { id } = request;
     const node = RUN_ID.exec(id)?.[1];
     if (node === undefined) return fail('not_found', `there is no verification ${id}`);
-    if (node === self) return shown(id, node, this.#here(request) as VerifyView | null);
+    if (node === self) return shown(id, node, this.#here(request));
     if (maps.map?.nodes.some((known) => known.id === node) !== true) {
       return fail('not_found', `${node}, which carried on verification ${id}, is no node of the cluster`);
     }
-    const called = await callJson(rpc, node, Method.Verify, request, shownSchema, timeoutMs);
-    if (called.kind !== 'answer') {
+    const called = await rpc.request(node, runMethod, request, timeoutMs);
+    if (called.kind !== 'reply') {
       return fail(
         'unavailable',
         `${node}, which carries on verification ${id}, does not answer; if it has ended, verify again`,
@@ -194,10 +196,8 @@ export class VerifyAdmin {
     const said = await Promise.all(
       others.map(async (node) => {
         const limitMs = Math.min(LIST_MS, timeoutMs);
-        const called = down(node)
-          ? null
-          : await callJson(rpc, node, Method.Verify, { op: 'list' }, listedSchema, limitMs);
-        if (called?.kind === 'answer') return called.value;
+        const called = down(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
+        if (called?.kind === 'reply') return called.value;
         silent.push(node);
         return [];
       }),
@@ -211,8 +211,7 @@ export class VerifyAdmin {
     return this.#runs.map((run) => run.summary);
   }
 
-  #here(request: Request): VerifyView | null | readonly VerifySummary[] {
-    if (request.op === 'list') return this.#summaries();
+  #here(request: Request): VerifyView | null {
     const run = this.#runs.find(({ id }) => id === request.id);
     if (run === undefined) return null;
     if (request.op === 'cancel') run.cancel();

@@ -5,8 +5,10 @@
  *   waiting ──mark──► reading ──► read ──► listing ──► listed
  *      └────────────────┴──► failed: no view, or one that was open for too long
  */
+
 import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
 import type { SlotRanges } from '../../shardctrl/index.js';
+import { kvMachineOf } from '../replica/state-access.js';
 import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, ScanThrottle } from '../store/index.js';
 import { ReadingPace } from './reading-pace.js';
 import type { PrepareRequest, ViewAnswer } from './view-schemas.js';
@@ -62,7 +64,7 @@ export class ViewJob {
     const replica = this.#options.host.get(this.shard);
     const unfit = this.#unfit(replica);
     if (replica === undefined || unfit !== null) return this.#fail(unfit ?? 'it hosts no replica of the shard');
-    const machine = replica.machine as KvStateMachine;
+    const machine = kvMachineOf(replica);
     const stop = machine.expectCheckpoint(this.token, (view) => this.#taken(view, replica, machine));
     this.#state = { kind: 'waiting', replica, machine, stop };
   }

@@ -1,6 +1,8 @@
 /** What a verification asks of each replica's node (method View), and what it is answered. */
+
 import * as z from 'zod';
 import { isNormalized, type SlotRanges, type SlotTotals } from '../../shardctrl/index.js';
+import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { CheckpointReport, RecordListing } from '../store/index.js';
 
 const count = z.number().int().nonnegative();
@@ -23,7 +25,7 @@ const prepare = z.object({
 });
 export type PrepareRequest = z.infer<typeof prepare>;
 
-export const viewRequestSchema = z.discriminatedUnion('op', [
+const viewRequestSchema = z.discriminatedUnion('op', [
   prepare,
   /** `index`: of the mark, once it is known. */
   z.object({ op: z.literal('look'), token, index: count.nullable() }),
@@ -75,7 +77,7 @@ const listing: z.ZodType<RecordListing> = z.object({
   complete: z.boolean(),
 });
 
-export const viewAnswerSchema = z.discriminatedUnion('kind', [
+const viewAnswerSchema = z.discriminatedUnion('kind', [
   /** Nobody has prepared this here, or it has been released. */
   z.object({ kind: z.literal('unknown') }),
   z.object({ kind: z.literal('ready') }),
@@ -100,3 +102,5 @@ export const viewAnswerSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('failed'), detail: z.string() }),
 ]);
 export type ViewAnswer = z.infer<typeof viewAnswerSchema>;
+
+export const scanMethod = defineMethod(Method.View, viewRequestSchema, viewAnswerSchema);

@@ -2,11 +2,11 @@
  * The views that this node takes for verifications, one at a time, whoever asks. A verification that does not ask any more has
  * ended, or its node has: its view is let go.
  */
+
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
-import { Method, type Rpc } from '../rpc/rpc.js';
-import { handleJson } from '../rpc/typed-rpc.js';
+import type { Rpc } from '../rpc/rpc.js';
 import { ViewJob } from './view-job.js';
-import { type PrepareRequest, type ViewAnswer, type ViewCall, viewRequestSchema } from './view-schemas.js';
+import { type PrepareRequest, scanMethod, type ViewAnswer, type ViewCall } from './view-schemas.js';
 
 /** So long nobody may ask for a view before it is let go. */
 const SILENCE_MS_MAX = 30_000;
@@ -18,7 +18,6 @@ export interface ViewServiceOptions {
   readonly rpc: Rpc;
   /** Resolves when this node has nothing to do that must not wait. */
   readonly undisturbed: () => Promise<void>;
-  readonly failed: (error: unknown) => void;
 }
 
 const UNKNOWN: ViewAnswer = { kind: 'unknown' };
@@ -31,7 +30,7 @@ export class ViewService {
 
   constructor(options: ViewServiceOptions) {
     this.#options = options;
-    handleJson(options.rpc, Method.View, viewRequestSchema, async (call) => this.answer(call), options.failed);
+    options.rpc.serve(scanMethod, (call) => this.answer(call));
   }
 
   answer(call: ViewCall): ViewAnswer {

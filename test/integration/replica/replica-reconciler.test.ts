@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { MapResponse } from '../../../src/kv/cluster/controller-client.js';
+import type { MapResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../src/kv/replica/replica-reconciler.js';
 import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';

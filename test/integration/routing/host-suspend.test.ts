@@ -4,7 +4,7 @@
  * what others have written since.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { Method } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/move-beside-controller.js';
 

@@ -1,11 +1,8 @@
 /** One deadline for all steps of a request about members. */
 import { describe, expect, it } from 'vitest';
 import { MembersAdmin, type MembersAdminOptions } from '../../../src/kv/admin/members-admin.js';
-import type {
-  ControllerClient,
-  ControllerOutcome,
-  MembersResponse,
-} from '../../../src/kv/cluster/controller-client.js';
+import type { ControllerClient, ControllerOutcome } from '../../../src/kv/cluster/controller-client.js';
+import type { MembersResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
 import { Deadline } from '../../../src/kv/rpc/deadline.js';

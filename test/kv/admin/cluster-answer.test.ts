@@ -2,31 +2,34 @@
  * `GET /v1/cluster`, which every client asks for every few seconds, has the controller say whether a plan runs. What goes
  * over the wire for it must not grow with all the plans that there have ever been, nor with the shards of the last one.
  */
+
 import { expect, it } from 'vitest';
 import { ClusterReporter, type ClusterReporterOptions } from '../../../src/kv/admin/cluster-reporter.js';
 import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
-import { Method } from '../../../src/kv/rpc/rpc.js';
+import { serveController } from '../../../src/kv/cluster/controller-service.js';
+import type { Handler } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { MemoryController } from '../../shardctrl/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-
-type Handler = (from: string, body: Buffer, reply: (body: Buffer) => void) => void;
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 /** Bytes that the controller's leader n1 sends to n2, which is asked for the state of the cluster. */
 async function bytesFor(controller: MemoryController): Promise<number> {
   let bytes = 0;
   const handlers = new Map<Method, Handler>();
-  const rpc = {
+  const rpc = stubRpc({
+    self: 'n2',
     handle: (method: Method, handler: Handler) => handlers.set(method, handler),
-    ask: (to: string, method: Method, body: Buffer) =>
+    call: (to: string, method: Method, body: Buffer) =>
       new Promise((resolve) => {
         if (method !== Method.Controller) return resolve({ kind: 'lost' });
         expect(to).toBe('n1');
         handlers.get(method)!('n2', body, (reply) => {
-          bytes += reply.length;
-          resolve({ kind: 'reply', body: reply });
+          bytes += (reply as Buffer).length;
+          resolve({ kind: 'reply', body: reply as Buffer });
         });
       }),
-  };
+  });
   const replica = {
     damage: null,
     leads: true,
@@ -39,9 +42,9 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     rpc,
     failed: (error: unknown) => expect.fail(String(error)),
   };
+  serveController({ ...common, host: { get: () => replica } } as never);
   const caller = new ControllerClient({
     ...common,
-    host: { get: () => replica },
     leaders: { candidate: () => 'n1', invalidate: () => undefined, hint: () => undefined },
     members: () => ['n1'],
   } as unknown as ControllerClientOptions);

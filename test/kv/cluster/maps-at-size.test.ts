@@ -2,34 +2,32 @@
  * A hundred nodes and a thousand shards: a map takes milliseconds to pack and to read, all nodes without a replica of the controller want each
  * new one, and a plan makes dozens of them a second.
  */
+
 import { expect, it } from 'vitest';
-import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
+import { serveController } from '../../../src/kv/cluster/controller-service.js';
 import { MapWatcher, type MapWatcherOptions } from '../../../src/kv/cluster/map-watcher.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
-import { Method } from '../../../src/kv/rpc/rpc.js';
+import type { Handler } from '../../../src/kv/rpc/rpc.js';
 import { pack, unpack } from '../../../src/kv/rpc/typed-rpc.js';
 import type { ShardMap } from '../../../src/shardctrl/index.js';
 import { MemoryController } from '../../shardctrl/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 const NODES = 100;
 const failed = (error: unknown): never => expect.fail(String(error));
 
 /** How other nodes ask a leader of the controller that has this state. */
 function leaderWith(machine: object): (from: string, request: Buffer) => Promise<Buffer> {
-  const replica = { damage: null, leads: true, machine, read: ({ ready }: { ready: () => void }) => ready() };
-  let ask: (from: string, body: Buffer, reply: (body: Buffer) => void) => void = () => undefined;
-  new ControllerClient({
-    clock: new SimClock(new SimScheduler()),
-    host: { get: () => replica },
-    rpc: {
-      handle: (method: Method, handler: typeof ask) => {
-        if (method === Method.Controller) ask = handler;
-      },
+  const replica = { damage: null, machine, read: ({ ready }: { ready: () => void }) => ready() };
+  let handler: Handler;
+  const rpc = stubRpc({
+    handle: (_method, registered) => {
+      handler = registered;
     },
-    failed,
-  } as unknown as ControllerClientOptions);
-  return (from, request) => new Promise((resolve) => ask(from, request, resolve));
+  });
+  serveController({ clock: new SimClock(new SimScheduler()), host: { get: () => replica }, rpc } as never);
+  return (from, request) => new Promise((resolve) => handler(from, request, (reply) => resolve(reply as Buffer)));
 }
 
 it('who follows one plan is not sent all those of the years before', async () => {

@@ -1,11 +1,13 @@
 /** The load of a cluster out of what its nodes say. */
+
 import { describe, expect, it } from 'vitest';
 import { encodeRates, encodeSizes, type LoadResponse } from '../../../src/kv/load/load-codec.js';
 import type { LoadMeter } from '../../../src/kv/load/load-meter.js';
 import { LoadService } from '../../../src/kv/load/load-service.js';
-import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
+import type { CallResult } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 const MAP: ShardMap = withMapDefaults({
   clusterId: 'c',
@@ -33,24 +35,20 @@ const leads = (shard: number, term: number, bytes: number) => ({
 /** n1 asks; it hosts nothing itself. A node that is not listed does not answer. */
 function gathered(answers: Readonly<Record<string, LoadResponse | 'nonsense'>>, down: readonly string[] = []) {
   const asked: string[] = [];
-  const rpc = {
-    handle: () => undefined,
-    ask: async (to: string): Promise<CallResult> => {
+  const rpc = stubRpc({
+    call: async (to: string): Promise<CallResult> => {
       asked.push(to);
       const answer = answers[to];
       if (answer === undefined) return { kind: 'lost' };
       return { kind: 'reply', body: answer === 'nonsense' ? Buffer.from('x') : pack(answer) };
     },
-  } as unknown as Rpc;
+  });
   const service = new LoadService({
     self: 'n1',
     host: { groups: () => [], get: () => undefined },
     rpc,
     meter: { slots: () => [], keys: () => ({ keys: [], floor: 0 }) } as unknown as LoadMeter,
     down: (node) => down.includes(node),
-    failed: (error) => {
-      throw error;
-    },
   });
   return service.gather(MAP, { sizes: true }, 1_000).then((load) => ({ load, asked }));
 }

@@ -2,7 +2,9 @@ import { expect, it } from 'vitest';
 import { ShardPortAdapter, type ShardPortOptions } from '../../../src/kv/migration/shard-port-adapter.js';
 import { ShardClient, type ShardClientOptions } from '../../../src/kv/replica/shard-client.js';
 import type { CopyRequest } from '../../../src/kv/replica/shard-methods.js';
+import { shardMethods } from '../../../src/kv/replica/shard-methods.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
   const scheduler = new SimScheduler();
@@ -14,14 +16,15 @@ it('a source that has a leader only after a while is told what is left of the ti
     givenMs.push(timeoutMs);
     return { ok: true, value: { kind: 'copied' } };
   };
+  const rpc = stubRpc({ clock });
+  rpc.serve(shardMethods.copy, copy as never);
   const caller = new ShardClient({
-    self: 'n1',
+    rpc,
     clock,
     maps: { replicasOf: () => ['n1'] },
-    leaders: { candidate: () => 'n1' },
-    local: () => ({ copy }),
+    leaders: { candidate: () => 'n1', invalidate: () => {} },
   } as unknown as ShardClientOptions);
-  const port = new ShardPortAdapter({ clock, caller, rpc: { handle: () => {} } } as unknown as ShardPortOptions);
+  const port = new ShardPortAdapter({ clock, caller, rpc } as unknown as ShardPortOptions);
   const copied = port.copy(
     { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },
     10_000,

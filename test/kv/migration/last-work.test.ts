@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import type { LeaderResponse } from '../../../src/kv/cluster/leader-call.js';
 import { LastWork } from '../../../src/kv/migration/single-flight.js';
-import type { LeaderResponse } from '../../../src/kv/replica/shard-methods.js';
 
 it('is done once for all who ask for it by name, and anew where it was not done here', async () => {
   const work = new LastWork<number>();

@@ -4,12 +4,13 @@ import type { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
 import type { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ShardService } from '../../../src/kv/migration/shard-service.js';
 import { ShardClient } from '../../../src/kv/replica/shard-client.js';
-import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
+import type { CallResult } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../src/kv/store/index.js';
 import type { ReplicaHost } from '../../../src/raft/index.js';
 import { ShardUnavailable, type SlotRanges, type SlotResponse, SlotState } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 describe('a page and Install in one breath', () => {
   const encoded = [
@@ -22,7 +23,7 @@ describe('a page and Install in one breath', () => {
     const proposed: Buffer[] = [];
     const later: (() => void)[] = [];
     const replica = {
-      leads: true,
+      isReadyLeader: true,
       leaderNode: 'n2',
       machine: { clockMs: 5 },
       propose: (data: Buffer, to: { applied: (result: SlotResponse, index: number) => void; rejected: () => void }) => {
@@ -33,7 +34,7 @@ describe('a page and Install in one breath', () => {
     let changes = 0;
     const service = new ShardService({
       host: { get: () => replica } as unknown as ReplicaHost,
-      rpc: { self: 'n1', handle: () => undefined } as unknown as Rpc,
+      rpc: stubRpc(),
       clock: new SimClock(new SimScheduler()),
       stampOf: () => ({ next: () => 6 }) as unknown as ProposalClock,
       caller: {} as unknown as ShardClient,
@@ -86,23 +87,20 @@ describe('a copy whose destination does not answer', () => {
   function world(needsMs = Number.POSITIVE_INFINITY) {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
-    const rpc = {
+    const rpc = stubRpc({
       self: 'n1',
-      handle: () => undefined,
-      ask: (_to: string, _method: number, _body: Uint8Array, timeoutMs: number): Promise<CallResult> =>
+      call: (_to: string, _method: number, _body: Uint8Array, timeoutMs: number): Promise<CallResult> =>
         new Promise((resolve) => {
           const late = timeoutMs < needsMs;
           const done: CallResult = { kind: 'reply', body: pack({ ok: true, value: { kind: 'ok' } }) };
           clock.after(late ? timeoutMs : needsMs, () => resolve(late ? { kind: 'lost' } : done));
         }),
-    } as unknown as Rpc;
+    });
     const caller = new ShardClient({
-      self: 'n1',
       clock,
       rpc,
       maps: { replicasOf: () => ['n2'] } as unknown as ShardMapCache,
-      leaders: { candidate: () => 'n2', wrong: () => undefined, hint: () => undefined } as unknown as LeaderCache,
-      local: () => service,
+      leaders: { candidate: () => 'n2', invalidate: () => undefined, hint: () => undefined } as unknown as LeaderCache,
     });
     const machine = {
       changeSequence: 0,
@@ -113,7 +111,7 @@ describe('a copy whose destination does not answer', () => {
       exportRecords: async () => ({ records: [], next: null }),
     };
     const replica = {
-      leads: true,
+      isReadyLeader: true,
       leaderNode: 'n1',
       term: 1,
       damage: null,
@@ -172,7 +170,7 @@ describe('a copy whose destination does not answer', () => {
   it('ends soon after its source is deposed: the next leader is asked', async () => {
     const { scheduler, replica, answers } = world();
     await scheduler.runFor(10_000);
-    replica.leads = false;
+    replica.isReadyLeader = false;
     replica.leaderNode = 'n3';
     await scheduler.runFor(3_000);
     expect(answers).toMatchObject([[{ ok: false, leader: 'n3' }, expect.any(Number)]]);
@@ -200,7 +198,7 @@ describe('a cut-over', () => {
     const commit = <T>(what: T): Promise<T> => new Promise((resolve) => clock.after(5, () => resolve(what)));
     let freezes = 0;
     const replica = {
-      leads: true,
+      isReadyLeader: true,
       leaderNode: 'n1',
       term: 1,
       damage: null,
@@ -220,7 +218,7 @@ describe('a cut-over', () => {
     const arrived: object[] = [];
     const service = new ShardService({
       host: { get: () => replica, groups: () => [1] } as unknown as ReplicaHost,
-      rpc: { self: 'n1', handle: () => undefined } as unknown as Rpc,
+      rpc: stubRpc(),
       clock,
       stampOf: () => ({ next: () => 6 }) as unknown as ProposalClock,
       caller: { page: answer ?? (() => commit(installed)) } as unknown as ShardClient,
@@ -258,7 +256,7 @@ describe('a cut-over', () => {
   it('F56: is told whoever leads the source by then', async () => {
     const { answered, replica } = world({
       answer: async () => {
-        replica.leads = false;
+        replica.isReadyLeader = false;
         return installed;
       },
     });

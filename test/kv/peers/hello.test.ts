@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { ClusterClock } from '../../../src/kv/cluster/cluster-clock.js';
 import { type Hello, NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
-import type { CallResult, Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
+import type { CallResult, Handler } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { stubRpc } from '../rpc/stub-rpc.js';
 
 /** Two nodes, so far apart that a message takes `delayMs`. */
 function pair(delayMs: number) {
@@ -12,9 +13,10 @@ function pair(delayMs: number) {
   const handlers = new Map<string, Handler>();
   const stats = { asked: 0 };
   const start = (self: string, other: string): ClusterClock => {
-    const rpc = {
+    const rpc = stubRpc({
+      self,
       handle: (_method: number, handler: Handler) => handlers.set(self, handler),
-      ask: (to: string, _method: number, body: Buffer): Promise<CallResult> => {
+      call: (to: string, _method: number, body: Buffer): Promise<CallResult> => {
         stats.asked++;
         return new Promise((resolve) => {
           scheduler.after(delayMs, () => {
@@ -22,12 +24,12 @@ function pair(delayMs: number) {
             if (handler === undefined) resolve({ kind: 'lost' });
             else
               handler(self, body, (reply) =>
-                scheduler.after(delayMs, () => resolve({ kind: 'reply', body: Buffer.from(reply) })),
+                scheduler.after(delayMs, () => resolve({ kind: 'reply', body: reply as Buffer })),
               );
           });
         });
       },
-    } as unknown as Rpc;
+    });
     const clusterClock = new ClusterClock(clock, () => 1);
     const node = { id: self, http: '', peer: '', labels: {}, incarnation: self };
     new NodeLiveness({
@@ -63,12 +65,12 @@ function lonely() {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   let take: Handler = () => {};
-  const rpc = {
+  const rpc = stubRpc({
     handle: (_method: number, handler: Handler) => {
       take = handler;
     },
-    ask: (): Promise<CallResult> => Promise.resolve({ kind: 'lost' }),
-  } as unknown as Rpc;
+    call: (): Promise<CallResult> => Promise.resolve({ kind: 'lost' }),
+  });
   const word = (id: string): Hello => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
     wall_ms: clock.wallMs(),

@@ -12,7 +12,8 @@ import {
   REFUSALS,
 } from '../../../src/kv/routing/forward-codec.js';
 import { ForwardService } from '../../../src/kv/routing/forward-service.js';
-import { type Handler, Method, type Rpc } from '../../../src/kv/rpc/rpc.js';
+import type { Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, decodeLookup, encodeCommand, hasTtl } from '../../../src/kv/store/index.js';
 import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../src/raft/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
@@ -61,7 +62,7 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
   const fake = {
     damage: null,
     isLeader: true,
-    leads: true,
+    isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
     machine: { clockMs: 77, serves: () => true, lookup: () => ({ kind: 'missing' }) },
@@ -75,13 +76,13 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
       maxMessageAgeMs: () => 0,
     } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
-    stampOf: () => ({ next: () => 123, holds }) as unknown as ProposalClock,
+    stampOf: () => ({ next: () => 123, mustDefer: holds }) as unknown as ProposalClock,
     load,
     room: { acceptsWrites: () => true },
   });
   const ask = (method: Method, body: Buffer): Buffer[] => {
     const answers: Buffer[] = [];
-    handlers.get(method)!('n2', body, (answer) => answers.push(Buffer.from(answer)));
+    handlers.get(method)!('n2', body, (answer) => answers.push(answer as Buffer));
     return answers;
   };
   return { ask, proposed, reads, counted: load.counted };

@@ -11,7 +11,8 @@ import {
   UNKNOWN_REPLY,
 } from '../../../src/kv/routing/forward-codec.js';
 import { Router } from '../../../src/kv/routing/router.js';
-import { type CallResult, Method, type Rpc } from '../../../src/kv/rpc/rpc.js';
+import type { CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import {
   decodeCommand,
   encodeResult,

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { type CallResult, Method, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { type CallResult, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import type { Channel, NodeId, PeerEvent, Transport } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';
@@ -46,7 +47,7 @@ function world(seed = 1) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const wire = new Wire();
-  const rpc = new Rpc(wire, clock, new SimRandom(seed));
+  const rpc = new Rpc(wire, clock, new SimRandom(seed), () => {});
   const results: CallResult[] = [];
   const ask = (to = 'b', timeoutMs = 1_000): void => {
     rpc.call(to, Method.Get, Buffer.from('question'), timeoutMs, (result) => results.push(result));

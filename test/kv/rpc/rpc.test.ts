@@ -1,6 +1,7 @@
 import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
-import { type CallResult, Method, type Reply, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { type CallResult, type Reply, Rpc } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import type { Channel, Clock, NodeId, PeerAddress, PeerEvent, Transport } from '../../../src/raft/index.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 
@@ -74,8 +75,8 @@ function setup() {
   const answerer = pair.end('b');
   let seed = 0;
   const random = { next: () => ++seed / 10 };
-  const a = new Rpc(asker, clock, random);
-  const b = new Rpc(answerer, clock, random);
+  const a = new Rpc(asker, clock, random, () => {});
+  const b = new Rpc(answerer, clock, random, () => {});
   b.handle(Method.Hello, (_from, body, reply) => reply(Buffer.from(`heard ${body}`)));
   const results: CallResult[] = [];
   const ask = (): void => a.call('b', Method.Hello, Buffer.from('x'), 1_000, (result) => results.push(result));

@@ -2,7 +2,7 @@
  * The faults that a seed may have. Swarm testing (Groce et al., ISSTA 2012): each seed has its own subset of faults and its
  * own intensity, since a run with everything at once hides what only a few together can do.
  */
-import { Method } from '../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import type { NetworkFaults } from '../../support/network.js';
 import type { SimRandom } from '../../support/random.js';
 import { requestedMethod } from '../../support/rpc-frames.js';

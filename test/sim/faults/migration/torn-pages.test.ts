@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { Method } from '../../../../src/kv/rpc/rpc.js';
-import { pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
 import { COMMAND_HEAD_BYTES, decodeCommand, encodeCommand, type PageCommand } from '../../../../src/kv/store/index.js';
 import { SimRandom } from '../../../support/random.js';
 import { HEADER_BYTES } from '../../../support/rpc-frames.js';

@@ -3,8 +3,7 @@
  * sender's own or of whatever stands between two nodes. Nobody can tell from the page; only the digest of the slots (F52).
  */
 
-import { Method } from '../../../../src/kv/rpc/rpc.js';
-import { pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../../src/kv/store/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { HEADER_BYTES, requestedMethod } from '../../../support/rpc-frames.js';

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { Method } from '../../../../src/kv/rpc/rpc.js';
-import { pack } from '../../../../src/kv/rpc/typed-rpc.js';
+import { Method, pack } from '../../../../src/kv/rpc/typed-rpc.js';
 import { encodeCommand, type KvCommand } from '../../../../src/kv/store/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimNetwork } from '../../../support/network.js';

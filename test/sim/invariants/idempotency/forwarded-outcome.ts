@@ -4,7 +4,8 @@
  * leader and no idempotency key hides the second effect.
  */
 import { decodeForwardReply } from '../../../../src/kv/routing/forward-codec.js';
-import { type Handler, Method, Rpc } from '../../../../src/kv/rpc/rpc.js';
+import { type Handler, Rpc } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { standIn, withStandIns } from '../../common/spy.js';
 
@@ -59,7 +60,11 @@ export class UnknownStaysUnknown {
       this.#handled = write;
       try {
         handler(from, body, (answer) => {
-          if (write.mayHaveEffect && decodeForwardReply(Buffer.from(answer)).kind === 'refused')
+          if (
+            write.mayHaveEffect &&
+            !(answer instanceof Error) &&
+            decodeForwardReply(Buffer.from(answer)).kind === 'refused'
+          )
             this.#failed(`unknown stays unknown: ${from} is told that a write was refused which may be in the log`);
           reply(answer);
         });

@@ -2,7 +2,7 @@
  * A drain that has been taken ends, and leaves nothing on the node's disk (F24): also where the node takes a while to learn for certain
  * that its last replica is wanted no more, and answers all along.
  */
-import { Method } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
 import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';

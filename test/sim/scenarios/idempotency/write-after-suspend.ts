@@ -3,7 +3,7 @@
  * and the client repeats it seconds later: it has one effect (F50). Amid faults no stamp jumps by anything like the life of an idempotency key.
  */
 import { QuorateClient } from '../../../../src/kv/client/index.js';
-import { Method } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import { SimClock } from '../../../support/clock.js';
 import { requestedMethod } from '../../../support/rpc-frames.js';
 import { done, endpointsOf, PATIENCE_MS } from '../helpers/client-requests.js';

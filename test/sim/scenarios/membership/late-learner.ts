@@ -3,8 +3,7 @@
  * and no change is left to say so: it goes all the same (F57).
  */
 
-import type { MembersRequest } from '../../../../src/kv/replica/shard-methods.js';
-import { Method } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -50,4 +49,4 @@ async function orderInVain(stage: Stage, shard: GroupId, newcomer: NodeId): Prom
 }
 
 const isStep = (frame: Uint8Array): boolean =>
-  requestedMethod(frame) === Method.Members && (bodyOf(frame) as MembersRequest).kind === 'step';
+  requestedMethod(frame) === Method.Members && (bodyOf(frame) as { kind: string }).kind === 'step';

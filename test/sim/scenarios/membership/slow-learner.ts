@@ -2,7 +2,7 @@
  * A newcomer takes longer to catch up than the driver would wait for one that is away, as with a large shard, and once it does not
  * answer in time. It has not been away for long: what the operator has ordered comes about.
  */
-import { Method } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';

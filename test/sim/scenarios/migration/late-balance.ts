@@ -3,7 +3,7 @@
  * he is answered, no plan may take slots from a shard that does not own them (`invariants/books.ts`).
  */
 import type { PlanView } from '../../../../src/kv/api/index.js';
-import { Method } from '../../../../src/kv/rpc/rpc.js';
+import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import {
   CONTROLLER_GROUP,
   containsSlot,
