@@ -1,0 +1,62 @@
+/** Runs the shell commands of the README's tour against `quorate dev`, and checks the output that the README shows. */
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, it, onTestFinished } from 'vitest';
+import { nodeEnvironment } from './support/local-cluster.js';
+import { freePortWith } from './support/ports.js';
+import { PROGRAM } from './support/program.js';
+import { until } from './support/until.js';
+
+const OUTPUT_MARKER = '# => ';
+
+function tourSteps(): { command: string; expected: string[] }[] {
+  const readme = readFileSync(new URL('../../README.md', import.meta.url), 'utf8');
+  const tour = readme.split(/^## /m).find((section) => section.startsWith('A five-minute tour')) ?? '';
+  const steps: ReturnType<typeof tourSteps> = [];
+  for (const [, block] of tour.matchAll(/^```sh\n(.*?)\n```/gms)) {
+    for (const line of block!.split('\n')) {
+      if (line.startsWith(OUTPUT_MARKER)) steps.at(-1)!.expected.push(line.slice(OUTPUT_MARKER.length));
+      else steps.push({ command: line, expected: [] });
+    }
+  }
+  return steps;
+}
+
+it('the README tour works as written', { timeout: 120_000 }, async ({ skip }) => {
+  skip(spawnSync('bash', ['-c', 'type curl pgrep']).status !== 0, 'needs bash, curl and pgrep');
+  const steps = tourSteps();
+  expect(steps.map(({ command }) => command)).toContainEqual(expect.stringContaining('quorate reshard'));
+
+  const cwd = mkdtempSync(join(tmpdir(), 'quorate-tour-'));
+  const port = await freePortWith([0, 1, 2, 100, 101, 102]);
+  const dev = spawn(process.execPath, [PROGRAM, 'dev', '--port', String(port)], { cwd, env: nodeEnvironment() });
+  const exited = once(dev, 'close');
+  onTestFinished(async () => {
+    dev.kill();
+    await exited;
+    rmSync(cwd, { recursive: true });
+  });
+  let devOutput = '';
+  dev.stdout.on('data', (chunk) => {
+    devOutput += chunk;
+  });
+  await until('dev to be ready', 45_000, async () => devOutput.includes('Ctrl-C'));
+
+  const script = [
+    'set -eo pipefail',
+    'export QUORATE_ENDPOINTS=http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003',
+    `npx() { "${process.execPath}" "${PROGRAM}" "\${@:2}"; }`,
+    ...steps.flatMap(({ command }) => [command, "printf '\\0'"]),
+  ]
+    .join('\n')
+    .replaceAll(/:(700\d)\b/g, (_, readmePort) => `:${port + Number(readmePort) - 7001}`);
+  const { stdout } = await promisify(execFile)('bash', ['-c', script], { cwd, env: nodeEnvironment() });
+  const outputs = stdout.split('\0');
+  for (const [i, { command, expected }] of steps.entries()) {
+    for (const text of expected) expect(outputs[i], command).toContain(text);
+  }
+});

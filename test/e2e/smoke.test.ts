@@ -1,0 +1,32 @@
+/** The fast tier's run on real processes: three nodes reshard under load while a leader is killed. */
+import { expect, it, onTestFinished } from 'vitest';
+import { CONSISTENT, checkByReads } from './support/consistency.js';
+import { keysNamed } from './support/keys.js';
+import { fill, Load, newHistory } from './support/load.js';
+import { LocalCluster } from './support/local-cluster.js';
+import { auditMaps, NO_DEFECTS, startReshard, waitForPlan } from './support/resharding.js';
+
+it('keeps every acknowledged write through a reshard and a leader kill', { timeout: 120_000 }, async () => {
+  const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
+  onTestFinished(() => cluster.close());
+  const keys = keysNamed('smoke/', 300);
+  const history = newHistory();
+  await fill(cluster.endpoints, keys, history);
+  const load = Load.start({ endpoints: cluster.endpoints, safe: 4, plain: 0, keys, history });
+  onTestFinished(() => load.stop());
+
+  const before = await cluster.map();
+  const leader = await cluster.leaderOf('s1');
+  const { id } = await startReshard(cluster, 3);
+  await cluster.kill(leader);
+  await cluster.whenReady(leader);
+  expect(await waitForPlan(cluster, id)).toMatchObject({ state: 'done' });
+  await load.stop();
+
+  expect(load.failures).toEqual([]);
+  expect(load.acknowledged).toBeGreaterThan(0);
+  expect(await checkByReads(cluster.endpoints, keys, history)).toEqual(CONSISTENT);
+  const after = await cluster.map();
+  expect(after.shards).toHaveLength(3);
+  expect(await auditMaps(cluster, before, after)).toEqual(NO_DEFECTS);
+});
