@@ -1,5 +1,4 @@
-# Two stages: the first compiles, the second holds only what runs. Debian-slim, because the LevelDB binding ships
-# binaries for glibc on x64 and arm64.
+# Based on Debian because the LevelDB binding has no prebuilt binary for musl on arm64.
 FROM node:20-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc tsconfig.json tsconfig.build.json ./
@@ -18,11 +17,11 @@ RUN mkdir -p /var/lib/quorate && chown node:node /var/lib/quorate
 USER node
 VOLUME /var/lib/quorate
 EXPOSE 7001 7101
-# SIGTERM goes to the node itself (exec form): it finishes what is under way, then ends.
+# The exec-form entry point receives SIGTERM directly and shuts down gracefully.
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=2s --start-period=20s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7001/livez').then(r => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
-# These are those of src/kv/cli/node/runtime-flags.ts.
+# Keep in sync with src/kv/cli/node/runtime-flags.ts.
 ENV UV_THREADPOOL_SIZE=32
 ENTRYPOINT ["node", "--max-semi-space-size=16", "--min-semi-space-size=16", "--no-parallel-scavenge", "--heap-growing-percent=100", "--v8-pool-size=1", "--no-allocation-site-pretenuring", "dist/kv/cli/main.js"]
 CMD ["node", "--config", "/etc/quorate/node.yaml"]

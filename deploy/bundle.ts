@@ -1,7 +1,6 @@
 /**
- * Makes the program, `dist/kv/cli/main.js`, of the sources and their libraries. A node that starts serves nobody until it has
- * loaded them, and finding and reading them file by file took about a third of its start (`npm run bench:restart`).
- * Nothing is minified: a stack in a node's log can be read as it is.
+ * Bundles the program and its libraries into `dist/kv/cli/`. Loading unbundled modules takes about a third of a node's
+ * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,19 +11,19 @@ const OUT = join(ROOT, 'dist', 'kv', 'cli');
 
 const { outputFiles } = await build({
   absWorkingDir: ROOT,
-  // The log looks for its worker beside itself.
+  // The write-ahead log loads its worker from the same directory.
   entryPoints: { main: 'src/kv/cli/main.ts', 'log-worker': 'src/raft/log/log-worker.ts' },
   outdir: OUT,
   bundle: true,
-  // What a command imports when it runs stays a file of its own: `quorate get` loads no server.
+  // Dynamic imports become separate chunks, so that `quorate get` does not load the server.
   splitting: true,
   format: 'esm',
   platform: 'node',
   target: 'node20.19',
-  // These look for files in their own folders: binaries, or texts.
+  // These packages load native addons or locale files relative to their own directories.
   external: ['@node-rs/crc32', 'classic-level', 'msgpackr', 'yargs'],
-  // Libraries in CommonJS require Node's own modules.
-  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
+  // Bundled CommonJS libraries call `require` for built-in modules.
+  banner: { js: '`npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.' },
   sourcemap: true,
   sourcesContent: false,
   write: false,

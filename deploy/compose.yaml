@@ -1,11 +1,11 @@
 # Three nodes on one Docker host: `docker compose -f deploy/compose.yaml up --build`, then http://127.0.0.1:7001.
-# Each node's configuration comes from the environment (QUORATE_*, see the README) on top of deploy/node.yaml.
+# Each node's configuration comes from the environment (QUORATE_*, see docs/configuration.md) on top of deploy/node.yaml.
 x-node: &node
   build:
     context: ..
     dockerfile: deploy/Dockerfile
   restart: unless-stopped
-  # Long enough for requests under way to finish.
+  # Long enough for in-flight requests to finish.
   stop_grace_period: 15s
 
 services:
