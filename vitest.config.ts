@@ -1,14 +1,18 @@
 import { defineConfig } from 'vitest/config';
 
+const SLOW = 'test/**/*.slow.test.ts';
+
 export default defineConfig({
   test: {
-    include: ['test/**/*.test.ts'],
-    globalSetup: ['test/architecture/fresh-build.ts'],
     testTimeout: 30_000,
     hookTimeout: 30_000,
-    // Two cores: more workers than that only make timing-sensitive end-to-end tests wait for the scheduler.
+    // Tests on real processes check failover times, which more workers would distort on a small machine.
     maxWorkers: 2,
-    // Files share a process and what it has loaded: half of the CPU of small ones went into loading. None may leave anything behind.
+    // Sharing loaded modules halves the cost of small files. Tests must restore any global state they change.
     isolate: false,
+    projects: [
+      { extends: true, test: { name: 'fast', include: ['test/**/*.test.ts'], exclude: [SLOW] } },
+      { extends: true, test: { name: 'slow', include: [SLOW] } },
+    ],
   },
 });

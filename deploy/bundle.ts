@@ -23,7 +23,9 @@ const { outputFiles } = await build({
   // These packages load native addons or locale files relative to their own directories.
   external: ['@node-rs/crc32', 'classic-level', 'msgpackr', 'yargs'],
   // Bundled CommonJS libraries call `require` for built-in modules.
-  banner: { js: '`npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.' },
+  banner: {
+    js: '`npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.',
+  },
   sourcemap: true,
   sourcesContent: false,
   write: false,
