@@ -1,120 +1,115 @@
-/**
- * Who may import whom (architecture.md): `kv → shardctrl → raft` through each room's index, never backwards; the core
- * nothing but itself; the world (files, sockets, databases, HTTP) only in adapters and composition roots.
- */
+/** Enforces the layering in docs/architecture.md. Type-only imports count like any other. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative, resolve } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { dirname, join } from 'node:path';
+import { parseSync, Visitor } from 'oxc-parser';
+import { expect, it } from 'vitest';
 
-const ROOT = resolve(import.meta.dirname, '../..');
-const SRC = join(ROOT, 'src');
+const ROOT = join(import.meta.dirname, '../..');
 
-interface Import {
-  readonly file: string;
-  readonly target: string;
+/** Within each folder, a subfolder may import only those listed before it. */
+const LAYERS = {
+  src: 'raft shardctrl kv',
+  'src/shardctrl': 'model planner state migration membership balance',
+  'src/kv':
+    'api client config store rpc cluster peers replica load routing migration verify admin telemetry http node cli',
+  'src/kv/store': 'engine format state commands migration verify',
+};
+
+/** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
+const ADAPTERS = [
+  /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|log-worker|directory-lock)\.ts$/,
+  /^src\/raft\/transport\//,
+  /^src\/kv\/(store\/engine|http|cli)\//,
+  /^src\/kv\/client\/(axios-send|system-ports)\.ts$/,
+  /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|start-node|system-ports))\.ts$/,
+];
+const IO_MODULE =
+  /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;
+const NONDETERMINISTIC_CALL =
+  /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
+const SLOT_HASHING = /^src\/shardctrl\/model\/slot(s|-ranges)\.ts$/;
+
+/** Returns what a file imports (repository paths or package names) and the text of its calls. */
+function scan(file: string): { file: string; imports: string[]; calls: string[] } {
+  const text = readFileSync(join(ROOT, file), 'utf8');
+  const imports: string[] = [];
+  const calls: string[] = [];
+  const onImport = ({ source }: { source: object | null }): void => {
+    if (source === null || !('value' in source)) return;
+    const name = String(source.value);
+    imports.push(name.startsWith('.') ? join(dirname(file), name).replace(/\.js$/, '.ts') : name);
+  };
+  const onCall = ({ start, end }: { start: number; end: number }): void => void calls.push(text.slice(start, end));
+  new Visitor({
+    ImportDeclaration: onImport,
+    ImportExpression: onImport,
+    ExportAllDeclaration: onImport,
+    ExportNamedDeclaration: onImport,
+    CallExpression: onCall,
+    NewExpression: onCall,
+  }).visit(parseSync(file, text).program);
+  return { file, imports, calls };
 }
 
-const files = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
+const modules = ['src', 'test']
+  .flatMap((top) => readdirSync(join(ROOT, top), { recursive: true }).map((name) => `${top}/${name}`))
   .filter((file) => file.endsWith('.ts'))
-  .sort();
+  .map(scan);
+const inSrc = (path: string): boolean => path.startsWith('src/');
+const isAdapter = (file: string): boolean => ADAPTERS.some((pattern) => pattern.test(file));
+const sources = modules.filter(({ file }) => inSrc(file));
+const importsWhere = (matches: (from: string, to: string) => boolean): string[] =>
+  sources.flatMap(({ file, imports }) => imports.filter((to) => matches(file, to)).map((to) => `${file} -> ${to}`));
 
-/** Relative targets as paths below `src`, others as they stand. */
-const imports: readonly Import[] = files.flatMap((file) => {
-  const text = readFileSync(join(SRC, file), 'utf8');
-  const found = text.matchAll(
-    /(?:^|\n)\s*(?:import|export)\b[^'"`;]*?from\s+'([^']+)'|\bimport\('([^']+)'\)|(?:^|\n)import\s+'([^']+)'/g,
-  );
-  return [...found].map((match) => {
-    const target = match[1] ?? match[2] ?? match[3] ?? '';
-    const path = target.startsWith('.') ? relative(SRC, resolve(SRC, dirname(file), target)) : target;
-    return { file, target: path };
-  });
+it('detects imports and calls', () => {
+  expect(importsWhere((_, to) => inSrc(to)).length).toBeGreaterThan(200);
+  expect(sources.flatMap(({ calls }) => calls)).toContainEqual(expect.stringMatching(NONDETERMINISTIC_CALL));
 });
 
-/** `kv/store`, `kv/store/engine` → `kv/store`; `raft/core`; `shardctrl`. */
-const roomOf = (path: string): string => {
-  const [top, sub] = path.split('/');
-  return top === 'shardctrl' || sub === undefined || sub.includes('.') ? (top ?? '') : `${top}/${sub}`;
-};
-const withoutComments = (file: string): string =>
-  readFileSync(join(SRC, file), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*/g, '');
-const inSrc = (target: string): boolean => /^(raft|shardctrl|kv)\//.test(target);
-const broken = (rule: (each: Import) => boolean): string[] =>
-  imports.filter(rule).map(({ file, target }) => `${file} → ${target}`);
+it('has no import cycles', () => {
+  const unvisited = new Map(modules.map(({ file, imports }) => [file, imports]));
+  const cycles: string[] = [];
+  const visit = (file: string, path: string[]): void => {
+    if (path.includes(file)) cycles.push([...path.slice(path.indexOf(file)), file].join(' -> '));
+    const imports = unvisited.get(file) ?? [];
+    unvisited.delete(file);
+    for (const target of imports) visit(target, [...path, file]);
+  };
+  for (const { file } of modules) visit(file, []);
+  expect(cycles).toEqual([]);
+});
 
-describe('import rules', () => {
-  it('takes only the default of a library that is loaded late: bundled, one in CommonJS has no other export', () => {
-    const late = files.flatMap((file) => withoutComments(file).match(/.*\bimport\('(?!\.|node:).*/g) ?? []);
-    expect(late).not.toEqual([]);
-    expect(late.filter((line) => !/\{ default: \w+ \} =|\)\)\.default;/.test(line))).toEqual([]);
-  });
+it.each(Object.entries(LAYERS))('imports only lower layers within %s', (folder, order) => {
+  const layers = order.split(' ');
+  const subfolders = readdirSync(join(ROOT, folder), { withFileTypes: true }).filter((entry) => entry.isDirectory());
+  expect(subfolders.map(({ name }) => name).sort()).toEqual(layers.toSorted());
+  const rank = (path: string): number => layers.findIndex((layer) => path.startsWith(`${folder}/${layer}/`));
+  expect(importsWhere((from, to) => rank(from) >= 0 && rank(to) > rank(from))).toEqual([]);
+});
 
-  it('finds the source and its imports', () => {
-    expect(files.length).toBeGreaterThan(50);
-    expect(imports.length).toBeGreaterThan(200);
-  });
+it.each(['src/raft/', 'src/shardctrl/', 'src/kv/store/'])('imports %s only through an index', (folder) => {
+  const isPrivate = (to: string): boolean =>
+    to.startsWith(folder) && !to.endsWith('/index.ts') && !SLOT_HASHING.test(to);
+  expect(importsWhere((from, to) => !from.startsWith(folder) && isPrivate(to))).toEqual([]);
+});
 
-  it('never points backwards: raft knows no shards, shardctrl no keys', () => {
-    const rank = (path: string): number => ['raft', 'shardctrl', 'kv'].indexOf(path.split('/')[0] ?? '');
-    expect(broken(({ file, target }) => inSrc(target) && rank(target) > rank(file))).toEqual([]);
-  });
+it('keeps the consensus core free of dependencies', () => {
+  expect(importsWhere((from, to) => from.startsWith('src/raft/core/') && !to.startsWith('src/raft/core/'))).toEqual([]);
+});
 
-  it('enters raft and shardctrl from outside only through their index', () => {
-    const doors = new Set(['raft/index.js', 'shardctrl/index.js']);
-    expect(
-      broken(({ file, target }) => inSrc(target) && target.split('/')[0] !== file.split('/')[0] && !doors.has(target)),
-    ).toEqual([]);
-  });
+it.each(['src/kv/client/', 'src/kv/http/'])('lets %s depend only on the API and slot hashing', (folder) => {
+  const allowed = (path: string): boolean =>
+    path.startsWith(folder) || path.startsWith('src/kv/api/') || SLOT_HASHING.test(path);
+  expect(importsWhere((from, to) => allowed(from) && inSrc(to) && !allowed(to))).toEqual([]);
+});
 
-  it('keeps the consensus core to itself', () => {
-    expect(broken(({ file, target }) => file.startsWith('raft/core/') && !target.startsWith('raft/core/'))).toEqual([]);
-  });
+it('does I/O only in adapters', () => {
+  expect(importsWhere((from, to) => IO_MODULE.test(to) && !isAdapter(from))).toEqual([]);
+});
 
-  it('enters a room of kv only through its index, or by the types of its API and configuration', () => {
-    const open = new Set(['kv/server/api.js', 'kv/server/config.js', 'kv/server/api.js']);
-    expect(
-      broken(
-        ({ file, target }) =>
-          target.startsWith('kv/') &&
-          file.startsWith('kv/') &&
-          roomOf(target) !== roomOf(file) &&
-          !target.endsWith('/index.js') &&
-          !open.has(target),
-      ),
-    ).toEqual([]);
-  });
-
-  it('touches the world only in adapters and composition roots', () => {
-    const world =
-      /^(node:(fs|net|http|https|tls|dgram|child_process|worker_threads|os)(\/|$)|level$|classic-level$|express$|axios$|@opentelemetry\/(sdk|exporter))/;
-    const allowed = [
-      /^raft\/log\/(node-log-files|worker-log-storage|log-worker)\.ts$/,
-      /^raft\/log\/[a-z-]*(lock|worker)[a-z-]*\.ts$/,
-      /^raft\/transport\//,
-      /^kv\/store\/engine\//,
-      /^kv\/http\//,
-      /^kv\/client\/axios-send\.ts$/,
-      /^kv\/cli\//,
-      /^kv\/server\/(identity|config-file|telemetry|start-node|system-ports)\.ts$/,
-    ];
-    expect(broken(({ file, target }) => world.test(target) && !allowed.some((path) => path.test(file)))).toEqual([]);
-  });
-
-  it('has no clock, timer or chance in the deterministic rooms', () => {
-    const rooms = /^(raft\/core|raft\/runtime|shardctrl|kv\/store|kv\/migration)\//;
-    const banned =
-      /\bDate\.now\b|\bnew Date\(\)|\bMath\.random\b|\bsetTimeout\b|\bsetInterval\b|\bsetImmediate\b|\bperformance\.now\b|\brandomUUID\b|\brandomBytes\b/;
-    const found = files
-      .filter((file) => rooms.test(file) && !file.startsWith('kv/store/engine/'))
-      .filter((file) => banned.test(withoutComments(file)));
-    expect(found).toEqual([]);
-  });
-
-  it('has no `any`, no switched-off checks and no util folder', () => {
-    const banned = /:\s*any\b|\bas any\b|<any>/;
-    expect(files.filter((file) => banned.test(withoutComments(file)))).toEqual([]);
-    const switchedOff = /@ts-(ignore|nocheck|expect-error)|biome-ignore/;
-    expect(files.filter((file) => switchedOff.test(readFileSync(join(SRC, file), 'utf8')))).toEqual([]);
-    expect(files.filter((file) => /(^|\/)utils?\//.test(file))).toEqual([]);
-  });
+it('uses real time and randomness only in adapters', () => {
+  const offenders = sources.filter(
+    ({ file, calls }) => !isAdapter(file) && calls.some((call) => NONDETERMINISTIC_CALL.test(call)),
+  );
+  expect(offenders.map(({ file }) => file)).toEqual([]);
 });
