@@ -1,146 +1,136 @@
 /**
- * The time that leaders stamp entries with (architecture decision 8). It follows this node's wall clock only as far as
- * that agrees with the others': within 500 ms of the median of what the nodes say. So one node with a wrong clock can
- * neither expire everything nor stop expiry, also when it leads.
- *
- * Asked for every write: the others' words are sorted when they come, not when the time is asked for.
+ * Cluster time: the local wall clock, clamped to within 500 ms of the median of all nodes' clocks. One node with a
+ * wrong clock can therefore neither expire keys early nor stall expiry, even as a leader.
  */
 import { type Clock, ClockJumpDetector, type NodeId } from '../../raft/index.js';
 
-const MAX_DISTANCE_MS = 500;
-/** What a node said longer ago than this no longer counts. */
-const FORGET_MS = 30_000;
-/** An answer that took longer may have been read off the other's clock that much earlier: it tells too little. */
-const ROUND_TRIP_MAX_MS = 500;
-/** A key with a TTL, after its time. */
-const GONE_AFTER_MS = 1_000;
+const MAX_SKEW_MS = 500;
+const SAMPLE_TTL_MS = 30_000;
+/** Samples with a longer round trip are too imprecise. */
+const MAX_ROUND_TRIP_MS = 500;
+/** An expired key must be deleted within this time. */
+const EXPIRY_GRACE_MS = 1_000;
 
 interface Sample {
-  /** The peer's wall clock minus our monotonic clock, in the middle of the round trip. */
+  /** The peer's wall clock minus the local monotonic clock, at the midpoint of the round trip. */
   readonly offsetMs: number;
-  readonly askedMs: number;
-  readonly heardMs: number;
+  readonly sentMs: number;
+  readonly receivedMs: number;
 }
 
 export class ClusterClock {
   readonly #clock: Clock;
-  readonly #peers: () => number;
+  readonly #peerCount: () => number;
   readonly #samples = new Map<NodeId, Sample>();
-  /** Offsets of the others, ascending. */
+  /** Peer offsets in ascending order. Sorted on arrival, because every write reads the time. */
   #offsets: number[] = [];
-  /** When the oldest of the samples is to be forgotten. */
-  #forgetMs = Number.POSITIVE_INFINITY;
-  readonly #parting: ClockJumpDetector;
-  /** When our two clocks were found to have parted, on the monotonic one. */
-  #partedMs = Number.NEGATIVE_INFINITY;
+  /** When the oldest sample expires. */
+  #nextExpiryMs = Number.POSITIVE_INFINITY;
+  readonly #jumpDetector: ClockJumpDetector;
+  /** Monotonic time at which the local wall and monotonic clocks were last seen to diverge. */
+  #lastJumpMs = Number.NEGATIVE_INFINITY;
 
-  /** `peers`: how many other nodes the cluster has. */
-  constructor(clock: Clock, peers: () => number) {
+  /** @param peerCount returns the number of other nodes in the cluster */
+  constructor(clock: Clock, peerCount: () => number) {
     this.#clock = clock;
-    this.#peers = peers;
-    this.#parting = new ClockJumpDetector(clock);
+    this.#peerCount = peerCount;
+    this.#jumpDetector = new ClockJumpDetector(clock);
   }
 
   /**
-   * Must be called every second. Where the machine sleeps, its monotonic clock stands still, and what the others said before
-   * seems to have been said just now. So where the two clocks have parted, what was asked for before that no longer counts as
-   * knowing the time. It still bounds our own clock: it may be the wall clock that was set.
+   * Call every second. The monotonic clock stops during a host suspend, which makes old samples look recent, so samples
+   * from before a jump no longer count toward `isSynced`. They still clamp the local clock, because the jump may
+   * instead be a wrong adjustment of the wall clock.
    */
   detectJump(): void {
     const now = this.#clock.monotonicMs();
-    if (this.#parting.poll(now) > 0) this.#partedMs = now;
+    if (this.#jumpDetector.poll(now) > 0) this.#lastJumpMs = now;
   }
 
-  #counts({ askedMs }: Sample): boolean {
-    return askedMs >= this.#partedMs;
+  #isSinceJump({ sentMs }: Sample): boolean {
+    return sentMs >= this.#lastJumpMs;
   }
 
   /**
-   * An answer of `node`, which read `wall_ms` off its clock at some time during the `roundTrip_ms` that end now: right to
-   * within half of that (Cristian 1989). What nobody asked for does not count: it may have been under way for long.
+   * Records a peer's wall clock from a response that has just arrived. The error is at most half the round trip
+   * (Cristian 1989). Do not pass times from unsolicited messages, whose delay is unknown.
    */
   addSample(node: NodeId, wallMs: number, roundTripMs: number): void {
-    if (roundTripMs > ROUND_TRIP_MAX_MS) return;
+    if (roundTripMs > MAX_ROUND_TRIP_MS) return;
     this.detectJump();
     const now = this.#clock.monotonicMs();
     const offsetMs = wallMs + roundTripMs / 2 - now;
-    this.#samples.set(node, { offsetMs, askedMs: now - roundTripMs, heardMs: now });
-    this.#sort(now);
+    this.#samples.set(node, { offsetMs, sentMs: now - roundTripMs, receivedMs: now });
+    this.#rebuildOffsets(now);
   }
 
-  #sort(now: number): void {
-    this.#forgetMs = Number.POSITIVE_INFINITY;
-    for (const [node, { heardMs }] of this.#samples) {
-      if (now - heardMs >= FORGET_MS) this.#samples.delete(node);
-      else this.#forgetMs = Math.min(this.#forgetMs, heardMs + FORGET_MS);
+  #rebuildOffsets(now: number): void {
+    this.#nextExpiryMs = Number.POSITIVE_INFINITY;
+    for (const [node, { receivedMs }] of this.#samples) {
+      if (now - receivedMs >= SAMPLE_TTL_MS) this.#samples.delete(node);
+      else this.#nextExpiryMs = Math.min(this.#nextExpiryMs, receivedMs + SAMPLE_TTL_MS);
     }
     const samples = [...this.#samples.values()];
-    const counting = samples.filter((sample) => this.#counts(sample));
-    // As soon as one is new, those of before rule no more: if the machine slept, they are all behind by the same.
-    const ruling = counting.length > 0 ? counting : samples;
-    this.#offsets = ruling.map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
+    const recent = samples.filter((sample) => this.#isSinceJump(sample));
+    // Prefer samples taken since the last jump: after a suspend, all earlier ones lag by its duration.
+    const usable = recent.length > 0 ? recent : samples;
+    this.#offsets = usable.map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
   }
 
   monotonicMs(): number {
     return this.#clock.monotonicMs();
   }
 
-  /** What this node's own wall clock says. */
   localWallMs(): number {
     return this.#clock.wallMs();
   }
 
-  /** A majority of the nodes, this one included, has said lately what time it is. Without it the median means little. */
+  /** True if there are recent samples for a majority of the cluster, counting this node. */
   get isSynced(): boolean {
-    return this.isSyncedAmong([...this.#samples.keys()], this.#peers() + 1);
+    return this.isSyncedAmong([...this.#samples.keys()], this.#peerCount() + 1);
   }
 
-  /** The same for some of the nodes, of which this one is one: a leader always reaches a majority of its group. */
+  /** Like `isSynced`, for a group that includes this node. A leader always reaches a majority of its group. */
   isSyncedAmong(nodes: readonly NodeId[], count: number = nodes.length): boolean {
     this.#refresh();
-    let addSample = 1;
-    for (const node of nodes) if (this.#isKnown(node)) addSample++;
-    return addSample * 2 > count;
+    let sampled = 1;
+    for (const node of nodes) if (this.#hasSample(node)) sampled++;
+    return sampled * 2 > count;
   }
 
-  /** A key with a TTL is to be gone by now (README): only a shard that can commit nothing still has it. Never where the time is not agreed on. */
+  /** True if a key with this expiry time (0 for none) should already be deleted. Always false while not synced. */
   isOverdue(expiresMs: number): boolean {
-    return expiresMs !== 0 && this.nowMs() >= expiresMs + GONE_AFTER_MS && this.isSynced;
+    return expiresMs !== 0 && this.nowMs() >= expiresMs + EXPIRY_GRACE_MS && this.isSynced;
   }
 
-  /** What time `node` has was heard lately. */
+  /** True if there is a recent sample of the node's clock. */
   hasSample(node: NodeId): boolean {
     this.#refresh();
-    return this.#isKnown(node);
+    return this.#hasSample(node);
   }
 
-  #isKnown(node: NodeId): boolean {
+  #hasSample(node: NodeId): boolean {
     const sample = this.#samples.get(node);
-    return sample !== undefined && this.#counts(sample);
+    return sample !== undefined && this.#isSinceJump(sample);
   }
 
   #refresh(): void {
     this.detectJump();
-    this.#forget();
-  }
-
-  #forget(): void {
     const now = this.#clock.monotonicMs();
-    if (now >= this.#forgetMs) this.#sort(now);
+    if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);
   }
 
-  /** Whole milliseconds since 1970. */
+  /** Returns the cluster time in whole milliseconds since the Unix epoch. */
   nowMs(): number {
     const now = this.#clock.monotonicMs();
-    if (now >= this.#forgetMs) this.#sort(now);
-    const own = this.#clock.wallMs() - now;
-    // The median of the others and our own: our own, kept between the two that would be its neighbours there. Of an even
-    // number it is the lower one of the two in the middle: neither of two nodes is believed more, and time should not jump
-    // ahead.
+    if (now >= this.#nextExpiryMs) this.#rebuildOffsets(now);
+    const local = this.#clock.wallMs() - now;
+    // Clamping the local offset between the two middle peer offsets gives the median of all nodes. With an even number
+    // of nodes it gives the lower median, so that one fast clock cannot move time forward.
     const middle = this.#offsets.length >> 1;
     const low = middle > 0 ? this.#offsets[middle - 1]! : Number.NEGATIVE_INFINITY;
     const high = middle < this.#offsets.length ? this.#offsets[middle]! : Number.POSITIVE_INFINITY;
-    const median = Math.min(Math.max(own, low), high);
-    return Math.floor(now + Math.min(Math.max(own, median - MAX_DISTANCE_MS), median + MAX_DISTANCE_MS));
+    const median = Math.min(Math.max(local, low), high);
+    return Math.floor(now + Math.min(Math.max(local, median - MAX_SKEW_MS), median + MAX_SKEW_MS));
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Which shards may take more data in. On disks that are full to the last byte a group can elect no leader, and then nobody reads from it
- * either (F36): so data is refused while there still is room for elections, and for deletions, moves and members, which are the
- * ways out. What fills disks faster than nodes tell each other, or from outside, still gets to the last byte.
+ * Stops a shard from accepting new data before its members' disks fill up. A group with full disks cannot elect a
+ * leader and so cannot serve reads either; the reserve keeps elections, deletes, migration and membership changes
+ * working. A disk that fills faster than heartbeats report it can still run out.
  */
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMapCache } from './shard-map-cache.js';
@@ -10,19 +10,19 @@ export interface DiskSpaceGuardOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly maps: ShardMapCache;
-  /** Of this node's disk, as it is now. */
+  /** Checks this node's disk. */
   readonly nearlyFull: () => boolean;
-  /** What another node has said of its own; false where it has said nothing. */
+  /** The state from the peer's last heartbeat; false if there was none. */
   readonly toldNearlyFull: (node: NodeId) => boolean;
 }
 
-/** Asking the file system costs as much as a small part of a write. */
-const LOOK_EVERY_MS = 50;
+/** Querying the file system is too expensive to do for every write. */
+const POLL_MS = 50;
 
 export class DiskSpaceGuard {
   readonly #options: DiskSpaceGuardOptions;
   #nearlyFull = false;
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  #polledMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: DiskSpaceGuardOptions) {
     this.#options = options;
@@ -30,24 +30,24 @@ export class DiskSpaceGuard {
 
   isNearlyFull(node: NodeId): boolean {
     const { self, toldNearlyFull } = this.#options;
-    return node === self ? this.#own() : toldNearlyFull(node);
+    return node === self ? this.#isLocalNearlyFull() : toldNearlyFull(node);
   }
 
-  #own(): boolean {
+  #isLocalNearlyFull(): boolean {
     const { clock, nearlyFull } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (nowMs - this.#lookedMs >= LOOK_EVERY_MS) {
-      this.#lookedMs = nowMs;
+    if (nowMs - this.#polledMs >= POLL_MS) {
+      this.#polledMs = nowMs;
       this.#nearlyFull = nearlyFull();
     }
     return this.#nearlyFull;
   }
 
-  /** A majority of the shard's members can, and could elect a leader without the others. */
+  /** True if a majority of the shard's members has enough free space. */
   acceptsWrites(shard: GroupId): boolean {
     const members = this.#options.maps.membersOf(shard);
-    let crowded = 0;
-    for (const node of members) if (this.isNearlyFull(node)) crowded++;
-    return crowded === 0 || 2 * (members.length - crowded) > members.length;
+    let full = 0;
+    for (const node of members) if (this.isNearlyFull(node)) full++;
+    return full === 0 || 2 * (members.length - full) > members.length;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Where this node's shard map comes from: its own controller replica, as it applies; or, where it hosts none, the
- * controller's members, asked as soon as somebody shows a newer epoch.
+ * Keeps the shard map cache current. Follows the local controller replica if there is one, and fetches the map from the
+ * controller when a peer reports a newer epoch.
  */
 
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
@@ -12,10 +12,10 @@ import type { ShardMapCache } from './shard-map-cache.js';
 
 const POLL_MS = 1_000;
 /**
- * Between two questions for a map, for each node of the cluster: while a plan makes dozens of maps a second, all nodes together ask for two
- * hundred at most. Who gives slots away tells of it beside.
+ * Minimum interval between fetches, per node in the cluster. A plan can publish dozens of maps a second; this caps the
+ * whole cluster at 200 fetches a second, and ownership hints cover the gap.
  */
-const REST_MS = 5;
+const FETCH_INTERVAL_MS = 5;
 
 export interface MapWatcherOptions {
   readonly clock: Clock;
@@ -29,10 +29,10 @@ export class MapWatcher {
   readonly #options: MapWatcherOptions;
   #machine: ControllerStateMachine | null = null;
   #unsubscribe: () => void = () => undefined;
-  #taking = false;
-  #heard = 0;
+  #publishScheduled = false;
+  #observedEpoch = 0;
   #fetching = false;
-  #askedMs = Number.NEGATIVE_INFINITY;
+  #lastFetchMs = Number.NEGATIVE_INFINITY;
   #timer: Timer;
   #closed = false;
 
@@ -41,44 +41,44 @@ export class MapWatcher {
     this.#timer = options.clock.after(POLL_MS, () => this.#poll());
   }
 
-  /** The controller's replica has come, gone, is damaged, or has a new state machine (after a snapshot). */
+  /** Call when the local controller replica is created, removed, damaged or restored from a snapshot. */
   controllerChanged(): void {
     const replica = this.#options.host.get(CONTROLLER);
-    const sound = replica !== undefined && replica.damage === null;
-    const machine = sound ? controllerMachineOf(replica) : null;
+    const healthy = replica !== undefined && replica.damage === null;
+    const machine = healthy ? controllerMachineOf(replica) : null;
     if (machine === this.#machine) return;
     this.#unsubscribe();
     this.#machine = machine;
     if (machine === null) return;
-    this.#unsubscribe = machine.onChange(() => this.#takeSoon(machine));
-    this.#take(machine);
+    this.#unsubscribe = machine.onChange(() => this.#schedulePublish(machine));
+    this.#publish(machine);
   }
 
-  /** After the round in which the controller's replica applies: what a listener throws must not look like damage there. */
-  #takeSoon(machine: ControllerStateMachine): void {
-    if (this.#taking) return;
-    this.#taking = true;
+  /** Deferred out of the apply loop, where an exception from a map listener would mark the replica as damaged. */
+  #schedulePublish(machine: ControllerStateMachine): void {
+    if (this.#publishScheduled) return;
+    this.#publishScheduled = true;
     this.#options.clock.soon(() => {
-      this.#taking = false;
-      this.#take(machine);
+      this.#publishScheduled = false;
+      this.#publish(machine);
     });
   }
 
-  #take(machine: ControllerStateMachine): void {
+  #publish(machine: ControllerStateMachine): void {
     if (this.#closed || machine !== this.#machine) return;
     const map = machine.map();
     if (map !== null && map.epoch > this.#options.maps.epoch) this.#options.maps.offer(map, machine.retired());
   }
 
   observeEpoch(epoch: number): void {
-    this.#heard = Math.max(this.#heard, epoch);
-    if (this.#machine === null && this.#heard > this.#options.maps.epoch) void this.#fetch();
+    this.#observedEpoch = Math.max(this.#observedEpoch, epoch);
+    if (this.#machine === null && this.#observedEpoch > this.#options.maps.epoch) void this.#fetch();
   }
 
   #poll(): void {
     if (this.#closed) return;
-    // Also where there is a replica of the controller: it may be the one that lags behind, or is cut off.
-    if (this.#heard > this.#options.maps.epoch || (this.#machine === null && this.#options.maps.map === null)) {
+    // Fetch even if there is a local controller replica: it may be lagging or partitioned.
+    if (this.#observedEpoch > this.#options.maps.epoch || (this.#machine === null && this.#options.maps.map === null)) {
       void this.#fetch();
     }
     this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
@@ -91,14 +91,14 @@ export class MapWatcher {
     try {
       for (let before = -1; before < maps.epoch; ) {
         before = maps.epoch;
-        const restMs = this.#askedMs + REST_MS * (maps.map?.nodes.length ?? 0) - clock.monotonicMs();
-        if (restMs > 0) await delay(clock, restMs);
+        const waitMs = this.#lastFetchMs + FETCH_INTERVAL_MS * (maps.map?.nodes.length ?? 0) - clock.monotonicMs();
+        if (waitMs > 0) await delay(clock, waitMs);
         if (this.#closed) return;
-        this.#askedMs = clock.monotonicMs();
-        const answer = await controller.map(null, POLL_MS);
-        if (answer === null || answer === 'missing' || this.#closed) return;
-        maps.offer(answer.map, answer.retired);
-        if (this.#heard <= maps.epoch) return;
+        this.#lastFetchMs = clock.monotonicMs();
+        const response = await controller.map(null, POLL_MS);
+        if (response === null || response === 'missing' || this.#closed) return;
+        maps.offer(response.map, response.retired);
+        if (this.#observedEpoch <= maps.epoch) return;
       }
     } catch (error) {
       this.#options.failed(error);

@@ -1,10 +1,8 @@
 /**
- * The newest shard map this node knows, in the form that routing wants, and who waits for a newer one. Maps only ever
- * get newer here.
+ * Holds the latest shard map known to this node, indexed for routing.
  *
- * Slots are served by their new owner from Install on, and the map that says so is a commit of the controller later. Whoever hears of it
- * before sends requests there at once. That is a hint, not a decision: who serves a slot is decided where requests are applied. It lasts until a map
- * says something about the slot.
+ * A destination shard serves migrated slots one controller commit before the map shows it. Ownership hints bridge that
+ * gap. A wrong hint only costs a retry, because shards check ownership when they apply a request.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import {
@@ -17,13 +15,13 @@ import {
   type SlotRanges,
 } from '../../shardctrl/index.js';
 
-const NOBODY: readonly NodeId[] = [];
+const NO_NODES: readonly NodeId[] = [];
 
 export class ShardMapCache {
   #map: ShardMap | null = null;
   #owner = new Int32Array(SLOT_COUNT);
-  /** Slots that have gone to another shard than the map says, by slot: whom the map names. */
-  readonly #ahead = new Map<number, GroupId>();
+  /** For each slot that a hint overrides, its owner according to the map. */
+  readonly #hinted = new Map<number, GroupId>();
   #shards = new Map<GroupId, ShardEntry>();
   #members = new Map<GroupId, readonly NodeId[]>();
   #replicas = new Map<GroupId, readonly NodeId[]>();
@@ -34,7 +32,7 @@ export class ShardMapCache {
     return this.#map;
   }
 
-  /** Ids of shards that are gone for good. */
+  /** Ids of shards that were permanently removed. */
   get retired(): readonly GroupId[] {
     return this.#retired;
   }
@@ -44,34 +42,34 @@ export class ShardMapCache {
     return this.#map?.epoch ?? 0;
   }
 
-  /** Who is asked first for this slot; 0: no map yet. */
+  /** Returns the shard to route the slot to, or 0 before the first map. */
   ownerOf(slot: number): GroupId {
     return this.#owner[slot]!;
   }
 
-  /** Shards that serve some of these slots although the map does not say so yet. */
+  /** Returns the shards that own any of these slots by a hint. */
   hintedOwners(slots: SlotRanges): ReadonlySet<GroupId> {
     const owners = new Set<GroupId>();
-    for (const slot of this.#ahead.keys()) if (containsSlot(slots, slot)) owners.add(this.#owner[slot]!);
+    for (const slot of this.#hinted.keys()) if (containsSlot(slots, slot)) owners.add(this.#owner[slot]!);
     return owners;
   }
 
-  /** These slots are served by this shard now. `epoch`: of a map from before it was so; a newer one knows better. */
+  /** Routes the slots to `shard`. `epoch` is from before the cutover; the hint is ignored if the map is newer. */
   hintOwner(slots: SlotRanges, shard: GroupId, epoch: number): void {
     if (epoch < this.epoch || !this.#shards.has(shard)) return;
     for (const slot of eachSlot(slots)) {
       const owner = this.#owner[slot]!;
       if (owner === shard) continue;
-      if (!this.#ahead.has(slot)) this.#ahead.set(slot, owner);
+      if (!this.#hinted.has(slot)) this.#hinted.set(slot, owner);
       this.#owner[slot] = shard;
     }
   }
 
-  /** It is not, or no more: what the map says counts again. */
+  /** Reverts to the map's owner after the hinted shard has rejected the slot. */
   dropHint(slot: number, shard: GroupId): void {
-    const owner = this.#ahead.get(slot);
+    const owner = this.#hinted.get(slot);
     if (owner === undefined || this.#owner[slot] !== shard) return;
-    this.#ahead.delete(slot);
+    this.#hinted.delete(slot);
     this.#owner[slot] = owner;
   }
 
@@ -79,35 +77,35 @@ export class ShardMapCache {
     return this.#shards.get(id);
   }
 
-  /** Of a shard, or of the controller. */
+  /** Returns the member nodes of a shard or the controller. */
   membersOf(id: GroupId): readonly NodeId[] {
-    return this.#members.get(id) ?? NOBODY;
+    return this.#members.get(id) ?? NO_NODES;
   }
 
   /**
-   * Who may know its leader, or be it: its members, and those who are to become some. The group has taken a change before the map says
-   * so, and whoever has left it by then is told of no leader.
+   * Returns the members and the joining nodes. A group commits a membership change before the map shows it, so a
+   * joining node may already be the leader.
    */
   replicasOf(id: GroupId): readonly NodeId[] {
-    return this.#replicas.get(id) ?? NOBODY;
+    return this.#replicas.get(id) ?? NO_NODES;
   }
 
-  /** The answer ends the subscription. */
+  /** Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** No effect unless `map` is newer. */
+  /** Installs `map` if it is newer than the current one. */
   offer(map: ShardMap, retired: readonly GroupId[]): void {
     if (this.#map !== null && map.epoch <= this.#map.epoch) return;
     const owner = new Int32Array(SLOT_COUNT);
     for (const shard of map.shards) for (const [first, last] of shard.slots) owner.fill(shard.id, first, last + 1);
-    // The next map may be about other slots. Behind one that was never seen these may have gone on, or have come back.
-    const next = map.epoch === this.epoch + 1;
-    for (const [slot, before] of this.#ahead) {
-      if (next && owner[slot] === before) owner[slot] = this.#owner[slot]!;
-      else this.#ahead.delete(slot);
+    // Keep hints for slots that the next map leaves unchanged. After a skipped epoch the slots may have moved again.
+    const consecutive = map.epoch === this.epoch + 1;
+    for (const [slot, mapOwner] of this.#hinted) {
+      if (consecutive && owner[slot] === mapOwner) owner[slot] = this.#owner[slot]!;
+      else this.#hinted.delete(slot);
     }
     this.#map = map;
     this.#retired = retired;

@@ -1,40 +1,39 @@
 /**
- * How much of its log each group of a node keeps in memory: `raft.snapshot_log_bytes`, unless there are so many groups that together they would take
- * what the process may have at most. All nodes would come to that point at about the same time, as they have the same logs, and again after each start.
- * There are two such limits. Where values are small, the objects around the data of entries take up to three times as much, on V8's heap; where they
- * are large, it is the memory of the machine, or of the container. While logs take much of either, each group keeps little.
+ * Limits how much Raft log each group keeps in memory. The limit is `raft.snapshot_log_bytes` until all logs together
+ * use a quarter of the V8 heap (many small entries) or of the machine's memory (large entries); then it shrinks.
+ * Replicas hold the same logs, so running out of memory would crash them all at once, and again after each restart.
  */
 import type { ReplicaHost } from '../../raft/index.js';
 
-/** Measured: the entry, the view of its data, its place in the log. */
+/** Measured heap overhead of one entry: the object, its buffer view and its array element. */
 const ENTRY_HEAP_BYTES = 160;
-/** A leader keeps twice this for followers that are a little behind: as much as is ever on its way to one of them. */
-const LITTLE_BYTES = 8 * 1024 * 1024;
+/** A leader keeps twice this for lagging followers, which equals the maximum in flight to one follower. */
+const REDUCED_BYTES = 8 * 1024 * 1024;
 
 export interface ProcessLimits {
-  /** Where V8 ends the process. */
+  /** V8's heap limit. */
   readonly heapBytes: number;
-  /** Where the kernel does. */
+  /** Memory of the machine or container. */
   readonly memoryBytes: number;
 }
 
 export class LogMemory {
-  readonly #wantedBytes: number;
+  readonly #configuredBytes: number;
   readonly #limits: ProcessLimits;
-  /** The runtime's `snapshotLogBytes`, at any time. */
+  /** The current value for the Raft setting `snapshotLogBytes`. */
   groupBytes: number;
 
-  constructor(wantedBytes: number, limits: ProcessLimits) {
-    this.groupBytes = this.#wantedBytes = wantedBytes;
+  constructor(configuredBytes: number, limits: ProcessLimits) {
+    this.groupBytes = this.#configuredBytes = configuredBytes;
     this.#limits = limits;
   }
 
-  /** The runtime's `catchUpLogBytes`. */
+  /** The value for the Raft setting `catchUpLogBytes`. */
   get catchUpBytes(): number {
-    return Math.min(8 * this.#wantedBytes, Math.floor(this.#limits.heapBytes / 8));
+    return Math.min(8 * this.#configuredBytes, Math.floor(this.#limits.heapBytes / 8));
   }
 
-  /** Every now and then. `buffers_bytes`: what the process has outside of V8's heap, mostly the data of entries. */
+  /** Call periodically. `buffersBytes` is the process's off-heap memory, which is mostly entry data. */
   update(host: Pick<ReplicaHost, 'groups' | 'get'>, buffersBytes: number): void {
     const { heapBytes, memoryBytes } = this.#limits;
     const groups = host.groups();
@@ -43,8 +42,8 @@ export class LogMemory {
       const status = host.get(group)?.status();
       if (status !== undefined) entries += status.lastIndex - status.firstIndex + 1;
     }
-    const isMuch = 4 * entries * ENTRY_HEAP_BYTES > heapBytes || 4 * buffersBytes > memoryBytes;
-    const shareBytes = Math.min(LITTLE_BYTES, Math.floor(heapBytes / 16 / Math.max(1, groups.length)));
-    this.groupBytes = isMuch ? Math.min(this.#wantedBytes, shareBytes) : this.#wantedBytes;
+    const underPressure = 4 * entries * ENTRY_HEAP_BYTES > heapBytes || 4 * buffersBytes > memoryBytes;
+    const shareBytes = Math.min(REDUCED_BYTES, Math.floor(heapBytes / 16 / Math.max(1, groups.length)));
+    this.groupBytes = underPressure ? Math.min(this.#configuredBytes, shareBytes) : this.#configuredBytes;
   }
 }

@@ -40,7 +40,9 @@ const membership = z.object({
   settled: z.boolean(),
   leader: count,
   term: count,
+  /** Learners. */
   newcomers: z.array(learner).optional(),
+  /** Voters that have not responded recently. */
   silent: z.array(count).optional(),
 });
 const stepResponse = z.discriminatedUnion('kind', [

@@ -1,17 +1,12 @@
 /**
- * Keeps this node's replicas in step with the shard map: makes those that the map gives it, removes those of shards that
- * the controller has retired, and those that are members no longer. Ids are never reused, so a retired id stays retired; a
- * shard that an older map merely does not know yet is left alone.
+ * Creates and removes this node's replicas to match the shard map.
  *
- * A group that is as it was founded is begun by all its members alike. One that has changed since is joined: such a
- * replica knows nothing until its leader sends a snapshot.
+ * Changes are based on a map freshly read from the controller. The cached map may be old after a restart or suspend and
+ * still list a retired shard, and creating that replica would bootstrap its group a second time. Retired shards are
+ * removed without this check, because shard ids are never reused.
  *
- * A replica is made or removed only by a map that the controller has just confirmed. The map at hand may be old (a node that starts
- * again has that of its own log, a node that slept that of yesterday), and may list a shard that is retired and gone: an
- * empty replica of it would be a second beginning of its group (F59).
- *
- * Nothing is removed from a node that has left for good: whatever is on it then it has kept while it was away, and a person has
- * to say what becomes of it.
+ * A group that still has its initial members is bootstrapped identically by each of them. In any other group a new
+ * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
 import { type GroupMembers, groupsOf } from '../../shardctrl/index.js';
@@ -19,7 +14,7 @@ import { CONTROLLER } from '../cluster/controller-client.js';
 import type { MapResponse } from '../cluster/controller-methods.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
-const ASK_MS = 1_000;
+const FETCH_TIMEOUT_MS = 1_000;
 const RETRY_MS = 200;
 
 export interface ReplicaReconcilerOptions {
@@ -27,7 +22,7 @@ export interface ReplicaReconcilerOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'has' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
   readonly maps: ShardMapCache;
-  /** The newest map, from the controller; null: it did not answer. */
+  /** Reads the latest map from the controller. Resolves to null on timeout. */
   readonly newestMap: (timeoutMs: number) => Promise<MapResponse | null>;
   readonly failed: (error: unknown) => void;
 }
@@ -35,7 +30,7 @@ export interface ReplicaReconcilerOptions {
 export class ReplicaReconciler {
   readonly #options: ReplicaReconcilerOptions;
   #running = false;
-  #again = false;
+  #dirty = false;
   #retry: Timer | null = null;
   #closed = false;
 
@@ -45,34 +40,34 @@ export class ReplicaReconciler {
   }
 
   check(): void {
-    this.#again = true;
+    this.#dirty = true;
     if (this.#running || this.#closed) return;
     this.#running = true;
     this.#run().then(
       () => {
         this.#running = false;
-        // Asked for since the last look.
-        if (this.#again) this.check();
+        // `check` may have been called after the loop ended.
+        if (this.#dirty) this.check();
       },
       (error: unknown) => {
         this.#running = false;
         if (this.#closed) return;
         this.#options.failed(error);
-        this.#later();
+        this.#scheduleRetry();
       },
     );
   }
 
   async #run(): Promise<void> {
-    while (this.#again && !this.#closed) {
-      this.#again = false;
-      if (this.#hasLeft()) return;
+    while (this.#dirty && !this.#closed) {
+      this.#dirty = false;
+      if (this.#isDecommissioned()) return;
       this.#removeRetired();
-      if (this.#differs()) await this.#adjust();
+      if (this.#needsChanges()) await this.#reconcile();
     }
   }
 
-  #hasLeft(): boolean {
+  #isDecommissioned(): boolean {
     const { maps, self } = this.#options;
     return maps.map?.gone.includes(self) === true;
   }
@@ -82,68 +77,65 @@ export class ReplicaReconciler {
     for (const group of maps.retired) if (group !== CONTROLLER && host.has(group)) this.#remove(group);
   }
 
-  /** Whatever takes its place is made by the map that is the newest then. */
+  /** Checks again afterwards, because the map may call for a replacement. */
   #remove(group: GroupId): void {
     const { host } = this.#options;
-    this.#begin(host.remove(group).then(() => (host.has(group) ? this.#later() : this.check())));
+    this.#inBackground(host.remove(group).then(() => (host.has(group) ? this.#scheduleRetry() : this.check())));
   }
 
-  /**
-   * Nothing waits for it: on a full disk a replica is made or forgotten only once there is room, and what is to be removed next may be
-   * what takes it (F36).
-   */
-  #begin(work: Promise<void>): void {
+  /** Not awaited: on a full disk the work blocks until there is space, which a later removal may be needed to free. */
+  #inBackground(work: Promise<void>): void {
     work.catch((error: unknown) => {
       if (this.#closed) return;
       this.#options.failed(error);
-      this.#later();
+      this.#scheduleRetry();
     });
   }
 
-  /** By the map at hand something is to be made or removed. */
-  #differs(): boolean {
+  /** True if the cached map calls for any change. */
+  #needsChanges(): boolean {
     const { map } = this.#options.maps;
-    return map !== null && groupsOf(map).some(([group, members]) => this.#due(group, members) !== null);
+    return map !== null && groupsOf(map).some(([group, members]) => this.#actionFor(group, members) !== null);
   }
 
-  #due(group: GroupId, { members, joining }: GroupMembers): 'make' | 'remove' | null {
+  #actionFor(group: GroupId, { members, joining }: GroupMembers): 'create' | 'remove' | null {
     const { host, self } = this.#options;
-    const own = [...joining, ...members].find((member) => member.node === self);
+    const local = [...joining, ...members].find((member) => member.node === self);
     if (!host.has(group)) {
-      // The controller's founders begin it before there is a map, and never again.
-      const begins = group === CONTROLLER ? joining.some((member) => member.node === self) : own !== undefined;
-      return begins ? 'make' : null;
+      // The controller's initial replicas are created once, at bootstrap, and must never be recreated from a map.
+      const shouldCreate = group === CONTROLLER ? joining.some((member) => member.node === self) : local !== undefined;
+      return shouldCreate ? 'create' : null;
     }
-    return own === undefined || !host.matchesReplica(group, own.replica) ? 'remove' : null;
+    return local === undefined || !host.matchesReplica(group, local.replica) ? 'remove' : null;
   }
 
-  async #adjust(): Promise<void> {
+  async #reconcile(): Promise<void> {
     const { maps, newestMap } = this.#options;
-    const newest = await newestMap(ASK_MS);
-    if (newest === null) return this.#later();
+    const newest = await newestMap(FETCH_TIMEOUT_MS);
+    if (newest === null) return this.#scheduleRetry();
     maps.offer(newest.map, newest.retired);
-    if (this.#hasLeft()) return;
+    if (this.#isDecommissioned()) return;
     for (const [group, members] of groupsOf(newest.map)) {
       if (this.#closed || maps.retired.includes(group)) continue;
-      const due = this.#due(group, members);
-      if (due === 'remove') this.#remove(group);
-      if (due === 'make') this.#begin(this.#make(group, members).then(() => this.#made(group)));
+      const action = this.#actionFor(group, members);
+      if (action === 'remove') this.#remove(group);
+      if (action === 'create') this.#inBackground(this.#create(group, members).then(() => this.#onCreated(group)));
     }
-    if (this.#differs()) this.#later();
+    if (this.#needsChanges()) this.#scheduleRetry();
   }
 
-  async #make(group: GroupId, { members, joining, asFounded }: GroupMembers): Promise<void> {
+  async #create(group: GroupId, { members, joining, asFounded }: GroupMembers): Promise<void> {
     const { self, host } = this.#options;
-    const founder = members.find((member) => member.node === self);
-    if (founder === undefined || !asFounded) {
-      const own = [...joining, ...members].find((member) => member.node === self)!;
-      return host.join(group, own.replica);
+    const initial = members.find((member) => member.node === self);
+    if (initial === undefined || !asFounded) {
+      const local = [...joining, ...members].find((member) => member.node === self)!;
+      return host.join(group, local.replica);
     }
     const all = members.map(({ node, replica }) => ({ node, id: replica }));
-    return host.create(group, founder.replica, all, all[0]!.node === self);
+    return host.create(group, initial.replica, all, all[0]!.node === self);
   }
 
-  #later(): void {
+  #scheduleRetry(): void {
     if (this.#closed || this.#retry !== null) return;
     this.#retry = this.#options.clock.after(RETRY_MS, () => {
       this.#retry = null;
@@ -151,10 +143,10 @@ export class ReplicaReconciler {
     });
   }
 
-  /** Before it was there nobody could tell which one it is, and by now the map may want another. */
-  #made(group: GroupId): void {
+  /** The map may have assigned a different replica id while this one was being created. */
+  #onCreated(group: GroupId): void {
     if (this.#options.host.has(group)) this.check();
-    else this.#later();
+    else this.#scheduleRetry();
   }
 
   close(): void {

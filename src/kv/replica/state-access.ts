@@ -1,4 +1,4 @@
-/** Reading a replica's applied state over several turns, while that state may be replaced or removed, or prove damaged. */
+/** Access to a shard replica's state machine, which a snapshot, removal or corruption can invalidate at any time. */
 import { isUnreadable, type Replica, type ReplicaHost } from '../../raft/index.js';
 import type { KvStateMachine } from '../store/index.js';
 
@@ -6,9 +6,8 @@ import type { KvStateMachine } from '../store/index.js';
 export const kvMachineOf = (replica: Replica): KvStateMachine => replica.machine as KvStateMachine;
 
 /**
- * What the work comes to. null: meanwhile the state was replaced by a snapshot, or the replica removed, or its node stops, so that the
- * engine beneath was closed; or its rows are not what was written, or can't be looked up, and the replica has stopped because of it: whoever
- * asks finds another. Rejects as the work does otherwise.
+ * Runs asynchronous work on the replica's state. Resolves to null if the work failed because the state was replaced or
+ * closed meanwhile, or because it is unreadable, which also stops the replica. Other errors propagate.
  */
 export async function readState<T>(
   host: ReplicaHost,
@@ -26,7 +25,7 @@ export async function readState<T>(
   }
 }
 
-/** Reads at once, outside of the replica's own turns. null: its rows are not what was written, or can't be looked up, as above. */
+/** Runs a synchronous read. If the state is unreadable, stops the replica and returns null. */
 export function readStateSync<T>(replica: Replica, read: () => T): T | null {
   try {
     return read();

@@ -1,16 +1,13 @@
 /**
- * Before a node stops it gives its leaderships away: so no write of its shards waits for an election, and none that is
- * under way is left in doubt.
+ * Transfers this node's leaderships before a planned shutdown, so that no write waits for an election or ends with an
+ * unknown outcome.
  */
 import { type Clock, NO_REPLICA, type NodeId, type Replica, type ReplicaHost } from '../../raft/index.js';
 import { delay } from '../rpc/waiting.js';
 
 const POLL_MS = 10;
 
-/**
- * Resolves when others lead all that this node hosts, and the writes that it took as a leader are answered; or after `limitMs`:
- * where nobody can take over, the node stops all the same.
- */
+/** Resolves when other nodes lead all local groups and no proposal is pending, or after `limitMs`. */
 export async function transferLeaderships(
   host: ReplicaHost,
   clock: Clock,
@@ -21,32 +18,32 @@ export async function transferLeaderships(
   const deadlineMs = clock.monotonicMs() + limitMs;
   for (;;) {
     const leading = host.groups().filter((group) => host.get(group)?.isLeader === true);
-    const owing = host.groups().some((group) => owes(host.get(group)));
-    if ((leading.length === 0 && !owing) || clock.monotonicMs() >= deadlineMs) return;
+    const pending = host.groups().some((group) => hasPendingWork(host.get(group)));
+    if ((leading.length === 0 && !pending) || clock.monotonicMs() >= deadlineMs) return;
     for (const group of leading) {
       const replica = host.get(group)!;
-      const heir = heirOf(replica, (node) => node !== self && healthy(node));
-      if (heir !== null) replica.transferLeader(heir);
+      const transferee = pickTransferee(replica, (node) => node !== self && healthy(node));
+      if (transferee !== null) replica.transferLeader(transferee);
     }
     await delay(clock, POLL_MS);
   }
 }
 
-/** Until its successor is elected, others pass requests on to this node, and only it can tell them that it did nothing. */
-function owes(replica: Replica | undefined): boolean {
+/** Until a successor is elected, peers keep forwarding to this node, and only it can reject their writes safely. */
+function hasPendingWork(replica: Replica | undefined): boolean {
   if (replica === undefined || replica.damage !== null) return false;
   return replica.pendingProposals > 0 || replica.leaderNode === null;
 }
 
 /**
- * The voter that lacks least of the log, since the shard takes no writes until it has all (F15); null: nobody can take over, or
- * somebody is about to. A transfer that came to nothing is followed by another one.
+ * Returns the most up-to-date voter, since writes are blocked until the transferee has the whole log. Returns null if
+ * no voter is eligible or a transfer is already in progress.
  */
-function heirOf(replica: Replica, eligible: (node: NodeId) => boolean): NodeId | null {
+function pickTransferee(replica: Replica, eligible: (node: NodeId) => boolean): NodeId | null {
   const { conf, progress, transferTo } = replica.status();
   if (transferTo !== NO_REPLICA) return null;
   const matchOf = new Map(progress.map(({ id, match }) => [id, match]));
-  const heirs = conf.voters.filter(({ node }) => eligible(node));
-  heirs.sort((a, b) => matchOf.get(b.id)! - matchOf.get(a.id)!);
-  return heirs[0]?.node ?? null;
+  const candidates = conf.voters.filter(({ node }) => eligible(node));
+  candidates.sort((a, b) => matchOf.get(b.id)! - matchOf.get(a.id)!);
+  return candidates[0]?.node ?? null;
 }

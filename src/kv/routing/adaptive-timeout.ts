@@ -1,37 +1,36 @@
 /**
- * How long answers of other nodes take lately. A big value over a slow line takes longer than a read is usually waited for:
- * whoever asks again then has the line carry it twice, until it carries nothing but repetitions.
+ * Per-peer timeout for forwarded reads, extended after a slow response. With a fixed timeout, large values on a slow
+ * link would be requested again and again until the link carried only duplicates.
  */
 import type { NodeId } from '../../raft/index.js';
 
-/** So long after a slow answer the next one may be as slow. */
-const REMEMBERED_MS = 10_000;
+/** How long a slow response extends the timeout. */
+const WINDOW_MS = 10_000;
 
-interface Slow {
-  readonly tookMs: number;
+interface SlowResponse {
+  readonly latencyMs: number;
   readonly untilMs: number;
 }
 
 export class AdaptiveTimeout {
-  /** What is answered within half of this needs no patience beyond it. */
-  readonly #usualMs: number;
-  readonly #slow = new Map<NodeId, Slow>();
+  readonly #baseMs: number;
+  readonly #slow = new Map<NodeId, SlowResponse>();
 
-  constructor(usualMs: number) {
-    this.#usualMs = usualMs;
+  constructor(baseMs: number) {
+    this.#baseMs = baseMs;
   }
 
-  record(node: NodeId, tookMs: number, nowMs: number): void {
-    if (tookMs * 2 <= this.#usualMs) return;
-    const known = this.#slow.get(node);
-    if (known !== undefined && known.untilMs > nowMs && known.tookMs > tookMs) return;
-    this.#slow.set(node, { tookMs, untilMs: nowMs + REMEMBERED_MS });
+  record(node: NodeId, latencyMs: number, nowMs: number): void {
+    if (latencyMs * 2 <= this.#baseMs) return;
+    const previous = this.#slow.get(node);
+    if (previous !== undefined && previous.untilMs > nowMs && previous.latencyMs > latencyMs) return;
+    this.#slow.set(node, { latencyMs, untilMs: nowMs + WINDOW_MS });
   }
 
-  /** How long to wait for an answer before asking again, which there must be time for. */
+  /** Returns how long to wait before retrying. An extension leaves half of the remaining time for the retry. */
   timeoutMs(node: NodeId, nowMs: number, deadlineMs: number): number {
     const slow = this.#slow.get(node);
-    if (slow === undefined || slow.untilMs <= nowMs) return this.#usualMs;
-    return Math.max(this.#usualMs, Math.min(2 * slow.tookMs, (deadlineMs - nowMs) / 2));
+    if (slow === undefined || slow.untilMs <= nowMs) return this.#baseMs;
+    return Math.max(this.#baseMs, Math.min(2 * slow.latencyMs, (deadlineMs - nowMs) / 2));
   }
 }

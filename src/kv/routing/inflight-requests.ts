@@ -1,9 +1,9 @@
 /**
- * The operations under way: added, removed and walked through, in no particular order.
+ * The router's in-flight operations: an unordered array with constant-time insertion and removal.
  *
- * Not a `Set`, since each request comes and goes here. V8's hash tables are replaced as they fill with holes, and an old
- * table points to its successor. Once one of them has been promoted to the old generation, no minor collection frees any that
- * follows, nor the requests in it: a quarter of all that requests allocate lived until the next major collection.
+ * A `Set` is costly under this much churn. V8 replaces a hash table as it fills with holes, and each old table points
+ * to its successor. Once one is promoted to the old generation, it keeps all later tables and their requests alive
+ * until a major GC (measured: a quarter of all request allocations).
  */
 import type { Operation } from './operation.js';
 
@@ -15,12 +15,12 @@ export class InflightRequests {
   }
 
   add(operation: Operation): void {
-    if (operation.place >= 0) throw new Error('invariant: an operation is entered twice');
+    if (operation.place >= 0) throw new Error('invariant: operation added twice');
     operation.place = this.#places.length;
     this.#places.push(operation);
   }
 
-  /** False: it is not here. */
+  /** Returns false if the operation is not present. */
   delete(operation: Operation): boolean {
     const { place } = operation;
     if (place < 0) return false;
@@ -33,7 +33,7 @@ export class InflightRequests {
     return true;
   }
 
-  /** As they are now: what comes or goes meanwhile does not matter to who walks through them. */
+  /** Returns a copy, so operations can be added and deleted during iteration. */
   all(): readonly Operation[] {
     return this.#places.slice();
   }

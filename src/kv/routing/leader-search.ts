@@ -1,19 +1,19 @@
 /**
- * How the router finds the leader of a shard for its writes, and what it learns from their answers. One that is not known is looked for with one
- * write at a time, each of which takes its value along: if all that wait asked, they would fill the lines of this node (F44).
+ * Chooses the node to forward a write to. While a shard's leader is unknown, only one write at a time probes for it:
+ * each probe carries its value, so probing with every waiting write would saturate the links.
  */
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
-/** So long after one write has gone to a member of a shard only to find out who leads it, the next one may. */
+/** Minimum interval between probes for one shard. */
 const SEARCH_MS = 15;
 /**
- * Who has said that he does not lead, or was not reached, is asked again by one write only, for so long, whoever names him: members name a
- * leader that has lost its office, or has died, until they miss it. One that has been elected since answers it.
+ * After a node denies being the leader or is unreachable, redirects to it are verified with a single probe for this
+ * long. Followers keep naming a former leader until their election timeout.
  */
 const DENIED_MS = 100;
-/** Where a replica here knows no leader, every so many attempts ask the others all the same: this one may be cut off. */
+/** If the local replica has no leader, every nth attempt probes anyway, in case the replica is partitioned. */
 const ASK_OTHERS_EVERY = 5;
 
 export interface LeaderSearchOptions {
@@ -23,16 +23,16 @@ export interface LeaderSearchOptions {
   readonly maps: Pick<ShardMapCache, 'replicasOf'>;
 }
 
-/** Of the leader that a member names when it refuses: whether it is taken for it, or to be asked first. */
+/** Whether a rejection named a leader, and whether that was cached or needs a probe first. */
 export type Named = 'nobody' | 'believed' | 'doubted';
 
 interface Search {
   askedMs: number;
-  /** How many members have been asked in turn. Not each write's own turn: where many come, it is mostly the first try of one that asks. */
+  /** Round-robin position. Kept per shard, because under load most probes are a write's first attempt. */
   turns: number;
-  /** Whom to ask next. */
+  /** An unverified redirect to probe next. */
   named: NodeId | null;
-  /** The latest write went to whom the one before was told of: two members may name each other for ever. */
+  /** The last probe followed a redirect. The next one must wait, since two members may name each other. */
   followed: boolean;
   readonly deniedMs: Map<NodeId, number>;
 }
@@ -42,35 +42,35 @@ export class LeaderSearch {
   readonly #onFound: () => void;
   readonly #searches = new Map<GroupId, Search>();
 
-  /** `onFound`: others have said who leads a shard whose leader was not known. */
+  /** @param onFound called when a shard's unknown leader becomes known */
   constructor(options: LeaderSearchOptions, onFound: () => void) {
     this.#options = options;
     this.#onFound = onFound;
   }
 
-  /** null: not known; this node itself may still be taken for it, and is not. */
+  /** Returns the leader if it is known and is not this node. */
   elsewhere(shard: GroupId): NodeId | null {
     const known = this.#options.leaders.leaderOf(shard);
     return known === this.#options.self ? null : known;
   }
 
-  /** To whom a write goes that is not for this node. null: it waits. */
+  /** Returns the node to forward a write to, or null if the write should wait. */
   whom(shard: GroupId, attempt: number): NodeId | null {
     const { self, leaders, maps } = this.#options;
     const known = this.elsewhere(shard);
     if (known !== null) return known;
-    // A replica here hears of a new leader as soon as the others do, and the change wakes what waits.
+    // A local replica learns of a new leader as soon as any other, which wakes the waiting requests.
     if (leaders.localReplica(shard) !== undefined && attempt % ASK_OTHERS_EVERY !== 0) return null;
     return this.#ask(shard, leaders.reachable(maps.replicasOf(shard).filter((node) => node !== self)));
   }
 
-  /** `node` has answered as a leader does. */
+  /** Records that `node` responded as the leader. */
   answered(shard: GroupId, node: NodeId): void {
     this.#searches.delete(shard);
     this.#learn(shard, node);
   }
 
-  /** `node` has refused, as one that `leads` or not, and may have named another. */
+  /** Records a rejection from `node`, with the leader it named, if any. */
   refused(shard: GroupId, node: NodeId, leads: boolean, named: NodeId | null): Named {
     if (!leads) {
       this.#options.leaders.invalidate(shard, node);
@@ -82,22 +82,22 @@ export class LeaderSearch {
     return 'believed';
   }
 
-  /** No answer has come from `node`. */
+  /** Records a failed call to `node`. */
   silent(shard: GroupId, node: NodeId, unsent: boolean): void {
     this.#options.leaders.invalidate(shard, node);
-    // Whoever names it may well reach it. Where an answer is late only, it may lead all the same.
+    // Other members may still reach it and redirect to it. A mere timeout does not show that it lost leadership.
     if (unsent) this.#denied(shard, node);
   }
 
   #learn(shard: GroupId, node: NodeId): void {
-    // What is said of this node it knows better.
+    // Only the local replica can tell whether this node is the leader.
     if (node === this.#options.self) return;
     const news = this.elsewhere(shard) === null;
     this.#options.leaders.hint(shard, node);
     if (news) this.#onFound();
   }
 
-  /** Each member in turn, or at once whom the write before was told of. null: not now, or there is nobody to ask. */
+  /** Returns the pending redirect or the next member in turn, or null if no probe is due. */
   #ask(shard: GroupId, members: readonly NodeId[]): NodeId | null {
     if (members.length === 0) return null;
     const search = this.#of(shard);
@@ -111,12 +111,11 @@ export class LeaderSearch {
     return named ?? members[search.turns++ % members.length]!;
   }
 
-  /** `node` says that it does not lead the shard, or is not reached from here. */
   #denied(shard: GroupId, node: NodeId): void {
     this.#of(shard).deniedMs.set(node, this.#options.clock.monotonicMs());
   }
 
-  /** Somebody else says that `node` leads the shard. False: it is to be asked first. */
+  /** Returns false, and schedules a probe, if `node` was recently marked as suspect. */
   #believes(shard: GroupId, node: NodeId): boolean {
     const search = this.#of(shard);
     const deniedMs = search.deniedMs.get(node) ?? Number.NEGATIVE_INFINITY;

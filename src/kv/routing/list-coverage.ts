@@ -1,7 +1,6 @@
 /**
- * One page of a list, put together from the pages of shards: each slot's keys are taken from exactly one page, of a shard
- * that served the slot when it was asked. So a key that is there throughout appears exactly once, also while its slot
- * moves (F65), and slots on the move delay only themselves: what is covered need not be asked for again.
+ * Merges the pages of several shards into one list page. Each slot's keys come from exactly one shard that served the
+ * slot when it was read, so a key appears exactly once even while its slot migrates.
  */
 import {
   ALL_SLOTS,
@@ -14,9 +13,9 @@ import {
 } from '../../shardctrl/index.js';
 import type { ListItem, ListPage } from '../store/index.js';
 
-interface Taken {
+interface ShardPage {
   readonly page: ListPage;
-  /** null: all that it served. */
+  /** The slots to take from the page; null for all that it covers. */
   readonly slots: SlotRanges | null;
 }
 
@@ -28,7 +27,7 @@ export interface MergedPage {
 }
 
 export class ListCoverage {
-  readonly #taken: Taken[] = [];
+  readonly #pages: ShardPage[] = [];
   #missing: SlotRanges = ALL_SLOTS;
 
   /** Slots that no page has covered so far. */
@@ -40,24 +39,24 @@ export class ListCoverage {
     return this.#missing.length === 0;
   }
 
-  /** Takes from the page what is missing. All pages must be of one range. */
+  /** Uses the page for those of its slots that are still missing. All pages must be for the same key range. */
   add(page: ListPage): void {
     const slots = intersectSlots(page.served, this.#missing);
     if (slots.length === 0) return;
     this.#missing = subtractSlots(this.#missing, slots);
-    this.#taken.push({ page, slots: equalSlots(slots, page.served) ? null : slots });
+    this.#pages.push({ page, slots: equalSlots(slots, page.served) ? null : slots });
   }
 
   /**
-   * Ends after `limit` items or `maxBytes` of keys and values, but never before the first item; and before the first key
-   * that some page has not reached, since another page may still put a key in between.
+   * Returns up to `limit` items and `maxBytes` of keys and values; the first item is exempt from `maxBytes`. Stops
+   * where the earliest truncated page stops, because that shard may hold further keys.
    */
   merge(limit: number, maxBytes: number): MergedPage {
     let bound: Buffer | null = null;
-    for (const { page } of this.#taken) {
+    for (const { page } of this.#pages) {
       if (page.next !== null && (bound === null || page.next.compare(bound) < 0)) bound = page.next;
     }
-    const all = this.#taken.flatMap(({ page, slots }) =>
+    const all = this.#pages.flatMap(({ page, slots }) =>
       page.items.filter(
         ({ key }) =>
           (bound === null || key.compare(bound) < 0) && (slots === null || containsSlot(slots, slotOfKey(key))),

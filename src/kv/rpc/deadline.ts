@@ -1,7 +1,4 @@
-/**
- * When a request has to be answered. One for all its steps: each gets what those before it have left, so that a request of
- * several steps does not take its time several times over.
- */
+/** Time limits of requests. All steps of a request share one `Deadline`, so together they stay within its timeout. */
 import type { Clock } from '../../raft/index.js';
 
 /**
@@ -19,12 +16,12 @@ export class Deadline {
     this.#atMs = clock.monotonicMs() + timeoutMs;
   }
 
-  /** Never below zero. */
+  /** Never negative. */
   get remainingMs(): number {
     return Math.max(0, this.#atMs - this.#clock.monotonicMs());
   }
 
-  /** Nothing that takes `needed_ms` would be ready in time. */
+  /** True if at most `neededMs` remain. */
   isExpired(neededMs = 0): boolean {
     return this.remainingMs <= neededMs;
   }

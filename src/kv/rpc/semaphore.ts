@@ -1,50 +1,50 @@
 /**
- * Work of which only so much is done at a time, in the order in which it came. All at once, each piece would take as long as all together: where
- * that is longer than anybody waits, nobody would get anything, and all would ask again (F44).
+ * FIFO concurrency limiter. Without a limit, overload slows all tasks equally until every one times out and is retried;
+ * with one, the tasks that start still finish.
  */
 import type { Clock } from '../../raft/index.js';
 
-interface Waiting {
-  readonly untilMs: number;
-  readonly begin: (inTime: boolean) => void;
+interface Waiter {
+  readonly deadlineMs: number;
+  readonly resume: (inTime: boolean) => void;
 }
 
 export class Semaphore {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #max: number;
-  readonly #waiting: Waiting[] = [];
-  #taken = 0;
+  readonly #queue: Waiter[] = [];
+  #active = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, max: number) {
     this.#clock = clock;
     this.#max = max;
   }
 
-  /** What the work comes to. null: it was not begun, for its turn came later than `patienceMs` from now. `waited`: it did not begin at once. */
-  take<T>(patienceMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
-    if (this.#taken < this.#max) {
-      this.#taken++;
-      return this.#run(work(false));
+  /** Runs `work` when a permit is free. Resolves to null, without running it, if that took longer than `maxWaitMs`. */
+  run<T>(maxWaitMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
+    if (this.#active < this.#max) {
+      this.#active++;
+      return this.#releaseAfter(work(false));
     }
-    const untilMs = this.#clock.monotonicMs() + patienceMs;
+    const deadlineMs = this.#clock.monotonicMs() + maxWaitMs;
     return new Promise((resolve) => {
-      this.#waiting.push({ untilMs, begin: (inTime) => resolve(inTime ? this.#run(work(true)) : null) });
+      this.#queue.push({ deadlineMs, resume: (inTime) => resolve(inTime ? this.#releaseAfter(work(true)) : null) });
     });
   }
 
-  #run<T>(work: Promise<T>): Promise<T> {
-    const end = (): void => this.#next();
-    work.then(end, end);
+  #releaseAfter<T>(work: Promise<T>): Promise<T> {
+    const release = (): void => this.#release();
+    work.then(release, release);
     return work;
   }
 
-  #next(): void {
+  #release(): void {
     const nowMs = this.#clock.monotonicMs();
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
-      const inTime = next.untilMs >= nowMs;
-      next.begin(inTime);
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+      const inTime = next.deadlineMs >= nowMs;
+      next.resume(inTime);
       if (inTime) return;
     }
-    this.#taken--;
+    this.#active--;
   }
 }

@@ -1,4 +1,4 @@
-/** Promises over the runtime's waiters and the clock, for paths that are not hot. */
+/** Promise wrappers for Raft proposals, read barriers and timers. Hot paths use the callback interfaces instead. */
 import type { Clock, Replica } from '../../raft/index.js';
 
 export type ProposalOutcome =
@@ -16,7 +16,7 @@ export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOut
   });
 }
 
-/** Resolves to true once the applied state is linearizable for a read that begins now; false if that cannot be had here. */
+/** Resolves to true once the applied state can serve a linearizable read, or to false on rejection or timeout. */
 export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const timer = clock.after(timeoutMs, () => resolve(false));
@@ -29,15 +29,15 @@ export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): 
 }
 
 /**
- * Whether something that came to nothing had all its time: timers count from when the present turn of the event loop began, and may end
- * that much too early.
+ * True if a failed attempt used up its timeout. Allows 10% slack: timers count from the start of the current event loop
+ * iteration and can fire early.
  */
-export const timedOut = (tookMs: number, limitMs: number): boolean => tookMs >= 0.9 * limitMs;
+export const timedOut = (elapsedMs: number, timeoutMs: number): boolean => elapsedMs >= 0.9 * timeoutMs;
 
-/** What the promise says, or `late` once the time is over; a rejection passes. Leaves no timer behind. */
-export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, late: L): Promise<T | L> {
+/** Settles like `promise`, or resolves to `fallback` after `timeoutMs`. */
+export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: number, fallback: L): Promise<T | L> {
   return new Promise((resolve, reject) => {
-    const timer = clock.after(timeoutMs, () => resolve(late));
+    const timer = clock.after(timeoutMs, () => resolve(fallback));
     promise.then(
       (value) => {
         timer.cancel();
