@@ -190,10 +190,10 @@ export class SimCluster {
           if (level === 'warn') this.warnings.push(`${id}: ${text}`);
         },
         fatal: (error) => this.errors.push(`${id} cannot go on: ${error.stack}`),
-        joined: (clusterId) => {
+        saveClusterId: (clusterId) => {
           machine.clusterId = clusterId;
         },
-        peers: (peers) => {
+        savePeers: (peers) => {
           machine.knownPeers = peers;
         },
       },

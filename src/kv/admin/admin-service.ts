@@ -54,10 +54,10 @@ import type { BalanceService } from '../load/balance-service.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import type { LoadService } from '../load/load-service.js';
 import type { AddressBook } from '../peers/address-book.js';
-import type { Joiner } from '../peers/joiner.js';
+import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Rpc } from '../rpc/rpc.js';
-import type { VerifyAdmin } from '../verify/verify-admin.js';
+import type { VerifyService } from '../verify/verify-service.js';
 import { BalanceAdmin } from './balance-admin.js';
 import { ClusterReporter } from './cluster-reporter.js';
 import { MembersAdmin, noShard } from './members-admin.js';
@@ -80,12 +80,12 @@ export interface AdminServiceOptions {
   readonly transport: Transport;
   readonly shards: ShardPort;
   readonly book: AddressBook;
-  readonly joiner: Joiner;
+  readonly joiner: JoinRegistrar;
   readonly meter: LoadMeter;
   readonly loads: LoadService;
   readonly balance: BalanceService;
   readonly controllerNodes: () => readonly NodeId[];
-  readonly verifier: VerifyAdmin;
+  readonly verifier: VerifyService;
   readonly failed: (error: unknown) => void;
 }
 
@@ -379,7 +379,7 @@ export class AdminServiceImpl implements AdminService {
   }
 
   #noMap(): ApiError {
-    const away = this.#options.hello.away(this.#options.controllerNodes());
+    const away = this.#options.hello.describeUnhealthy(this.#options.controllerNodes());
     const missing = away === '' ? '' : ` (${away})`;
     return {
       code: 'unavailable',

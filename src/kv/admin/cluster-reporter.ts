@@ -167,7 +167,7 @@ export class ClusterReporter {
     return new Map(
       map.nodes.map((node) => {
         const { id, state } = nodeView(node, map, hello, self);
-        if (hello.waysTo(id).length > 0) return [id, `out of reach for ${self}, not for others`];
+        if (hello.relaysTo(id).length > 0) return [id, `out of reach for ${self}, not for others`];
         return [id, state === 'healthy' && room.isNearlyFull(id) ? 'short of disk space' : state];
       }),
     );

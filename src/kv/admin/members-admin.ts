@@ -20,7 +20,7 @@ import type { ApiError, LeaderView, MembersRequest, MembersView, NodeView, Resul
 import type { ControllerClient } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { AddressBook } from '../peers/address-book.js';
-import type { Joiner } from '../peers/joiner.js';
+import type { JoinRegistrar } from '../peers/join-registrar.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { Deadline } from '../rpc/deadline.js';
 import { delay, withTimeout } from '../rpc/waiting.js';
@@ -39,7 +39,7 @@ export interface MembersAdminOptions {
   readonly controller: ControllerClient;
   readonly hello: NodeLiveness;
   readonly book: AddressBook;
-  readonly joiner: Joiner;
+  readonly joiner: JoinRegistrar;
 }
 
 interface FoundShard {
@@ -86,12 +86,12 @@ export class MembersAdmin {
         `there is a node ${found.node} already, with another disk: give the new one a name of its own`,
       );
     }
-    joiner.forget(found.node);
+    joiner.clearRejection(found.node);
     if (known === undefined) book.invite(found.node, { address: peer, incarnation: found.incarnation });
     for (;;) {
       const view = this.#nodeView(found.node);
       if (view !== null) return { ok: true, value: view };
-      const refusal = joiner.refusalOf(found.node);
+      const refusal = joiner.rejectionOf(found.node);
       if (refusal !== null || deadline.isExpired(POLL_MS)) {
         book.uninvite(found.node);
         return refusal !== null
@@ -174,10 +174,10 @@ export class MembersAdmin {
   /** Whose absence would leave the shard without a majority, in words; null: it keeps one. */
   #lost(entry: ShardEntry, { add, remove }: MembersRequest): string | null {
     const { hello, self } = this.#options;
-    const healthy = (node: NodeId): boolean => node === self || hello.isThere(node);
+    const healthy = (node: NodeId): boolean => node === self || hello.isReachable(node);
     const rest = [...entry.members.map((member) => member.node).filter((node) => !remove.includes(node)), ...add];
     if (rest.length === 0 || hasMajority(rest, (node) => add.includes(node) || healthy(node))) return null;
-    const away = hello.away(rest);
+    const away = hello.describeUnhealthy(rest);
     return `${shardName(entry.id)} would be left with ${rest.join(', ')}, and ${away}: no majority`;
   }
 
@@ -204,7 +204,7 @@ export class MembersAdmin {
   }
 
   #waitsFor({ joining }: ShardEntry, { cause, givenUp }: MemberChange): string {
-    const away = this.#options.hello.away(joining.map((member) => member.node));
+    const away = this.#options.hello.describeUnhealthy(joining.map((member) => member.node));
     if (givenUp !== null) return `${cause}: given up, ${givenUp}; the members of before are being restored`;
     if (away !== '') return `${cause}: ${away}`;
     return joining.length === 0
@@ -274,7 +274,7 @@ export class MembersAdmin {
       return { ok: true, value: await shards.membership(entry.id, leaderWaitMs(deadline)) };
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
-      const away = hello.away(entry.members.map((member) => member.node));
+      const away = hello.describeUnhealthy(entry.members.map((member) => member.node));
       const why = away === '' ? 'its members may be electing one' : away;
       return fail(
         'no_leader',

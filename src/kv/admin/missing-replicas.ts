@@ -36,12 +36,12 @@ export function missingReplicas(
     changes: answer?.changes ?? [],
     plan: plan === null || isFinished(plan) ? null : plan,
     settings: answer?.settings ?? SETTINGS_DEFAULT,
-    healthy: (node) => node === self || hello.isThere(node),
+    healthy: (node) => node === self || hello.isReachable(node),
     downForMs: (node) => (node === self ? null : hello.downForMs(node)),
   });
   const lost = lostReplicas(view);
   // Once for each node: what is computed twice may differ by a millisecond, and look like two events.
-  const times = new Map(lost.map(({ node }) => [node, new Date(hello.sinceMs(node)).toISOString()]));
+  const times = new Map(lost.map(({ node }) => [node, new Date(hello.stateSinceMs(node)).toISOString()]));
   return lost.map(({ group, node, status: outlook }) => {
     const { state, reason } = answer === null && outlook.kind === 'not_allowed' ? UNKNOWN : inWords(outlook);
     const since = times.get(node)!;

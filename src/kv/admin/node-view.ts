@@ -9,5 +9,5 @@ export function nodeView(node: NodeEntry, map: ShardMap, hello: NodeLiveness, se
   const health = id === self ? 'healthy' : hello.state(id);
   // Of a node that is away that is what matters, drained or not.
   const state = health === 'healthy' && map.draining.includes(id) ? 'draining' : health;
-  return { id, http, peer, labels, state, since: new Date(hello.sinceMs(id)).toISOString() };
+  return { id, http, peer, labels, state, since: new Date(hello.stateSinceMs(id)).toISOString() };
 }

@@ -33,12 +33,15 @@ export class MapWatcher {
   #observedEpoch = 0;
   #fetching = false;
   #lastFetchMs = Number.NEGATIVE_INFINITY;
-  #timer: Timer;
+  #timer: Timer | null = null;
   #closed = false;
 
   constructor(options: MapWatcherOptions) {
     this.#options = options;
-    this.#timer = options.clock.after(POLL_MS, () => this.#poll());
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
   }
 
   /** Call when the local controller replica is created, removed, damaged or restored from a snapshot. */
@@ -110,6 +113,6 @@ export class MapWatcher {
   close(): void {
     this.#closed = true;
     this.#unsubscribe();
-    this.#timer.cancel();
+    this.#timer?.cancel();
   }
 }

@@ -3,7 +3,7 @@
  * merges tables, and two commits take longer than a pause may. To wait for the end of that holds up no client.
  */
 import type { Clock } from '../../raft/index.js';
-import { LOOK_MS } from './copy-throttle.js';
+import { LOOK_MS } from './throttle.js';
 
 /** A node that is at work for more of its time is crowded: each step takes several times as long as it does otherwise. */
 const CROWDED = 0.85;

@@ -1,3 +1,3 @@
-export { CopyPace, type CopyPaceOptions, type NodeWork } from './copy-throttle.js';
+export { COPY_PAGE_BYTES, type CopyJob, type CopyResult, copySlots, type Installer } from './copy-slots.js';
 export { Lulls } from './cutover-load-gate.js';
-export { COPY_PAGE_BYTES, type Copied, type CopyJob, copySlots, type Installer } from './exporter.js';
+export { CopyPace, type CopyPaceOptions, type NodeWork } from './throttle.js';

@@ -20,15 +20,15 @@ import { delay } from '../rpc/waiting.js';
 import { encodeCommand, type KvStateMachine } from '../store/index.js';
 
 /** So long the controller's driver has for what follows a cut-over; then whoever froze the slots goes on by itself, and looks as often. */
-const ALONE_AFTER_MS = 2_000;
+const RECOVERY_INTERVAL_MS = 2_000;
 /** Nobody has asked for a copy for so long: the driver has gone, and there is no other. */
 const ABANDONED_AFTER_MS = 120_000;
 /** Above those of all drivers, so that nobody ever installs it. */
 const LAST_ROUND = 1_000_000;
 /** Of shards that may be the destination: many may have no leader, and each is waited for. */
-const ASKED_AT_ONCE = 16;
+const PROBE_CONCURRENCY = 16;
 /** For what one shard says of one command: with disks that are slow or busy a commit takes longer than a second, and is asked for again. */
-const WORD_MS = 5_000;
+const COMMAND_TIMEOUT_MS = 5_000;
 
 export interface OrphanedMovesOptions {
   readonly clock: Clock;
@@ -44,66 +44,66 @@ export interface OrphanedMovesOptions {
   readonly failed: (error: unknown) => void;
 }
 
-type Frozen = Pick<CutoverRequest, 'from' | 'to' | 'move' | 'round' | 'slots'>;
+type FrozenRound = Pick<CutoverRequest, 'from' | 'to' | 'move' | 'round' | 'slots'>;
 /** Whoever has frozen or copied them knew for which shard. */
-type Orphan = Omit<Frozen, 'to'>;
+type Orphan = Omit<FrozenRound, 'to'>;
 
-const nameOf = ({ move, round }: Pick<Frozen, 'move' | 'round'>): string => `${move}/${round}`;
+const roundKey = ({ move, round }: Pick<FrozenRound, 'move' | 'round'>): string => `${move}/${round}`;
 
 export class OrphanedMoves {
   readonly #options: OrphanedMovesOptions;
   /** Rounds that were frozen here, or by an earlier leader, and are seen to here. */
-  readonly #seenTo = new Set<string>();
+  readonly #watchedRounds = new Set<string>();
   /** By move that is exported here: from when on its driver is missed (monotonic). */
-  readonly #missedFrom = new Map<MoveId, number>();
+  readonly #driverDeadlinesMs = new Map<MoveId, number>();
 
   constructor(options: OrphanedMovesOptions) {
     this.#options = options;
   }
 
   /** The driver is there, and has so long for the copy that it asks for. */
-  copyAsked({ from, to, move, slots, timeout_ms: timeoutMs }: CopyRequest): void {
-    const isWatched = this.#missedFrom.has(move);
-    this.#expectDriver(move, timeoutMs);
-    if (!isWatched) this.#undoAlone({ from, move, slots }, to).catch(this.#options.failed);
+  watchCopy({ from, to, move, slots, timeout_ms: timeoutMs }: CopyRequest): void {
+    const isWatched = this.#driverDeadlinesMs.has(move);
+    this.#extendDriverDeadline(move, timeoutMs);
+    if (!isWatched) this.#abortWhenAbandoned({ from, move, slots }, to).catch(this.#options.failed);
   }
 
   /** `cutOver` freezes slots: what follows comes about with or without a driver. */
-  async afterCutOver<T extends { readonly ok: boolean }>(order: Frozen, cutOver: () => Promise<T>): Promise<T> {
-    const name = nameOf(order);
-    this.#seenTo.add(name);
-    const answer = await cutOver();
-    if (answer.ok) this.#seeTo(order, this.#goOnAlone(order));
-    else this.#seenTo.delete(name);
-    return answer;
+  async watchCutover<T extends { readonly ok: boolean }>(order: FrozenRound, cutover: () => Promise<T>): Promise<T> {
+    const key = roundKey(order);
+    this.#watchedRounds.add(key);
+    const response = await cutover();
+    if (response.ok) this.#watchRound(order, this.#recoverFrozen(order));
+    else this.#watchedRounds.delete(key);
+    return response;
   }
 
   /** Whoever comes to lead again later is an heir like any other. */
-  #seeTo(round: Orphan, work: Promise<void>): void {
-    const name = nameOf(round);
-    this.#seenTo.add(name);
-    work.catch(this.#options.failed).finally(() => this.#seenTo.delete(name));
+  #watchRound(round: Orphan, work: Promise<void>): void {
+    const key = roundKey(round);
+    this.#watchedRounds.add(key);
+    work.catch(this.#options.failed).finally(() => this.#watchedRounds.delete(key));
   }
 
   /**
    * Whoever has frozen or copied slots may have gone together with the driver. Each round is seen to by itself: of several one may wait
    * for a destination that is away, or be installed, and stay frozen until the controller is back.
    */
-  async goOnAsHeir(from: GroupId): Promise<void> {
+  async adopt(from: GroupId): Promise<void> {
     const frozen = (): Orphan[] =>
-      this.#moves(from, SlotState.Frozen).filter((orphan) => !this.#seenTo.has(nameOf(orphan)));
-    const before = new Set(frozen().map(nameOf));
-    await delay(this.#options.clock, ALONE_AFTER_MS);
-    for (const orphan of frozen()) if (before.has(nameOf(orphan))) this.#seeTo(orphan, this.#inherit(orphan));
-    for (const orphan of this.#moves(from, SlotState.Exporting)) {
-      if (this.#missedFrom.has(orphan.move)) continue;
-      this.#expectDriver(orphan.move, 0);
-      this.#undoAlone(orphan, null).catch(this.#options.failed);
+      this.#movesIn(from, SlotState.Frozen).filter((orphan) => !this.#watchedRounds.has(roundKey(orphan)));
+    const before = new Set(frozen().map(roundKey));
+    await delay(this.#options.clock, RECOVERY_INTERVAL_MS);
+    for (const orphan of frozen()) if (before.has(roundKey(orphan))) this.#watchRound(orphan, this.#adoptRound(orphan));
+    for (const orphan of this.#movesIn(from, SlotState.Exporting)) {
+      if (this.#driverDeadlinesMs.has(orphan.move)) continue;
+      this.#extendDriverDeadline(orphan.move, 0);
+      this.#abortWhenAbandoned(orphan, null).catch(this.#options.failed);
     }
   }
 
   /** Whose slots are in this state here. */
-  #moves(from: GroupId, state: SlotState): Orphan[] {
+  #movesIn(from: GroupId, state: SlotState): Orphan[] {
     const machine = this.#options.led(from);
     if (machine === undefined) return [];
     const all = [...eachSlot(machine.slotsInState(state))];
@@ -113,50 +113,50 @@ export class OrphanedMoves {
     });
   }
 
-  async #inherit(orphan: Orphan): Promise<void> {
-    if (orphan.round === LAST_ROUND) return this.#takeBack(orphan);
-    const to = await this.#destinationOf(orphan);
-    if (typeof to === 'number') await this.#goOnAlone({ ...orphan, to });
+  async #adoptRound(orphan: Orphan): Promise<void> {
+    if (orphan.round === LAST_ROUND) return this.#abortWithoutDestination(orphan);
+    const to = await this.#findDestination(orphan);
+    if (typeof to === 'number') await this.#recoverFrozen({ ...orphan, to });
   }
 
   /**
    * Bar means something only to the shard that imports the slots, and is `stale` to all others. `silent`: who might know of it does not
    * answer, and is asked again later.
    */
-  async #destinationOf({ from, move, round, slots }: Orphan): Promise<GroupId | 'nobody' | 'silent'> {
+  async #findDestination({ from, move, round, slots }: Orphan): Promise<GroupId | 'nobody' | 'silent'> {
     const others = this.#options.caller.othersThan(from);
-    const bar = encodeCommand({ kind: 'bar', move, round, slots }, 0);
-    let isSilent = false;
-    for (let at = 0; at < others.length; at += ASKED_AT_ONCE) {
-      const asked = others.slice(at, at + ASKED_AT_ONCE);
-      const words = await Promise.all(asked.map((to) => this.#wordOf(to, bar)));
-      const found = asked.find((_, i) => words[i] !== null && words[i] !== 'stale');
+    const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
+    let anyUnreachable = false;
+    for (let at = 0; at < others.length; at += PROBE_CONCURRENCY) {
+      const candidates = others.slice(at, at + PROBE_CONCURRENCY);
+      const outcomes = await Promise.all(candidates.map((to) => this.#sendCommand(to, fence)));
+      const found = candidates.find((_, i) => outcomes[i] !== null && outcomes[i] !== 'stale');
       if (found !== undefined) return found;
-      isSilent ||= words.includes(null);
+      anyUnreachable ||= outcomes.includes(null);
     }
-    return isSilent ? 'silent' : 'nobody';
+    return anyUnreachable ? 'silent' : 'nobody';
   }
 
   /**
    * Bar, and only then Thaw; or Unfreeze, once the import is known to be aborted. Where the slots are installed, no map says so before
    * the controller is back: nodes that have missed the news, or have started since, are told again.
    */
-  async #goOnAlone({ from, to, move, round, slots }: Frozen): Promise<void> {
+  async #recoverFrozen({ from, to, move, round, slots }: FrozenRound): Promise<void> {
     const { clock, slotCommand } = this.#options;
-    const bar = encodeCommand({ kind: 'bar', move, round, slots }, 0);
+    const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
     for (;;) {
-      await delay(clock, ALONE_AFTER_MS);
+      await delay(clock, RECOVERY_INTERVAL_MS);
       const machine = this.#options.led(from);
       const slot = slots[0]![0];
       if (machine?.stateOf(slot) !== SlotState.Frozen || machine.moveOf(slot) !== move) return;
       if (machine.freezeRoundOf(slot) !== round) return;
       // While they are frozen here they have gone no further than to the destination.
       const epoch = this.#options.epoch();
-      const word = await this.#wordOf(to, bar);
-      if (word === 'ok') await slotCommand(from, { kind: 'thaw', move, round, slots });
-      else if (word === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
-      else if (word === 'installed') this.#options.arrived({ slots, shard: to, epoch });
-      else if (word !== null) return;
+      const outcome = await this.#sendCommand(to, fence);
+      if (outcome === 'ok') await slotCommand(from, { kind: 'thaw', move, round, slots });
+      else if (outcome === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
+      else if (outcome === 'installed') this.#options.arrived({ slots, shard: to, epoch });
+      else if (outcome !== null) return;
     }
   }
 
@@ -165,7 +165,7 @@ export class OrphanedMoves {
    * fetch it for days. They are served meanwhile, so there is no hurry, and a driver that was only slow tries again. Nor does it need the
    * destination, which may be what everybody waits for.
    */
-  async #undoAlone({ from, move, slots }: Omit<Orphan, 'round'>, known: GroupId | null): Promise<void> {
+  async #abortWhenAbandoned({ from, move, slots }: Omit<Orphan, 'round'>, known: GroupId | null): Promise<void> {
     const { clock, slotCommand } = this.#options;
     const abort = encodeCommand({ kind: 'abort_import', move, slots }, 0);
     const slot = slots[0]![0];
@@ -174,29 +174,29 @@ export class OrphanedMoves {
       if (machine?.moveOf(slot) !== move) break;
       const state = machine.stateOf(slot);
       if (state !== SlotState.Exporting && state !== SlotState.Frozen) break;
-      if (state === SlotState.Exporting && clock.monotonicMs() >= this.#missedFrom.get(move)!) {
+      if (state === SlotState.Exporting && clock.monotonicMs() >= this.#driverDeadlinesMs.get(move)!) {
         // What is exported is in no round that could be barred any more: this one is over, or 0.
-        const found = to ?? (await this.#destinationOf({ from, move, round: machine.freezeRoundOf(slot), slots }));
+        const found = to ?? (await this.#findDestination({ from, move, round: machine.freezeRoundOf(slot), slots }));
         if (found === 'nobody') {
           // Nothing has been copied yet: a driver may keep to the rate of its plan.
-          this.#expectDriver(move, 0);
+          this.#extendDriverDeadline(move, 0);
           continue;
         }
         if (found !== 'silent') to = found;
-        const word = to === null ? null : await this.#wordOf(to, abort);
-        if (word === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
-        else if (word === null) await this.#takeBack({ from, move, slots });
+        const outcome = to === null ? null : await this.#sendCommand(to, abort);
+        if (outcome === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
+        else if (outcome === null) await this.#abortWithoutDestination({ from, move, slots });
       }
-      await delay(clock, ALONE_AFTER_MS);
+      await delay(clock, RECOVERY_INTERVAL_MS);
     }
-    this.#missedFrom.delete(move);
+    this.#driverDeadlinesMs.delete(move);
   }
 
   /**
    * Without the destination's word. A driver may freeze the slots at any moment, and have them installed; but Freeze is refused where another
    * round is frozen. Where it is not, all rounds before were barred, this one is nobody's, and none comes after it.
    */
-  async #takeBack({ from, move, slots }: Omit<Orphan, 'round'>): Promise<void> {
+  async #abortWithoutDestination({ from, move, slots }: Omit<Orphan, 'round'>): Promise<void> {
     const { led, slotCommand } = this.#options;
     const slot = slots[0]![0];
     await slotCommand(from, { kind: 'freeze', move, round: LAST_ROUND, slots });
@@ -205,14 +205,14 @@ export class OrphanedMoves {
     await slotCommand(from, { kind: 'unfreeze', move, slots });
   }
 
-  #expectDriver(move: MoveId, withinMs: number): void {
-    this.#missedFrom.set(move, this.#options.clock.monotonicMs() + withinMs + ABANDONED_AFTER_MS);
+  #extendDriverDeadline(move: MoveId, withinMs: number): void {
+    this.#driverDeadlinesMs.set(move, this.#options.clock.monotonicMs() + withinMs + ABANDONED_AFTER_MS);
   }
 
   /** null: it does not answer. */
-  async #wordOf(shard: GroupId, command: Buffer): Promise<SlotResponse['kind'] | null> {
+  async #sendCommand(shard: GroupId, command: Buffer): Promise<SlotResponse['kind'] | null> {
     try {
-      return (await this.#options.caller.page(shard, [command], WORD_MS)).kind;
+      return (await this.#options.caller.page(shard, [command], COMMAND_TIMEOUT_MS)).kind;
     } catch (error) {
       if (error instanceof ShardUnavailable) return null;
       throw error;

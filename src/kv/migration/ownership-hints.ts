@@ -9,33 +9,33 @@ import type { Rpc } from '../rpc/rpc.js';
 
 const TIMEOUT_MS = 1_000;
 
-export interface SlotNewsOptions {
+export interface OwnershipHintsOptions {
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
   /** What waits for slots may go on. */
-  readonly wake: () => void;
+  readonly onSlotsChanged: () => void;
 }
 
-export class SlotNews {
-  readonly #options: SlotNewsOptions;
+export class OwnershipHints {
+  readonly #options: OwnershipHintsOptions;
 
-  constructor(options: SlotNewsOptions) {
+  constructor(options: OwnershipHintsOptions) {
     this.#options = options;
     const { rpc } = options;
-    rpc.serve(shardMethods.ownershipHint, (news) => this.#learn(news));
+    rpc.serve(shardMethods.ownershipHint, (hint) => this.#apply(hint));
   }
 
-  tell(news: OwnershipHint): void {
+  broadcast(hint: OwnershipHint): void {
     const { rpc, maps } = this.#options;
-    this.#learn(news);
+    this.#apply(hint);
     for (const { id } of maps.map?.nodes ?? []) {
-      if (id !== rpc.self) void rpc.request(id, shardMethods.ownershipHint, news, TIMEOUT_MS);
+      if (id !== rpc.self) void rpc.request(id, shardMethods.ownershipHint, hint, TIMEOUT_MS);
     }
   }
 
-  #learn({ slots, shard, epoch }: OwnershipHint): true {
+  #apply({ slots, shard, epoch }: OwnershipHint): true {
     this.#options.maps.hintOwner(slots, shard, epoch);
-    this.#options.wake();
+    this.#options.onSlotsChanged();
     return true;
   }
 }

@@ -24,9 +24,17 @@ import type { Rpc } from '../rpc/rpc.js';
 import type { RequestOf } from '../rpc/typed-rpc.js';
 import { delay, propose, readBarrier, withTimeout } from '../rpc/waiting.js';
 import { addsData, encodeCommand, type KvResult, type KvStateMachine, stampCommand } from '../store/index.js';
-import { COPY_PAGE_BYTES, type Copied, CopyPace, copySlots, type Installer, Lulls, type NodeWork } from './index.js';
+import {
+  COPY_PAGE_BYTES,
+  CopyPace,
+  type CopyResult,
+  copySlots,
+  type Installer,
+  Lulls,
+  type NodeWork,
+} from './index.js';
 import { OrphanedMoves } from './orphaned-moves.js';
-import { LastWork } from './single-flight.js';
+import { SingleFlight } from './single-flight.js';
 
 const BARRIER_MS = 2_000;
 const FROZEN_MS_MAX = 100;
@@ -64,12 +72,12 @@ interface InstallOrder {
   readonly command: SlotCommand;
   readonly endMs: number;
 }
-type Answered = Extract<Copied, { kind: 'answered' }>;
+type Answered = Extract<CopyResult, { kind: 'answered' }>;
 
 export class ShardService {
   readonly #options: ShardServiceOptions;
-  readonly #reclaims = new LastWork<true>();
-  readonly #cutOvers = new LastWork<CutoverResponse>();
+  readonly #reclaims = new SingleFlight<true>();
+  readonly #cutOvers = new SingleFlight<CutoverResponse>();
   readonly #orphans: OrphanedMoves;
   readonly #lulls: Lulls;
 
@@ -90,7 +98,7 @@ export class ShardService {
     rpc.serve(shardMethods.purged, ({ shard, slots }) => this.#read(shard, (machine) => machine.purged(slots)));
     rpc.serve(shardMethods.ready, ({ shard }) => this.#read(shard, () => true as const));
     rpc.serve(shardMethods.mark, ({ shard, token }) => this.#mark(shard, token));
-    rpc.serve(shardMethods.reclaim, ({ shard, run }) => this.#reclaims.ask(shard, run, () => this.#reclaim(shard)));
+    rpc.serve(shardMethods.reclaim, ({ shard, run }) => this.#reclaims.run(shard, run, () => this.#reclaim(shard)));
   }
 
   async slotCommand(request: SlotRequest): Promise<LeaderResponse<SlotResponse>> {
@@ -128,7 +136,7 @@ export class ShardService {
   }
 
   async copy(request: CopyRequest): Promise<LeaderResponse<CopyResponse>> {
-    this.#orphans.copyAsked(request);
+    this.#orphans.watchCopy(request);
     const copied = await this.#copy(request, null);
     if (!copied.ok) return copied;
     if (copied.value.kind === 'answered') throw new Error('invariant: an answer to Install, which was not sent');
@@ -154,11 +162,11 @@ export class ShardService {
           slots: request.slots,
           machine,
           since,
-          notesMax: request.notesMax,
+          maxDirtyKeys: request.notesMax,
           settled: () => replica.settled(),
           send: (page) => this.#sendPage(request, replica, pace, page, deadline),
-          atOnce: () => (request.since === null ? pace.atOnce : 1),
-          lull: () => this.#lull(request, replica, pace, deadline),
+          maxInflight: () => (request.since === null ? pace.atOnce : 1),
+          awaitLowLoad: () => this.#lull(request, replica, pace, deadline),
           install: install === null ? null : this.#installer(install, request, replica, deadline),
         }),
       );
@@ -205,14 +213,14 @@ export class ShardService {
   #installer({ command, endMs }: InstallOrder, request: CopyRequest, replica: Replica, deadline: number): Installer {
     const install = encodeCommand(command, 0);
     return {
-      late: () => this.#options.clock.monotonicMs() > endMs,
+      isLate: () => this.#options.clock.monotonicMs() > endMs,
       send: (page) => this.#deliver(request, replica, page === null ? [install] : [page, install], deadline),
     };
   }
 
   cutOver(order: CutoverRequest): Promise<LeaderResponse<CutoverResponse>> {
-    return this.#cutOvers.ask(order.from, `${order.move}/${order.round}`, () =>
-      this.#orphans.afterCutOver(order, () => this.#cutOver(order)),
+    return this.#cutOvers.run(order.from, `${order.move}/${order.round}`, () =>
+      this.#orphans.watchCutover(order, () => this.#cutOver(order)),
     );
   }
 
@@ -286,7 +294,7 @@ export class ShardService {
 
   /** Sees to it that somebody drives on what leaves this shard. */
   goOnAsHeir(from: GroupId): Promise<void> {
-    return this.#orphans.goOnAsHeir(from);
+    return this.#orphans.adopt(from);
   }
 
   /** Resolves when no slot of this node's replicas is frozen; at the latest after a while: a freeze may have lost its driver. */

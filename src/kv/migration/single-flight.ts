@@ -5,18 +5,18 @@
 import type { GroupId } from '../../raft/index.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';
 
-export class LastWork<T> {
-  readonly #last = new Map<GroupId, { readonly name: string; readonly answer: Promise<LeaderResponse<T>> }>();
+export class SingleFlight<T> {
+  readonly #last = new Map<GroupId, { readonly key: string; readonly result: Promise<LeaderResponse<T>> }>();
 
-  ask(shard: GroupId, name: string, begin: () => Promise<LeaderResponse<T>>): Promise<LeaderResponse<T>> {
-    const known = this.#last.get(shard);
-    if (known?.name === name) return known.answer;
-    const answer = begin();
-    this.#last.set(shard, { name, answer });
-    const forget = (): void => {
-      if (this.#last.get(shard)?.answer === answer) this.#last.delete(shard);
+  run(shard: GroupId, key: string, start: () => Promise<LeaderResponse<T>>): Promise<LeaderResponse<T>> {
+    const cached = this.#last.get(shard);
+    if (cached?.key === key) return cached.result;
+    const result = start();
+    this.#last.set(shard, { key, result });
+    const evict = (): void => {
+      if (this.#last.get(shard)?.result === result) this.#last.delete(shard);
     };
-    answer.then(({ ok }) => (ok ? undefined : forget()), forget);
-    return answer;
+    result.then(({ ok }) => (ok ? undefined : evict()), evict);
+    return result;
   }
 }

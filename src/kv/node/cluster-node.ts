@@ -1,13 +1,11 @@
 /**
- * One node without the outside: replicas, routing, the controller's driver and the chores, wired over ports. The
- * composition root gives it real ones; HTTP stands in front of it.
+ * Creates, starts and stops all services of a node. It performs I/O only through `NodePorts`, so the simulator runs the
+ * same code as production.
  */
-
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { AdminServiceImpl } from '../admin/admin-service.js';
 import type { AdminService, KvService } from '../api/index.js';
-import { CONTROLLER, ControllerClient } from '../cluster/controller-client.js';
-import type { MapResponse } from '../cluster/controller-methods.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -16,192 +14,238 @@ import type { LoadMeter } from '../load/load-meter.js';
 import { LoadService } from '../load/load-service.js';
 import { untilDeparted } from '../peers/decommission.js';
 import { PeerManager } from '../peers/peer-manager.js';
-import { openDetours } from '../peers/rpc-relay.js';
+import { installRpcRelay } from '../peers/rpc-relay.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
 import { transferLeaderships } from '../replica/transfer-leaderships.js';
 import type { Router } from '../routing/router.js';
 import { delay } from '../rpc/waiting.js';
-import { PairWatch } from '../telemetry/two-replica-warning.js';
-import { VerifyAdmin } from '../verify/verify-admin.js';
-import { ClientWork } from './client-work.js';
+import { warnOnTwoReplicas } from '../telemetry/two-replica-warning.js';
+import { VerifyService } from '../verify/verify-service.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
-import { type NodeContext, type NodeHooks, type NodePorts, type NodeSetup, openBasis } from './node-context.js';
-import { ShardWork } from './shard-work.js';
+import { KeyServices } from './key-services.js';
+import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
+import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+import { ShardServices } from './shard-services.js';
 
-/** A transfer takes a round trip or two; longer than this nobody is there to take over. */
-const HAND_OVER_MS = 1_000;
+/** A transfer takes a round trip or two. If it takes longer, no successor is available. */
+const TRANSFER_TIMEOUT_MS = 1_000;
 
 export class ClusterNode {
   readonly kv: KvService;
   readonly admin: AdminService;
-  readonly #basis: NodeContext;
+  readonly #context: NodeContext;
   readonly #setup: NodeSetup;
-  readonly #controller: ControllerClient;
-  readonly #shards: ShardWork;
-  readonly #clients: ClientWork;
-  readonly #groups: ReplicaReconciler;
-  readonly #watcher: MapWatcher;
-  readonly #neighbours: PeerManager;
-  readonly #controllerKeeper: ControllerLeaderTasks;
-  readonly #verifier: VerifyAdmin;
+  readonly #keys: KeyServices;
+  readonly #shards: ShardServices;
+  readonly #reconciler: ReplicaReconciler;
+  readonly #mapWatcher: MapWatcher;
+  readonly #peers: PeerManager;
+  readonly #controllerTasks: ControllerLeaderTasks;
+  readonly #verifier: VerifyService;
 
-  private constructor(basis: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks) {
-    const { self, stampOf, maps, clusterClock } = basis;
-    this.#basis = basis;
+  /** @throws if the node cannot safely start from the state on its disk */
+  static async start(setup: NodeSetup, ports: NodePorts, hooks: NodeHooks): Promise<ClusterNode> {
+    let node: ClusterNode | null = null;
+    // Changes during opening can be ignored, because the services read the current state when they start.
+    const context = await openNodeContext(setup, ports, hooks, (group) => {
+      if (node !== null) node.#onReplicaChange(group);
+    });
+    node = new ClusterNode(context, setup, ports, hooks);
+    await node.#start();
+    return node;
+  }
+
+  private constructor(context: NodeContext, setup: NodeSetup, { busyMs }: NodePorts, hooks: NodeHooks) {
+    this.#context = context;
     this.#setup = setup;
-    const down = (node: NodeId): boolean => this.#neighbours.isDown(node);
-    const controllerNodes = (): readonly NodeId[] => this.#neighbours.controllerNodes();
-    const controller = new ControllerClient({ ...basis, members: controllerNodes });
-    serveController({ ...basis, proposalClock: stampOf(CONTROLLER) });
-    this.#controller = controller;
-    this.#shards = new ShardWork({
-      ...basis,
-      controller,
-      work: { requests: () => this.#clients.taken, busyMs: ports.busyMs },
-      wake: () => this.#clients.router.wake(),
-      down,
-    });
-    this.#clients = new ClientWork({
-      ...basis,
-      ...setup,
+    const { self, clock, random, transport, event, failed, rpc, host, maps, leaders, controller } = context;
+    const { clusterClock, addressBook, liveness, diskGuard, shardClient, isDown, controllerNodes } = context;
+    const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
+    // The log takes precedence, because the configuration may have changed since the replica was created.
+    const initialVoters = () =>
+      (host.get(CONTROLLER_GROUP)?.conf.voters ?? bootstrapVoters(setup)).map(({ node }) => node);
+
+    installRpcRelay({ host, rpc, liveness });
+    serveController({ clock, host, rpc, proposalClock });
+    this.#keys = new KeyServices(context, setup);
+    const { meter, router } = this.#keys;
+    this.#shards = new ShardServices(context, { requests: () => this.#keys.requestCount, busyMs }, () => router.wake());
+    const shards = this.#shards.port;
+    this.#reconciler = new ReplicaReconciler({
       self,
-      attemptMs: Math.max(500, setup.raft.electionTimeoutMs),
-      away: (shard) => this.#neighbours.hello.away(maps.membersOf(shard)),
+      clock,
+      host,
+      maps,
+      failed,
+      newestMap: async (timeoutMs) => {
+        const response = await controller.map(null, timeoutMs);
+        return response === 'missing' ? null : response;
+      },
     });
-    const { meter, router } = this.#clients;
-    const { caller, port: shards, views } = this.#shards;
-    const loads = new LoadService({ ...basis, meter, down });
-    const balance = new BalanceService({ ...basis, caller, driver: () => this.#controllerKeeper.balance });
-    this.#groups = new ReplicaReconciler({ ...basis, newestMap: (timeoutMs) => this.#newestMap(timeoutMs) });
-    this.#watcher = new MapWatcher({ ...basis, controller });
-    this.#neighbours = new PeerManager({
-      ...basis,
-      setup,
-      hooks,
-      controller,
-      underWay: () => router.active,
-      parted: () => router.close(),
-      heardOf: (epoch) => this.#watcher.observeEpoch(epoch),
-    });
-    const { hello, twins, book, joiner, departure } = this.#neighbours;
-    openDetours({ ...basis, hello });
-    this.#controllerKeeper = new ControllerLeaderTasks({
-      ...basis,
+    this.#mapWatcher = new MapWatcher({ clock, host, maps, controller, failed });
+    this.#peers = new PeerManager({
       self: setup.self,
-      stamp: stampOf(CONTROLLER),
+      clusterId: setup.clusterId,
+      bootstrapAddresses: [...(setup.bootstrap?.nodes.values() ?? [])],
+      joinAddresses: setup.join ?? [],
+      initialVoters,
+      clock,
+      transport,
+      host,
+      maps,
+      mapWatcher: this.#mapWatcher,
+      leaders,
+      diskGuard,
+      controller,
+      addressBook,
+      liveness,
+      requests: router,
+      store: hooks,
+      event,
+      failed,
+      fatal: hooks.fatal,
+    });
+    const { duplicates, registrar, decommission } = this.#peers;
+    const loads = new LoadService({ self, host, rpc, meter, down: isDown });
+    this.#controllerTasks = new ControllerLeaderTasks({
+      self: setup.self,
+      bootstrap: setup.bootstrap,
+      initialVoters,
+      clock,
+      random,
+      host,
+      proposalClock,
       shards,
       loads,
-      hello,
-      bootstrap: setup.bootstrap,
-      begunWith: () => this.#neighbours.begunWith(),
-      twins,
+      liveness,
+      duplicates,
+      event,
+      failed,
     });
-    this.#verifier = new VerifyAdmin({ ...basis, controller, caller, shards, views, down });
+    const balance = new BalanceService({
+      clock,
+      host,
+      rpc,
+      caller: shardClient,
+      driver: () => this.#controllerTasks.balance,
+    });
+    this.#verifier = new VerifyService({
+      self,
+      clock,
+      random,
+      rpc,
+      maps,
+      controller,
+      caller: shardClient,
+      shards,
+      views: this.#shards.scans,
+      down: isDown,
+      event,
+      failed,
+    });
     const admin = new AdminServiceImpl({
-      ...basis,
+      self,
+      clock,
+      host,
+      maps,
+      leaders,
+      rpc,
+      transport,
+      failed,
       nowMs: () => clusterClock.nowMs(),
       controller,
-      hello,
+      hello: liveness,
+      room: diskGuard,
       shards,
-      book,
-      joiner,
+      book: addressBook,
+      joiner: registrar,
       meter,
       loads,
       balance,
       controllerNodes,
       verifier: this.#verifier,
     });
-    ({ kv: this.kv, admin: this.admin } = untilDeparted({ kv: this.#clients.kv, admin }, departure));
-  }
-
-  /** Rejects where the node must not go on with what its disk holds. */
-  static async start(setup: NodeSetup, ports: NodePorts, hooks: NodeHooks): Promise<ClusterNode> {
-    let node: ClusterNode | null = null;
-    const there = (): ClusterNode => {
-      if (node === null) throw new Error('invariant: the basis asks before anything stands on it');
-      return node;
-    };
-    const basis = await openBasis(setup, ports, hooks, {
-      silent: (other) => !there().#neighbours.hello.isThere(other),
-      cutOff: (other) => there().#neighbours.hello.waysTo(other).length > 0,
-      toldNearlyFull: (other) => there().#neighbours.hello.of(other)?.nearlyFull === true,
-      controllerNodes: () => there().#neighbours.controllerNodes(),
-      changed: (group) => {
-        if (node !== null) node.#changed(group);
-      },
-    });
-    node = new ClusterNode(basis, setup, ports, hooks);
-    await node.#begin();
-    return node;
+    ({ kv: this.kv, admin: this.admin } = untilDeparted({ kv: this.#keys.kv, admin }, decommission));
   }
 
   get host(): ReplicaHost {
-    return this.#basis.host;
+    return this.#context.host;
   }
 
   get maps(): ShardMapCache {
-    return this.#basis.maps;
+    return this.#context.maps;
   }
 
   get router(): Router {
-    return this.#clients.router;
+    return this.#keys.router;
   }
 
   get load(): LoadMeter {
-    return this.#clients.meter;
+    return this.#keys.meter;
   }
 
-  /** Why a peer that dials us must not be listened to, or null. */
+  /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(node: NodeId): string | null {
-    return this.#neighbours.admit(node);
+    return this.#peers.admit(node);
   }
 
-  async #begin(): Promise<void> {
-    const { self, maps, event } = this.#basis;
-    this.#shards.keep();
-    new PairWatch(self, maps, event);
-    this.#neighbours.dial();
-    this.#watcher.controllerChanged();
-    await this.#neighbours.found();
+  async #start(): Promise<void> {
+    const { self, maps, event } = this.#context;
+    this.#mapWatcher.start();
+    this.#peers.start();
+    this.#controllerTasks.start();
+    this.#shards.start();
+    warnOnTwoReplicas(self, maps, event);
+    // This publishes the stored map, so all of its listeners must be registered by now.
+    this.#mapWatcher.controllerChanged();
+    await this.#bootstrapController();
   }
 
-  #changed(group: GroupId): void {
-    if (group === CONTROLLER) {
-      this.#watcher.controllerChanged();
-      this.#controllerKeeper.check();
+  /** Creates the local controller replica if this node is an initial voter of a cluster that does not exist yet. */
+  async #bootstrapController(): Promise<void> {
+    const { self, host } = this.#context;
+    const voters = bootstrapVoters(this.#setup);
+    const local = voters.find(({ node }) => node === self);
+    if (local === undefined || this.#setup.clusterId !== null || host.has(CONTROLLER_GROUP)) return;
+    await host.create(CONTROLLER_GROUP, local.id, voters, local.id === 1);
+  }
+
+  #onReplicaChange(group: GroupId): void {
+    if (group === CONTROLLER_GROUP) {
+      this.#mapWatcher.controllerChanged();
+      this.#controllerTasks.check();
     }
-    this.#clients.router.wake();
+    this.router.wake();
   }
 
-  async #newestMap(timeoutMs: number): Promise<MapResponse | null> {
-    const answer = await this.#controller.map(null, timeoutMs);
-    return answer === 'missing' ? null : answer;
+  /** Moves leaderships to other nodes while this one still serves requests. The first step of a graceful shutdown. */
+  transferLeaderships(): Promise<void> {
+    const { host, clock, self, liveness } = this.#context;
+    return transferLeaderships(host, clock, self, (node) => liveness.isHealthy(node), TRANSFER_TIMEOUT_MS);
   }
 
-  /** Gives leaderships to other nodes while this one still answers; the first step of a planned stop. */
-  handOver(): Promise<void> {
-    const { host, clock, self } = this.#basis;
-    return transferLeaderships(host, clock, self, (node) => this.#neighbours.isHealthy(node), HAND_OVER_MS);
-  }
-
-  /** Ends what runs here. Transport, log and engines belong to the caller. */
+  /** Shuts down gracefully. The caller closes the ports afterwards. */
   async close(): Promise<void> {
-    // While requests under way were finished the controller may have given a leadership back: this node still looked well.
-    await this.handOver();
-    this.#verifier.close();
-    this.#shards.close();
-    this.#controllerKeeper.close();
-    this.#watcher.close();
-    this.#groups.close();
-    this.#neighbours.close();
-    this.#clients.close();
-    const { host, clock, rpc } = this.#basis;
+    // The controller may have moved a leadership back while the caller was draining requests.
+    await this.transferLeaderships();
+    this.#stopServices();
+    const { host, clock, rpc } = this.#context;
     try {
       await host.close();
     } finally {
-      // Last: who still passes requests on to this node is told that it does not lead, and asks another one.
+      // Keep responding "not the leader" briefly, so that peers retry elsewhere instead of timing out.
       await delay(clock, this.#setup.raft.heartbeatMs);
       rpc.close();
     }
+  }
+
+  #stopServices(): void {
+    this.#verifier.close();
+    this.#shards.close();
+    this.#controllerTasks.close();
+    this.#mapWatcher.close();
+    this.#reconciler.close();
+    this.#peers.close();
+    this.#keys.close();
   }
 }

@@ -26,51 +26,55 @@ import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js'
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { readBarrier } from '../rpc/waiting.js';
 
-const EVERY_MS = 100;
-const CONFIRM_MS = 2_000;
+const TICK_MS = 100;
+const READ_BARRIER_TIMEOUT_MS = 2_000;
 /** How long a node has been there again before leaderships come back to it. */
-const STEADY_MS = 10_000;
+const STABLE_AFTER_MS = 10_000;
 
-const ALIKE = 'Give all of them the same, empty the data_dir of those that began with others, and start these again';
+const BOOTSTRAP_MISMATCH_HINT =
+  'Give all of them the same, empty the data_dir of those that began with others, and start these again';
 
-export interface ControllerKeeperOptions {
+export interface ControllerLeaderTasksOptions {
   readonly self: NodeEntry;
   readonly clock: Clock;
   readonly random: Random;
   readonly host: ReplicaHost;
-  readonly stamp: ProposalClock;
+  readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
   readonly loads: LoadPort;
-  readonly hello: NodeLiveness;
+  readonly liveness: NodeLiveness;
   readonly bootstrap: {
     readonly nodes: ReadonlyMap<NodeId, string>;
     readonly shards: number;
     readonly replicas: number | null;
   } | null;
   /** The members of the controller with which this node has begun it. */
-  readonly begunWith: () => readonly NodeId[];
-  readonly twins: Pick<DuplicateNodeDetector, 'includes'>;
+  readonly initialVoters: () => readonly NodeId[];
+  readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
 
 export class ControllerLeaderTasks {
-  readonly #options: ControllerKeeperOptions;
-  #driver: PlanDriver | null = null;
+  readonly #options: ControllerLeaderTasksOptions;
+  #plans: PlanDriver | null = null;
   #members: MemberDriver | null = null;
   #balance: BalanceDriver | null = null;
   #driverTerm = 0;
   /** The first entry that the controller refused: it would refuse the same again. */
-  #refusedFounding: string | null = null;
+  #rejectedBootstrap: string | null = null;
   /** What was told of nodes that do not agree on who founds the cluster. */
-  #disagreement: string | null = null;
+  #loggedMismatch: string | null = null;
   #busy = false;
   #closed = false;
-  #timer: Timer;
+  #timer: Timer | null = null;
 
-  constructor(options: ControllerKeeperOptions) {
+  constructor(options: ControllerLeaderTasksOptions) {
     this.#options = options;
-    this.#timer = options.clock.after(EVERY_MS, () => this.#round());
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
   }
 
   /** null: this node does not lead the controller. */
@@ -78,25 +82,25 @@ export class ControllerLeaderTasks {
     return this.#balance;
   }
 
-  #round(): void {
+  #tick(): void {
     if (this.#closed) return;
     this.check();
-    this.#timer = this.#options.clock.after(EVERY_MS, () => this.#round());
+    this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
   }
 
   /** Called when leadership may have changed, and now and then. */
   check(): void {
     const replica = this.#options.host.get(CONTROLLER);
     if (this.#closed || replica === undefined || !replica.isReadyLeader) {
-      this.#stopDriver();
+      this.#stopDrivers();
       return;
     }
-    if (this.#driver !== null && this.#driverTerm !== replica.term) this.#stopDriver();
+    if (this.#plans !== null && this.#driverTerm !== replica.term) this.#stopDrivers();
     const machine = controllerMachineOf(replica);
-    if (machine.map() !== null && this.#driver === null) this.#startDriver(replica);
+    if (machine.map() !== null && this.#plans === null) this.#startDrivers(replica);
     if (this.#busy) return;
     this.#busy = true;
-    this.#tend(replica, machine).then(
+    this.#reconcile(replica, machine).then(
       () => {
         this.#busy = false;
       },
@@ -107,52 +111,52 @@ export class ControllerLeaderTasks {
     );
   }
 
-  async #tend(replica: Replica, machine: ControllerStateMachine): Promise<void> {
+  async #reconcile(replica: Replica, machine: ControllerStateMachine): Promise<void> {
     const map = machine.map();
     if (map === null) {
-      await this.#initialise(replica);
+      await this.#bootstrap(replica);
       return;
     }
     for (const known of map.nodes) {
-      if (this.#options.twins.includes(known.id)) continue;
-      const now = this.#nodeNow(known.id);
-      if (now === undefined || now.incarnation !== known.incarnation || sameNode(now, known)) continue;
-      await this.#propose(replica, { kind: 'register_node', node: now });
+      if (this.#options.duplicates.isDuplicated(known.id)) continue;
+      const current = this.#currentEntry(known.id);
+      if (current === undefined || current.incarnation !== known.incarnation || sameNode(current, known)) continue;
+      await this.#propose(replica, { kind: 'register_node', node: current });
     }
   }
 
   /** Not from an earlier word: others may have led since, and have heard a later one. */
-  #nodeNow(node: NodeId): NodeEntry | undefined {
-    const { self, hello } = this.#options;
+  #currentEntry(node: NodeId): NodeEntry | undefined {
+    const { self, liveness } = this.#options;
     if (node === self.id) return self;
-    return hello.state(node) === 'healthy' ? hello.of(node)?.node : undefined;
+    return liveness.state(node) === 'healthy' ? liveness.lastHeartbeat(node)?.node : undefined;
   }
 
   /** Waits until every node has said who it is: their incarnations go into the first entry (F24, F25). */
-  async #initialise(replica: Replica): Promise<void> {
-    const { bootstrap, self, hello, random } = this.#options;
+  async #bootstrap(replica: Replica): Promise<void> {
+    const { bootstrap, self, liveness, random } = this.#options;
     if (bootstrap === null) return;
     const nodes: NodeEntry[] = [];
     for (const id of [...bootstrap.nodes.keys()].sort()) {
-      const heard = hello.of(id);
-      const node = id === self.id ? self : heard?.node;
+      const heartbeat = liveness.lastHeartbeat(id);
+      const node = id === self.id ? self : heartbeat?.node;
       // A node that is part of a cluster already is none of a new one (F28).
-      if (node === undefined || (id !== self.id && heard?.clusterId !== null)) return;
+      if (node === undefined || (id !== self.id && heartbeat?.clusterId !== null)) return;
       nodes.push(node);
     }
-    if (this.#disagree(nodes)) return;
+    if (this.#hasVoterMismatch(nodes)) return;
     const { shards, replicas } = bootstrap;
-    const founding = JSON.stringify({ nodes, shards, replicas });
-    if (founding === this.#refusedFounding) return;
+    const attempt = JSON.stringify({ nodes, shards, replicas });
+    if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
     const proposed = await this.#propose(replica, { kind: 'init', clusterId, nodes, shards, replicas });
     // Not in the log, or nobody knows: a later round sees whether there is a map by then.
     if (proposed.kind !== 'applied') return;
     const { result } = proposed;
     if (result.kind === 'initialised') this.#options.event('info', 'a new cluster was made', { clusterId });
-    const reason = whyNotMade(result);
+    const reason = bootstrapFailure(result);
     if (reason === null) return;
-    this.#refusedFounding = founding;
+    this.#rejectedBootstrap = attempt;
     this.#options.event('error', 'no cluster can be made as bootstrap says', { reason, shards, replicas });
   }
 
@@ -160,30 +164,34 @@ export class ControllerLeaderTasks {
    * Who counts other voters needs another majority: two leaders could decide at the same time. Configurations may differ from host to
    * host, and a node keeps the voters that it began with when its configuration is put right.
    */
-  #disagree(nodes: readonly NodeEntry[]): boolean {
-    const { self, hello, begunWith, event } = this.#options;
-    const founders = controllerMembers(nodes.map(({ id }) => id)).map(({ node }) => node);
-    const expected = founders.join(', ');
+  #hasVoterMismatch(nodes: readonly NodeEntry[]): boolean {
+    const { self, liveness, initialVoters, event } = this.#options;
+    const voters = controllerMembers(nodes.map(({ id }) => id)).map(({ node }) => node);
+    const expected = voters.join(', ');
     const others = nodes.flatMap(({ id }) => {
-      const begun = id === self.id ? begunWith() : (hello.of(id)?.founders ?? founders);
+      const actual = id === self.id ? initialVoters() : (liveness.lastHeartbeat(id)?.founders ?? voters);
       // Who joins gets a map like others, but a founder that joins would never begin its replica.
-      const agrees = begun.join(', ') === expected || (begun.length === 0 && !founders.includes(id));
-      return agrees ? [] : [`${id} has ${begun.length === 0 ? 'none' : begun.join(', ')}`];
+      const agrees = actual.join(', ') === expected || (actual.length === 0 && !voters.includes(id));
+      return agrees ? [] : [`${id} has ${actual.length === 0 ? 'none' : actual.join(', ')}`];
     });
-    const disagreement = others.length === 0 ? null : others.join('; ');
-    if (disagreement !== null && disagreement !== this.#disagreement) {
-      const reason = `the controller's members would be ${expected}, but ${disagreement}`;
-      event('error', `no cluster can be made: nodes were started with different bootstrap.nodes. ${ALIKE}`, { reason });
+    const mismatch = others.length === 0 ? null : others.join('; ');
+    if (mismatch !== null && mismatch !== this.#loggedMismatch) {
+      const reason = `the controller's members would be ${expected}, but ${mismatch}`;
+      event(
+        'error',
+        `no cluster can be made: nodes were started with different bootstrap.nodes. ${BOOTSTRAP_MISMATCH_HINT}`,
+        { reason },
+      );
     }
-    this.#disagreement = disagreement;
-    return disagreement !== null;
+    this.#loggedMismatch = mismatch;
+    return mismatch !== null;
   }
 
   #propose(replica: Replica, command: ControllerCommand): Promise<ControllerProposalOutcome> {
-    return proposeToController(replica, this.#options.stamp, command);
+    return proposeToController(replica, this.#options.proposalClock, command);
   }
 
-  #startDriver(replica: Replica): void {
+  #startDrivers(replica: Replica): void {
     const { clock, shards, event } = this.#options;
     const controller: ControllerPort = {
       state: () => controllerMachineOf(replica),
@@ -191,13 +199,14 @@ export class ControllerLeaderTasks {
       onChange: (listener) => controllerMachineOf(replica).onChange(listener),
     };
     this.#driverTerm = replica.term;
-    this.#driver = new PlanDriver({ clock, shards, controller, event });
-    this.#driver.start();
-    const healthy = (node: NodeId): boolean => node === this.#options.self.id || this.#options.hello.isThere(node);
-    const confirm = (): Promise<boolean> => readBarrier(replica, clock, CONFIRM_MS);
+    this.#plans = new PlanDriver({ clock, shards, controller, event });
+    this.#plans.start();
+    const healthy = (node: NodeId): boolean =>
+      node === this.#options.self.id || this.#options.liveness.isReachable(node);
+    const confirm = (): Promise<boolean> => readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
     const downForMs = (node: NodeId): number | null =>
-      node === this.#options.self.id ? null : this.#options.hello.downForMs(node);
-    const steady = (node: NodeId): boolean => this.#steady(node);
+      node === this.#options.self.id ? null : this.#options.liveness.downForMs(node);
+    const steady = (node: NodeId): boolean => this.#isStable(node);
     this.#members = new MemberDriver({ clock, shards, controller, event, healthy, downForMs, steady, confirm });
     this.#members.start();
     this.#balance = new BalanceDriver({
@@ -210,20 +219,20 @@ export class ControllerLeaderTasks {
       healthy,
       confirm,
       explain: (standing) => `by itself: ${describeBalance(standing)}`,
-      nowMs: () => this.#options.stamp.next(controllerMachineOf(replica).clockMs),
+      nowMs: () => this.#options.proposalClock.next(controllerMachineOf(replica).clockMs),
     });
     this.#balance.start();
   }
 
-  #steady(node: NodeId): boolean {
-    const { hello, self } = this.#options;
-    if (node !== self.id && hello.state(node) !== 'healthy') return false;
-    return hello.healthyForMs(node) >= STEADY_MS;
+  #isStable(node: NodeId): boolean {
+    const { liveness, self } = this.#options;
+    if (node !== self.id && liveness.state(node) !== 'healthy') return false;
+    return liveness.healthyForMs(node) >= STABLE_AFTER_MS;
   }
 
-  #stopDriver(): void {
-    this.#driver?.stop();
-    this.#driver = null;
+  #stopDrivers(): void {
+    this.#plans?.stop();
+    this.#plans = null;
     this.#members?.stop();
     this.#members = null;
     this.#balance?.stop();
@@ -232,13 +241,13 @@ export class ControllerLeaderTasks {
 
   close(): void {
     this.#closed = true;
-    this.#timer.cancel();
-    this.#stopDriver();
+    this.#timer?.cancel();
+    this.#stopDrivers();
   }
 }
 
 /** null: there is a cluster. */
-function whyNotMade(result: ControllerResult): string | null {
+function bootstrapFailure(result: ControllerResult): string | null {
   switch (result.kind) {
     case 'initialised':
     case 'already_initialised':

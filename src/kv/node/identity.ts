@@ -46,7 +46,7 @@ export interface Identity {
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
-function makeIdentity(dataDir: string, id: string): Identity {
+function createIdentity(dataDir: string, id: string): Identity {
   try {
     mkdirSync(dataDir, { recursive: true });
   } catch (error) {
@@ -62,7 +62,7 @@ function makeIdentity(dataDir: string, id: string): Identity {
 /** Throws with one line that says what is wrong and what to do. */
 export function openIdentity(dataDir: string, id: string): Identity {
   const file = join(dataDir, 'node.json');
-  if (!existsSync(file)) return makeIdentity(dataDir, id);
+  if (!existsSync(file)) return createIdentity(dataDir, id);
   let parsed: z.infer<typeof identitySchema>;
   try {
     parsed = identitySchema.parse(JSON.parse(readFileSync(file, 'utf8')));
@@ -71,7 +71,7 @@ export function openIdentity(dataDir: string, id: string): Identity {
   }
   if (parsed.id !== id) {
     // A start that was refused has left it, perhaps for a slip in the id.
-    if (parsed.cluster_id === null && !holdsLog(join(dataDir, 'log'))) return makeIdentity(dataDir, id);
+    if (parsed.cluster_id === null && !hasLog(join(dataDir, 'log'))) return createIdentity(dataDir, id);
     throw new Error(`${dataDir} belongs to node ${parsed.id}, not to ${id}: set id or data_dir right`);
   }
   const { peers: addresses = {}, incarnations = {} } = parsed;
@@ -83,7 +83,7 @@ export function openIdentity(dataDir: string, id: string): Identity {
 }
 
 /** Whether a log's directory has anything in it but the lock that keeps a second process out. */
-export const holdsLog = (directory: string): boolean =>
+export const hasLog = (directory: string): boolean =>
   existsSync(directory) && readdirSync(directory).some((name) => name !== 'lock');
 
 /** Durable when it returns; the old file or the new one, never a half. */
@@ -116,7 +116,7 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
 }
 
 /** The identity with these peers, durable when it returns. Touches the disk only where they are others than before. */
-export function rememberPeers(dataDir: string, identity: Identity, peers: ReadonlyMap<string, PeerAddress>): Identity {
+export function savePeers(dataDir: string, identity: Identity, peers: ReadonlyMap<string, PeerAddress>): Identity {
   const known = identity.peers;
   const isKnown = (node: string, { address, incarnation }: PeerAddress): boolean => {
     const before = known.get(node);
@@ -129,17 +129,17 @@ export function rememberPeers(dataDir: string, identity: Identity, peers: Readon
 }
 
 /** The same; unchanged where the disk is full. Peers are a hint, which the next map gives again: no reason to end a node that still serves reads (F36). */
-export function rememberIfRoom(
+export function savePeersUnlessDiskFull(
   dataDir: string,
   identity: Identity,
   peers: ReadonlyMap<string, PeerAddress>,
-  full: (error: unknown) => void,
+  onDiskFull: (error: unknown) => void,
 ): Identity {
   try {
-    return rememberPeers(dataDir, identity, peers);
+    return savePeers(dataDir, identity, peers);
   } catch (error) {
     if (!isDiskFull(error)) throw error;
-    full(error);
+    onDiskFull(error);
     return identity;
   }
 }

@@ -2,5 +2,5 @@
 export * from '../api/index.js';
 export * from '../config/config.js';
 export { ClusterNode } from './cluster-node.js';
-export type { NodeHooks, NodePorts, NodeSetup } from './node-context.js';
+export type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 export { type RunningNode, startNode } from './start-node.js';

@@ -1,4 +1,4 @@
-/** What all services of a node stand on. Each takes from it what its own options name. */
+/** Opens a node's replicas and creates the components that most of its services share. */
 import {
   type Clock,
   type EventSink,
@@ -6,103 +6,58 @@ import {
   type LogStorage,
   type NodeId,
   type PeerAddress,
-  type RaftSettings,
   type Random,
   ReplicaHost,
-  type StateEngines,
   type Transport,
 } from '../../raft/index.js';
-import { ControllerStateMachine, type NodeEntry } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, ControllerStateMachine, controllerMembers } from '../../shardctrl/index.js';
 import { ClusterClock } from '../cluster/cluster-clock.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
+import { ControllerClient } from '../cluster/controller-client.js';
 import { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import { LeaderCache } from '../cluster/leader-cache.js';
 import { ProposalClock } from '../cluster/proposal-clock.js';
 import { ShardMapCache } from '../cluster/shard-map-cache.js';
+import { AddressBook } from '../peers/address-book.js';
+import { findControllerNodes } from '../peers/controller-nodes.js';
+import { NodeLiveness } from '../peers/node-liveness.js';
+import { ShardClient } from '../replica/shard-client.js';
 import { Rpc } from '../rpc/rpc.js';
-import { type JournalSize, KvStateMachine } from '../store/index.js';
+import { KvStateMachine } from '../store/index.js';
+import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
-export interface NodePorts {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: LogStorage;
-  readonly transport: Transport;
-  readonly engines: StateEngines;
-  /** For how long this process's event loop has been at work, milliseconds. */
-  readonly busyMs: () => number;
-  /** So little is free on the node's disk that it should take no more data. */
-  readonly nearlyFull: () => boolean;
-}
-
-export interface NodeSetup {
-  readonly self: NodeEntry;
-  /** null until the cluster has been made. */
-  readonly clusterId: string | null;
-  /** The new cluster that this node is a part of; peer addresses by node. Ignored where the log holds one already. */
-  readonly bootstrap: {
-    readonly nodes: ReadonlyMap<NodeId, string>;
-    readonly shards: number;
-    /** null: three, or as many as there are nodes, and up to three when more nodes join. */
-    readonly replicas: number | null;
-  } | null;
-  /** Peer addresses `host:port` of a running cluster that this node is to join. */
-  readonly join?: readonly string[];
-  /** As `NodeHooks.peers` was told them in an earlier life. */
-  readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
-  readonly raft: RaftSettings;
-  readonly maxOperations: number;
-  /** Of values of writes under way. */
-  readonly inflightBytes: number;
-  /** As `KvStateMachine` takes it; left out: its default. */
-  readonly journal?: JournalSize;
-}
-
-export interface NodeHooks {
-  readonly event: EventSink;
-  /** The node can't go on. */
-  readonly fatal: (error: Error) => void;
-  /** Must be durable when it returns. */
-  readonly joined: (clusterId: string) => void;
-  /** Peer addresses of the cluster's other nodes, with each new map; mostly the same as before. Must be durable when it returns. */
-  readonly peers?: (peers: ReadonlyMap<NodeId, PeerAddress>) => void;
-}
-
+/** For the wiring in this folder only. Services receive the members that they need by name. */
 export interface NodeContext {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
   readonly event: EventSink;
-  /** A background task has failed that should not. */
+  /** Logs an unexpected error of a background task. */
   readonly failed: (error: unknown) => void;
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly leaders: LeaderCache;
   readonly clusterClock: ClusterClock;
-  readonly room: DiskSpaceGuard;
-  readonly stampOf: (group: GroupId) => ProposalClock;
-}
-
-/** What only services know that stand on it. Nothing of this is asked before the basis is there. */
-export interface Superstructure {
-  /** Nothing has been heard of the node for seconds, nor by others. */
-  readonly silent: (node: NodeId) => boolean;
-  /** The line to the node is broken, and others reach it. */
-  readonly cutOff: (node: NodeId) => boolean;
-  /** The node says so of its disk. */
-  readonly toldNearlyFull: (node: NodeId) => boolean;
+  readonly addressBook: AddressBook;
+  readonly liveness: NodeLiveness;
+  readonly leaders: LeaderCache;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly controller: ControllerClient;
+  readonly shardClient: ShardClient;
+  readonly isDown: (node: NodeId) => boolean;
   readonly controllerNodes: () => readonly NodeId[];
-  /** A replica has come, gone, or changed its role or leader. */
-  readonly changed: (group: GroupId) => void;
+  readonly proposalClockOf: (group: GroupId) => ProposalClock;
 }
 
-/** Rejects where this node must not go on with what its disk holds. */
-export async function openBasis(
+/**
+ * @param onReplicaChange called when a local replica is added or removed, or its role or leader changes
+ * @throws if the node cannot safely start from the state on its disk
+ */
+export async function openNodeContext(
   setup: NodeSetup,
   { clock, random, log, transport, engines, nearlyFull }: NodePorts,
   { event, fatal }: NodeHooks,
-  { silent, cutOff, toldNearlyFull, controllerNodes, changed }: Superstructure,
+  onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const self = setup.self.id;
   const failed = (error: unknown): void =>
@@ -117,40 +72,92 @@ export async function openBasis(
     transport,
     engines,
     settings: setup.raft,
-    newMachine: (group) => (group === CONTROLLER ? new ControllerStateMachine() : new KvStateMachine(setup.journal)),
-    changed,
+    newMachine: (group) =>
+      group === CONTROLLER_GROUP ? new ControllerStateMachine() : new KvStateMachine(setup.journal),
+    changed: onReplicaChange,
     fatal,
     event,
   });
-  const refusal = refusalToStart(setup, log, host);
-  if (refusal !== null) {
+  const problem = checkCanStart(setup, log, host);
+  if (problem !== null) {
     await host.close();
-    throw new Error(refusal);
+    throw new Error(problem);
   }
-  const stamps = new Map<GroupId, ProposalClock>();
-  const stampOf = (group: GroupId): ProposalClock => {
-    const members = (): readonly NodeId[] => (group === CONTROLLER ? controllerNodes() : maps.membersOf(group));
-    const stamp = stamps.get(group) ?? new ProposalClock(clusterClock, members);
-    stamps.set(group, stamp);
-    return stamp;
+
+  const addressBook = createAddressBook(setup, maps);
+  const liveness = new NodeLiveness({ clock, clusterClock, rpc, failed });
+  const controllerNodes = () => findControllerNodes(host, maps, addressBook);
+  const leaders = new LeaderCache({
+    self,
+    clock,
+    host,
+    silent: (node) => !liveness.isReachable(node),
+    cutOff: (node) => liveness.relaysTo(node).length > 0,
+  });
+  const diskGuard = new DiskSpaceGuard({
+    self,
+    clock,
+    maps,
+    nearlyFull,
+    toldNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
+  });
+  const proposalClocks = new Map<GroupId, ProposalClock>();
+  const proposalClockOf = (group: GroupId): ProposalClock => {
+    let proposalClock = proposalClocks.get(group);
+    if (proposalClock === undefined) {
+      const members = group === CONTROLLER_GROUP ? controllerNodes : () => maps.membersOf(group);
+      proposalClock = new ProposalClock(clusterClock, members);
+      proposalClocks.set(group, proposalClock);
+    }
+    return proposalClock;
   };
-  const leaders = new LeaderCache({ self, clock, host, silent, cutOff });
-  const room = new DiskSpaceGuard({ self, clock, maps, nearlyFull, toldNearlyFull });
-  return { self, clock, random, transport, event, failed, rpc, host, maps, leaders, clusterClock, room, stampOf };
+  return {
+    self,
+    clock,
+    random,
+    transport,
+    event,
+    failed,
+    rpc,
+    host,
+    maps,
+    clusterClock,
+    addressBook,
+    liveness,
+    leaders,
+    diskGuard,
+    controller: new ControllerClient({ clock, rpc, leaders, members: controllerNodes }),
+    shardClient: new ShardClient({ clock, rpc, leaders, maps }),
+    isDown: (node) => liveness.isDown(node),
+    controllerNodes,
+    proposalClockOf,
+  };
 }
 
-/**
- * Why this node must not go on with what its disk holds, or null. One that belongs to a cluster has had a log before it learned
- * the cluster's id. Without it votes and entries are lost that it has confirmed: an empty one in its place would confirm
- * others (F25).
- */
-function refusalToStart(setup: NodeSetup, log: LogStorage, host: ReplicaHost): string | null {
+/** The controller's voters according to the `bootstrap` setting. Empty without one. */
+export const bootstrapVoters = ({ bootstrap }: NodeSetup) =>
+  controllerMembers(bootstrap?.nodes.keys() ?? []).map(({ node, replica }) => ({ id: replica, node }));
+
+function createAddressBook(setup: NodeSetup, maps: ShardMapCache): AddressBook {
+  const known = new Map<NodeId, PeerAddress>();
+  for (const [node, address] of setup.bootstrap?.nodes ?? []) known.set(node, { address, incarnation: null });
+  for (const [node, peer] of setup.knownPeers ?? []) known.set(node, peer);
+  const initialControllers = bootstrapVoters(setup).map(({ node }) => node);
+  return new AddressBook({ self: setup.self.id, maps, known, initialControllers });
+}
+
+/** Returns the reason why the node must not start, or null. */
+function checkCanStart(setup: NodeSetup, log: LogStorage, host: ReplicaHost): string | null {
   const { self, clusterId, bootstrap, join, knownPeers } = setup;
   if (clusterId === null) return null;
+  // With an empty log, a member could contradict the votes and entries that it has already acknowledged.
   if (log.fresh) {
-    return `${self.id} belongs to cluster ${clusterId}, but its log is lost. Put the log back, or remove the node from the cluster and let a new one join`;
+    return (
+      `${self.id} belongs to cluster ${clusterId}, but its log is lost. ` +
+      'Restore the log, or remove the node from the cluster and add a new one'
+    );
   }
-  const findable = bootstrap !== null || (join?.length ?? 0) > 0 || (knownPeers?.size ?? 0) > 0;
-  if (findable || host.get(CONTROLLER) !== undefined) return null;
-  return `${self.id} hosts no replica of the controller and knows no other node: it cannot find cluster ${clusterId}. Give bootstrap or join`;
+  const hasSeeds = bootstrap !== null || (join?.length ?? 0) > 0 || (knownPeers?.size ?? 0) > 0;
+  if (hasSeeds || host.get(CONTROLLER_GROUP) !== undefined) return null;
+  return `${self.id} cannot find cluster ${clusterId}: no controller replica and no known peers. Set bootstrap or join`;
 }

@@ -17,11 +17,11 @@ import type { NodeConfig } from '../config/config.js';
 import { createHttpApi } from '../http/http-api.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
-import { QuietEvents } from '../telemetry/log-rate-limiter.js';
-import { ReadinessWatch } from '../telemetry/readiness-logger.js';
+import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
+import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { ClusterNode } from './cluster-node.js';
-import { holdsLog, type Identity, openIdentity, rememberIfRoom, saveIdentity } from './identity.js';
+import { hasLog, type Identity, openIdentity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 
 const MIB = 1024 * 1024;
@@ -59,7 +59,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
   };
   try {
     const logDirectory = join(config.dataDir, 'log');
-    if (identity.clusterId !== null && !holdsLog(logDirectory)) throw new Error(lostLog(config, identity.clusterId));
+    if (identity.clusterId !== null && !hasLog(logDirectory)) throw new Error(lostLog(config, identity.clusterId));
     const wal = await openLogStorage({ directory: logDirectory });
     closers.push(() => wal.close());
     wal.onFailure(fatal);
@@ -93,12 +93,12 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       {
         event: (level, text, fields) => log[level](fields, text),
         fatal,
-        joined: (clusterId) => {
+        saveClusterId: (clusterId) => {
           identity = { ...identity, clusterId };
           saveIdentity(config.dataDir, identity);
         },
-        peers: (peers) => {
-          identity = rememberIfRoom(config.dataDir, identity, peers, (error) =>
+        savePeers: (peers) => {
+          identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
             log.warn({ err: error }, 'the addresses of other nodes could not be kept'),
           );
         },
@@ -110,9 +110,9 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
     const http = await listenHttp(config, node, telemetry, log);
     closers.push(() => http.close());
     log.info({ http: http.url, peer: config.listen.peer }, 'node is up');
-    const watch = new ReadinessWatch((level, text, fields) => log[level](fields, text));
+    const watch = new ReadinessLogger((level, text, fields) => log[level](fields, text));
     const looking = setInterval(() => {
-      watch.look(node.admin.readiness());
+      watch.observe(node.admin.readiness());
       logMemory.update(node.host, process.memoryUsage().arrayBuffers);
     }, LOOK_MS);
     closers.push(async () => clearInterval(looking));
@@ -121,7 +121,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
       closed,
       close: async () => {
         log.info('node stops, as asked');
-        await node.handOver();
+        await node.transferLeaderships();
         await closeAll();
         log.info('node has stopped');
         ended(null);
@@ -171,7 +171,7 @@ function openTransport(
   log: Logger,
   who: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
 ): ReturnType<typeof openTcpTransport> {
-  const quiet = new QuietEvents(() => systemClock.monotonicMs());
+  const quiet = new LogRateLimiter(() => systemClock.monotonicMs());
   return openTcpTransport({
     ...who,
     self: config.id,
@@ -179,7 +179,7 @@ function openTransport(
     clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {
-      if (!quiet.passes(event)) return;
+      if (!quiet.allow(event)) return;
       // A refusal does not pass by itself: another disk, another cluster, a node that has left.
       log[event.name.endsWith('_refused') ? 'warn' : 'info']({ event }, 'transport');
     },

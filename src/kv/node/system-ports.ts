@@ -3,14 +3,14 @@ import { performance } from 'node:perf_hooks';
 import type { Clock, Random, Timer } from '../../raft/index.js';
 
 /** `setTimeout` takes more for 1 ms. The time that a copy is given doubles with each failure, and gets there. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 function after(delayMs: number, run: () => void): Timer {
-  if (delayMs > TIMEOUT_MS_MAX) {
-    let leg = after(TIMEOUT_MS_MAX, () => {
-      leg = after(delayMs - TIMEOUT_MS_MAX, run);
+  if (delayMs > MAX_TIMEOUT_MS) {
+    let current = after(MAX_TIMEOUT_MS, () => {
+      current = after(delayMs - MAX_TIMEOUT_MS, run);
     });
-    return { cancel: () => leg.cancel() };
+    return { cancel: () => current.cancel() };
   }
   const timer = setTimeout(run, delayMs);
   return { cancel: () => clearTimeout(timer) };

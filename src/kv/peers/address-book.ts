@@ -1,54 +1,62 @@
 /**
- * Whom this node talks to: the nodes of its shard map; and, as long as it has none, or one that others say is old, those it
- * was told of otherwise: by its configuration, by what it kept from an earlier life, by the addresses that it was given to
- * join, and by other nodes, who introduce the controller's members to it. A name of a node that has left is turned away.
+ * Tracks which nodes to connect to, and at which addresses. The shard map is authoritative. While this node has no map,
+ * or a stale one, the book also uses the configuration, node.json, seed discovery and the controller members that other
+ * nodes report.
  */
 import type { DiscoveredNode, NodeId, PeerAddress } from '../../raft/index.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
-/** A member of the controller, as other nodes name it. */
-export interface Introduced {
+export interface NodeAddress {
   readonly id: NodeId;
   /** `host:port`. */
   readonly peer: string;
 }
 
-export interface PeerBookOptions {
+interface AddressBookOptions {
   readonly self: NodeId;
   readonly maps: ShardMapCache;
-  /** From configuration and earlier lives. */
+  /** Peers from the configuration and from node.json. Used until there is a map. */
   readonly known: ReadonlyMap<NodeId, PeerAddress>;
-  readonly founders: readonly NodeId[];
-  readonly changed: (peers: ReadonlyMap<NodeId, PeerAddress>) => void;
+  readonly initialControllers: readonly NodeId[];
 }
 
 export class AddressBook {
-  readonly #options: PeerBookOptions;
-  /** Found at addresses, or said by others. */
-  readonly #told = new Map<NodeId, string>();
-  /** Where others said last that the controller's members are. */
-  readonly #introduced = new Map<NodeId, string>();
-  /** Not in the map yet. */
+  readonly #options: AddressBookOptions;
+  /** Addresses found by seed discovery or reported by other nodes. */
+  readonly #discovered = new Map<NodeId, string>();
+  readonly #reportedControllerAddresses = new Map<NodeId, string>();
+  /** Nodes to connect to although the map does not list them yet. */
   readonly #invited = new Map<NodeId, PeerAddress>();
-  /** Nodes of the map that are elsewhere by now; `instead` of what the map says, and only as long as it says so. */
-  readonly #moved = new Map<NodeId, { readonly address: string; readonly instead: string }>();
-  #controllers: readonly NodeId[] = [];
-  #toldEpoch = 0;
+  /** Address overrides. Each applies only while the map still lists the address that it `replaces`. */
+  readonly #moved = new Map<NodeId, { readonly address: string; readonly replaces: string }>();
+  readonly #listeners: (() => void)[] = [];
+  #reportedControllers: readonly NodeId[] = [];
+  #reportedEpoch = 0;
 
-  constructor(options: PeerBookOptions) {
+  constructor(options: AddressBookOptions) {
     this.#options = options;
+  }
+
+  /** Calls the listener when `peers()` may have changed for a reason other than a new map. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) listener();
   }
 
   peers(): ReadonlyMap<NodeId, PeerAddress> {
     const { self, maps, known } = this.#options;
     const peers = new Map<NodeId, PeerAddress>();
     if (maps.map === null) for (const [node, peer] of known) peers.set(node, peer);
-    // Where a node is may have changed since, not which disk it has.
-    const told = maps.map === null || this.outdated ? this.#told : [];
-    for (const [node, address] of told) peers.set(node, { address, incarnation: peers.get(node)?.incarnation ?? null });
+    // A node's address may change, but its incarnation may not.
+    const discovered = maps.map === null || this.isMapStale ? this.#discovered : [];
+    for (const [node, address] of discovered)
+      peers.set(node, { address, incarnation: peers.get(node)?.incarnation ?? null });
     for (const node of maps.map?.nodes ?? []) {
       const moved = this.#moved.get(node.id);
-      const address = moved?.instead === node.peer ? moved.address : node.peer;
+      const address = moved?.replaces === node.peer ? moved.address : node.peer;
       peers.set(node.id, { address, incarnation: node.incarnation });
       this.#invited.delete(node.id);
     }
@@ -57,71 +65,72 @@ export class AddressBook {
     return peers;
   }
 
-  /** Others have named the controller's members of a map that this node has not seen. */
-  get outdated(): boolean {
-    return this.#toldEpoch > this.#options.maps.epoch;
+  /** True if another node has reported controller members from a newer map than ours. */
+  get isMapStale(): boolean {
+    return this.#reportedEpoch > this.#options.maps.epoch;
   }
 
-  /** The controller's members, for a node that hosts none of it. */
+  /** The best known controller members, for a node without a usable controller replica. */
   controllers(): readonly NodeId[] {
-    const { maps, founders } = this.#options;
-    if (this.#controllers.length > 0 && (this.outdated || maps.map === null)) return this.#controllers;
+    const { maps, initialControllers } = this.#options;
+    if (this.#reportedControllers.length > 0 && (this.isMapStale || maps.map === null))
+      return this.#reportedControllers;
     return maps.map === null
-      ? [...founders, ...this.#told.keys()]
+      ? [...initialControllers, ...this.#discovered.keys()]
       : maps.map.controller.members.map(({ node }) => node);
   }
 
-  /** What another node says of the controller. `epoch`: of the map that it says it by. */
-  introduce(controllers: readonly Introduced[], epoch: number): void {
+  /** Records the controller members that another node reports from its map of `epoch`. */
+  learnControllers(controllers: readonly NodeAddress[], epoch: number): void {
     const { maps } = this.#options;
-    if (epoch <= maps.epoch || epoch < this.#toldEpoch || controllers.length === 0) return;
-    this.#toldEpoch = epoch;
-    this.#controllers = controllers.map(({ id }) => id);
-    // Once: what a node says of itself later is newer than the map that others say it by, again and again.
-    const news = controllers.filter(({ id, peer }) => this.#introduced.get(id) !== peer);
-    for (const { id, peer } of news) this.#introduced.set(id, peer);
-    this.#tell(news);
+    if (epoch <= maps.epoch || epoch < this.#reportedEpoch || controllers.length === 0) return;
+    this.#reportedEpoch = epoch;
+    this.#reportedControllers = controllers.map(({ id }) => id);
+    // Apply each reported address only once, so that repeated reports do not override a newer address received from the
+    // node itself.
+    const updated = controllers.filter(({ id, peer }) => this.#reportedControllerAddresses.get(id) !== peer);
+    for (const { id, peer } of updated) this.#reportedControllerAddresses.set(id, peer);
+    this.#remember(updated);
   }
 
   /**
-   * A node of the map says, or has shown, that it is at another address. The controller cannot put that into the map as long as its
-   * members do not reach each other: so it has to count before.
+   * Overrides a node's address. This cannot wait for the map: the controller cannot commit new addresses until its
+   * members reach each other.
    */
-  moved(node: NodeId, address: string): void {
-    if (this.#options.maps.map === null) return this.found(node, address);
+  updateAddress(node: NodeId, address: string): void {
+    if (this.#options.maps.map === null) return this.addDiscovered(node, address);
     const known = this.#options.maps.map.nodes.find(({ id }) => id === node);
     if (known === undefined || (this.peers().get(node)?.address ?? address) === address) return;
-    this.#moved.set(node, { address, instead: known.peer });
-    this.#options.changed(this.peers());
+    this.#moved.set(node, { address, replaces: known.peer });
+    this.#notify();
   }
 
   /**
-   * A node was found where the configuration says that the cluster is. The map need not name it: who was away for long may know only nodes
-   * that have been replaced since.
+   * Records a node found at a seed address while this node is searching for its cluster. The local map may not list it:
+   * after a long outage, every node in that map may have been replaced.
    */
-  sighted({ node, incarnation, clusterId }: DiscoveredNode, address: string): void {
-    // Another disk under the same name is not the node that the map means (F25).
+  rediscovered({ node, incarnation, clusterId }: DiscoveredNode, address: string): void {
+    // The same id with a different incarnation is a node that has lost its disk.
     if ((this.peers().get(node)?.incarnation ?? incarnation) !== incarnation) return;
     const { map } = this.#options.maps;
-    if (map === null || map.nodes.some(({ id }) => id === node)) this.moved(node, address);
+    if (map === null || map.nodes.some(({ id }) => id === node)) this.updateAddress(node, address);
     else if (clusterId !== null && this.admit(node) === null) this.invite(node, { address, incarnation });
   }
 
-  /** A node was found at an address. */
-  found(node: NodeId, address: string): void {
-    this.#tell([{ id: node, peer: address }]);
+  addDiscovered(node: NodeId, address: string): void {
+    this.#remember([{ id: node, peer: address }]);
   }
 
-  #tell(nodes: readonly Introduced[]): void {
-    const news = nodes.filter(({ id, peer }) => id !== this.#options.self && this.#told.get(id) !== peer);
-    for (const { id, peer } of news) this.#told.set(id, peer);
-    if (news.length > 0) this.#options.changed(this.peers());
+  #remember(nodes: readonly NodeAddress[]): void {
+    const updated = nodes.filter(({ id, peer }) => id !== this.#options.self && this.#discovered.get(id) !== peer);
+    for (const { id, peer } of updated) this.#discovered.set(id, peer);
+    if (updated.length > 0) this.#notify();
   }
 
-  /** A node that is to join, or has while this one was away: until the map names it. */
+  /** Connects to a node until the map lists it: one that is joining, or that joined while this node was down. */
   invite(node: NodeId, address: PeerAddress): void {
     this.#invited.set(node, address);
-    this.#options.changed(this.peers());
+    this.#notify();
   }
 
   isInvited(node: NodeId): boolean {
@@ -129,12 +138,12 @@ export class AddressBook {
   }
 
   uninvite(node: NodeId): void {
-    if (this.#invited.delete(node)) this.#options.changed(this.peers());
+    if (this.#invited.delete(node)) this.#notify();
   }
 
-  /** Why a node is not listened to, or null. */
+  /** Returns the reason to reject connections from the node, or null. */
   admit(node: NodeId): string | null {
     if (this.#options.maps.map?.gone.includes(node) !== true) return null;
-    return `${node} has left this cluster for good; a node that joins needs a new name and an empty data_dir`;
+    return `${node} was removed from this cluster; a joining node needs a new id and an empty data_dir`;
   }
 }

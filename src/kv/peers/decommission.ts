@@ -1,41 +1,43 @@
 /**
- * A node that has left the cluster for good: it was drained, perhaps while it was away, and its name is never used again
- * (F24). It learns of it from the map, or from the first of the others who turns it away. Then it says so once, refuses everything it is
- * asked, and stops talking to anybody as soon as what it has passed on is answered; it neither ends, which whoever watches over processes would answer by
- * starting it again, nor touches its files: they may be the last copy of something, and whether they are is for a person to say.
+ * Handles the permanent removal of a node, on the removed node and on its peers. Both sides stay connected for a grace
+ * period so that forwarded requests can complete.
+ *
+ * The removed node then rejects every request. It does not exit, because a supervisor would restart it, and it keeps
+ * its files, because they may be the last copy of some data.
  */
-import type { Clock, EventSink, NodeId, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, shardName } from '../../shardctrl/index.js';
+import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../raft/index.js';
+import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
 import type { AdminService, ApiError, KvService, ReadinessView, Result } from '../api/index.js';
 import { delay } from '../rpc/waiting.js';
-import { FAREWELL_MS } from './farewells.js';
 
-export interface DepartureOptions {
+const GRACE_PERIOD_MS = 2_000;
+const DRAIN_POLL_MS = 20;
+
+interface DecommissionOptions {
   readonly self: NodeId;
   readonly host: Pick<ReplicaHost, 'groups'>;
   readonly event: EventSink;
   readonly clock: Clock;
-  /** Requests that clients wait for. */
-  readonly underWay: () => number;
-  /** Runs once, when these are answered or have had their time. */
-  readonly left: () => void;
+  readonly activeRequests: () => number;
+  /** Called once after this node's removal, when its requests have completed or the grace period has ended. */
+  readonly onDisconnect: () => void;
+  /** Called when a removed peer's grace period ends. */
+  readonly onGraceEnded: () => void;
   readonly failed: (error: unknown) => void;
 }
 
-const POLL_MS = 20;
-
-const AGAIN = 'to use this machine again, start a node with a new name and an empty data_dir';
-
-export class Departure {
-  readonly #options: DepartureOptions;
+export class Decommission {
+  readonly #options: DecommissionOptions;
+  readonly #removedPeers = new Map<NodeId, { readonly address: PeerAddress; readonly timer: Timer }>();
+  #previousNodes: readonly NodeEntry[] = [];
   #reason: string | null = null;
-  #parted = false;
+  #disconnected = false;
 
-  constructor(options: DepartureOptions) {
+  constructor(options: DecommissionOptions) {
     this.#options = options;
   }
 
-  /** In words for whoever asks something of this node; null: it belongs to the cluster, as far as it knows. */
+  /** The error message for requests to this node if it was removed, otherwise null. */
   get reason(): string | null {
     return this.#reason;
   }
@@ -46,31 +48,59 @@ export class Departure {
     return { code: 'not_found', detail: `${node} has left the cluster` };
   }
 
-  /** It talks to nobody any more. */
-  get parted(): boolean {
-    return this.#parted;
+  get disconnected(): boolean {
+    return this.#disconnected;
   }
 
-  /** No effect but the first time: there is no way back. */
-  learn(): void {
+  /** Idempotent and irreversible. */
+  markSelfRemoved(): void {
     if (this.#reason !== null) return;
     const { self, host, event, failed } = this.#options;
     const held = host.groups().map((group) => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group)));
     const files =
       held.length === 0
         ? 'It holds no replica and can be stopped'
-        : `Its files stay as they are (replicas of ${held.join(', ')}) until somebody removes its data_dir`;
-    this.#reason = `${self} has left this cluster for good and serves nothing any more. ${files}; ${AGAIN}`;
+        : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
+    this.#reason =
+      `${self} was removed from this cluster and no longer serves requests. ${files}; ` +
+      'to reuse this machine, start a node with a new id and an empty data_dir';
     event('warn', this.#reason, {});
-    this.#part().catch(failed);
+    this.#drainAndDisconnect().catch(failed);
   }
 
-  async #part(): Promise<void> {
-    const { clock, underWay, left } = this.#options;
-    const endMs = clock.monotonicMs() + FAREWELL_MS;
-    while (underWay() > 0 && clock.monotonicMs() < endMs) await delay(clock, POLL_MS);
-    this.#parted = true;
-    left();
+  async #drainAndDisconnect(): Promise<void> {
+    const { clock, activeRequests, onDisconnect } = this.#options;
+    const deadlineMs = clock.monotonicMs() + GRACE_PERIOD_MS;
+    while (activeRequests() > 0 && clock.monotonicMs() < deadlineMs) await delay(clock, DRAIN_POLL_MS);
+    this.#disconnected = true;
+    onDisconnect();
+  }
+
+  /** Starts the grace period of each peer removed since the previous map. */
+  trackRemovedPeers(map: ShardMap): void {
+    const { clock, onGraceEnded } = this.#options;
+    for (const { id, peer, incarnation } of this.#previousNodes) {
+      if (!map.gone.includes(id)) continue;
+      const timer = clock.after(GRACE_PERIOD_MS, () => {
+        this.#removedPeers.delete(id);
+        onGraceEnded();
+      });
+      this.#removedPeers.set(id, { address: { address: peer, incarnation }, timer });
+    }
+    this.#previousNodes = map.nodes;
+  }
+
+  isInGracePeriod(node: NodeId): boolean {
+    return this.#removedPeers.has(node);
+  }
+
+  get peersInGracePeriod(): [NodeId, PeerAddress][] {
+    return [...this.#removedPeers].map(([node, { address }]) => [node, address]);
+  }
+
+  close(): void {
+    for (const { timer } of this.#removedPeers.values()) timer.cancel();
+    this.#removedPeers.clear();
   }
 }
 
@@ -80,7 +110,7 @@ export interface Services {
 }
 
 /** The same services, until the node has left: then each call is refused with the reason. */
-export function untilDeparted({ kv, admin }: Services, departure: Departure): Services {
+export function untilDeparted({ kv, admin }: Services, departure: Decommission): Services {
   const refusal = (): { readonly ok: false; readonly error: ApiError } | null =>
     departure.reason === null ? null : { ok: false, error: { code: 'unavailable', detail: departure.reason } };
   const guard =

@@ -1,62 +1,70 @@
 /**
- * Notices two processes that say they are the same node: somebody has started a copy of a data_dir beside the original. Both show the
- * right incarnation, and each says where it is, so that their peers would follow them to and fro, with a new map each time.
+ * Detects two processes running as the same node, which happens when a copy of a data_dir is started next to the
+ * original. Both present the right incarnation, so peers would flip between their addresses, with a new map each time.
  *
- * A process that has ended does not come back: so where words of two that began at different times go on alternating, both run.
+ * A process that has exited never returns, so heartbeats that keep alternating between two start times prove that both
+ * are running.
  */
 import type { Clock, EventSink, NodeId } from '../../raft/index.js';
 
-/** One word of the process before may still have been under way. */
-const RETURNS = 3;
-/** One that is not heard for so long has ended. */
-const FORGET_MS = 10_000;
+/** More than one, because a heartbeat from before a restart may arrive late. */
+const MIN_ALTERNATIONS = 3;
+/** The duplicate is considered gone after this long without an alternation. */
+const EXPIRY_MS = 10_000;
 
-interface Lives {
-  /** Processes by when they began. */
-  readonly now: number;
-  readonly before: number | null;
-  /** The one that was there when the other came; null: nobody has come back. */
-  readonly first: number | null;
-  /** How often one came back after the other. */
-  readonly returns: number;
+interface ProcessHistory {
+  /** Processes are identified by their start time. */
+  readonly current: number;
+  readonly previous: number | null;
+  /** The process that was running when the other appeared. Null until they have alternated. */
+  readonly original: number | null;
+  readonly alternations: number;
   readonly changedMs: number;
 }
 
 export class DuplicateNodeDetector {
   readonly #clock: Clock;
   readonly #event: EventSink;
-  readonly #lives = new Map<NodeId, Lives>();
+  readonly #histories = new Map<NodeId, ProcessHistory>();
 
   constructor(clock: Clock, event: EventSink) {
     this.#clock = clock;
     this.#event = event;
   }
 
-  /** `began_ms`: when the process that speaks did, by its own clock. False: it is the one that came later, and is not to be followed. */
-  heard(node: NodeId, beganMs: number): boolean {
-    if (this.#lives.get(node)?.now !== beganMs) this.#changed(node, beganMs);
-    return !this.includes(node) || this.#lives.get(node)?.first === beganMs;
+  /**
+   * Records a heartbeat from the process that started at `startedMs` on its own clock. Returns false if the sender is
+   * the duplicate, whose address must be ignored.
+   */
+  observe(node: NodeId, startedMs: number): boolean {
+    if (this.#histories.get(node)?.current !== startedMs) this.#recordSwitch(node, startedMs);
+    return !this.isDuplicated(node) || this.#histories.get(node)?.original === startedMs;
   }
 
-  #changed(node: NodeId, beganMs: number): void {
-    const known = this.#lives.get(node);
-    const isBack = known?.before === beganMs && !this.#isOver(known);
-    const returns = isBack ? known.returns + 1 : 0;
-    const first = isBack ? (known.first ?? beganMs) : null;
-    const before = known?.now ?? null;
-    this.#lives.set(node, { now: beganMs, before, first, returns, changedMs: this.#clock.monotonicMs() });
-    if (returns !== RETURNS) return;
-    const text = `two processes run as ${node}, one of them on a copy of its data_dir. End that one and remove the copy: it can vote and confirm writes in the name of ${node}`;
+  #recordSwitch(node: NodeId, startedMs: number): void {
+    const known = this.#histories.get(node);
+    const alternated = known?.previous === startedMs && !this.#isExpired(known);
+    const alternations = alternated ? known.alternations + 1 : 0;
+    const original = alternated ? (known.original ?? startedMs) : null;
+    const previous = known?.current ?? null;
+    this.#histories.set(node, {
+      current: startedMs,
+      previous,
+      original,
+      alternations,
+      changedMs: this.#clock.monotonicMs(),
+    });
+    if (alternations !== MIN_ALTERNATIONS) return;
+    const text = `two processes are running as ${node}, one on a copy of its data_dir. Stop that process and delete the copy: it can vote and acknowledge writes as ${node}`;
     this.#event('error', text, { peer: node });
   }
 
-  /** Both have been heard lately. */
-  includes(node: NodeId): boolean {
-    const lives = this.#lives.get(node);
-    return lives !== undefined && lives.returns >= RETURNS && !this.#isOver(lives);
+  isDuplicated(node: NodeId): boolean {
+    const history = this.#histories.get(node);
+    return history !== undefined && history.alternations >= MIN_ALTERNATIONS && !this.#isExpired(history);
   }
 
-  #isOver({ changedMs }: Lives): boolean {
-    return this.#clock.monotonicMs() - changedMs >= FORGET_MS;
+  #isExpired({ changedMs }: ProcessHistory): boolean {
+    return this.#clock.monotonicMs() - changedMs >= EXPIRY_MS;
   }
 }

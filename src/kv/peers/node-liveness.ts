@@ -1,6 +1,6 @@
 /**
- * Nodes tell each other every second who they are, what time they have, which map they know and who leads the controller.
- * From this come node states, the cluster's clock, hints, and what the first entry of a new cluster says of its nodes.
+ * Exchanges a heartbeat with every peer once a second and derives each peer's state: healthy, suspect or down.
+ * Heartbeats also carry clock samples, the map epoch, controller hints and the identities needed for bootstrap.
  */
 
 import * as z from 'zod';
@@ -9,38 +9,38 @@ import type { NodeEntry } from '../../shardctrl/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import type { Introduced } from './address-book.js';
+import type { NodeAddress } from './address-book.js';
 
-const EVERY_MS = 1_000;
+const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;
 const DOWN_AFTER_MS = 10_000;
-/** The most that one round adds to how long a node has been down: what passed beyond that, this process was not there to see. */
-const WATCHED_MAX_MS = 2 * EVERY_MS;
+/** A longer gap between ticks means that this process was paused. That time must not count against a peer. */
+const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
 
-export interface Hello {
+/** Sent as both request and response. The property names are part of the peer protocol. */
+export interface Heartbeat {
   readonly node: NodeEntry;
   readonly wall_ms: number;
   readonly clusterId: string | null;
   readonly epoch: number;
   readonly controllerLeader: NodeId | null;
-  /** The controller's members by the sender's map: for who has none, or an older one. */
-  readonly controllers: readonly Introduced[];
-  /** The sender wants to become a part of the cluster. */
+  /** The controller's members in the sender's map, for receivers with an older map or none. */
+  readonly controllers: readonly NodeAddress[];
+  /** True if the sender wants to join the cluster. */
   readonly joins: boolean;
-  /** With whom the sender has begun the controller, or would; none: it founds nothing. null: it is of a version that does not tell. */
+  /** The sender's initial controller voters. Empty if it does not bootstrap; null from older versions. */
   readonly founders: readonly NodeId[] | null;
-  /** When the sender's process began, by its own clock; 0: it is of a version that does not tell. */
+  /** The sender's process start time on its own clock; 0 from older versions. */
   readonly began_ms: number;
-  /** Who has answered the sender lately; it passes questions on to them. None: it may be of a version that does neither. */
+  /** Nodes that responded to the sender recently, to which it can relay requests. */
   readonly reaches: readonly NodeId[];
-  /** The sender's disk is: shards take no more data for which a majority says so. */
+  /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
 }
 
-/** What it reaches the service knows itself. */
-export type OwnWord = Omit<Hello, 'reaches'>;
+export type LocalStatus = Omit<Heartbeat, 'reaches'>;
 
-const helloSchema: z.ZodType<Hello> = z.object({
+const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   node: z.object({
     id: z.string(),
     http: z.string(),
@@ -63,154 +63,175 @@ const helloSchema: z.ZodType<Hello> = z.object({
   nearlyFull: z.boolean().default(false),
 });
 
-const NOBODY: readonly NodeId[] = [];
+const NO_NODES: readonly NodeId[] = [];
 
 export type NodeState = 'healthy' | 'suspect' | 'down';
 
-interface Heard {
-  readonly hello: Hello;
-  readonly heardMs: number;
-  /** Since when the node has been in its present state, on this node's wall clock. */
+interface PeerRecord {
+  readonly heartbeat: Heartbeat;
+  readonly receivedMs: number;
+  readonly healthySinceWallMs: number;
+  /** Monotonic. */
   readonly healthySinceMs: number;
-  /** The same, on the monotonic clock. */
-  readonly healthyFromMs: number;
 }
 
-const heartbeatMethod = defineMethod(Method.Hello, helloSchema, helloSchema);
+const heartbeatMethod = defineMethod(Method.Hello, heartbeatSchema, heartbeatSchema);
 
-export interface HelloOptions {
+interface NodeLivenessOptions {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
   readonly rpc: Rpc;
-  readonly own: () => OwnWord;
-  readonly peers: () => readonly NodeId[];
-  readonly heard: (hello: Hello) => void;
-  /** Somebody who is no peer of this node. */
-  readonly stranger: (hello: Hello) => void;
   readonly failed: (error: unknown) => void;
 }
 
+/** Supplies outgoing heartbeats and consumes incoming ones. */
+interface HeartbeatDelegate {
+  readonly localStatus: () => LocalStatus;
+  readonly peers: () => readonly NodeId[];
+  readonly onHeartbeat: (heartbeat: Heartbeat) => void;
+  /** Called instead of `onHeartbeat` if the sender is not a peer. */
+  readonly onUnknownNode: (heartbeat: Heartbeat) => void;
+}
+
 export class NodeLiveness {
-  readonly #options: HelloOptions;
-  readonly #heard = new Map<NodeId, Heard>();
-  /** When each has answered last, on the monotonic clock. */
-  readonly #answeredMs = new Map<NodeId, number>();
-  /** Questions under way. */
-  readonly #asked = new Map<NodeId, number>();
+  readonly #options: NodeLivenessOptions;
+  readonly #records = new Map<NodeId, PeerRecord>();
+  /** Monotonic. */
+  readonly #lastResponseMs = new Map<NodeId, number>();
+  /** Number of unanswered heartbeats per peer. */
+  readonly #inflight = new Map<NodeId, number>();
+  readonly #startedWallMs: number;
+  /** Monotonic. */
   readonly #startedMs: number;
-  /** On the monotonic clock. */
-  readonly #begunMs: number;
-  #watchedMs: number;
-  /** How long the nodes that are down have been so while this one watched. */
-  #downMs = new Map<NodeId, number>();
+  #lastTickMs: number;
+  /** Observed downtime of the peers that are currently down. */
+  #downtimeMs = new Map<NodeId, number>();
+  #delegate!: HeartbeatDelegate;
   #timer: Timer | null = null;
   #closed = false;
 
-  constructor(options: HelloOptions) {
+  constructor(options: NodeLivenessOptions) {
     this.#options = options;
-    this.#startedMs = options.clock.wallMs();
-    this.#begunMs = options.clock.monotonicMs();
-    this.#watchedMs = this.#begunMs;
-    options.rpc.serve(heartbeatMethod, (hello, from) => {
-      this.#take(from, hello, null);
-      return this.#own();
+    this.#startedWallMs = options.clock.wallMs();
+    this.#startedMs = options.clock.monotonicMs();
+    this.#lastTickMs = this.#startedMs;
+  }
+
+  start(delegate: HeartbeatDelegate): void {
+    this.#delegate = delegate;
+    this.#options.rpc.serve(heartbeatMethod, (heartbeat, from) => {
+      this.#receive(from, heartbeat, null);
+      return this.#localHeartbeat();
     });
-    this.#round();
+    this.#tick();
   }
 
-  #round(): void {
+  #tick(): void {
     if (this.#closed) return;
-    this.#watch();
+    this.#accumulateDowntime();
     this.#options.clusterClock.detectJump();
-    for (const peer of this.#options.peers()) this.sayTo(peer);
-    this.#timer = this.#options.clock.after(EVERY_MS, () => this.#round());
+    for (const peer of this.#delegate.peers()) this.sendHeartbeat(peer);
+    this.#timer = this.#options.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#tick());
   }
 
-  #watch(): void {
+  #accumulateDowntime(): void {
     const nowMs = this.#options.clock.monotonicMs();
-    const passedMs = Math.min(nowMs - this.#watchedMs, WATCHED_MAX_MS);
-    this.#watchedMs = nowMs;
-    const down = this.#options.peers().filter((peer) => this.state(peer) === 'down');
-    const before = this.#downMs;
-    this.#downMs = new Map(down.map((peer) => [peer, before.has(peer) ? before.get(peer)! + passedMs : 0]));
+    const elapsedMs = Math.min(nowMs - this.#lastTickMs, MAX_DOWNTIME_PER_TICK_MS);
+    this.#lastTickMs = nowMs;
+    const down = this.#delegate.peers().filter((peer) => this.state(peer) === 'down');
+    const before = this.#downtimeMs;
+    this.#downtimeMs = new Map(down.map((peer) => [peer, before.has(peer) ? before.get(peer)! + elapsedMs : 0]));
   }
 
-  sayTo(peer: NodeId): void {
+  sendHeartbeat(peer: NodeId): void {
     const { clock, rpc, failed } = this.#options;
-    const askedMs = clock.monotonicMs();
-    this.#asked.set(peer, (this.#asked.get(peer) ?? 0) + 1);
-    rpc.request(peer, heartbeatMethod, this.#own(), EVERY_MS).then((called) => {
-      this.#asked.set(peer, this.#asked.get(peer)! - 1);
+    const sentMs = clock.monotonicMs();
+    this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
+    rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((called) => {
+      this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
       if (called.kind !== 'reply') return;
-      this.#answeredMs.set(peer, clock.monotonicMs());
-      this.#take(peer, called.value, clock.monotonicMs() - askedMs);
+      this.#lastResponseMs.set(peer, clock.monotonicMs());
+      this.#receive(peer, called.value, clock.monotonicMs() - sentMs);
     }, failed);
   }
 
-  #own(): Hello {
-    return { ...this.#options.own(), reaches: [...this.#answeredMs.keys()].filter((node) => this.#reaches(node)) };
+  #localHeartbeat(): Heartbeat {
+    return {
+      ...this.#delegate.localStatus(),
+      reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
+    };
   }
 
-  /** `roundTrip_ms` null: it was not asked for, so nothing tells how long it was under way. */
-  #take(from: NodeId, hello: Hello, roundTripMs: number | null): void {
-    if (this.#closed || hello.node.id !== from) return;
-    // A stranger's clock and word count for nothing.
-    if (!this.#options.peers().includes(from)) return this.#options.stranger(hello);
-    const { clock, clusterClock, heard } = this.#options;
-    const before = this.#heard.get(from);
-    const was = this.state(from);
-    const heardMs = clock.monotonicMs();
-    const { healthySinceMs, healthyFromMs } =
-      before !== undefined && was === 'healthy' ? before : { healthySinceMs: clock.wallMs(), healthyFromMs: heardMs };
-    this.#heard.set(from, { hello, heardMs, healthySinceMs, healthyFromMs });
-    // Not left to the next round: this process may stand still before it, for so long that they seem down again.
-    for (const node of this.#downMs.keys()) if (this.state(node) !== 'down') this.#downMs.delete(node);
-    if (roundTripMs !== null) clusterClock.addSample(from, hello.wall_ms, roundTripMs);
-    // It is back, or we are: its time is asked for at once, for a leader may wait for it. Not while a question is under way:
-    // two nodes whose answers take too long to count would have each other ask for ever.
-    else if (!clusterClock.hasSample(from) && (this.#asked.get(from) ?? 0) === 0) this.sayTo(from);
-    heard(hello);
+  /** `roundTripMs` is null for an incoming request, whose transit time is unknown. */
+  #receive(from: NodeId, heartbeat: Heartbeat, roundTripMs: number | null): void {
+    if (this.#closed || heartbeat.node.id !== from) return;
+    // An unknown node must not influence liveness or the cluster clock.
+    if (!this.#delegate.peers().includes(from)) return this.#delegate.onUnknownNode(heartbeat);
+    const { clock, clusterClock } = this.#options;
+    const before = this.#records.get(from);
+    const previousState = this.state(from);
+    const receivedMs = clock.monotonicMs();
+    const { healthySinceWallMs, healthySinceMs } =
+      before !== undefined && previousState === 'healthy'
+        ? before
+        : { healthySinceWallMs: clock.wallMs(), healthySinceMs: receivedMs };
+    this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs });
+    // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
+    for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
+    if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.wall_ms, roundTripMs);
+    // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
+    // in flight, or two nodes on a link too slow for sampling would trigger each other forever.
+    else if (!clusterClock.hasSample(from) && (this.#inflight.get(from) ?? 0) === 0) this.sendHeartbeat(from);
+    this.#delegate.onHeartbeat(heartbeat);
   }
 
-  of(node: NodeId): Hello | null {
-    return this.#heard.get(node)?.hello ?? null;
+  lastHeartbeat(node: NodeId): Heartbeat | null {
+    return this.#records.get(node)?.heartbeat ?? null;
   }
 
   state(node: NodeId): NodeState {
-    const heard = this.#heard.get(node);
-    // A node that has just started has heard nobody, and cannot call anybody down yet.
-    const age = this.#options.clock.monotonicMs() - (heard?.heardMs ?? this.#begunMs);
-    if (heard !== undefined && age < SUSPECT_AFTER_MS) return 'healthy';
-    return age < DOWN_AFTER_MS || this.waysTo(node).length > 0 ? 'suspect' : 'down';
+    const record = this.#records.get(node);
+    // After a restart, peers get the full timeout before they count as down.
+    const age = this.#options.clock.monotonicMs() - (record?.receivedMs ?? this.#startedMs);
+    if (record !== undefined && age < SUSPECT_AFTER_MS) return 'healthy';
+    return age < DOWN_AFTER_MS || this.relaysTo(node).length > 0 ? 'suspect' : 'down';
   }
 
-  /** In both directions: a line may be broken in one. */
+  isHealthy(node: NodeId): boolean {
+    return this.state(node) === 'healthy';
+  }
+
+  /** True if the node has been unreachable for so long that callers should not wait for it. */
+  isDown(node: NodeId): boolean {
+    return node !== this.#options.rpc.self && this.state(node) === 'down';
+  }
+
+  /** Requires a response, because a link may be broken in only one direction. */
   #reaches(node: NodeId): boolean {
-    const answeredMs = this.#answeredMs.get(node) ?? Number.NEGATIVE_INFINITY;
-    return this.#options.clock.monotonicMs() - answeredMs < SUSPECT_AFTER_MS;
+    const responseMs = this.#lastResponseMs.get(node) ?? Number.NEGATIVE_INFINITY;
+    return this.#options.clock.monotonicMs() - responseMs < SUSPECT_AFTER_MS;
   }
 
-  /** Who reaches a node that this one does not. None: it does, or nobody does. */
-  waysTo(node: NodeId): readonly NodeId[] {
-    if (node === this.#options.rpc.self || this.#reaches(node)) return NOBODY;
-    return [...this.#heard].flatMap(([by, { hello }]) => (this.#reaches(by) && hello.reaches.includes(node) ? by : []));
+  /** Peers that can relay requests to `node`. Empty if it is reachable directly, or not at all. */
+  relaysTo(node: NodeId): readonly NodeId[] {
+    if (node === this.#options.rpc.self || this.#reaches(node)) return NO_NODES;
+    return [...this.#records].flatMap(([by, { heartbeat }]) =>
+      this.#reaches(by) && heartbeat.reaches.includes(node) ? by : [],
+    );
   }
 
-  /**
-   * How long the node has been down, as far as this one has watched it; null: it is not. Less than the time since it was last
-   * heard: a process that slept for an hour has not seen anybody down for an hour.
-   */
+  /** How long this process has observed the node to be down, excluding its own pauses. Null if the node is not down. */
   downForMs(node: NodeId): number | null {
-    return this.state(node) === 'down' ? (this.#downMs.get(node) ?? 0) : null;
+    return this.state(node) === 'down' ? (this.#downtimeMs.get(node) ?? 0) : null;
   }
 
-  /** Healthy, or out of reach for this node only. */
-  isThere(node: NodeId): boolean {
-    return this.state(node) === 'healthy' || this.waysTo(node).length > 0;
+  /** True if the node is healthy or reachable through a relay. */
+  isReachable(node: NodeId): boolean {
+    return this.isHealthy(node) || this.relaysTo(node).length > 0;
   }
 
-  /** Those of the nodes that are not healthy, in words: `n2 is down, n3 is suspect`; empty if all are. This node itself is. */
-  away(nodes: readonly NodeId[]): string {
+  /** Returns text such as `n2 is down, n3 is suspect`, or an empty string if all nodes are healthy. */
+  describeUnhealthy(nodes: readonly NodeId[]): string {
     const { self } = this.#options.rpc;
     const states = nodes.map((node) => ({ node, state: this.state(node) }));
     return states
@@ -219,17 +240,17 @@ export class NodeLiveness {
       .join(', ');
   }
 
-  /** How long a node that is healthy has been so, as seen from here; of this node itself: how long it runs. A clock may be set meanwhile. */
+  /** How long a healthy peer has been healthy. For this node, its uptime. */
   healthyForMs(node: NodeId): number {
-    return this.#options.clock.monotonicMs() - (this.#heard.get(node)?.healthyFromMs ?? this.#begunMs);
+    return this.#options.clock.monotonicMs() - (this.#records.get(node)?.healthySinceMs ?? this.#startedMs);
   }
 
-  /** Milliseconds since 1970: since when the node has been in its state, as seen from here. */
-  sinceMs(node: NodeId): number {
-    const heard = this.#heard.get(node);
-    if (heard === undefined) return this.#startedMs;
-    if (this.state(node) === 'healthy') return heard.healthySinceMs;
-    const age = this.#options.clock.monotonicMs() - heard.heardMs;
+  /** Unix time at which the node became healthy or, if it is not healthy, of its last heartbeat. */
+  stateSinceMs(node: NodeId): number {
+    const record = this.#records.get(node);
+    if (record === undefined) return this.#startedWallMs;
+    if (this.state(node) === 'healthy') return record.healthySinceWallMs;
+    const age = this.#options.clock.monotonicMs() - record.receivedMs;
     return this.#options.clock.wallMs() - age;
   }
 

@@ -1,241 +1,222 @@
 /**
- * The other nodes: which there are and where, what each says of itself, and whether this one still belongs to them. They are known
- * from the configuration first, then from what others say, then from the map.
+ * Keeps this node connected to the right peers. Reacts to heartbeats, transport events and new shard maps by updating
+ * the address book, registering joining nodes and detecting this node's own removal.
  */
-import type { NodeId, PeerAddress, PeerEvent, ReplicaId } from '../../raft/index.js';
-import { controllerMembers, type ShardMap } from '../../shardctrl/index.js';
-import { CONTROLLER, type ControllerClient } from '../cluster/controller-client.js';
-import type { NodeContext, NodeHooks, NodeSetup } from '../node/node-context.js';
-import { AddressBook, type Introduced } from './address-book.js';
-import { Departure } from './decommission.js';
+import type { Clock, EventSink, NodeId, PeerAddress, PeerEvent, ReplicaHost, Transport } from '../../raft/index.js';
+import { CONTROLLER_GROUP, type NodeEntry, type ShardMap } from '../../shardctrl/index.js';
+import type { ControllerClient } from '../cluster/controller-client.js';
+import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
+import type { LeaderCache } from '../cluster/leader-cache.js';
+import type { MapWatcher } from '../cluster/map-watcher.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { AddressBook, NodeAddress } from './address-book.js';
+import { findControllerNodes } from './controller-nodes.js';
+import { Decommission } from './decommission.js';
 import { DuplicateNodeDetector } from './duplicate-node-detector.js';
-import { Farewells } from './farewells.js';
-import { Joiner } from './joiner.js';
-import { type Hello, NodeLiveness, type OwnWord } from './node-liveness.js';
-import { Seeker } from './seed-discovery.js';
+import { JoinRegistrar } from './join-registrar.js';
+import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
+import { SeedDiscovery } from './seed-discovery.js';
 
-export interface NeighboursOptions extends NodeContext {
-  readonly setup: NodeSetup;
-  readonly hooks: NodeHooks;
-  readonly controller: ControllerClient;
-  /** Requests that clients wait for. */
-  readonly underWay: () => number;
-  /** This node has left the cluster, and talks to nobody any more. */
-  readonly parted: () => void;
-  /** Somebody knows a map of this epoch. */
-  readonly heardOf: (epoch: number) => void;
+/** Persists what a node must know about its cluster after a restart. Each write must be durable on return. */
+export interface MembershipStore {
+  readonly saveClusterId: (clusterId: string) => void;
+  /** Called for every new map, usually with unchanged peers. */
+  readonly savePeers?: (peers: ReadonlyMap<NodeId, PeerAddress>) => void;
 }
 
-/** Of a node that nobody wants to hear of any more. */
-const NO_PEERS: ReadonlyMap<NodeId, PeerAddress> = new Map();
+interface PeerManagerOptions {
+  readonly self: NodeEntry;
+  /** Null until this node has received its first map. */
+  readonly clusterId: string | null;
+  readonly bootstrapAddresses: readonly string[];
+  readonly joinAddresses: readonly string[];
+  /** The voters that the controller was, or would be, created with on this node. */
+  readonly initialVoters: () => readonly NodeId[];
+  readonly clock: Clock;
+  readonly transport: Transport;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly mapWatcher: MapWatcher;
+  readonly leaders: LeaderCache;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly controller: ControllerClient;
+  readonly addressBook: AddressBook;
+  readonly liveness: NodeLiveness;
+  /** Client requests in flight, which are drained and then closed if this node is removed. */
+  readonly requests: { readonly active: number; close(): void };
+  readonly store: MembershipStore;
+  readonly event: EventSink;
+  readonly failed: (error: unknown) => void;
+  readonly fatal: (error: Error) => void;
+}
 
 export class PeerManager {
-  readonly #options: NeighboursOptions;
-  readonly #beganMs: number;
+  readonly decommission: Decommission;
+  readonly duplicates: DuplicateNodeDetector;
+  readonly registrar: JoinRegistrar;
+  readonly #options: PeerManagerOptions;
+  readonly #discovery: SeedDiscovery;
+  readonly #startedMs: number;
   #clusterId: string | null;
-  /** Members of the controller as the configuration has them. */
-  readonly founders: readonly { readonly id: number; readonly node: NodeId }[];
-  readonly book: AddressBook;
-  readonly departure: Departure;
-  readonly #farewells: Farewells;
-  readonly twins: DuplicateNodeDetector;
-  readonly joiner: Joiner;
-  readonly hello: NodeLiveness;
-  readonly #seeker: Seeker;
 
-  constructor(options: NeighboursOptions) {
+  constructor(options: PeerManagerOptions) {
+    const { self, clock, transport, host, maps, leaders, controller, addressBook, liveness, event, failed } = options;
+    const { bootstrapAddresses, joinAddresses, requests } = options;
     this.#options = options;
-    const { clock, event, setup, maps, transport } = options;
-    const founding = setup.bootstrap?.nodes ?? new Map<NodeId, string>();
-    this.#beganMs = clock.wallMs();
-    this.#clusterId = setup.clusterId;
-    this.founders = controllerMembers(founding.keys()).map(({ node, replica }) => ({ id: replica, node }));
-    this.book = new AddressBook({
-      ...options,
-      known: new Map([
-        ...[...founding].map(([node, address]) => [node, { address, incarnation: null }] as const),
-        ...(setup.knownPeers ?? []),
-      ]),
-      founders: this.founders.map(({ node }) => node),
-      changed: () => this.dial(),
+    this.#startedMs = clock.wallMs();
+    this.#clusterId = options.clusterId;
+    this.duplicates = new DuplicateNodeDetector(clock, event);
+    this.registrar = new JoinRegistrar({ controller, event, failed });
+    this.decommission = new Decommission({
+      self: self.id,
+      clock,
+      host,
+      event,
+      failed,
+      activeRequests: () => requests.active,
+      onDisconnect: () => this.#disconnect(),
+      onGraceEnded: () => this.#updateTransport(),
     });
-    this.departure = new Departure({ ...options, left: () => this.#left() });
-    this.#farewells = new Farewells(clock, () => this.dial());
-    this.twins = new DuplicateNodeDetector(clock, event);
-    this.joiner = new Joiner({ ...options, addresses: setup.join ?? [], book: this.book });
-    this.hello = new NodeLiveness({
-      ...options,
-      own: () => this.#own(),
-      peers: () => [...this.peers().keys()],
-      stranger: (word) => this.#meet(word),
-      heard: (word) => this.#hear(word),
+    this.#discovery = new SeedDiscovery({
+      self: self.id,
+      joinAddresses,
+      seedAddresses: [...bootstrapAddresses, ...joinAddresses].filter((address) => address !== self.peer),
+      clock,
+      transport,
+      maps,
+      addressBook,
+      liveness,
+      failed,
+      isIsolated: () =>
+        this.decommission.reason === null && this.#clusterId !== null && leaders.leaderOf(CONTROLLER_GROUP) === null,
     });
-    this.#seeker = new Seeker({
-      ...options,
-      addresses: [...founding.values(), ...(setup.join ?? [])].filter((address) => address !== setup.self.peer),
-      book: this.book,
-      isLost: () =>
-        this.departure.reason === null && this.#clusterId !== null && options.leaders.leaderOf(CONTROLLER) === null,
-      isHeard: (node) => this.isHealthy(node),
-    });
-    maps.onChange(() => this.#learn(maps.map!));
-    transport.onPeer((peer, what) => this.#onPeer(peer, what));
   }
 
-  peers(): ReadonlyMap<NodeId, PeerAddress> {
-    return this.departure.parted ? NO_PEERS : new Map([...this.#farewells.peers, ...this.book.peers()]);
+  start(): void {
+    const { addressBook, liveness, maps, transport } = this.#options;
+    addressBook.onChange(() => this.#updateTransport());
+    maps.onChange(() => this.#onMap(maps.map!));
+    transport.onPeer((peer, event) => this.#onPeerEvent(peer, event));
+    this.#discovery.start();
+    liveness.start({
+      localStatus: () => this.#localStatus(),
+      peers: () => [...this.#peers().keys()],
+      onHeartbeat: (heartbeat) => this.#onHeartbeat(heartbeat),
+      onUnknownNode: (heartbeat) => this.#onUnknownNode(heartbeat),
+    });
+    this.#updateTransport();
   }
 
-  /** Has the transport connect to those that there are now. */
-  dial(): void {
-    this.#options.transport.setPeers(this.peers());
-  }
-
-  /** Why a peer that dials us must not be listened to, or null. */
+  /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(node: NodeId): string | null {
-    return this.#farewells.includes(node) ? null : this.book.admit(node);
-  }
-
-  isHealthy(node: NodeId): boolean {
-    return this.hello.state(node) === 'healthy';
-  }
-
-  /** Silent for so long that nobody should wait for it. */
-  isDown(node: NodeId): boolean {
-    return node !== this.#options.self && this.hello.state(node) === 'down';
-  }
-
-  controllerNodes(): readonly NodeId[] {
-    // A replica that is being filled does not know yet with whom it shares the group; one that was left behind, not any more.
-    const replica = this.#options.host.get(CONTROLLER);
-    const voters = replica?.damage === null && !this.#isLeftBehind(replica.id) ? replica.conf.voters : [];
-    return voters.length === 0 ? this.book.controllers() : voters.map((member) => member.node);
-  }
-
-  /** Others know, or the map says, that the controller has gone on without this replica. */
-  #isLeftBehind(id: ReplicaId): boolean {
-    const { map } = this.#options.maps;
-    if (map === null || this.book.outdated) return this.book.outdated;
-    return [...map.controller.members, ...map.controller.joining].every(({ replica }) => replica !== id);
-  }
-
-  /** What the log says counts: the configuration may have been another one when the controller's replica was made. */
-  begunWith(): readonly NodeId[] {
-    return (this.#options.host.get(CONTROLLER)?.conf.voters ?? this.founders).map((member) => member.node);
-  }
-
-  /** It founds the controller, and has not done so yet. */
-  async found(): Promise<void> {
-    const { self, host } = this.#options;
-    const own = this.founders.find((member) => member.node === self);
-    if (own === undefined || this.#clusterId !== null || host.has(CONTROLLER)) return;
-    await host.create(CONTROLLER, own.id, this.founders, own.id === 1);
+    return this.decommission.isInGracePeriod(node) ? null : this.#options.addressBook.admit(node);
   }
 
   close(): void {
-    this.joiner.close();
-    this.#seeker.close();
-    this.hello.close();
-    this.#farewells.close();
+    this.#discovery.close();
+    this.#options.liveness.close();
+    this.decommission.close();
   }
 
-  #left(): void {
-    this.joiner.close();
-    this.#options.parted();
-    this.dial();
+  #peers(): ReadonlyMap<NodeId, PeerAddress> {
+    if (this.decommission.disconnected) return new Map();
+    return new Map([...this.decommission.peersInGracePeriod, ...this.#options.addressBook.peers()]);
   }
 
-  // ------------------------------------------------------------------------------------------------------- what they say
+  #updateTransport(): void {
+    this.#options.transport.setPeers(this.#peers());
+  }
 
-  #own(): OwnWord {
-    const { setup, clock, maps, leaders, room } = this.#options;
+  #disconnect(): void {
+    this.#discovery.close();
+    this.#options.requests.close();
+    this.#updateTransport();
+  }
+
+  #localStatus(): LocalStatus {
+    const { self, clock, maps, leaders, diskGuard, initialVoters } = this.#options;
     return {
-      node: setup.self,
+      node: self,
       wall_ms: clock.wallMs(),
       clusterId: this.#clusterId,
       epoch: maps.epoch,
-      controllerLeader: leaders.leaderOf(CONTROLLER),
-      controllers: introduction(maps.map),
-      joins: this.joiner.joins,
-      founders: this.begunWith(),
-      began_ms: this.#beganMs,
-      nearlyFull: room.isNearlyFull(setup.self.id),
+      controllerLeader: leaders.leaderOf(CONTROLLER_GROUP),
+      controllers: controllerAddresses(maps.map),
+      joins: this.#discovery.isJoining,
+      founders: initialVoters(),
+      began_ms: this.#startedMs,
+      nearlyFull: diskGuard.isNearlyFull(self.id),
     };
   }
 
-  /** Of somebody who is no peer. */
-  #meet(word: Hello): void {
-    const { self, maps, heardOf } = this.#options;
-    // All whom this node knows may have been replaced while it was away: then only those who came since look for it.
-    if (word.clusterId !== null && word.clusterId === this.#clusterId) {
-      this.book.introduce(word.controllers, word.epoch);
-      heardOf(word.epoch);
+  #onUnknownNode({ node, clusterId, controllers, epoch, joins }: Heartbeat): void {
+    const { self, maps, mapWatcher, addressBook } = this.#options;
+    // Every node that we know may have been replaced while we were down. Then only their successors contact us.
+    if (clusterId !== null && clusterId === this.#clusterId) {
+      addressBook.learnControllers(controllers, epoch);
+      mapWatcher.observeEpoch(epoch);
     }
-    const isMember = maps.map?.nodes.some((node) => node.id === self) === true;
-    if (isMember && word.joins) this.joiner.register(word.node);
-    // It has come to fetch us: its word is all we have.
-    else if (this.joiner.joins && word.clusterId !== null) this.book.found(word.node.id, word.node.peer);
+    const isMember = maps.map?.nodes.some(({ id }) => id === self.id) === true;
+    if (isMember && joins) this.registrar.register(node);
+    // A member is inviting us, and its heartbeat may be our only source for its address.
+    else if (this.#discovery.isJoining && clusterId !== null) addressBook.addDiscovered(node.id, node.peer);
   }
 
-  #hear(word: Hello): void {
-    const { self, host, maps, leaders, heardOf } = this.#options;
-    this.book.introduce(word.controllers, word.epoch);
-    if (this.twins.heard(word.node.id, word.began_ms)) this.book.moved(word.node.id, word.node.peer);
-    if (word.joins && this.book.isInvited(word.node.id)) this.joiner.register(word.node);
-    const knowsBetter = host.get(CONTROLLER) === undefined || word.epoch > maps.epoch;
-    if (word.controllerLeader !== null && word.controllerLeader !== self && knowsBetter)
-      leaders.hint(CONTROLLER, word.controllerLeader);
-    heardOf(word.epoch);
+  #onHeartbeat({ node, controllers, controllerLeader, epoch, joins, began_ms: startedMs }: Heartbeat): void {
+    const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
+    addressBook.learnControllers(controllers, epoch);
+    if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
+    if (joins && addressBook.isInvited(node.id)) this.registrar.register(node);
+    const needsHint = host.get(CONTROLLER_GROUP) === undefined || epoch > maps.epoch;
+    if (needsHint && controllerLeader !== null && controllerLeader !== self.id) {
+      leaders.hint(CONTROLLER_GROUP, controllerLeader);
+    }
+    mapWatcher.observeEpoch(epoch);
   }
 
-  #onPeer(peer: NodeId, event: PeerEvent): void {
-    if (event.kind === 'up') this.hello.sayTo(peer);
+  #onPeerEvent(peer: NodeId, event: PeerEvent): void {
+    if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
     if (event.kind !== 'refused') return;
-    // What one of them says all will say, and for good.
-    if (event.reason.startsWith('not_admitted')) return this.departure.learn();
-    const other = /^wrong_incarnation: (\S+) shows/.exec(event.reason)?.[1];
-    const hint = other === undefined ? '' : `. ${newDisk(other)}`;
+    // Removal is committed and permanent, so one peer's rejection is enough.
+    if (event.reason.startsWith('not_admitted')) return this.decommission.markSelfRemoved();
+    const wiped = /^wrong_incarnation: (\S+) shows/.exec(event.reason)?.[1];
+    const hint = wiped === undefined ? '' : `. ${lostDiskHint(wiped)}`;
     this.#options.event('error', `peer ${peer} refused: ${event.reason}${hint}`, { peer });
   }
 
-  // ------------------------------------------------------------------------------------------------- what the map says
-
-  #learn(map: ShardMap): void {
-    const { self, host, hooks } = this.#options;
+  #onMap(map: ShardMap): void {
+    const { self, host, maps, addressBook, liveness, store } = this.#options;
     if (this.#clusterId === null) {
-      const { clusterId } = map;
-      this.#clusterId = clusterId;
-      this.#keep(() => hooks.joined(clusterId));
+      this.#clusterId = map.clusterId;
+      this.#persist(() => store.saveClusterId(map.clusterId));
     }
-    if (map.gone.includes(self)) return this.departure.learn();
-    this.#farewells.learn(map);
-    const others = map.nodes.filter((node) => node.id !== self);
-    this.#keep(() =>
-      hooks.peers?.(new Map(others.map(({ id, peer, incarnation }) => [id, { address: peer, incarnation }]))),
-    );
-    this.dial();
-    // Nodes without a replica of the controller would hear of the new map only with the next second's word.
-    if (host.get(CONTROLLER)?.isLeader !== true) return;
-    const informed = new Set(this.controllerNodes());
-    for (const peer of this.peers().keys()) if (!informed.has(peer)) this.hello.sayTo(peer);
+    if (map.gone.includes(self.id)) return this.decommission.markSelfRemoved();
+    this.decommission.trackRemovedPeers(map);
+    const others = map.nodes.filter(({ id }) => id !== self.id);
+    const peers = new Map(others.map(({ id, peer, incarnation }) => [id, { address: peer, incarnation }]));
+    this.#persist(() => store.savePeers?.(peers));
+    this.#updateTransport();
+    // Nodes without a controller replica would otherwise learn the new epoch only from the next regular heartbeat.
+    if (host.get(CONTROLLER_GROUP)?.isLeader !== true) return;
+    const informed = new Set(findControllerNodes(host, maps, addressBook));
+    for (const peer of this.#peers().keys()) if (!informed.has(peer)) liveness.sendHeartbeat(peer);
   }
 
-  /** What cannot be made durable must not be built on. */
-  #keep(keep: () => void): void {
+  /** A failed write is fatal: the node must not act on membership that it would forget after a restart. */
+  #persist(write: () => void): void {
     try {
-      keep();
+      write();
     } catch (error) {
-      this.#options.hooks.fatal(error instanceof Error ? error : new Error(String(error)));
+      this.#options.fatal(error instanceof Error ? error : new Error(String(error)));
     }
   }
 }
 
-/** Nothing heals this: the cluster waits for the votes that were on the lost disk. */
-const newDisk = (node: NodeId): string =>
-  `If the data of ${node} is lost, start a new node with another id and join instead of bootstrap, and then run 'quorate nodes drain ${node}'`;
+const lostDiskHint = (node: NodeId): string =>
+  `If ${node} has lost its data, start a node with a new id, using join instead of bootstrap, ` +
+  `then run 'quorate nodes drain ${node}'`;
 
-/** What this node tells others of the controller. */
-const introduction = (map: ShardMap | null): readonly Introduced[] =>
+const controllerAddresses = (map: ShardMap | null): readonly NodeAddress[] =>
   (map?.controller.members ?? []).flatMap((member) => {
     const node = map?.nodes.find((entry) => entry.id === member.node);
     return node === undefined ? [] : [{ id: node.id, peer: node.peer }];

@@ -1,7 +1,6 @@
 /**
- * The way to a node that this one does not reach although others do: one of them passes the question on, and brings the answer back. A line
- * may be broken for hours, in one direction or in both, while all groups are healthy: their leaders stay where they are, and whoever cannot
- * ask them would wait for as long. Who reaches whom nodes tell each other every second, so that nobody is asked in vain where a node is down.
+ * Relays RPCs through a third node when the direct link is broken. A link can stay broken for hours while every Raft
+ * group remains healthy, so no election would restore access to the leader. Heartbeats report who can reach whom.
  */
 
 import * as z from 'zod';
@@ -11,23 +10,23 @@ import type { CallResult, Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import type { NodeLiveness } from './node-liveness.js';
 
-/** Hellos find out which lines work. */
-const NOT_PASSED_ON: readonly Method[] = [Method.Hello, Method.Relay];
+/** Heartbeats test the direct link, and relaying is limited to one hop to prevent loops. */
+const NEVER_RELAYED: readonly Method[] = [Method.Hello, Method.Relay];
 
-interface Question {
+interface RelayRequest {
   readonly to: NodeId;
   readonly method: Method;
   readonly body: Uint8Array;
   readonly timeout_ms: number;
 }
 
-const requestSchema: z.ZodType<Question> = z.object({
+const requestSchema: z.ZodType<RelayRequest> = z.object({
   to: z.string(),
-  method: z.literal(Object.values(Method).filter((method) => !NOT_PASSED_ON.includes(method))),
+  method: z.literal(Object.values(Method).filter((method) => !NEVER_RELAYED.includes(method))),
   body: z.instanceof(Uint8Array),
   timeout_ms: z.number().positive(),
 });
-/** What became of the question between whoever was to pass it on and the one it is for. */
+/** The outcome of the second hop. */
 const answerSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('reply'), body: z.custom<Uint8Array>((body) => body instanceof Uint8Array) }),
   z.object({ kind: z.literal('unsent') }),
@@ -38,30 +37,32 @@ const answerSchema = z.discriminatedUnion('kind', [
 
 const relayMethod = defineMethod(Method.Relay, requestSchema, answerSchema);
 
-export interface DetourOptions {
+export interface RpcRelayOptions {
   readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
   readonly rpc: Rpc;
-  readonly hello: Pick<NodeLiveness, 'waysTo'>;
+  readonly liveness: Pick<NodeLiveness, 'relaysTo'>;
 }
 
-/** From now on what is asked of a node behind a broken line goes by way of another one, another one each time. */
-export function openDetours({ host, rpc, hello }: DetourOptions): void {
-  let turn = 0;
-  const passOn = async (by: NodeId, question: Question): Promise<CallResult> => {
-    const called = await rpc.request(by, relayMethod, question, question.timeout_ms);
+/** Routes requests for unreachable nodes through their relays, round-robin, and relays for other nodes. */
+export function installRpcRelay({ host, rpc, liveness }: RpcRelayOptions): void {
+  let nextRelay = 0;
+  const relay = async (via: NodeId, request: RelayRequest): Promise<CallResult> => {
+    const called = await rpc.request(via, relayMethod, request, request.timeout_ms);
     if (called.kind !== 'reply') return called;
     const { value } = called;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
   };
   rpc.setRelay((to, method, body, timeoutMs) => {
-    if (NOT_PASSED_ON.includes(method)) return null;
-    const ways = hello.waysTo(to);
-    return ways.length === 0 ? null : passOn(ways[turn++ % ways.length]!, { to, method, body, timeout_ms: timeoutMs });
+    if (NEVER_RELAYED.includes(method)) return null;
+    const relays = liveness.relaysTo(to);
+    return relays.length === 0
+      ? null
+      : relay(relays[nextRelay++ % relays.length]!, { to, method, body, timeout_ms: timeoutMs });
   });
   rpc.serve(
     relayMethod,
-    // What a process finds in a socket after it has stood still others have carried out since, perhaps, and forgotten. Nothing goes further than
-    // this: two nodes might each take the other for the way.
+    // After a long process pause the request may have been retried elsewhere, and its idempotency record may have
+    // expired.
     async ({ to, method, body, timeout_ms: timeoutMs }) =>
       host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS
         ? ({ kind: 'unsent' } as const)

@@ -53,6 +53,9 @@ export class ShardMaintenance {
 
   constructor(options: ShardKeeperOptions) {
     this.#options = options;
+  }
+
+  start(): void {
     this.#round();
   }
 

@@ -10,15 +10,15 @@
 import type { Attributes, Meter } from '@opentelemetry/api';
 import type { ApiMetrics, ApiOperation } from '../api/request-observers.js';
 
-const SAMPLE = 8;
+const SAMPLE_EVERY = 8;
 
-interface Counted {
+interface Counter {
   readonly attributes: Attributes;
   count: number;
 }
 
 export function createOtelApiMetrics(meter: Meter): ApiMetrics {
-  const byOperation = new Map<ApiOperation, Map<number, Counted>>();
+  const byOperation = new Map<ApiOperation, Map<number, Counter>>();
   const durationAttributes = new Map<ApiOperation, Attributes>();
   const durations = meter.createHistogram('quorate_http_request_duration', {
     description: 'Time from a parsed request to its answer; one in eight of the hot operations',
@@ -31,13 +31,13 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
       for (const { count, attributes } of byStatus.values()) result.observe(count, attributes);
     }
   });
-  let turn = 0;
+  let sequence = 0;
   return {
     recordRequest(operation, status, durationMs) {
-      countedOf(byOperation, operation, status).count += 1;
-      turn = (turn + 1) % SAMPLE;
+      counterFor(byOperation, operation, status).count += 1;
+      sequence = (sequence + 1) % SAMPLE_EVERY;
       const hot = operation === 'get' || operation === 'put' || operation === 'delete' || operation === 'head';
-      if (hot && turn !== 0) return;
+      if (hot && sequence !== 0) return;
       let attributes = durationAttributes.get(operation);
       if (attributes === undefined) {
         attributes = { operation };
@@ -48,20 +48,20 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
   };
 }
 
-function countedOf(
-  byOperation: Map<ApiOperation, Map<number, Counted>>,
+function counterFor(
+  byOperation: Map<ApiOperation, Map<number, Counter>>,
   operation: ApiOperation,
   status: number,
-): Counted {
+): Counter {
   let byStatus = byOperation.get(operation);
   if (byStatus === undefined) {
     byStatus = new Map();
     byOperation.set(operation, byStatus);
   }
-  let counted = byStatus.get(status);
-  if (counted === undefined) {
-    counted = { attributes: { operation, status: String(status) }, count: 0 };
-    byStatus.set(status, counted);
+  let counter = byStatus.get(status);
+  if (counter === undefined) {
+    counter = { attributes: { operation, status: String(status) }, count: 0 };
+    byStatus.set(status, counter);
   }
-  return counted;
+  return counter;
 }

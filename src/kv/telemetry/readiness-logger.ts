@@ -8,32 +8,32 @@ import type { ReadinessView } from '../api/index.js';
 type Check = ReadinessView['checks'][number];
 
 /** As often as `look` has to find the same before it is told. */
-const LOOKS = 3;
+const STABLE_POLLS = 3;
 
-export class ReadinessWatch {
+export class ReadinessLogger {
   readonly #event: EventSink;
-  readonly #seen = new Map<string, { detail: string; looks: number; told: string }>();
+  readonly #seen = new Map<string, { detail: string; polls: number; logged: string }>();
 
   constructor(event: EventSink) {
     this.#event = event;
   }
 
   /** To be called once a second. */
-  look({ checks }: ReadinessView): void {
-    for (const check of checks) this.#lookAt(check);
+  observe({ checks }: ReadinessView): void {
+    for (const check of checks) this.#observeCheck(check);
     const names = new Set(checks.map(({ name }) => name));
     for (const name of this.#seen.keys()) if (!names.has(name)) this.#seen.delete(name);
   }
 
-  #lookAt({ name, ok, detail: full }: Check): void {
+  #observeCheck({ name, ok, detail: full }: Check): void {
     // Epochs come and go with every step of a plan.
     const detail = name === 'map' && ok ? 'known' : full;
-    const seen = this.#seen.get(name) ?? { detail, looks: 0, told: '' };
-    seen.looks = seen.detail === detail ? seen.looks + 1 : 1;
+    const seen = this.#seen.get(name) ?? { detail, polls: 0, logged: '' };
+    seen.polls = seen.detail === detail ? seen.polls + 1 : 1;
     seen.detail = detail;
     this.#seen.set(name, seen);
-    if (seen.looks < LOOKS || seen.told === detail) return;
-    seen.told = detail;
+    if (seen.polls < STABLE_POLLS || seen.logged === detail) return;
+    seen.logged = detail;
     this.#event(ok ? 'info' : 'warn', `${name}: ${detail}`, {});
   }
 }

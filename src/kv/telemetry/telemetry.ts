@@ -25,7 +25,7 @@ export interface Telemetry {
  * Gauges as they are when somebody asks, and no others. By itself it would go on telling of replicas that have left this node, and, where the
  * wall clock was set back by an hour, tell what was so before for as long.
  */
-class PresentValues extends PrometheusExporter {
+class CurrentGaugesExporter extends PrometheusExporter {
   override selectAggregationTemporality(type: InstrumentType): AggregationTemporality {
     return type === InstrumentType.OBSERVABLE_GAUGE
       ? AggregationTemporality.DELTA
@@ -34,7 +34,7 @@ class PresentValues extends PrometheusExporter {
 }
 
 export function startTelemetry(nodeId: string): Telemetry {
-  const exporter = new PresentValues({ preventServerStart: true });
+  const exporter = new CurrentGaugesExporter({ preventServerStart: true });
   const service = resourceFromAttributes({ 'service.name': 'quorate', 'service.instance.id': nodeId });
   const provider = new MeterProvider({ resource: defaultResource().merge(service), readers: [exporter] });
   // Not through the global provider: that stays the first that the process was given, whose meters this exporter does not read.

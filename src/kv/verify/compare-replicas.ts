@@ -1,56 +1,56 @@
 /**
- * Pure comparisons of what replicas of one shard have said of the same mark. Where most of them agree, the others are named;
+ * Pure comparisons of what replicas of one shard have value of the same mark. Where most of them agree, the others are named;
  * where no majority of those that answered agrees, all are, since nobody can say which of them is right.
  */
 import { type SlotRanges, type SlotTotals, slotsOf } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 import type { CheckpointReport, Finding, ListedRecord, RecordListing } from '../store/index.js';
-import { difference, names } from './difference.js';
+import { difference, formatNodeList } from './difference.js';
 
-/** What the replica on a node has said. */
-export interface Said<T> {
+/** What the replica on a node has value. */
+export interface NodeValue<T> {
   readonly node: string;
-  readonly said: T;
+  readonly value: T;
 }
 
-export type Reported = Said<CheckpointReport>;
+export type NodeReport = NodeValue<CheckpointReport>;
 
 const SLOTS_IN_BLOCK = 256;
 
-interface Parting {
+interface Disagreement {
   /** Nodes that say the same, the largest group first. */
   readonly groups: readonly (readonly string[])[];
   /** Whom the difference is about. */
-  readonly odd: readonly string[];
+  readonly outliers: readonly string[];
 }
 
 /** null: all say the same. */
-export function parting<T>(all: readonly Said<T>[], textOf: (said: T) => string): Parting | null {
+export function findDisagreement<T>(all: readonly NodeValue<T>[], textOf: (value: T) => string): Disagreement | null {
   const byText = new Map<string, string[]>();
-  for (const { node, said } of all) {
-    const text = textOf(said);
+  for (const { node, value } of all) {
+    const text = textOf(value);
     byText.set(text, [...(byText.get(text) ?? []), node]);
   }
   if (byText.size < 2) return null;
   const groups = [...byText.values()].sort((a, b) => b.length - a.length);
-  const isMost = groups[0]!.length * 2 > all.length;
-  return { groups, odd: (isMost ? groups.slice(1) : groups).flat().sort() };
+  const hasMajority = groups[0]!.length * 2 > all.length;
+  return { groups, outliers: (hasMajority ? groups.slice(1) : groups).flat().sort() };
 }
 
 /** `n3 differs from n1 and n2`. */
-const partingText = ({ groups, odd }: Parting): string =>
+const describeDisagreement = ({ groups, outliers: odd }: Disagreement): string =>
   odd.length < groups.flat().length
-    ? `${names(odd)} ${odd.length === 1 ? 'differs' : 'differ'} from ${names(groups[0]!)}`
-    : `${groups.map(names).join(' against ')}, and no majority agrees`;
+    ? `${formatNodeList(odd)} ${odd.length === 1 ? 'differs' : 'differ'} from ${formatNodeList(groups[0]!)}`
+    : `${groups.map(formatNodeList).join(' against ')}, and no majority agrees`;
 
 /** What each replica has found within itself. */
-export function findingsOf({ node, said }: Reported): VerifyDifference[] {
-  const found = said.findings.map((finding: Finding) => difference({ ...finding, nodes: [node] }));
-  const more = said.findingCount - said.findings.length;
+export function findingsOf({ node, value }: NodeReport): VerifyDifference[] {
+  const found = value.findings.map((finding: Finding) => difference({ ...finding, nodes: [node] }));
+  const more = value.findingCount - value.findings.length;
   return more === 0 ? found : [...found, difference({ kind: 'more', nodes: [node], detail: `and ${more} more` })];
 }
 
-export interface Compared {
+export interface ReportComparison {
   readonly differences: readonly VerifyDifference[];
   /** Blocks of slots that have to be looked at slot by slot. */
   readonly blocks: readonly number[];
@@ -60,18 +60,22 @@ const sumsText = ({ keys, bytes, digest, idempotencyRecords }: SlotTotals): stri
   `${keys}/${bytes}/${idempotencyRecords}/${digest}`;
 
 /** Reports of one index. */
-export function compareReports(all: readonly Reported[]): Compared {
+export function compareReports(all: readonly NodeReport[]): ReportComparison {
   const differences: VerifyDifference[] = [];
-  const kept = parting(all, (report) => report.stateHash);
-  if (kept !== null) {
+  const hashes = findDisagreement(all, (report) => report.stateHash);
+  if (hashes !== null) {
     differences.push(
-      difference({ kind: 'replicas', nodes: kept.odd, detail: `the states in memory: ${partingText(kept)}` }),
+      difference({
+        kind: 'replicas',
+        nodes: hashes.outliers,
+        detail: `the states in memory: ${describeDisagreement(hashes)}`,
+      }),
     );
   }
-  const whole = all.filter(({ said }) => said.blocks !== null);
-  const count = whole[0]?.said.blocks?.length ?? 0;
+  const scanned = all.filter(({ value }) => value.blocks !== null);
+  const count = scanned[0]?.value.blocks?.length ?? 0;
   const blocks = Array.from({ length: count }, (_, block) => block).filter(
-    (block) => parting(whole, ({ blocks: sums }) => sumsText(sums![block]!)) !== null,
+    (block) => findDisagreement(scanned, ({ blocks: sums }) => sumsText(sums![block]!)) !== null,
   );
   return { differences, blocks };
 }
@@ -79,71 +83,74 @@ export function compareReports(all: readonly Reported[]): Compared {
 /** The slots of one block. Slots in which the same replicas part in the same way are one difference. */
 export function compareSlots(
   block: number,
-  all: readonly Said<readonly SlotTotals[]>[],
+  all: readonly NodeValue<readonly SlotTotals[]>[],
 ): { readonly differences: readonly VerifyDifference[]; readonly slots: SlotRanges } {
-  const found = new Map<string, { readonly parts: Parting; readonly slots: number[]; readonly detail: string }>();
+  const found = new Map<
+    string,
+    { readonly disagreement: Disagreement; readonly slots: number[]; readonly detail: string }
+  >();
   for (let i = 0; i < SLOTS_IN_BLOCK; i++) {
-    const parts = parting(all, (sums) => sumsText(sums[i]!));
-    if (parts === null) continue;
-    const text = JSON.stringify(parts.groups);
+    const disagreement = findDisagreement(all, (sums) => sumsText(sums[i]!));
+    if (disagreement === null) continue;
+    const text = JSON.stringify(disagreement.groups);
     const slot = block * SLOTS_IN_BLOCK + i;
     const known = found.get(text);
     if (known !== undefined) known.slots.push(slot);
-    else found.set(text, { parts, slots: [slot], detail: slotDetail(slot, all, i) });
+    else found.set(text, { disagreement, slots: [slot], detail: slotDetail(slot, all, i) });
   }
-  const differences = [...found.values()].map(({ parts, slots, detail }) =>
+  const differences = [...found.values()].map(({ disagreement, slots, detail }) =>
     difference({
       kind: 'replicas',
-      nodes: parts.odd,
+      nodes: disagreement.outliers,
       slots: slotsOf(slots),
-      detail: `${partingText(parts)}: ${detail}`,
+      detail: `${describeDisagreement(disagreement)}: ${detail}`,
     }),
   );
   return { differences, slots: slotsOf([...found.values()].flatMap(({ slots }) => slots)) };
 }
 
-function slotDetail(slot: number, all: readonly Said<readonly SlotTotals[]>[], i: number): string {
-  const said = all.map(({ node, said: sums }) => {
+function slotDetail(slot: number, all: readonly NodeValue<readonly SlotTotals[]>[], i: number): string {
+  const value = all.map(({ node, value: sums }) => {
     const { keys, bytes, idempotencyRecords, digest } = sums[i]!;
     const more = idempotencyRecords === 0 ? '' : ` and ${idempotencyRecords} idempotency records`;
     return `${node} has ${keys} keys${more}, ${bytes} bytes, digest ${digest.slice(0, 8)}`;
   });
-  return `in slot ${slot} ${said.join('; ')}`;
+  return `in slot ${slot} ${value.join('; ')}`;
 }
 
 // ---------------------------------------------------------------------------------------------------------- by key
 
-const nameOf = ({ key, token }: ListedRecord): string => `${Buffer.from(key).toString('latin1')} ${token}`;
+const recordId = ({ key, token }: ListedRecord): string => `${Buffer.from(key).toString('latin1')} ${token}`;
 
 /** In the order in which listings have keys; null: all of them are there. */
-function horizonOf(all: readonly Said<RecordListing>[]): Buffer | null {
-  let horizon: Buffer | null = null;
-  for (const { said } of all) {
-    if (said.complete) continue;
-    const last = said.records.filter(({ token }) => token === '').at(-1);
+function commonEndKey(all: readonly NodeValue<RecordListing>[]): Buffer | null {
+  let endKey: Buffer | null = null;
+  for (const { value } of all) {
+    if (value.complete) continue;
+    const last = value.records.filter(({ token }) => token === '').at(-1);
     const key = Buffer.from(last?.key ?? []);
-    if (horizon === null || Buffer.compare(key, horizon) < 0) horizon = key;
+    if (endKey === null || Buffer.compare(key, endKey) < 0) endKey = key;
   }
-  return horizon;
+  return endKey;
 }
 
-/** Keys of which replicas have different records, or some none. Beyond what all of them have listed nothing is said. */
-export function compareListings(all: readonly Said<RecordListing>[]): readonly VerifyDifference[] {
-  const horizon = horizonOf(all);
+/** Keys of which replicas have different records, or some none. Beyond what all of them have listed nothing is value. */
+export function compareListings(all: readonly NodeValue<RecordListing>[]): readonly VerifyDifference[] {
+  const endKey = commonEndKey(all);
   const within = ({ key, token }: ListedRecord): boolean =>
-    horizon === null || (token === '' && Buffer.compare(Buffer.from(key), horizon) <= 0);
+    endKey === null || (token === '' && Buffer.compare(Buffer.from(key), endKey) <= 0);
   const byName = new Map<string, ListedRecord>();
-  const has = all.map(({ node, said }) => {
-    const records = new Map(said.records.filter(within).map((record) => [nameOf(record), record] as const));
+  const recordsByNode = all.map(({ node, value }) => {
+    const records = new Map(value.records.filter(within).map((record) => [recordId(record), record] as const));
     for (const [name, record] of records) byName.set(name, record);
-    return { node, said: records };
+    return { node, value: records };
   });
   return [...byName].flatMap(([name, record]) => {
-    const said = has.map(({ node, said: records }) => ({ node, said: records.get(name) }));
-    const parts = parting(said, recordText);
-    return parts === null && said.every(({ said: one }) => one?.state === 'present')
+    const value = recordsByNode.map(({ node, value: records }) => ({ node, value: records.get(name) }));
+    const disagreement = findDisagreement(value, recordText);
+    return disagreement === null && value.every(({ value: one }) => one?.state === 'present')
       ? []
-      : [recordDifference(record, said, parts)];
+      : [recordDifference(record, value, disagreement)];
   });
 }
 
@@ -152,17 +159,17 @@ const recordText = (record: ListedRecord | undefined): string =>
 
 function recordDifference(
   { slot, key, token }: ListedRecord,
-  all: readonly Said<ListedRecord | undefined>[],
-  parts: Parting | null,
+  all: readonly NodeValue<ListedRecord | undefined>[],
+  disagreement: Disagreement | null,
 ): VerifyDifference {
-  const said = all.map(({ node, said: record }) => `${node} ${recordSays(record)}`);
+  const value = all.map(({ node, value: record }) => `${node} ${describeRecord(record)}`);
   const what = token === '' ? '' : `idempotency record ${token}: `;
   const slots: SlotRanges = [[slot, slot]];
-  const nodes = parts?.odd ?? all.map(({ node }) => node);
-  return difference({ kind: 'record', nodes, slots, key, detail: `${what}${said.join('; ')}` });
+  const nodes = disagreement?.outliers ?? all.map(({ node }) => node);
+  return difference({ kind: 'record', nodes, slots, key, detail: `${what}${value.join('; ')}` });
 }
 
-function recordSays(record: ListedRecord | undefined): string {
+function describeRecord(record: ListedRecord | undefined): string {
   if (record === undefined) return 'has none';
   const revision = record.revision === 0 ? 'one' : `revision ${record.revision}`;
   switch (record.state) {

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { formatSlots, type SlotRanges } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 
-export interface DifferenceParts {
+export interface DifferenceFields {
   readonly kind: string;
   readonly nodes: readonly string[];
   readonly slots?: SlotRanges;
@@ -11,7 +11,7 @@ export interface DifferenceParts {
   readonly detail: string;
 }
 
-export function difference({ kind, nodes, slots = [], key = null, detail }: DifferenceParts): VerifyDifference {
+export function difference({ kind, nodes, slots = [], key = null, detail }: DifferenceFields): VerifyDifference {
   const bytes = key === null ? null : Buffer.from(key.buffer, key.byteOffset, key.byteLength);
   const isText = bytes !== null && isUtf8(bytes);
   return {
@@ -25,7 +25,7 @@ export function difference({ kind, nodes, slots = [], key = null, detail }: Diff
 }
 
 /** `n1`, `n1 and n2`, `n1, n2 and n3`. */
-export function names(nodes: readonly string[]): string {
+export function formatNodeList(nodes: readonly string[]): string {
   const last = nodes.at(-1) ?? 'nobody';
   return nodes.length < 2 ? last : `${nodes.slice(0, -1).join(', ')} and ${last}`;
 }

@@ -16,24 +16,24 @@ import {
   compareReports,
   compareSlots,
   findingsOf,
-  type Reported,
-  type Said,
+  type NodeReport,
+  type NodeValue,
 } from './compare-replicas.js';
 import { difference } from './difference.js';
-import type { ViewAnswer, ViewCall } from './view-schemas.js';
+import type { ScanRequest, ScanResponse } from './scan-schemas.js';
 
-const ASK_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 2_000;
 /** A member that does not answer may have let a message fall, or be about to connect. */
-const PREPARE_MS = 5_000;
-const MARK_MS = 15_000;
+const PREPARE_TIMEOUT_MS = 5_000;
+const CHECKPOINT_TIMEOUT_MS = 15_000;
 /** So long a member may show no progress before it counts as one that did not answer. */
-const PATIENCE_MS = 60_000;
-const KEEP_MS = 5_000;
-const POLL_MS_MIN = 50;
-const POLL_MS_MAX = 1_000;
+const STALL_TIMEOUT_MS = 60_000;
+const KEEP_ALIVE_INTERVAL_MS = 5_000;
+const MIN_POLL_MS = 50;
+const MAX_POLL_MS = 1_000;
 /** What is looked at more closely where replicas differ: enough to see what it is. */
-const BLOCKS_MAX = 8;
-const LISTED_SLOTS_MAX = 16;
+const MAX_INSPECTED_BLOCKS = 8;
+const MAX_LISTED_SLOTS = 16;
 
 export interface ShardTask {
   readonly shard: GroupId;
@@ -44,17 +44,17 @@ export interface ShardTask {
   /** Slots of which nothing must be left. */
   readonly gone: SlotRanges;
   readonly bytesPerS: number;
-  readonly giveUp_ms: number;
+  readonly giveUpMs: number;
 }
 
 export interface ShardVerificationOptions {
   readonly clock: Clock;
   /** null: no answer. */
-  readonly ask: (node: NodeId, call: ViewCall, timeoutMs: number) => Promise<ViewAnswer | null>;
+  readonly send: (node: NodeId, request: ScanRequest, timeoutMs: number) => Promise<ScanResponse | null>;
   /** The index of the mark. Rejects with `ShardUnavailable`. */
-  readonly mark: (shard: GroupId, token: string, timeoutMs: number) => Promise<number>;
+  readonly proposeCheckpoint: (shard: GroupId, token: string, timeoutMs: number) => Promise<number>;
   /** The node has been silent for so long that nobody should wait for it. */
-  readonly down: (node: NodeId) => boolean;
+  readonly isDown: (node: NodeId) => boolean;
 }
 
 interface Member {
@@ -66,9 +66,9 @@ interface Member {
   keys: number | null;
   bytes: number | null;
   read: number;
-  /** What it said last, and when that was something else than before. */
-  said: string;
-  movedMs: number;
+  /** What it value last, and when that was something else than before. */
+  lastResponse: string;
+  lastProgressMs: number;
 }
 
 export class ShardVerification {
@@ -79,7 +79,7 @@ export class ShardVerification {
   #index: number | null = null;
   #differences: readonly VerifyDifference[] = [];
   #cancelled = false;
-  #keptMs = 0;
+  #lastKeepAliveMs = 0;
 
   constructor(task: ShardTask, options: ShardVerificationOptions) {
     this.task = task;
@@ -95,8 +95,8 @@ export class ShardVerification {
         keys: null,
         bytes: null,
         read: 0,
-        said: '',
-        movedMs: nowMs,
+        lastResponse: '',
+        lastProgressMs: nowMs,
       }),
     );
   }
@@ -110,8 +110,8 @@ export class ShardVerification {
     return this.#state === 'done' && this.#members.every(({ state }) => state === 'read');
   }
 
-  get reports(): readonly Reported[] {
-    return this.#members.flatMap(({ node, report }) => (report === null ? [] : [{ node, said: report }]));
+  get reports(): readonly NodeReport[] {
+    return this.#members.flatMap(({ node, report }) => (report === null ? [] : [{ node, value: report }]));
   }
 
   cancel(): void {
@@ -119,24 +119,24 @@ export class ShardVerification {
   }
 
   /** What was found of this kind turns out to mean nothing. */
-  forget(kind: VerifyDifference['kind']): void {
+  discardDifferences(kind: VerifyDifference['kind']): void {
     this.#differences = this.#differences.filter((found) => found.kind !== kind);
   }
 
   async run(): Promise<void> {
     this.#state = 'preparing';
-    for (const member of this.#members) member.movedMs = this.#nowMs;
+    for (const member of this.#members) member.lastProgressMs = this.#nowMs;
     try {
       await this.#prepareAll();
-      if (!this.#cancelled && (await this.#mark())) {
+      if (!this.#cancelled && (await this.#proposeCheckpoint())) {
         this.#state = 'reading';
-        await this.#untilRead();
+        await this.#awaitScans();
         this.#state = 'comparing';
         if (!this.#cancelled) await this.#compare();
       }
     } finally {
       this.#state = 'done';
-      await Promise.all(this.#members.map(({ node }) => this.#ask(node, { op: 'release', token: this.task.token })));
+      await Promise.all(this.#members.map(({ node }) => this.#send(node, { op: 'release', token: this.task.token })));
     }
   }
 
@@ -144,11 +144,11 @@ export class ShardVerification {
     return this.#options.clock.monotonicMs();
   }
 
-  #ask(node: NodeId, call: ViewCall): Promise<ViewAnswer | null> {
-    return this.#options.ask(node, call, ASK_MS);
+  #send(node: NodeId, request: ScanRequest): Promise<ScanResponse | null> {
+    return this.#options.send(node, request, REQUEST_TIMEOUT_MS);
   }
 
-  get #open(): readonly Member[] {
+  get #pending(): readonly Member[] {
     return this.#members.filter(({ state }) => state === 'waiting' || state === 'reading');
   }
 
@@ -156,17 +156,17 @@ export class ShardVerification {
 
   /** Every member that answers waits for the mark, or says why it cannot. Those that are silent may still come in time. */
   async #prepareAll(): Promise<void> {
-    const begunMs = this.#nowMs;
+    const startedMs = this.#nowMs;
     await this.#poll(async (member) => {
       await this.#prepare(member);
-      const waited = this.#options.down(member.node) || this.#nowMs - begunMs >= PREPARE_MS;
-      return member.prepared || (member.said === SILENT && waited);
+      const waited = this.#options.isDown(member.node) || this.#nowMs - startedMs >= PREPARE_TIMEOUT_MS;
+      return member.prepared || (member.lastResponse === NO_RESPONSE && waited);
     });
   }
 
   async #prepare(member: Member): Promise<void> {
-    const { shard, token, records, gone, bytesPerS, giveUp_ms: giveUpMs } = this.task;
-    const answer = await this.#ask(member.node, {
+    const { shard, token, records, gone, bytesPerS, giveUpMs } = this.task;
+    const response = await this.#send(member.node, {
       op: 'prepare',
       token,
       shard,
@@ -175,23 +175,23 @@ export class ShardVerification {
       bytesPerS,
       giveUp_ms: giveUpMs,
     });
-    this.#heard(member, answer);
-    if (answer?.kind === 'ready') {
+    this.#recordResponse(member, response);
+    if (response?.kind === 'ready') {
       member.prepared = true;
       member.detail = null;
     }
   }
 
-  async #mark(): Promise<boolean> {
+  async #proposeCheckpoint(): Promise<boolean> {
     if (!this.#members.some(({ prepared }) => prepared)) return false;
     try {
-      this.#index = await this.#options.mark(this.task.shard, this.task.token, MARK_MS);
-      for (const member of this.#open) member.movedMs = this.#nowMs;
+      this.#index = await this.#options.proposeCheckpoint(this.task.shard, this.task.token, CHECKPOINT_TIMEOUT_MS);
+      for (const member of this.#pending) member.lastProgressMs = this.#nowMs;
       return true;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
-      const why = `${shardName(this.task.shard)} has no leader that could put a mark into its log: ${error.message}`;
-      for (const member of this.#open) this.#end(member, 'unanswered', why);
+      const reason = `${shardName(this.task.shard)} has no leader that could put a mark into its log: ${error.message}`;
+      for (const member of this.#pending) this.#finish(member, 'unanswered', reason);
       return false;
     }
   }
@@ -199,86 +199,91 @@ export class ShardVerification {
   // ------------------------------------------------------------------------------------------------------------ read
 
   /** Until each member has been read, has failed, or has shown nothing new for too long. */
-  #untilRead(): Promise<void> {
+  #awaitScans(): Promise<void> {
     return this.#poll(async (member) => {
-      const answer = await this.#ask(member.node, { op: 'look', token: this.task.token, index: this.#index });
+      const response = await this.#send(member.node, { op: 'look', token: this.task.token, index: this.#index });
       // It was away when the others were told, or has started since: it may not have got to the mark yet.
-      if (answer?.kind === 'unknown') await this.#prepare(member);
-      else this.#heard(member, answer);
+      if (response?.kind === 'unknown') await this.#prepare(member);
+      else this.#recordResponse(member, response);
       return false;
     });
   }
 
   /** Asks all that are open again and again, until `ask` says of each that it is enough, or it is open no more. */
   async #poll(ask: (member: Member) => Promise<boolean>): Promise<void> {
-    const enough = new Set<Member>();
-    for (let pauseMs = POLL_MS_MIN; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MS_MAX)) {
-      const left = this.#open.filter((member) => !enough.has(member));
-      if (left.length === 0 || this.#cancelled) return;
+    const finished = new Set<Member>();
+    for (let delayMs = MIN_POLL_MS; ; delayMs = Math.min(delayMs * 1.5, MAX_POLL_MS)) {
+      const remaining = this.#pending.filter((member) => !finished.has(member));
+      if (remaining.length === 0 || this.#cancelled) return;
       await Promise.all([
-        ...left.map(async (member) => {
-          if (await ask(member)) enough.add(member);
-          else this.#judgePatience(member);
+        ...remaining.map(async (member) => {
+          if (await ask(member)) finished.add(member);
+          else this.#checkProgress(member);
         }),
-        this.#keepRead(),
+        this.#keepAlive(),
       ]);
-      await delay(this.#options.clock, pauseMs);
+      await delay(this.#options.clock, delayMs);
     }
   }
 
   /** Those that are prepared or have been read wait for the others, and let go if nobody asks for them. */
-  async #keepRead(): Promise<void> {
-    if (this.#nowMs - this.#keptMs < KEEP_MS) return;
-    this.#keptMs = this.#nowMs;
+  async #keepAlive(): Promise<void> {
+    if (this.#nowMs - this.#lastKeepAliveMs < KEEP_ALIVE_INTERVAL_MS) return;
+    this.#lastKeepAliveMs = this.#nowMs;
     const waiting = this.#members.filter(
       ({ prepared, state }) => prepared && (state === 'waiting' || state === 'read'),
     );
-    await Promise.all(waiting.map(({ node }) => this.#ask(node, { op: 'keep', token: this.task.token })));
+    await Promise.all(waiting.map(({ node }) => this.#send(node, { op: 'keep', token: this.task.token })));
   }
 
-  #heard(member: Member, answer: ViewAnswer | null): void {
-    const said = answer === null ? SILENT : JSON.stringify(answer.kind === 'read' ? 'read' : answer);
-    if (said !== member.said && answer !== null) member.movedMs = this.#nowMs;
-    member.said = said;
-    switch (answer?.kind) {
+  #recordResponse(member: Member, response: ScanResponse | null): void {
+    const value = response === null ? NO_RESPONSE : JSON.stringify(response.kind === 'read' ? 'read' : response);
+    if (value !== member.lastResponse && response !== null) member.lastProgressMs = this.#nowMs;
+    member.lastResponse = value;
+    switch (response?.kind) {
       case 'busy':
-        member.detail = `${member.node} is at another verification: ${answer.by}`;
+        member.detail = `${member.node} is at another verification: ${response.by}`;
         break;
       case 'waiting':
-        member.detail = `it is at index ${answer.applied}`;
+        member.detail = `it is at index ${response.applied}`;
         break;
       case 'reading':
         member.state = 'reading';
         member.detail = null;
-        Object.assign(member, { keys: answer.keys, bytes: answer.bytes, read: answer.read });
+        Object.assign(member, { keys: response.keys, bytes: response.bytes, read: response.read });
         break;
       case 'read':
-        Object.assign(member, { keys: answer.keys, bytes: answer.bytes, read: answer.bytes, report: answer.report });
-        this.#end(member, 'read', null);
+        Object.assign(member, {
+          keys: response.keys,
+          bytes: response.bytes,
+          read: response.bytes,
+          report: response.report,
+        });
+        this.#finish(member, 'read', null);
         break;
       case 'failed':
-        this.#end(member, 'failed', answer.detail);
+        this.#finish(member, 'failed', response.detail);
         break;
     }
   }
 
-  #judgePatience(member: Member): void {
+  #checkProgress(member: Member): void {
     if (member.state !== 'waiting' && member.state !== 'reading') return;
-    if (this.#options.down(member.node)) return this.#end(member, 'unanswered', `${member.node} is down`);
-    if (this.#nowMs - member.movedMs < PATIENCE_MS) return;
-    const waited = `for ${PATIENCE_MS / 1_000} s`;
-    const why =
-      member.said === SILENT
+    if (this.#options.isDown(member.node)) return this.#finish(member, 'unanswered', `${member.node} is down`);
+    if (this.#nowMs - member.lastProgressMs < STALL_TIMEOUT_MS) return;
+    const waited = `for ${STALL_TIMEOUT_MS / 1_000} s`;
+    const reason =
+      member.lastResponse === NO_RESPONSE
         ? `${member.node} has not answered ${waited}`
-        : `${member.node} has come no further ${waited}${member.detail === null ? '' : `: ${member.detail}`}${this.#markText()}`;
-    this.#end(member, 'unanswered', why);
+        : `${member.node} has come no further ${waited}${member.detail === null ? '' : `: ${member.detail}`}${this.#checkpointSuffix()}`;
+    this.#finish(member, 'unanswered', reason);
   }
 
-  #markText(): string {
+  #checkpointSuffix(): string {
     return this.#index === null ? '' : `, the mark is at ${this.#index}`;
   }
 
-  #end(member: Member, state: 'read' | 'unanswered' | 'failed', detail: string | null): void {
+  #finish(member: Member, state: 'read' | 'unanswered' | 'failed', detail: string | null): void {
     member.state = state;
     member.detail = detail;
   }
@@ -286,35 +291,35 @@ export class ShardVerification {
   // --------------------------------------------------------------------------------------------------------- compare
 
   async #compare(): Promise<void> {
-    this.#sortOutOthers();
+    this.#excludeLaterCheckpoints();
     const reports = this.reports;
     const { differences, blocks } = compareReports(reports);
     let found = [...reports.flatMap(findingsOf), ...differences];
     this.#differences = found;
-    const { differences: bySlot, slots } = await this.#compareBlocks(blocks.slice(0, BLOCKS_MAX));
+    const { differences: bySlot, slots } = await this.#compareBlocks(blocks.slice(0, MAX_INSPECTED_BLOCKS));
     found = [...found, ...bySlot];
-    if (blocks.length > BLOCKS_MAX) found.push(this.#moreBlocks(blocks.length));
+    if (blocks.length > MAX_INSPECTED_BLOCKS) found.push(this.#moreBlocks(blocks.length));
     this.#differences = found;
     if (!this.task.records) return;
-    const odd = reports.reduce((all, { said }) => unionSlots(all, said.odd), slots);
-    this.#differences = [...found, ...(await this.#compareKeys(firstSlots(odd, LISTED_SLOTS_MAX)))];
+    const odd = reports.reduce((all, { value }) => unionSlots(all, value.odd), slots);
+    this.#differences = [...found, ...(await this.#compareKeys(firstSlots(odd, MAX_LISTED_SLOTS)))];
   }
 
   /** The mark was put in twice, and somebody who came late has only seen the second one: that is another state. */
-  #sortOutOthers(): void {
-    const indexes = this.reports.map(({ said }) => said.index);
+  #excludeLaterCheckpoints(): void {
+    const indexes = this.reports.map(({ value }) => value.index);
     const first = Math.min(...indexes);
     for (const member of this.#members) {
       if (member.report === null || member.report.index === first) continue;
       member.report = null;
-      this.#end(member, 'unanswered', 'it was not there when the others looked, and has looked at a later state');
+      this.#finish(member, 'unanswered', 'it was not there when the others looked, and has looked at a later state');
     }
     if (indexes.length > 0) this.#index = first;
   }
 
   #moreBlocks(count: number): VerifyDifference {
     const nodes = this.reports.map(({ node }) => node);
-    const detail = `replicas differ in ${count} of 64 blocks of slots; the first ${BLOCKS_MAX} were looked at`;
+    const detail = `replicas differ in ${count} of 64 blocks of slots; the first ${MAX_INSPECTED_BLOCKS} were looked at`;
     return difference({ kind: 'more', nodes, detail });
   }
 
@@ -322,10 +327,10 @@ export class ShardVerification {
     let slots: SlotRanges = [];
     const differences: VerifyDifference[] = [];
     for (const block of blocks) {
-      const said = await this.#sayAll({ op: 'slots', token: this.task.token, block }, (answer) =>
-        answer.kind === 'slots' ? answer.slots : null,
+      const value = await this.#collect({ op: 'slots', token: this.task.token, block }, (response) =>
+        response.kind === 'slots' ? response.slots : null,
       );
-      const compared = compareSlots(block, said);
+      const compared = compareSlots(block, value);
       differences.push(...compared.differences);
       slots = unionSlots(slots, compared.slots);
     }
@@ -333,36 +338,39 @@ export class ShardVerification {
   }
 
   /** What those that were read answer to the same question. */
-  async #sayAll<T>(call: ViewCall, read: (answer: ViewAnswer) => T | null): Promise<readonly Said<T>[]> {
-    const said = await Promise.all(
-      this.reports.map(async ({ node }): Promise<readonly Said<T>[]> => {
-        const answer = await this.#ask(node, call);
-        const value = answer === null ? null : read(answer);
-        return value === null ? [] : [{ node, said: value }];
+  async #collect<T>(
+    request: ScanRequest,
+    read: (response: ScanResponse) => T | null,
+  ): Promise<readonly NodeValue<T>[]> {
+    const value = await Promise.all(
+      this.reports.map(async ({ node }): Promise<readonly NodeValue<T>[]> => {
+        const response = await this.#send(node, request);
+        const value = response === null ? null : read(response);
+        return value === null ? [] : [{ node, value }];
       }),
     );
-    return said.flat();
+    return value.flat();
   }
 
   /** Reads all records once more, to name the keys: only where something is wrong. */
   async #compareKeys(slots: SlotRanges): Promise<readonly VerifyDifference[]> {
     if (slots.length === 0) return [];
     const listed = new Map<NodeId, RecordListing | null>();
-    const begunMs = this.#nowMs;
-    while (!this.#cancelled && this.#nowMs - begunMs < this.task.giveUp_ms) {
-      const left = this.reports.filter(({ node }) => !listed.has(node));
-      if (left.length === 0) break;
-      await Promise.all(left.map(async ({ node }) => this.#list(node, slots, listed)));
-      await delay(this.#options.clock, POLL_MS_MAX / 4);
+    const startedMs = this.#nowMs;
+    while (!this.#cancelled && this.#nowMs - startedMs < this.task.giveUpMs) {
+      const remaining = this.reports.filter(({ node }) => !listed.has(node));
+      if (remaining.length === 0) break;
+      await Promise.all(remaining.map(async ({ node }) => this.#list(node, slots, listed)));
+      await delay(this.#options.clock, MAX_POLL_MS / 4);
     }
-    return compareListings([...listed].flatMap(([node, said]) => (said === null ? [] : [{ node, said }])));
+    return compareListings([...listed].flatMap(([node, value]) => (value === null ? [] : [{ node, value }])));
   }
 
   async #list(node: NodeId, slots: SlotRanges, listed: Map<NodeId, RecordListing | null>): Promise<void> {
-    const answer = await this.#ask(node, { op: 'list', token: this.task.token, slots: [...slots] });
-    if (answer?.kind === 'listed') listed.set(node, answer.listing);
-    else if (answer?.kind === 'listing') return;
-    else if (answer !== null || this.#options.down(node)) listed.set(node, null);
+    const response = await this.#send(node, { op: 'list', token: this.task.token, slots: [...slots] });
+    if (response?.kind === 'listed') listed.set(node, response.listing);
+    else if (response?.kind === 'listing') return;
+    else if (response !== null || this.#options.isDown(node)) listed.set(node, null);
   }
 
   // ------------------------------------------------------------------------------------------------------------ view
@@ -379,7 +387,7 @@ export class ShardVerification {
   }
 }
 
-const SILENT = 'silent';
+const NO_RESPONSE = 'silent';
 
 function replicaView({ node, state, detail, report, keys, bytes, read }: Member): VerifyReplicaView {
   const { index = null, stateHash = null } = report ?? {};

@@ -15,7 +15,7 @@ export interface VerifyRunOptions extends ShardVerificationOptions, PlanVerifica
   readonly clock: Clock;
 }
 
-export interface VerifyCourse {
+export interface VerifySpec {
   readonly id: string;
   readonly request: VerifyRequest;
   readonly map: ShardMap;
@@ -26,7 +26,7 @@ export interface VerifyCourse {
 }
 
 export class VerifyRun {
-  readonly #course: VerifyCourse;
+  readonly #spec: VerifySpec;
   readonly #options: VerifyRunOptions;
   readonly #plan: PlanVerification | null;
   #shards: readonly ShardVerification[] = [];
@@ -35,26 +35,26 @@ export class VerifyRun {
   readonly #startedMs: number;
   #endedMs: number | null = null;
 
-  constructor(course: VerifyCourse, options: VerifyRunOptions) {
-    this.#course = course;
+  constructor(spec: VerifySpec, options: VerifyRunOptions) {
+    this.#spec = spec;
     this.#options = options;
     this.#startedMs = options.clock.wallMs();
-    this.#plan = course.plan === null ? null : new PlanVerification(course.plan, options);
+    this.#plan = spec.plan === null ? null : new PlanVerification(spec.plan, options);
     this.#shards = this.#tasks().map((task) => new ShardVerification(task, options));
   }
 
   get id(): string {
-    return this.#course.id;
+    return this.#spec.id;
   }
 
-  get over(): boolean {
+  get finished(): boolean {
     return this.#state !== 'running';
   }
 
   /** Never rejects. */
   async run(): Promise<void> {
     try {
-      await this.#carryOut();
+      await this.#execute();
       if (this.#state === 'running') this.#state = 'done';
     } catch (error) {
       this.#state = 'failed';
@@ -63,22 +63,22 @@ export class VerifyRun {
     this.#endedMs = this.#options.clock.wallMs();
   }
 
-  async #carryOut(): Promise<void> {
+  async #execute(): Promise<void> {
     const plan = this.#plan;
     if (plan !== null) {
       await plan.readReceipts();
       // What must be gone is known only now.
       this.#shards = this.#tasks().map((task) => new ShardVerification(task, this.#options));
     }
-    await this.#allShards();
-    if (plan === null || this.over) return;
-    for (const { task, reports } of this.#shards) plan.judgeShard(task.shard, reports);
-    if (!(await plan.stoodStill())) for (const shard of this.#shards) shard.forget('remains');
+    await this.#verifyShards();
+    if (plan === null || this.finished) return;
+    for (const { task, reports } of this.#shards) plan.checkShard(task.shard, reports);
+    if (!(await plan.confirmNoSlotsMoved())) for (const shard of this.#shards) shard.discardDifferences('remains');
   }
 
   /** For a plan every shard is looked at: each slot must have one owner. */
   #tasks(): readonly ShardTask[] {
-    const { id, request, map, shards, plan } = this.#course;
+    const { id, request, map, shards, plan } = this.#spec;
     return map.shards
       .filter((shard) => plan !== null || shards.includes(shard.id))
       .map((shard) => ({
@@ -86,17 +86,17 @@ export class VerifyRun {
         nodes: shard.members.map(({ node }) => node),
         token: `${id}/s${shard.id}`,
         records: shards.includes(shard.id),
-        gone: this.#plan?.goneFrom(shard.id) ?? [],
+        gone: this.#plan?.slotsMovedFrom(shard.id) ?? [],
         bytesPerS: request.mib_per_s * MIB,
-        giveUp_ms: request.give_up_ms,
+        giveUpMs: request.give_up_ms,
       }));
   }
 
-  async #allShards(): Promise<void> {
+  async #verifyShards(): Promise<void> {
     const waiting = [...this.#shards];
     const busy = new Set<NodeId>();
     const running = new Set<Promise<void>>();
-    while (!this.over) {
+    while (!this.finished) {
       const next = waiting.find(({ task }) => !task.nodes.some((node) => busy.has(node)));
       if (next !== undefined) {
         waiting.splice(waiting.indexOf(next), 1);
@@ -115,7 +115,7 @@ export class VerifyRun {
 
   /** What is under way lets go; no effect once it is over. */
   cancel(): void {
-    if (this.over) return;
+    if (this.finished) return;
     this.#state = 'cancelled';
     this.#plan?.cancel();
     for (const shard of this.#shards) shard.cancel();
@@ -140,7 +140,7 @@ export class VerifyRun {
       ...this.summary,
       ...(this.#reason === null ? {} : { reason: this.#reason }),
       ended: this.#endedMs === null ? null : new Date(this.#endedMs).toISOString(),
-      mib_per_s: this.#course.request.mib_per_s,
+      mib_per_s: this.#spec.request.mib_per_s,
       shards: this.#shards.map((shard) => shard.view()),
       plan: this.#plan?.view() ?? null,
     };

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { holdsLog, openIdentity, rememberPeers, saveIdentity } from '../../../src/kv/node/identity.js';
+import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import { loadNodeConfig, startNode } from '../../../src/kv/node/index.js';
 import type { PeerAddress } from '../../../src/raft/index.js';
 import { SimCluster } from '../../support/sim-cluster.js';
@@ -42,21 +42,21 @@ describe('node.json', () => {
       ['n2', n2],
       ['n1', n1],
     ]);
-    const joined = rememberPeers(directory, first, peers);
+    const joined = savePeers(directory, first, peers);
     expect(joined).toEqual({ ...first, peers });
     expect(openIdentity(directory, 'n4')).toEqual(joined);
     // Each write is another file in its place.
     const { ino } = statSync(file);
-    expect(rememberPeers(directory, joined, new Map([...peers].reverse()))).toBe(joined);
+    expect(savePeers(directory, joined, new Map([...peers].reverse()))).toBe(joined);
     expect(statSync(file).ino).toBe(ino);
 
-    const moved = rememberPeers(directory, joined, new Map([...peers, ['n2', { ...n2, address: 'h9:7101' }]]));
+    const moved = savePeers(directory, joined, new Map([...peers, ['n2', { ...n2, address: 'h9:7101' }]]));
     expect(openIdentity(directory, 'n4').peers.get('n2')).toEqual({ address: 'h9:7101', incarnation: null });
-    const shown = rememberPeers(directory, moved, new Map([...moved.peers, ['n2', { ...n2, incarnation: 'b2' }]]));
+    const shown = savePeers(directory, moved, new Map([...moved.peers, ['n2', { ...n2, incarnation: 'b2' }]]));
     expect(openIdentity(directory, 'n4').peers.get('n2')).toEqual({ address: 'h2:7101', incarnation: 'b2' });
-    const fewer = rememberPeers(directory, shown, new Map([['n1', n1]]));
+    const fewer = savePeers(directory, shown, new Map([['n1', n1]]));
     expect(openIdentity(directory, 'n4').peers).toEqual(new Map([['n1', n1]]));
-    rememberPeers(directory, fewer, new Map());
+    savePeers(directory, fewer, new Map());
     expect(openIdentity(directory, 'n4').peers).toEqual(new Map());
   });
 
@@ -118,11 +118,11 @@ describe('node.json', () => {
   });
 
   it('is told from a log that is there, and one that is lost (F25)', () => {
-    expect(holdsLog(join(directory, 'log'))).toBe(false);
+    expect(hasLog(join(directory, 'log'))).toBe(false);
     mkdirSync(join(directory, 'log', 'lock'), { recursive: true });
-    expect(holdsLog(join(directory, 'log'))).toBe(false);
+    expect(hasLog(join(directory, 'log'))).toBe(false);
     writeFileSync(join(directory, 'log', '00000001.log'), 'x');
-    expect(holdsLog(join(directory, 'log'))).toBe(true);
+    expect(hasLog(join(directory, 'log'))).toBe(true);
   });
 });
 
@@ -148,7 +148,7 @@ describe('the start of a node', () => {
       writeFileSync(join(directory, 'log'), '');
       expect(await refusal(directory, {})).toBe(line);
       expect(await refusal(directory, { join: '127.0.0.1:3' })).not.toBe(line);
-      rememberPeers(
+      savePeers(
         directory,
         openIdentity(directory, 'n7'),
         new Map([['n1', { address: '127.0.0.1:3', incarnation: null }]]),
@@ -167,7 +167,7 @@ describe('the start of a node', () => {
       const nodes = 'n1=127.0.0.1:3,n2=127.0.0.1:4,n3=127.0.0.1:5,n7=127.0.0.1:2';
       const starting = startOf(directory, { 'bootstrap.nodes': nodes });
       await expect(starting).rejects.toThrow(/belongs to cluster c0ffee, but its log is lost: .*n7/);
-      expect(holdsLog(join(directory, 'log'))).toBe(false);
+      expect(hasLog(join(directory, 'log'))).toBe(false);
     } finally {
       rmSync(directory, { recursive: true });
     }

@@ -9,7 +9,7 @@ it('no write is in doubt because a leadership came back while the node finished 
   const client = ['n1', 'n2', 'n3'].find((id) => id !== preferred)!;
   const leads = (): boolean => cluster.leaderOf(1) === preferred;
   await cluster.until(leads, `${preferred} to lead`);
-  await cluster.settle(cluster.node(preferred).handOver());
+  await cluster.settle(cluster.node(preferred).transferLeaderships());
   expect(leads()).toBe(false);
   await cluster.until(leads, `the shard to go back to ${preferred}`);
 
@@ -50,7 +50,7 @@ it.each([
     };
     write();
     await cluster.scheduler.runFor(20);
-    await cluster.settle(cluster.node(stopped).handOver());
+    await cluster.settle(cluster.node(stopped).transferLeaderships());
     await cluster.settle(cluster.node(stopped).close());
     // What has been written to a socket arrives also after the process has ended.
     await cluster.scheduler.runFor(20);

@@ -86,7 +86,7 @@ it('F15: a node that stops gives its shard to a member that has the whole log', 
   slowLink(transport!, clock!, 500_000, [behind]);
   for (let i = 0; i < 8; i++) await cluster.put(heir, `k${i}`, 'x'.repeat(500_000));
   let over = false;
-  const handedOver = cluster.node(leader).handOver();
+  const handedOver = cluster.node(leader).transferLeaderships();
   handedOver.then(() => {
     over = true;
   });

@@ -72,6 +72,7 @@ async function watched(nodes: number): Promise<{ asked: number; behind: number }
   };
   const host = { get: () => undefined };
   const watcher = new MapWatcher({ clock, host, maps, controller, failed } as unknown as MapWatcherOptions);
+  watcher.start();
   const publish = (): void => {
     if (epoch < 500) clock.after(20, publish);
     watcher.observeEpoch(++epoch);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type Copied, type CopyJob, copySlots } from '../../../src/kv/migration/index.js';
+import { type CopyJob, type CopyResult, copySlots } from '../../../src/kv/migration/index.js';
 import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../src/kv/store/index.js';
 import { ShardUnavailable, type SlotRanges, type SlotResponse } from '../../../src/shardctrl/index.js';
 
@@ -49,17 +49,22 @@ class Destination {
   }
 }
 
-const start = (to: Destination, pages: number, atOnce: number, install: CopyJob['install'] = null): Promise<Copied> =>
+const start = (
+  to: Destination,
+  pages: number,
+  maxInflight: number,
+  install: CopyJob['install'] = null,
+): Promise<CopyResult> =>
   copySlots({
     move: 7,
     slots: SLOTS,
     machine: sourceOf(pages),
     since: null,
-    notesMax: null,
+    maxDirtyKeys: null,
     settled: async () => {},
     send: to.send,
-    atOnce: () => atOnce,
-    lull: async () => {},
+    maxInflight: () => maxInflight,
+    awaitLowLoad: async () => {},
     install,
   });
 
@@ -88,7 +93,7 @@ describe('a copy of many pages', () => {
       story.push(to.sent, to.flying.length, page?.length);
       return { kind: 'mismatch', sums: { keys: 1, bytes: 2, digest: '', idempotencyRecords: 0 } };
     };
-    expect(await to.serve(start(to, 12, 3, { late: () => false, send }))).toMatchObject({
+    expect(await to.serve(start(to, 12, 3, { isLate: () => false, send }))).toMatchObject({
       kind: 'answered',
       answer: { kind: 'mismatch' },
     });
@@ -97,14 +102,14 @@ describe('a copy of many pages', () => {
 
   it('F52: installs nothing behind a page that was refused', async () => {
     const to = new Destination();
-    const install = { late: () => false, send: () => Promise.reject(new Error('installed')) };
+    const install = { isLate: () => false, send: () => Promise.reject(new Error('installed')) };
     const copied = await to.serve(start(to, 12, 3, install), (number) => ({ kind: number === 11 ? 'stale' : 'ok' }));
     expect(copied).toEqual({ kind: 'refused', answer: { kind: 'stale' } });
   });
 
   it('F62: installs nothing once it is late, and has copied all the same', async () => {
     const to = new Destination();
-    const install = { late: () => to.sent === 11, send: () => Promise.reject(new Error('installed')) };
+    const install = { isLate: () => to.sent === 11, send: () => Promise.reject(new Error('installed')) };
     expect(await to.serve(start(to, 12, 3, install))).toMatchObject({ kind: 'copied', records: 12 });
     expect(to.sent).toBe(12);
   });

@@ -45,7 +45,7 @@ function world(s2: SlotResponse | null, commitMs = 0) {
   /** As the keeper does. */
   const keep = async (): Promise<void> => {
     for (;;) {
-      await moves.goOnAsHeir(1);
+      await moves.adopt(1);
       await new Promise<void>((resolve) => clock.after(100, resolve));
     }
   };

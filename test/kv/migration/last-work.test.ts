@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 import type { LeaderResponse } from '../../../src/kv/cluster/leader-call.js';
-import { LastWork } from '../../../src/kv/migration/single-flight.js';
+import { SingleFlight } from '../../../src/kv/migration/single-flight.js';
 
 it('is done once for all who ask for it by name, and anew where it was not done here', async () => {
-  const work = new LastWork<number>();
+  const work = new SingleFlight<number>();
   const begun: string[] = [];
   const ask = (name: string, answer: () => Promise<LeaderResponse<number>>): Promise<unknown> =>
-    work.ask(1, name, () => {
+    work.run(1, name, () => {
       begun.push(name);
       return answer();
     });

@@ -17,13 +17,13 @@ vi.mock('node:fs', async (original) => {
 it('a disk that is full, or a quota that is used up, costs no node that hears of other addresses (F36)', async () => {
   // Test files share their modules: another one may have loaded this one without the fault.
   vi.resetModules();
-  const { openIdentity, rememberIfRoom } = await import('../../../src/kv/node/identity.js');
+  const { openIdentity, savePeersUnlessDiskFull } = await import('../../../src/kv/node/identity.js');
   const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
   try {
     const identity = openIdentity(directory, 'n1');
     const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);
     const told: unknown[] = [];
-    const remember = () => rememberIfRoom(directory, identity, peers, (error) => told.push(String(error)));
+    const remember = () => savePeersUnlessDiskFull(directory, identity, peers, (error) => told.push(String(error)));
     for (const code of ['ENOSPC', 'EDQUOT']) {
       disk.refuses = code;
       expect(remember()).toBe(identity);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ClusterClock } from '../../../src/kv/cluster/cluster-clock.js';
-import { type Hello, NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
+import { type Heartbeat, NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
 import type { CallResult, Handler } from '../../../src/kv/rpc/rpc.js';
 import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
@@ -36,7 +36,11 @@ function pair(delayMs: number) {
       clock,
       clusterClock,
       rpc,
-      own: () => ({
+      failed: (error) => {
+        throw error;
+      },
+    }).start({
+      localStatus: () => ({
         node,
         wall_ms: clock.wallMs(),
         clusterId: null,
@@ -48,12 +52,9 @@ function pair(delayMs: number) {
         began_ms: 0,
         nearlyFull: false,
       }),
-      stranger: () => {},
+      onUnknownNode: () => {},
       peers: () => [other],
-      heard: () => {},
-      failed: (error) => {
-        throw error;
-      },
+      onHeartbeat: () => {},
     });
     return clusterClock;
   };
@@ -71,7 +72,7 @@ function lonely() {
     },
     call: (): Promise<CallResult> => Promise.resolve({ kind: 'lost' }),
   });
-  const word = (id: string): Hello => ({
+  const word = (id: string): Heartbeat => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
     wall_ms: clock.wallMs(),
     clusterId: null,
@@ -88,13 +89,15 @@ function lonely() {
     clock,
     clusterClock: new ClusterClock(clock, () => 1),
     rpc,
-    own: () => word('n1'),
-    stranger: () => {},
-    peers: () => ['n2'],
-    heard: () => {},
     failed: (error) => {
       throw error;
     },
+  });
+  hello.start({
+    localStatus: () => word('n1'),
+    onUnknownNode: () => {},
+    peers: () => ['n2'],
+    onHeartbeat: () => {},
   });
   return { scheduler, clock, hello, hear: () => take('n2', Buffer.from(pack(word('n2'))), () => {}) };
 }

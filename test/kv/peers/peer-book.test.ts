@@ -14,8 +14,7 @@ describe('a node that has restarted, and has no map yet', () => {
         ['n2', { address: 'h2:1', incarnation: 'b2' }],
         ['n3', { address: 'h3:1', incarnation: null }],
       ]),
-      founders: [],
-      changed: () => {},
+      initialControllers: [],
     });
     expect(book.peers()).toEqual(
       new Map([
@@ -23,8 +22,8 @@ describe('a node that has restarted, and has no map yet', () => {
         ['n3', { address: 'h3:1', incarnation: null }],
       ]),
     );
-    book.found('n2', 'h9:1');
-    book.found('n4', 'h4:1');
+    book.addDiscovered('n2', 'h9:1');
+    book.addDiscovered('n4', 'h4:1');
     expect([book.peers().get('n2'), book.peers().get('n4')]).toEqual([
       { address: 'h9:1', incarnation: 'b2' },
       { address: 'h4:1', incarnation: null },

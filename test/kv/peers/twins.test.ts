@@ -9,10 +9,10 @@ function watched() {
   /** Processes by when they began, in the order in which they are heard, one a second. */
   const hear = async (...began: number[]): Promise<boolean> => {
     for (const beganMs of began) {
-      twins.heard('n3', beganMs);
+      twins.observe('n3', beganMs);
       await scheduler.runFor(1_000);
     }
-    return twins.includes('n3');
+    return twins.isDuplicated('n3');
   };
   return { scheduler, twins, told, hear };
 }
@@ -27,11 +27,11 @@ it('two processes that go on talking as one node are told of once, until one of 
   const { scheduler, twins, hear, told } = watched();
   expect(await hear(1, 2, 1, 2, 1, 2, 1, 2, 2, 1)).toBe(true);
   expect(told).toEqual([expect.stringContaining('error two processes run as n3')]);
-  expect(twins.includes('n2')).toBe(false);
-  expect([1, 2, 1, 2].map((beganMs) => twins.heard('n3', beganMs))).toEqual([true, false, true, false]);
+  expect(twins.isDuplicated('n2')).toBe(false);
+  expect([1, 2, 1, 2].map((beganMs) => twins.observe('n3', beganMs))).toEqual([true, false, true, false]);
   await hear(1, 1, 1);
   await scheduler.runFor(8_000);
-  expect(twins.includes('n3')).toBe(false);
+  expect(twins.isDuplicated('n3')).toBe(false);
   expect(await hear(2, 1, 2)).toBe(false);
   expect(await hear(1, 2)).toBe(true);
   expect(told).toHaveLength(2);

@@ -98,11 +98,11 @@ it('F52 F55: a copy may be broken off anywhere and begun again, while clients wr
             slots: SLOTS,
             machine: from.machine,
             since,
-            notesMax: null,
+            maxDirtyKeys: null,
             settled: async () => {},
             send,
-            atOnce: () => 1,
-            lull: async () => {},
+            maxInflight: () => 1,
+            awaitLowLoad: async () => {},
             install: null,
           };
           const copied = await copySlots(job).catch(() => null);
@@ -141,12 +141,12 @@ it('ends once more has changed than may wait, however much is left to copy', asy
     for (let i = 0; i < 10; i++) from.apply(put(`{user}session:${written++}`, 'v', { ttlMs: 1_000 }));
     return { kind: 'ok' } as const;
   };
-  const job = { move: 7, slots: EVERYTHING, machine: from.machine, since: null, notesMax: 45, send };
+  const job = { move: 7, slots: EVERYTHING, machine: from.machine, since: null, maxDirtyKeys: 45, send };
   const copied = await copySlots({
     ...job,
     settled: async () => {},
-    atOnce: () => 1,
-    lull: async () => {},
+    maxInflight: () => 1,
+    awaitLowLoad: async () => {},
     install: null,
   });
   expect(copied).toMatchObject({ kind: 'copied', records: 5, left: 50 });

@@ -15,9 +15,15 @@ it('a copy reads each large value once, not again for every page', async () => {
   await shard.run({ kind: 'begin_export', move: 7, slots: SLOTS });
   const getMany = vi.spyOn(shard.engine, 'getMany');
   const send = async () => ({ kind: 'ok' }) as const;
-  const job = { move: 7, slots: SLOTS, machine: shard.machine, since: null, notesMax: null, send };
+  const job = { move: 7, slots: SLOTS, machine: shard.machine, since: null, maxDirtyKeys: null, send };
   expect(
-    await copySlots({ ...job, settled: async () => {}, atOnce: () => 1, lull: async () => {}, install: null }),
+    await copySlots({
+      ...job,
+      settled: async () => {},
+      maxInflight: () => 1,
+      awaitLowLoad: async () => {},
+      install: null,
+    }),
   ).toMatchObject({
     kind: 'copied',
     records: 40,

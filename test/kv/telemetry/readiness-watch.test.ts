@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest';
-import { ReadinessWatch } from '../../../src/kv/telemetry/readiness-logger.js';
+import { ReadinessLogger } from '../../../src/kv/telemetry/readiness-logger.js';
 
 it('the log hears of leaders and of their absence, once each, and not of elections', () => {
   const said: string[] = [];
-  const watch = new ReadinessWatch((level, text) => said.push(`${level} ${text}`));
+  const watch = new ReadinessLogger((level, text) => said.push(`${level} ${text}`));
   const after = (seconds: number, map: string | null, leader: string | null): string[] => {
     const checks = [
       { name: 'map', ok: map !== null, detail: map ?? 'no shard map yet' },
       { name: 's1', ok: leader !== null, detail: leader === null ? 'no leader known' : `led by ${leader}` },
     ];
-    for (let i = 0; i < seconds; i++) watch.look({ ready: false, checks });
+    for (let i = 0; i < seconds; i++) watch.observe({ ready: false, checks });
     return said.splice(0);
   };
   expect(after(2, null, null)).toEqual([]);

@@ -1,16 +1,16 @@
-/** Which replica differs, where, and by what: out of what replicas have said of one mark. */
+/** Which replica differs, where, and by what: out of what replicas have value of one mark. */
 import { describe, expect, it } from 'vitest';
 import type { CheckpointReport, ListedRecord, RecordListing } from '../../../src/kv/store/index.js';
 import {
   compareListings,
   compareReports,
   compareSlots,
+  findDisagreement,
   findingsOf,
-  parting,
-  type Reported,
-  type Said,
+  type NodeReport,
+  type NodeValue,
 } from '../../../src/kv/verify/compare-replicas.js';
-import { names } from '../../../src/kv/verify/difference.js';
+import { formatNodeList } from '../../../src/kv/verify/difference.js';
 import type { SlotTotals } from '../../../src/shardctrl/index.js';
 
 const NOTHING: SlotTotals = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
@@ -32,10 +32,10 @@ const report = (more: Partial<CheckpointReport> = {}): CheckpointReport => ({
   ...more,
 });
 
-const said = <T>(...all: readonly T[]): Said<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, said: one }));
+const value = <T>(...all: readonly T[]): NodeValue<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, value: one }));
 
 describe('parting', () => {
-  const odd = (...texts: readonly string[]) => parting(said(...texts), (text) => text)?.odd ?? null;
+  const odd = (...texts: readonly string[]) => findDisagreement(value(...texts), (text) => text)?.outliers ?? null;
 
   it('is none where all say the same, or one is alone', () => {
     expect([odd('a', 'a', 'a'), odd('a'), odd()]).toEqual([null, null, null]);
@@ -52,12 +52,12 @@ describe('parting', () => {
 
 describe('reports of one mark', () => {
   it('that are the same have no differences', () => {
-    expect(compareReports(said(report(), report(), report()))).toEqual({ differences: [], blocks: [] });
+    expect(compareReports(value(report(), report(), report()))).toEqual({ differences: [], blocks: [] });
   });
 
   it('tell which states in memory differ, and in which blocks of slots records do', () => {
     const { differences, blocks } = compareReports(
-      said(report(), report({ stateHash: 'other', blocks: [NOTHING, sums(2)] }), report()),
+      value(report(), report({ stateHash: 'other', blocks: [NOTHING, sums(2)] }), report()),
     );
     expect(blocks).toEqual([1]);
     expect(differences).toEqual([
@@ -73,19 +73,19 @@ describe('reports of one mark', () => {
   });
 
   it('of which one could not be read whole are compared without it', () => {
-    expect(compareReports(said(report(), report({ blocks: null }), report())).blocks).toEqual([]);
-    expect(compareReports(said(report({ blocks: null }), report({ blocks: null }))).blocks).toEqual([]);
+    expect(compareReports(value(report(), report({ blocks: null }), report())).blocks).toEqual([]);
+    expect(compareReports(value(report({ blocks: null }), report({ blocks: null }))).blocks).toEqual([]);
   });
 
   it('bring what each has found within itself, and how much more', () => {
     const finding = { kind: 'rotten', slots: [[5, 5]], key: Buffer.from('k'), detail: 'broken' } as const;
-    const one: Reported = { node: 'n3', said: report({ findings: [finding], findingCount: 4 }) };
+    const one: NodeReport = { node: 'n3', value: report({ findings: [finding], findingCount: 4 }) };
     expect(findingsOf(one)).toEqual([
       { kind: 'rotten', nodes: ['n3'], slots: '5', key: 'k', key_encoding: 'utf8', detail: 'broken' },
       { kind: 'more', nodes: ['n3'], slots: null, key: null, key_encoding: null, detail: 'and 3 more' },
     ]);
     const bytes = { ...finding, key: Buffer.from([0xff, 0]) };
-    expect(findingsOf({ node: 'n3', said: report({ findings: [bytes], findingCount: 1 }) })).toMatchObject([
+    expect(findingsOf({ node: 'n3', value: report({ findings: [bytes], findingCount: 1 }) })).toMatchObject([
       { key: '/wA=', key_encoding: 'base64' },
     ]);
   });
@@ -97,7 +97,7 @@ describe('the slots of a block', () => {
 
   it('that differ in the same way are one difference', () => {
     const sound = { 3: sums(1), 4: sums(2), 9: sums(1) };
-    const { differences, slots } = compareSlots(2, said(block(sound), block(sound), block({ 9: sums(1, 5) })));
+    const { differences, slots } = compareSlots(2, value(block(sound), block(sound), block({ 9: sums(1, 5) })));
     expect(slots).toEqual([
       [515, 516],
       [521, 521],
@@ -113,7 +113,7 @@ describe('the slots of a block', () => {
   });
 
   it('that differ in different ways are told apart', () => {
-    const { differences } = compareSlots(0, said(block({ 1: sums(1) }), block({}), block({ 2: sums(1) })));
+    const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({}), block({ 2: sums(1) })));
     expect(differences.map(({ nodes, slots }) => [nodes, slots])).toEqual([
       [['n1'], '1'],
       [['n3'], '2'],
@@ -121,7 +121,7 @@ describe('the slots of a block', () => {
   });
 
   it('of two replicas say that nobody knows who is right', () => {
-    const { differences } = compareSlots(0, said(block({ 1: sums(1) }), block({})));
+    const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({})));
     expect(differences).toMatchObject([
       { nodes: ['n1', 'n2'], detail: expect.stringMatching(/^n1 against n2, and no/) },
     ]);
@@ -140,7 +140,7 @@ describe('listings', () => {
   });
   const listing = (records: readonly ListedRecord[], complete = true): RecordListing => ({ records, complete });
   const told = (...all: readonly RecordListing[]) =>
-    compareListings(said(...all)).map(({ nodes, key, detail }) => `${nodes} ${key}: ${detail}`);
+    compareListings(value(...all)).map(({ nodes, key, detail }) => `${nodes} ${key}: ${detail}`);
 
   it('that are the same have no differences', () => {
     expect(told(listing([record('a')]), listing([record('a')]))).toEqual([]);
@@ -187,10 +187,10 @@ describe('listings', () => {
 });
 
 it('names are read like a sentence', () => {
-  expect([names([]), names(['n1']), names(['n1', 'n2']), names(['n1', 'n2', 'n3'])]).toEqual([
-    'nobody',
-    'n1',
-    'n1 and n2',
-    'n1, n2 and n3',
-  ]);
+  expect([
+    formatNodeList([]),
+    formatNodeList(['n1']),
+    formatNodeList(['n1', 'n2']),
+    formatNodeList(['n1', 'n2', 'n3']),
+  ]).toEqual(['nobody', 'n1', 'n1 and n2', 'n1, n2 and n3']);
 });

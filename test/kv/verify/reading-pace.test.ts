@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ReadingPace } from '../../../src/kv/verify/reading-pace.js';
+import { ScanRateLimiter } from '../../../src/kv/verify/scan-rate-limiter.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const PAGE = 100_000;
@@ -8,12 +8,12 @@ const PAGE = 100_000;
 async function tookMs(bytesPerS: number, pages: number, pageMs: (page: number) => number): Promise<number> {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  const pace = new ReadingPace(clock, bytesPerS);
+  const pace = new ScanRateLimiter(clock, bytesPerS);
   let done = false;
   const run = async (): Promise<void> => {
     for (let page = 0; page < pages; page++) {
       await new Promise<void>((resolve) => clock.after(pageMs(page), resolve));
-      await pace.rest(PAGE);
+      await pace.afterPage(PAGE);
     }
     done = true;
   };

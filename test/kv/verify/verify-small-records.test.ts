@@ -3,8 +3,8 @@
  * 100 bytes at 1 KiB/s are a million at 1 MiB/s.
  */
 import { expect, it } from 'vitest';
+import { ScanJob } from '../../../src/kv/verify/scan-job.js';
 import { ShardVerification } from '../../../src/kv/verify/shard-verification.js';
-import { ViewJob } from '../../../src/kv/verify/view-job.js';
 import type { Replica } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { EVERYTHING, put } from '../store/support/commands.js';
@@ -19,19 +19,28 @@ it('is read to its end', async () => {
   const clock = new SimClock(scheduler);
   const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;
   const host = { get: () => replica, damaged: () => undefined };
-  let job: ViewJob | null = null;
-  const task = { shard: 1, nodes: ['n1'], token: 't', records: true, gone: [], bytesPerS: 1_024, giveUp_ms: 1e9 };
+  let job: ScanJob | null = null;
+  const task = {
+    shard: 1,
+    nodes: ['n1'],
+    token: 't',
+    records: true,
+    gone: [],
+    bytesPerS: 1_024,
+    giveUpMs: 1,
+    giveUp_ms: 1e9,
+  };
   const run = new ShardVerification(task, {
     clock,
-    down: () => false,
-    mark: async () => {
+    isDown: () => false,
+    proposeCheckpoint: async () => {
       await shard.run({ kind: 'mark', token: 't' });
       return 1_500;
     },
-    ask: async (_node, call) => {
-      if (call.op === 'prepare') job ??= new ViewJob({ clock, host, undisturbed: async () => {}, request: call });
+    send: async (_node, call) => {
+      if (call.op === 'prepare') job ??= new ScanJob({ clock, host, yieldToCutovers: async () => {}, request: call });
       if (call.op === 'release') job?.release();
-      return call.op === 'prepare' ? { kind: 'ready' } : job!.look(null);
+      return call.op === 'prepare' ? { kind: 'ready' } : job!.status(null);
     },
   });
   let over = false;

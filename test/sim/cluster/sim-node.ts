@@ -67,7 +67,7 @@ interface Life {
 
 /** In the order of start-node.ts. */
 async function closeAll({ node, transport, log }: Life): Promise<void> {
-  await node!.handOver();
+  await node!.transferLeaderships();
   await node!.close();
   await transport.close();
   await log.close();
@@ -327,10 +327,10 @@ export class SimNode {
             this.#options.failed(`${id}: ${text} ${JSON.stringify(fields)}`);
         },
         fatal,
-        joined: (clusterId) => {
+        saveClusterId: (clusterId) => {
           if (alive()) this.#clusterId = clusterId;
         },
-        peers: (peers) => {
+        savePeers: (peers) => {
           this.#knownPeers = peers;
         },
       },

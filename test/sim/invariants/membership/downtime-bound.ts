@@ -21,7 +21,7 @@ export class TrueAbsences {
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     return withStandIns(run, [
-      before(NodeLiveness.prototype, 'sayTo', function (peer) {
+      before(NodeLiveness.prototype, 'sendHeartbeat', function (peer) {
         self.greets(this, peer);
       }),
     ]);

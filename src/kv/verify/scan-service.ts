@@ -5,42 +5,42 @@
 
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
 import type { Rpc } from '../rpc/rpc.js';
-import { ViewJob } from './view-job.js';
-import { type PrepareRequest, scanMethod, type ViewAnswer, type ViewCall } from './view-schemas.js';
+import { ScanJob } from './scan-job.js';
+import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 
 /** So long nobody may ask for a view before it is let go. */
-const SILENCE_MS_MAX = 30_000;
-const SWEEP_MS = 1_000;
+const IDLE_TIMEOUT_MS = 30_000;
+const SWEEP_INTERVAL_MS = 1_000;
 
-export interface ViewServiceOptions {
+export interface ScanServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
   readonly rpc: Rpc;
   /** Resolves when this node has nothing to do that must not wait. */
-  readonly undisturbed: () => Promise<void>;
+  readonly yieldToCutovers: () => Promise<void>;
 }
 
-const UNKNOWN: ViewAnswer = { kind: 'unknown' };
+const UNKNOWN: ScanResponse = { kind: 'unknown' };
 
-export class ViewService {
-  readonly #options: ViewServiceOptions;
-  #job: ViewJob | null = null;
-  #heardMs = 0;
+export class ScanService {
+  readonly #options: ScanServiceOptions;
+  #job: ScanJob | null = null;
+  #lastRequestMs = 0;
   #sweeper: Timer | null = null;
 
-  constructor(options: ViewServiceOptions) {
+  constructor(options: ScanServiceOptions) {
     this.#options = options;
     options.rpc.serve(scanMethod, (call) => this.answer(call));
   }
 
-  answer(call: ViewCall): ViewAnswer {
+  answer(call: ScanRequest): ScanResponse {
     if (call.op === 'prepare') return this.#prepare(call);
     const job = this.#job;
     if (job === null || job.token !== call.token) return UNKNOWN;
-    this.#heardMs = this.#options.clock.monotonicMs();
+    this.#lastRequestMs = this.#options.clock.monotonicMs();
     switch (call.op) {
       case 'look':
-        return job.look(call.index);
+        return job.status(call.index);
       case 'keep':
         return { kind: 'ready' };
       case 'slots':
@@ -53,30 +53,30 @@ export class ViewService {
     }
   }
 
-  #prepare(request: PrepareRequest): ViewAnswer {
+  #prepare(request: PrepareRequest): ScanResponse {
     const job = this.#job;
     if (job !== null && job.token !== request.token) return { kind: 'busy', by: job.token };
-    const { clock, host, undisturbed } = this.#options;
-    this.#heardMs = clock.monotonicMs();
-    this.#job = job ?? new ViewJob({ clock, host, undisturbed, request });
-    this.#sweeper ??= clock.after(SWEEP_MS, () => this.#sweep());
-    const now = this.#job.look(null);
-    return now.kind === 'failed' ? now : { kind: 'ready' };
+    const { clock, host, yieldToCutovers } = this.#options;
+    this.#lastRequestMs = clock.monotonicMs();
+    this.#job = job ?? new ScanJob({ clock, host, yieldToCutovers, request });
+    this.#sweeper ??= clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
+    const status = this.#job.status(null);
+    return status.kind === 'failed' ? status : { kind: 'ready' };
   }
 
   #sweep(): void {
     this.#sweeper = null;
     if (this.#job === null) return;
     const { clock } = this.#options;
-    this.#job.letGoInTime();
-    if (clock.monotonicMs() - this.#heardMs >= SILENCE_MS_MAX) this.#release();
-    else this.#sweeper = clock.after(SWEEP_MS, () => this.#sweep());
+    this.#job.closeSnapshotIfExpired();
+    if (clock.monotonicMs() - this.#lastRequestMs >= IDLE_TIMEOUT_MS) this.#release();
+    else this.#sweeper = clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
   }
 
   /** Space of the shard is to be given back, which an open view would prevent. */
-  giveWay(shard: number): void {
+  abortForReclaim(shard: number): void {
     if (this.#job?.shard === shard)
-      this.#job.end('slots have moved away meanwhile, and their space had to be given back: verify again');
+      this.#job.abort('slots have moved away meanwhile, and their space had to be given back: verify again');
   }
 
   #release(): void {

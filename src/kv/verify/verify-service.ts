@@ -13,15 +13,14 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import { shardMethods } from '../replica/shard-methods.js';
 import type { Rpc } from '../rpc/rpc.js';
-import type { RequestOf } from '../rpc/typed-rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
+import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
+import type { ScanService } from './scan-service.js';
 import { VerifyRun } from './verify-run.js';
-import { scanMethod, type ViewAnswer, type ViewCall } from './view-schemas.js';
-import type { ViewService } from './view-service.js';
 
-const RUNS_KEPT = 20;
-const LIST_MS = 1_000;
+const MAX_RETAINED_RUNS = 20;
+const LIST_TIMEOUT_MS = 1_000;
 /** A node's name, and what its runs have been numbered with. */
 const RUN_ID = /^(.+)-([0-9a-z]{8})$/;
 
@@ -38,7 +37,7 @@ const listMethod = defineMethod(
 );
 type Request = RequestOf<typeof runMethod>;
 
-export interface VerifyAdminOptions {
+export interface VerifyServiceOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly random: Random;
@@ -48,7 +47,7 @@ export interface VerifyAdminOptions {
   readonly caller: ShardClient;
   readonly shards: Pick<ShardPort, 'leftoverReplicas'>;
   /** Of this node. */
-  readonly views: ViewService;
+  readonly views: ScanService;
   readonly down: (node: NodeId) => boolean;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
@@ -57,59 +56,62 @@ export interface VerifyAdminOptions {
 type Failure = { readonly ok: false; readonly error: ApiError };
 const fail = (code: ApiError['code'], detail: string): Failure => ({ ok: false, error: { code, detail } });
 
-const AWAY = fail('unavailable', 'the controller did not answer in time: a majority of its members may be away');
+const CONTROLLER_UNAVAILABLE = fail(
+  'unavailable',
+  'the controller did not answer in time: a majority of its members may be away',
+);
 
-export class VerifyAdmin {
-  readonly #options: VerifyAdminOptions;
+export class VerifyService {
+  readonly #options: VerifyServiceOptions;
   /** The oldest first. */
   readonly #runs: VerifyRun[] = [];
   /** A run is being begun: another one must not be. */
-  #beginning = false;
+  #starting = false;
 
-  constructor(options: VerifyAdminOptions) {
+  constructor(options: VerifyServiceOptions) {
     this.#options = options;
-    options.rpc.serve(runMethod, (request) => this.#here(request));
+    options.rpc.serve(runMethod, (request) => this.#handle(request));
     options.rpc.serve(listMethod, () => this.#summaries());
   }
 
   // ----------------------------------------------------------------------------------------------------------- begin
 
   async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
-    const active = this.#runs.find((run) => !run.over);
-    if (active !== undefined || this.#beginning) {
+    const active = this.#runs.find((run) => !run.finished);
+    if (active !== undefined || this.#starting) {
       const which = active === undefined ? 'one that is just being begun' : active.id;
       return fail('conflict', `${this.#options.self} is at a verification already: ${which}; one at a time`);
     }
-    this.#beginning = true;
+    this.#starting = true;
     try {
-      const begun = await this.#begin(request, timeoutMs);
-      if (!begun.ok) return begun;
-      const run = begun.value;
+      const created = await this.#createRun(request, timeoutMs);
+      if (!created.ok) return created;
+      const run = created.value;
       this.#runs.push(run);
-      if (this.#runs.length > RUNS_KEPT) this.#runs.shift();
-      run.run().then(() => this.#tell(run), this.#options.failed);
+      if (this.#runs.length > MAX_RETAINED_RUNS) this.#runs.shift();
+      run.run().then(() => this.#logResult(run), this.#options.failed);
       return { ok: true, value: run.view() };
     } finally {
-      this.#beginning = false;
+      this.#starting = false;
     }
   }
 
-  async #begin(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyRun>> {
+  async #createRun(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyRun>> {
     const newest = await this.#options.controller.map(null, timeoutMs);
-    if (newest === null || newest === 'missing') return AWAY;
-    const plan = request.plan === null ? null : await this.#planOf(request.plan, timeoutMs);
+    if (newest === null || newest === 'missing') return CONTROLLER_UNAVAILABLE;
+    const plan = request.plan === null ? null : await this.#loadPlan(request.plan, timeoutMs);
     if (plan?.ok === false) return plan;
     const map = plan?.value.map ?? newest.map;
-    const shards = shardsOf(request, map);
+    const shards = shardsToScan(request, map);
     if (!shards.ok) return shards;
-    const course = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
+    const spec = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
     const { clock, controller, shards: port, down } = this.#options;
-    const run = new VerifyRun(course, {
+    const run = new VerifyRun(spec, {
       clock,
       controller,
-      down,
-      ask: (node, call, limitMs) => this.#ask(node, call, limitMs),
-      mark: (shard, token, limitMs) => this.#mark(shard, token, limitMs),
+      isDown: down,
+      send: (node, call, limitMs) => this.#ask(node, call, limitMs),
+      proposeCheckpoint: (shard, token, limitMs) => this.#mark(shard, token, limitMs),
       remains: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
     });
     return { ok: true, value: run };
@@ -122,9 +124,9 @@ export class VerifyAdmin {
   }
 
   /** Nothing may be said of slots that are on their way. */
-  async #planOf(id: string, timeoutMs: number): Promise<Result<AuditedPlan>> {
+  async #loadPlan(id: string, timeoutMs: number): Promise<Result<AuditedPlan>> {
     const audit = await this.#options.controller.audit(id, timeoutMs);
-    if (audit === null) return AWAY;
+    if (audit === null) return CONTROLLER_UNAVAILABLE;
     const { plan, map, running } = audit;
     if (plan === null || map === null) return fail('not_found', `there is no plan ${id}`);
     if (plan.forgotten) return fail('not_found', `plan ${id} is so old that its receipts are no longer kept`);
@@ -135,7 +137,7 @@ export class VerifyAdmin {
     return { ok: true, value: { ...audit, plan, map } };
   }
 
-  async #ask(node: NodeId, call: ViewCall, timeoutMs: number): Promise<ViewAnswer | null> {
+  async #ask(node: NodeId, call: ScanRequest, timeoutMs: number): Promise<ScanResponse | null> {
     const { self, rpc, views } = this.#options;
     if (node === self) return views.answer(call);
     const called = await rpc.request(node, scanMethod, call, timeoutMs);
@@ -152,29 +154,29 @@ export class VerifyAdmin {
     );
   }
 
-  #tell(run: VerifyRun): void {
+  #logResult(run: VerifyRun): void {
     const { id, state, result } = run.summary;
     const level = result === 'differences' ? 'error' : result === 'clean' ? 'info' : 'warn';
-    const first = firstTrouble(run.view());
+    const first = firstProblem(run.view());
     this.#options.event(level, 'a verification has ended', { verification: id, state, result, ...first });
   }
 
   // ------------------------------------------------------------------------------------------------------- afterwards
 
   show(id: string, timeoutMs: number): Promise<Result<VerifyView>> {
-    return this.#atItsNode({ op: 'show', id }, timeoutMs);
+    return this.#callCoordinator({ op: 'show', id }, timeoutMs);
   }
 
   cancel(id: string, timeoutMs: number): Promise<Result<VerifyView>> {
-    return this.#atItsNode({ op: 'cancel', id }, timeoutMs);
+    return this.#callCoordinator({ op: 'cancel', id }, timeoutMs);
   }
 
-  async #atItsNode(request: Request, timeoutMs: number): Promise<Result<VerifyView>> {
+  async #callCoordinator(request: Request, timeoutMs: number): Promise<Result<VerifyView>> {
     const { self, rpc, maps } = this.#options;
     const { id } = request;
     const node = RUN_ID.exec(id)?.[1];
     if (node === undefined) return fail('not_found', `there is no verification ${id}`);
-    if (node === self) return shown(id, node, this.#here(request));
+    if (node === self) return toResult(id, node, this.#handle(request));
     if (maps.map?.nodes.some((known) => known.id === node) !== true) {
       return fail('not_found', `${node}, which carried on verification ${id}, is no node of the cluster`);
     }
@@ -185,7 +187,7 @@ export class VerifyAdmin {
         `${node}, which carries on verification ${id}, does not answer; if it has ended, verify again`,
       );
     }
-    return shown(id, node, called.value);
+    return toResult(id, node, called.value);
   }
 
   /** Of all nodes. */
@@ -195,7 +197,7 @@ export class VerifyAdmin {
     const others = (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
     const said = await Promise.all(
       others.map(async (node) => {
-        const limitMs = Math.min(LIST_MS, timeoutMs);
+        const limitMs = Math.min(LIST_TIMEOUT_MS, timeoutMs);
         const called = down(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
         if (called?.kind === 'reply') return called.value;
         silent.push(node);
@@ -211,7 +213,7 @@ export class VerifyAdmin {
     return this.#runs.map((run) => run.summary);
   }
 
-  #here(request: Request): VerifyView | null {
+  #handle(request: Request): VerifyView | null {
     const run = this.#runs.find(({ id }) => id === request.id);
     if (run === undefined) return null;
     if (request.op === 'cancel') run.cancel();
@@ -226,7 +228,7 @@ export class VerifyAdmin {
 const MARK_ATTEMPT_MS = 3_000;
 
 /** What whoever reads the node's log should see at once. */
-function firstTrouble({ shards, plan }: VerifyView): Readonly<Record<string, unknown>> {
+function firstProblem({ shards, plan }: VerifyView): Readonly<Record<string, unknown>> {
   const [difference] = [...(plan?.differences ?? []), ...shards.flatMap((shard) => shard.differences)];
   const missed = shards.flatMap(({ id, replicas }) =>
     replicas.flatMap(({ node, state, detail }) => (state === 'read' ? [] : [`${id} on ${node}: ${detail}`])),
@@ -235,13 +237,13 @@ function firstTrouble({ shards, plan }: VerifyView): Readonly<Record<string, unk
   return { ...(difference === undefined ? {} : { difference }), ...(unread === undefined ? {} : { unread }) };
 }
 
-function shown(id: string, node: NodeId, view: VerifyView | null): Result<VerifyView> {
+function toResult(id: string, node: NodeId, view: VerifyView | null): Result<VerifyView> {
   if (view !== null) return { ok: true, value: view };
   return fail('not_found', `${node} knows no verification ${id}: it has started again since, or has forgotten it`);
 }
 
 /** Those whose records are read; with a plan, none but those that are named. */
-function shardsOf({ shards, plan }: VerifyRequest, map: ShardMap): Result<readonly GroupId[]> {
+function shardsToScan({ shards, plan }: VerifyRequest, map: ShardMap): Result<readonly GroupId[]> {
   const known = map.shards.map(({ id }) => id);
   if (shards.length === 0) return { ok: true, value: plan === null ? known : [] };
   const ids: GroupId[] = [];

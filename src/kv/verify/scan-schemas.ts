@@ -25,7 +25,7 @@ const prepare = z.object({
 });
 export type PrepareRequest = z.infer<typeof prepare>;
 
-const viewRequestSchema = z.discriminatedUnion('op', [
+const scanRequestSchema = z.discriminatedUnion('op', [
   prepare,
   /** `index`: of the mark, once it is known. */
   z.object({ op: z.literal('look'), token, index: count.nullable() }),
@@ -35,7 +35,7 @@ const viewRequestSchema = z.discriminatedUnion('op', [
   z.object({ op: z.literal('list'), token, slots }),
   z.object({ op: z.literal('release'), token }),
 ]);
-export type ViewCall = z.infer<typeof viewRequestSchema>;
+export type ScanRequest = z.infer<typeof scanRequestSchema>;
 
 const sums: z.ZodType<SlotTotals> = z.object({
   keys: count,
@@ -77,7 +77,7 @@ const listing: z.ZodType<RecordListing> = z.object({
   complete: z.boolean(),
 });
 
-const viewAnswerSchema = z.discriminatedUnion('kind', [
+const scanResponseSchema = z.discriminatedUnion('kind', [
   /** Nobody has prepared this here, or it has been released. */
   z.object({ kind: z.literal('unknown') }),
   z.object({ kind: z.literal('ready') }),
@@ -101,6 +101,6 @@ const viewAnswerSchema = z.discriminatedUnion('kind', [
   /** It will never have an answer. */
   z.object({ kind: z.literal('failed'), detail: z.string() }),
 ]);
-export type ViewAnswer = z.infer<typeof viewAnswerSchema>;
+export type ScanResponse = z.infer<typeof scanResponseSchema>;
 
-export const scanMethod = defineMethod(Method.View, viewRequestSchema, viewAnswerSchema);
+export const scanMethod = defineMethod(Method.View, scanRequestSchema, scanResponseSchema);

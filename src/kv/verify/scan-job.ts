@@ -10,13 +10,13 @@ import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
 import type { SlotRanges } from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, ScanThrottle } from '../store/index.js';
-import { ReadingPace } from './reading-pace.js';
-import type { PrepareRequest, ViewAnswer } from './view-schemas.js';
+import { ScanRateLimiter } from './scan-rate-limiter.js';
+import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
-export interface ViewJobOptions {
+export interface ScanJobOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
-  readonly undisturbed: () => Promise<void>;
+  readonly yieldToCutovers: () => Promise<void>;
   readonly request: PrepareRequest;
 }
 
@@ -29,26 +29,26 @@ type State =
   | { readonly kind: 'failed'; readonly detail: string }
   | { readonly kind: 'released' };
 
-interface Held {
+interface OpenSnapshot {
   readonly view: Checkpoint;
   readonly replica: Replica;
   readonly machine: KvStateMachine;
-  readonly fixedMs: number;
+  readonly openedMs: number;
   readonly keys: number;
   readonly bytes: number;
 }
 
-export class ViewJob {
-  readonly #options: ViewJobOptions;
+export class ScanJob {
+  readonly #options: ScanJobOptions;
   #state: State = { kind: 'released' };
-  #held: Held | null = null;
-  #tempo: ReadingPace;
+  #snapshot: OpenSnapshot | null = null;
+  #rateLimiter: ScanRateLimiter;
   #pages = 0;
 
-  constructor(options: ViewJobOptions) {
+  constructor(options: ScanJobOptions) {
     this.#options = options;
-    this.#tempo = new ReadingPace(options.clock, options.request.bytesPerS);
-    this.#wait();
+    this.#rateLimiter = new ScanRateLimiter(options.clock, options.request.bytesPerS);
+    this.#awaitCheckpoint();
   }
 
   get token(): string {
@@ -60,92 +60,98 @@ export class ViewJob {
   }
 
   /** Waits for the mark at the state as it is now: a snapshot of the leader may bring another one. */
-  #wait(): void {
+  #awaitCheckpoint(): void {
     const replica = this.#options.host.get(this.shard);
-    const unfit = this.#unfit(replica);
-    if (replica === undefined || unfit !== null) return this.#fail(unfit ?? 'it hosts no replica of the shard');
+    const unavailable = this.#unavailableReason(replica);
+    if (replica === undefined || unavailable !== null)
+      return this.#fail(unavailable ?? 'it hosts no replica of the shard');
     const machine = kvMachineOf(replica);
-    const stop = machine.expectCheckpoint(this.token, (view) => this.#taken(view, replica, machine));
+    const stop = machine.expectCheckpoint(this.token, (view) => this.#onCheckpoint(view, replica, machine));
     this.#state = { kind: 'waiting', replica, machine, stop };
   }
 
-  #unfit(replica: Replica | undefined): string | null {
+  #unavailableReason(replica: Replica | undefined): string | null {
     const damaged = this.#options.host.damaged(this.shard);
     if (damaged !== undefined) return `its replica is damaged: ${damaged.reason}`;
     return replica === undefined ? 'it hosts no replica of the shard' : null;
   }
 
-  #taken(view: Checkpoint | null, replica: Replica, machine: KvStateMachine): void {
+  #onCheckpoint(view: Checkpoint | null, replica: Replica, machine: KvStateMachine): void {
     if (this.#state.kind !== 'waiting' || view === null) {
       void view?.close().catch(() => undefined);
       // Else whoever looks next finds out why.
       return;
     }
     const { keys, bytes } = view.expected;
-    this.#held = { view, replica, machine, fixedMs: this.#options.clock.monotonicMs(), keys, bytes };
+    this.#snapshot = { view, replica, machine, openedMs: this.#options.clock.monotonicMs(), keys, bytes };
     this.#state = { kind: 'reading' };
     const { records, gone } = this.#options.request;
     const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
-    this.#work(this.#held, (pace) => view.read({ records, gone }, pace), done);
+    this.#runScan(this.#snapshot, (pace) => view.read({ records, gone }, pace), done);
   }
 
   /** `work` is null where it was ended: then the state says so already. */
-  #work<T>(held: Held, work: (pace: ScanThrottle) => Promise<T | null>, done: (result: T) => State): void {
-    this.#tempo = new ReadingPace(this.#options.clock, this.#options.request.bytesPerS);
-    work((bytes) => this.#pace(held, bytes)).then(
+  #runScan<T>(
+    snapshot: OpenSnapshot,
+    scan: (pace: ScanThrottle) => Promise<T | null>,
+    done: (result: T) => State,
+  ): void {
+    this.#rateLimiter = new ScanRateLimiter(this.#options.clock, this.#options.request.bytesPerS);
+    scan((bytes) => this.#afterPage(snapshot, bytes)).then(
       (result) => {
-        if (result !== null && this.#held === held) this.#state = done(result);
+        if (result !== null && this.#snapshot === snapshot) this.#state = done(result);
       },
       (error: unknown) => {
-        if (this.#held !== held) return;
+        if (this.#snapshot !== snapshot) return;
         const detail = error instanceof Error ? error.message : String(error);
-        this.#fail(this.#lost(held) ?? `its rows could not be read: ${detail}`);
+        this.#fail(this.#invalidationReason(snapshot) ?? `its rows could not be read: ${detail}`);
       },
     );
   }
 
-  async #pace(held: Held, bytes: number): Promise<boolean> {
-    const { request, undisturbed } = this.#options;
+  async #afterPage(snapshot: OpenSnapshot, bytes: number): Promise<boolean> {
+    const { request, yieldToCutovers } = this.#options;
     this.#pages++;
-    await this.#tempo.rest(bytes);
-    await undisturbed();
-    if (this.#held !== held) return false;
-    if (!this.#isOld(held)) return true;
-    const read = `${held.view.bytesRead} of ${held.bytes} bytes read`;
+    await this.#rateLimiter.afterPage(bytes);
+    await yieldToCutovers();
+    if (this.#snapshot !== snapshot) return false;
+    if (!this.#isExpired(snapshot)) return true;
+    const read = `${snapshot.view.bytesRead} of ${snapshot.bytes} bytes read`;
     this.#fail(
       `given up after ${Math.round(request.giveUp_ms / 1_000)} s with ${read}: as long as a view is open, LevelDB gives back no space`,
     );
     return false;
   }
 
-  #isOld({ fixedMs }: Held): boolean {
+  #isExpired({ openedMs }: OpenSnapshot): boolean {
     const { clock, request } = this.#options;
-    return clock.monotonicMs() - fixedMs >= request.giveUp_ms;
+    return clock.monotonicMs() - openedMs >= request.giveUp_ms;
   }
 
   /** A view that waits for others to be read is not held for ever either; what was found in it stays. */
-  letGoInTime(): void {
-    if (this.#state.kind === 'read' && this.#held !== null && this.#isOld(this.#held)) this.#letGo();
+  closeSnapshotIfExpired(): void {
+    if (this.#state.kind === 'read' && this.#snapshot !== null && this.#isExpired(this.#snapshot))
+      this.#closeSnapshot();
   }
 
   /** Why the state that was viewed is not this node's any more; null: it is. */
-  #lost({ replica, machine }: Pick<Held, 'replica' | 'machine'>): string | null {
-    const now = this.#options.host.get(this.shard);
-    const unfit = this.#unfit(now);
-    if (unfit !== null) return unfit;
-    if (now !== replica) return 'its replica was removed and made anew';
+  #invalidationReason({ replica, machine }: Pick<OpenSnapshot, 'replica' | 'machine'>): string | null {
+    const current = this.#options.host.get(this.shard);
+    const unavailable = this.#unavailableReason(current);
+    if (unavailable !== null) return unavailable;
+    if (current !== replica) return 'its replica was removed and made anew';
     return replica.machine === machine ? null : 'its state was replaced by a snapshot of the leader';
   }
 
   /** `index`: of the mark, as far as whoever asks knows it. */
-  look(index: number | null): ViewAnswer {
-    if (this.#state.kind === 'waiting') this.#lookWaiting(this.#state, index);
+  status(index: number | null): ScanResponse {
+    if (this.#state.kind === 'waiting') this.#checkMissedCheckpoint(this.#state, index);
     const state = this.#state;
     switch (state.kind) {
       case 'waiting':
         return { kind: 'waiting', applied: state.replica.applied };
       case 'reading': {
-        const { view, keys, bytes } = this.#held!;
+        const { view, keys, bytes } = this.#snapshot!;
         return {
           kind: 'reading',
           index: view.index,
@@ -163,57 +169,57 @@ export class ViewJob {
   }
 
   /** The mark may have passed by a state that nobody waits at any more, or before anybody did. */
-  #lookWaiting(state: Extract<State, { kind: 'waiting' }>, index: number | null): void {
-    const lost = this.#lost(state);
-    if (lost !== null) {
+  #checkMissedCheckpoint(state: Extract<State, { kind: 'waiting' }>, index: number | null): void {
+    const invalidated = this.#invalidationReason(state);
+    if (invalidated !== null) {
       state.stop();
-      this.#wait();
+      this.#awaitCheckpoint();
     }
     if (this.#state.kind !== 'waiting') return;
     const { replica, machine, stop } = this.#state;
     if (index === null || replica.applied < index || !machine.expectsCheckpoint(this.token)) return;
     stop();
-    this.#fail(`it was past the mark before it could look: ${lost ?? 'it was away, or has just started'}`);
+    this.#fail(`it was past the mark before it could look: ${invalidated ?? 'it was away, or has just started'}`);
   }
 
-  slots(block: number): ViewAnswer {
-    return this.#held === null || this.#state.kind !== 'read'
+  slots(block: number): ScanResponse {
+    return this.#snapshot === null || this.#state.kind !== 'read'
       ? { kind: 'unknown' }
-      : { kind: 'slots', slots: [...this.#held.view.slotsOf(block)] };
+      : { kind: 'slots', slots: [...this.#snapshot.view.slotsOf(block)] };
   }
 
-  list(slots: SlotRanges): ViewAnswer {
-    const held = this.#held;
-    if (held !== null && this.#state.kind === 'read') {
+  list(slots: SlotRanges): ScanResponse {
+    const snapshot = this.#snapshot;
+    if (snapshot !== null && this.#state.kind === 'read') {
       this.#state = { kind: 'listing' };
-      this.#work(
-        held,
-        (pace) => held.view.list(slots, pace),
+      this.#runScan(
+        snapshot,
+        (pace) => snapshot.view.list(slots, pace),
         (listing) => ({ kind: 'listed', listing }),
       );
     }
-    return this.look(null);
+    return this.status(null);
   }
 
   #fail(detail: string): void {
-    this.#letGo();
+    this.#closeSnapshot();
     this.#state = { kind: 'failed', detail };
   }
 
   /** Ends what is under way; the space that the view held may be given back. */
-  end(why: string): void {
+  abort(reason: string): void {
     if (this.#state.kind === 'waiting') this.#state.stop();
-    if (this.#state.kind !== 'failed') this.#fail(why);
+    if (this.#state.kind !== 'failed') this.#fail(reason);
   }
 
   release(): void {
-    this.end('released');
+    this.abort('released');
     this.#state = { kind: 'released' };
   }
 
-  #letGo(): void {
-    const held = this.#held;
-    this.#held = null;
-    void held?.view.close().catch(() => undefined);
+  #closeSnapshot(): void {
+    const snapshot = this.#snapshot;
+    this.#snapshot = null;
+    void snapshot?.view.close().catch(() => undefined);
   }
 }

@@ -6,9 +6,9 @@ import type { Clock } from '../../raft/index.js';
 import { delay } from '../rpc/waiting.js';
 
 /** A single page may have waited long for the disk: that is no work of this process. */
-const REST_MS_MAX = 100;
+const MAX_YIELD_MS = 100;
 
-export class ReadingPace {
+export class ScanRateLimiter {
   readonly #clock: Clock;
   readonly #bytesPerMs: number;
   #resumedMs: number;
@@ -20,10 +20,10 @@ export class ReadingPace {
   }
 
   /** Resolves when the next page may be read after one of so many bytes. What a slow disk costs is not made up for. */
-  async rest(bytes: number): Promise<void> {
+  async afterPage(bytes: number): Promise<void> {
     const workedMs = this.#clock.monotonicMs() - this.#resumedMs;
     const earlyMs = bytes / this.#bytesPerMs - workedMs;
-    await delay(this.#clock, Math.max(earlyMs, Math.min(workedMs, REST_MS_MAX)));
+    await delay(this.#clock, Math.max(earlyMs, Math.min(workedMs, MAX_YIELD_MS)));
     this.#resumedMs = this.#clock.monotonicMs();
   }
 }

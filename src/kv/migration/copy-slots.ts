@@ -16,22 +16,22 @@ export interface CopyJob {
   /** null: all records. Else what has changed since the note of this number. */
   readonly since: number | null;
   /** It ends with the page after which more keys have changed than this; null: it goes on to its end. */
-  readonly notesMax: number | null;
+  readonly maxDirtyKeys: number | null;
   /** Resolves when everything applied so far can be read through the engine. */
   readonly settled: () => Promise<void>;
   /** Sends one page command until the destination answers it; rejects with `ShardUnavailable` when it must give up. */
   readonly send: (page: Buffer) => Promise<SlotResponse>;
   /** How many pages may be on their way now; the first goes alone, since it may be refused. */
-  readonly atOnce: () => number;
+  readonly maxInflight: () => number;
   /** Asked after a copy of all records: resolves when it is a good time to go on. Rejects as `send` does. */
-  readonly lull: () => Promise<void>;
+  readonly awaitLowLoad: () => Promise<void>;
   /** null: nothing is to be installed. */
   readonly install: Installer | null;
 }
 
 export interface Installer {
   /** It would take too long by now: pages go on as if nothing was to be installed. */
-  readonly late: () => boolean;
+  readonly isLate: () => boolean;
   /**
    * Sends the last page (null: there is none) and Install behind it, once all others are confirmed; resolves with the
    * answer to Install, or to a page that was not taken.
@@ -39,7 +39,7 @@ export interface Installer {
   readonly send: (page: Buffer | null) => Promise<SlotResponse>;
 }
 
-export type Copied =
+export type CopyResult =
   | {
       readonly kind: 'copied';
       readonly records: number;
@@ -53,69 +53,75 @@ export type Copied =
   | { readonly kind: 'answered'; readonly answer: SlotResponse };
 
 /** The first page of a copy of all records goes even if it is empty: it opens the import. Other empty pages do not. */
-export async function copySlots(job: CopyJob): Promise<Copied> {
+export async function copySlots(job: CopyJob): Promise<CopyResult> {
   const { machine, slots, since } = job;
   // Before anything is read: what changes from here on is noted under a higher number. After a copy of all records every note
   // since BeginExport has to follow: an earlier attempt may have brought a key that went before this one began.
   const upTo = since === null ? 0 : machine.changeSequence;
   if (since === null) await job.settled();
-  const changed = (): number => machine.changesAfter(slots, upTo);
-  const pages = new PagesUnderWay(job.send);
+  const dirtyKeys = (): number => machine.changesAfter(slots, upTo);
+  const pages = new InflightPages(job.send);
   let records = 0;
   let bytes = 0;
   let cursor: ExportCursor | null = null;
   do {
     const page: ExportPage = await machine.exportRecords(slots, since, cursor, COPY_PAGE_BYTES);
-    const goes = page.records.length > 0 || (since === null && cursor === null);
-    const command = goes ? encodeCommand({ kind: 'page', move: job.move, slots, records: page.records }, 0) : null;
-    if (page.next === null && job.install !== null && !job.install.late()) {
-      await pages.atMost(0);
-      if (pages.refusal === null) return { kind: 'answered', answer: await job.install.send(command) };
+    const shouldSend = page.records.length > 0 || (since === null && cursor === null);
+    const command = shouldSend
+      ? encodeCommand({ kind: 'page', move: job.move, slots, records: page.records }, 0)
+      : null;
+    if (page.next === null && job.install !== null && !job.install.isLate()) {
+      await pages.drainTo(0);
+      if (pages.rejection === null) return { kind: 'answered', answer: await job.install.send(command) };
     } else if (command !== null) {
-      await pages.send(command, bytes === 0 ? 1 : job.atOnce());
+      await pages.send(command, bytes === 0 ? 1 : job.maxInflight());
       records += page.records.length;
       bytes += command.length;
     }
     cursor = page.next;
-  } while (cursor !== null && pages.refusal === null && (job.notesMax === null || changed() <= job.notesMax));
-  await pages.atMost(0);
-  if (pages.refusal !== null) return { kind: 'refused', answer: pages.refusal };
-  if (since === null && cursor === null) await job.lull();
-  return { kind: 'copied', records, bytes, upTo, left: changed() };
+  } while (
+    cursor !== null &&
+    pages.rejection === null &&
+    (job.maxDirtyKeys === null || dirtyKeys() <= job.maxDirtyKeys)
+  );
+  await pages.drainTo(0);
+  if (pages.rejection !== null) return { kind: 'refused', answer: pages.rejection };
+  if (since === null && cursor === null) await job.awaitLowLoad();
+  return { kind: 'copied', records, bytes, upTo, left: dirtyKeys() };
 }
 
 /** Pages on their way to the destination, in any order: each holds other records. */
-class PagesUnderWay {
+class InflightPages {
   readonly #send: CopyJob['send'];
-  readonly #flying = new Set<Promise<void>>();
+  readonly #inflight = new Set<Promise<void>>();
   #failure: unknown = null;
-  refusal: SlotResponse | null = null;
+  rejection: SlotResponse | null = null;
 
   constructor(send: CopyJob['send']) {
     this.#send = send;
   }
 
   /** Resolves when there is room for the next one, `atOnce` being on their way at most. Rejects as `send` does. */
-  async send(page: Buffer, atOnce: number): Promise<void> {
-    const flight = this.#send(page)
+  async send(page: Buffer, maxInflight: number): Promise<void> {
+    const delivery = this.#send(page)
       .then(
         (answer) => {
-          if (answer.kind !== 'ok') this.refusal ??= answer;
+          if (answer.kind !== 'ok') this.rejection ??= answer;
         },
         (error: unknown) => {
           this.#failure ??= error;
         },
       )
       .then(() => {
-        this.#flying.delete(flight);
+        this.#inflight.delete(delivery);
       });
-    this.#flying.add(flight);
-    await this.atMost(atOnce - 1);
+    this.#inflight.add(delivery);
+    await this.drainTo(maxInflight - 1);
   }
 
   /** Resolves when no more than so many are on their way; after a failure when none is, for nobody must be left behind. */
-  async atMost(count: number): Promise<void> {
-    while (this.#flying.size > (this.#failure === null ? count : 0)) await Promise.race(this.#flying);
+  async drainTo(count: number): Promise<void> {
+    while (this.#inflight.size > (this.#failure === null ? count : 0)) await Promise.race(this.#inflight);
     if (this.#failure !== null) throw this.#failure;
   }
 }

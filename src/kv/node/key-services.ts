@@ -1,0 +1,58 @@
+/** Wires the services that execute, forward and meter key requests. */
+import { slotOfKey } from '../../shardctrl/index.js';
+import type { KvService } from '../api/index.js';
+import { LoadMeter } from '../load/load-meter.js';
+import { ForwardService } from '../routing/forward-service.js';
+import { ListService } from '../routing/list-service.js';
+import { Router } from '../routing/router.js';
+import type { NodeContext } from './node-context.js';
+import type { NodeSetup } from './node-options.js';
+
+const MIN_ATTEMPT_MS = 500;
+
+export class KeyServices {
+  readonly meter: LoadMeter;
+  readonly router: Router;
+  readonly kv: KvService;
+  readonly #forwards: ForwardService;
+
+  constructor(context: NodeContext, { raft, maxOperations, inflightBytes }: NodeSetup) {
+    const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
+      context;
+    this.meter = new LoadMeter(clock, random);
+    this.#forwards = new ForwardService({ host, rpc, load: this.meter, stampOf: proposalClockOf, room: diskGuard });
+    this.router = new Router({
+      self,
+      clock,
+      host,
+      rpc,
+      maps,
+      leaders,
+      clusterClock,
+      room: diskGuard,
+      load: this.meter,
+      stampOf: proposalClockOf,
+      attemptMs: Math.max(MIN_ATTEMPT_MS, raft.electionTimeoutMs),
+      maxOperations,
+      inflightBytes,
+      away: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
+    });
+    const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
+    this.kv = {
+      epoch: () => maps.epoch,
+      shardOf: (key) => ((maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null),
+      execute: (request, context, done) => this.router.execute(request, context, done),
+      list: (request, context) => lists.list(request, context),
+    };
+  }
+
+  /** Total number of key requests received, including forwarded ones. */
+  get requestCount(): number {
+    return this.router.admitted + this.#forwards.received;
+  }
+
+  close(): void {
+    this.router.close();
+    this.meter.close();
+  }
+}

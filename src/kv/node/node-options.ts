@@ -1,0 +1,61 @@
+/** The inputs of a `ClusterNode`. `startNode` supplies real implementations; the simulator supplies fakes. */
+import type {
+  Clock,
+  EventSink,
+  LogStorage,
+  NodeId,
+  PeerAddress,
+  RaftSettings,
+  Random,
+  StateEngines,
+  Transport,
+} from '../../raft/index.js';
+import type { NodeEntry } from '../../shardctrl/index.js';
+import type { MembershipStore } from '../peers/peer-manager.js';
+import type { JournalSize } from '../store/index.js';
+
+/** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
+export interface NodePorts {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: LogStorage;
+  readonly transport: Transport;
+  readonly engines: StateEngines;
+  /** Total time that the event loop has been busy. */
+  readonly busyMs: () => number;
+  /** True if the disk is too full to accept more data. */
+  readonly nearlyFull: () => boolean;
+}
+
+export interface BootstrapSpec {
+  /** Peer addresses of the initial members. */
+  readonly nodes: ReadonlyMap<NodeId, string>;
+  readonly shards: number;
+  /** Replicas per shard. Null means one per node, growing to at most three as nodes join. */
+  readonly replicas: number | null;
+}
+
+export interface NodeSetup {
+  readonly self: NodeEntry;
+  /** Null until the node has bootstrapped or joined a cluster. */
+  readonly clusterId: string | null;
+  /** The cluster to create. Once it exists, only the addresses are used, as seeds. */
+  readonly bootstrap: BootstrapSpec | null;
+  /** Peer addresses (`host:port`) of a running cluster to join. */
+  readonly join?: readonly string[];
+  /** The peers last passed to `NodeHooks.savePeers`. */
+  readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
+  readonly raft: RaftSettings;
+  /** Limit on key requests in flight. */
+  readonly maxOperations: number;
+  /** Limit on the total value size of writes in flight. */
+  readonly inflightBytes: number;
+  /** Overrides the default of `KvStateMachine`. */
+  readonly journal?: JournalSize;
+}
+
+export interface NodeHooks extends MembershipStore {
+  readonly event: EventSink;
+  /** Reports an error after which the node must stop, such as a failed fsync. */
+  readonly fatal: (error: Error) => void;
+}
