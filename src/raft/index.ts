@@ -1,4 +1,4 @@
-/** The door of the room: what `shardctrl` and `kv` may use of consensus. */
+/** Multi-group Raft: the entry point for `shardctrl` and `kv`. See docs/design/raft.md. */
 export * from './core/index.js';
 export * from './log/index.js';
 export type * from './ports.js';

@@ -1,6 +1,6 @@
 /**
- * All that touches the world. Production adapters live beside their room (`log/`, `transport/`, kv's LevelDB engine);
- * the simulator brings its own. Nothing behind these interfaces is deterministic; everything in front of them is.
+ * Interfaces for time, randomness, disk and network, and for the replicated state machine. All nondeterminism is behind
+ * these ports, so the simulator can replace it.
  */
 import type { Entry, GroupId, HardState, Index, NodeId, SnapshotMeta, Term } from './core/index.js';
 
@@ -9,12 +9,12 @@ export interface Timer {
 }
 
 export interface Clock {
-  /** Milliseconds of a clock that never goes back; its zero means nothing. */
+  /** Monotonic time with an arbitrary origin. */
   monotonicMs(): number;
-  /** Milliseconds since 1970 as this node believes; may jump. */
+  /** Unix time. May jump in either direction. */
   wallMs(): number;
   after(delayMs: number, run: () => void): Timer;
-  /** Runs after the events that are ready now have been handled (setImmediate): what arrives together is handled together. */
+  /** Runs `run` after pending I/O events (`setImmediate`), so that they can be handled as one batch. */
   soon(run: () => void): void;
 }
 
@@ -23,21 +23,21 @@ export interface Random {
   next(): number;
 }
 
-// ---------------------------------------------------------------------------------------------------------------- log
+// ---- Log
 
-/** The log's word on which state belongs to it: writing this record is the switch to a received snapshot (F7). */
+/** Binds a group's log to a state engine. Writing this record installs a received snapshot atomically. */
 export interface SnapshotRecord extends SnapshotMeta {
-  /** Name of the state engine (LevelDB directory) in force. */
+  /** Name of the active state engine (a LevelDB directory). */
   readonly engine: string;
 }
 
-/** What one group wants made durable, atomically and in the order of calls. */
+/** One atomic write to a group's log. */
 export interface LogWrite {
   readonly group: GroupId;
   readonly hardState: HardState | null;
-  /** Makes this the base of the group's log: drops all its earlier entries. Also how a group is created (index 0). */
+  /** Discards the group's entries and restarts its log from this snapshot. Index 0 creates the group. */
   readonly snapshot: SnapshotRecord | null;
-  /** Replaces whatever the group has at and after `entries[0].index`. Contiguous. */
+  /** Contiguous entries. They replace any existing ones from `entries[0].index` on. */
   readonly entries: readonly Entry[];
 }
 
@@ -45,44 +45,44 @@ export interface RecoveredGroup {
   readonly group: GroupId;
   readonly hardState: HardState;
   readonly snapshot: SnapshotRecord;
-  /** The compaction point: index and term before `entries[0]`. At least `snapshot.index`. */
+  /** Index and term of the entry before `entries[0]`. At least `snapshot.index`. */
   readonly compacted: { readonly index: Index; readonly term: Term };
   readonly entries: readonly Entry[];
-  /** Why the group can't be trusted (corruption that may have touched it, F34), or null. Then the rest is a best effort. */
+  /** The corruption that may have affected this group, or null. If set, the other fields are unreliable. */
   readonly damaged: string | null;
 }
 
 /**
- * One node's log for all its groups.
+ * The write-ahead log shared by all groups on a node.
  *
- * After a rejected write or any other I/O failure the log is dead: every later call rejects with the first error, and
- * the owner ends the process (F33). There is no retry.
+ * An I/O error is permanent: later calls reject with the same error and the process must exit, because a retried fsync
+ * can report success for lost data.
  *
- * A full disk is no failure (F36): nothing is acknowledged or lost, writes wait until there is space again, and `full`
- * says so. The owner refuses new work meanwhile. (Rejecting single writes would tear holes into what is pipelined.)
+ * A full disk is not an error. Writes block until space is available, since rejecting one would leave a gap in a
+ * pipeline of writes. Callers should reject new work while `full` is true.
  */
 export interface LogStorage {
-  /** Writes wait for space on the disk. */
+  /** True while writes are blocked on disk space. */
   readonly full: boolean;
-  /** Nothing was there when it was opened: no log has ever been here, or it was taken away. */
+  /** True if no log existed at open: a first start or a wiped directory. */
   readonly fresh: boolean;
-  /** What was found when the log was opened. The owner takes it once; the log may forget it afterwards. */
+  /** Returns the groups found at open. Call it once; the log releases them afterwards. */
   recovered(): ReadonlyMap<GroupId, RecoveredGroup>;
   /**
-   * Resolves when the write is durable, in the order of calls; calls made while a sync is in flight share the next one. What
-   * a power cut leaves of those that have not resolved is the first ones of each group: of all groups together only if the
-   * disk was not full. Throws on what no correct caller asks for, such as a write to a group that is damaged: such a
-   * group can only be removed.
+   * Resolves, in call order, when the write is durable. Writes submitted during a sync share the next sync.
+   *
+   * A power loss preserves a prefix of each group's unresolved writes, and a prefix across groups unless the disk was
+   * full. Throws on misuse, such as writing to a damaged group, which can only be removed.
    */
   append(write: LogWrite): Promise<void>;
   /**
-   * Entries up to `to` are no longer needed by `group`: its state engine holds them durably. Lazy: space comes back
-   * when segments go. A replica reopened before that may find older entries again.
+   * Discards entries up to `to`, which must be durable in the state engine. Lazy: the entries may reappear after a
+   * restart, and space is freed only when segments are deleted.
    */
   compact(group: GroupId, to: Index, toTerm: Term): void;
-  /** Forgets the group, durably. It is not found on the next open. */
+  /** Durably deletes the group. */
   remove(group: GroupId): Promise<void>;
-  /** Called once, when the log has died of an I/O error. */
+  /** Registers a listener for the I/O error that stops the log. */
   onFailure(listener: (error: Error) => void): void;
   stats(): LogStats;
   close(): Promise<void>;
@@ -95,61 +95,56 @@ export interface LogStats {
   readonly records: number;
 }
 
-// ---------------------------------------------------------------------------------------------------------- transport
+// ---- Transport
 
-/** Streams of different purpose over one connection. */
+/** Logical streams multiplexed over one connection. */
 export const Channel = {
-  /** Raft messages, many groups to a frame. */
+  /** Raft messages. One frame can carry many groups. */
   Raft: 0,
-  /** Requests and answers between nodes (forwarded operations, admin, map). */
+  /** RPC requests and responses. */
   Rpc: 1,
-  /** Snapshot pieces. */
+  /** Snapshot streams. */
   Snapshot: 2,
 } as const;
 export type Channel = (typeof Channel)[keyof typeof Channel];
 
 /**
- * Frames between nodes: at most once, in order per channel and lane while one connection lasts, silently lost otherwise.
- * Everyone above must live with loss, delay and (across reconnects) reordering and repetition.
+ * Best-effort frame delivery between nodes. Within one connection, frames of a channel and lane arrive in order and at
+ * most once. Callers must tolerate loss and delay and, across reconnects, reordering and duplicates.
  */
 export interface Transport {
   readonly self: NodeId;
   /**
-   * False: not taken (no such peer, not connected, or its bounded queue is full). The buffer belongs to the transport
-   * afterwards.
+   * Queues a frame and takes ownership of its buffer. Returns false if the peer is unknown or disconnected, or its
+   * queue is full.
    *
-   * `lane`: where more waits than the connection carries at once, the lanes of a channel take turns, and what has none goes
-   * before them all.
+   * @param lane Lanes of a channel are served round-robin. Frames without a lane go first.
    */
   send(to: NodeId, channel: Channel, frame: Uint8Array, lane?: number): boolean;
-  /** One handler a channel. The frame may be a view into a bigger buffer that lives as long as it is referenced. */
+  /** Sets the channel's only handler. A frame may be a view that retains a larger buffer. */
   onFrame(channel: Channel, handler: (from: NodeId, frame: Buffer) => void): void;
   /**
-   * `up`: connected. `lost`: the connection broke. `gone`: the peer's host answers but nobody listens on the port, that
-   * is, the process has ended. `refused`: the peer turned us away, or we it (wrong cluster, wrong incarnation, version).
+   * Reports connection changes. `up`: connected. `lost`: disconnected. `gone`: the port is closed, so the peer's
+   * process has exited. `refused`: either side rejected the handshake.
    */
   onPeer(listener: (peer: NodeId, event: PeerEvent) => void): void;
-  /** The nodes to keep connections to, by address `host:port`. Others are disconnected. */
+  /** Sets the nodes to stay connected to, and disconnects the rest. */
   setPeers(peers: ReadonlyMap<NodeId, PeerAddress>): void;
-  /**
-   * Asks who listens at an address `host:port`, without becoming a peer of it. null: nobody answered in time, or no node
-   * of this protocol version.
-   */
+  /** Identifies the node at `host:port` without becoming its peer. Null if no compatible node responds in time. */
   discover(address: string): Promise<DiscoveredNode | null>;
   close(): Promise<void>;
 }
 
-/** Who listens at an address. */
 export interface DiscoveredNode {
   readonly node: NodeId;
   readonly incarnation: string;
-  /** null: it belongs to no cluster yet. */
+  /** Null if the node has not joined a cluster. */
   readonly clusterId: string | null;
 }
 
 export interface PeerAddress {
   readonly address: string;
-  /** The incarnation the cluster knows for this node, or null while unknown: a peer that shows another is refused (F24, F25). */
+  /** Expected incarnation, or null if unknown. A mismatch (wiped disk, reused id) fails the handshake. */
   readonly incarnation: string | null;
 }
 
@@ -158,11 +153,11 @@ export type PeerEvent =
   | { readonly kind: 'lost' | 'gone' }
   | { readonly kind: 'refused'; readonly reason: string };
 
-// ------------------------------------------------------------------------------------------------------- applied state
+// ---- Applied state
 
 export interface EngineOp {
   readonly key: Uint8Array;
-  /** null: delete. */
+  /** Null deletes the key. */
   readonly value: Uint8Array | null;
 }
 
@@ -171,12 +166,12 @@ export interface EngineRow {
   readonly value: Buffer;
 }
 
-/** Byte order; `gte` inclusive, `lt` exclusive. What is read are all rows that there are, from `gte` up to where it ends. */
+/** The keys in `[gte, lt)`, in byte order. Limits shorten the result but never skip rows. */
 export interface EngineRange {
   readonly gte: Uint8Array;
   readonly lt: Uint8Array;
   readonly limit?: number;
-  /** Stop after the row that reaches this many bytes of keys and values. */
+  /** Stop after the row that brings the size of keys and values to this limit. */
   readonly maxBytes?: number;
 }
 
@@ -186,81 +181,77 @@ export interface EngineSnapshot {
 }
 
 /**
- * An ordered byte store for the applied state of one replica. Not the durability: that is the log.
+ * Ordered key-value storage for one replica's applied state. Writes are not synced; the log provides durability.
  *
- * No read takes rows that can't be read for rows that are not there: `get` throws and all others reject, also `range` of a
- * snapshot, however little of the range is read. The error's `code` is 'ENGINE_DAMAGED' where it says that the files are not what was
- * written; so it is for `write` and `flush`. Any other error says nothing about them.
+ * An unreadable row fails the read and is never reported as absent. Errors have code `ENGINE_DAMAGED` if the files are
+ * corrupt. No other error implies corruption.
  */
 export interface StateEngine {
   /** Sees every write whose promise has resolved. */
   get(key: Uint8Array): Buffer | undefined;
   getMany(keys: readonly Uint8Array[]): Promise<(Buffer | undefined)[]>;
   /**
-   * Atomic. Writes take effect in the order of calls. After a power cut a prefix of the writes is there, never a mixture.
-   * Once one has failed, every later one rejects with the same error.
+   * Writes a batch atomically, in call order. A power loss preserves a prefix of the batches. After a failure, all
+   * later writes reject with the same error.
    */
   write(ops: readonly EngineOp[]): Promise<void>;
-  /** Resolves when every write that had resolved before the call survives a power cut. */
+  /** Makes durable every write that resolved before the call. */
   flush(): Promise<void>;
   /** Sees exactly the writes that had resolved before the call. */
   snapshot(): EngineSnapshot;
   range(range: EngineRange): Promise<EngineRow[]>;
-  /** Gives the space of deleted keys in the range back to the disk. */
+  /** Frees the disk space of deleted keys in the range. */
   reclaim(gte: Uint8Array, lt: Uint8Array): Promise<void>;
-  /** Approximate, of the whole engine. */
+  /** Approximate size on disk. */
   sizeBytes(): Promise<number>;
   close(): Promise<void>;
 }
 
 export interface StateEngines {
   /**
-   * Opens or creates. Rejects with an error of `code` 'ENGINE_DAMAGED' when the files are damaged beyond what the log can
-   * repair; any other rejection (no space, too many open files) says nothing about them.
+   * Opens or creates an engine. Rejects with code `ENGINE_DAMAGED` if replaying the log cannot repair it. Other errors
+   * (no space, too many open files) do not imply corruption.
    */
   open(name: string): Promise<StateEngine>;
-  /** Gone from disk when it resolves. No error if it is not there. */
+  /** Deletes the engine from disk, if it exists. */
   remove(name: string): Promise<void>;
   list(): Promise<string[]>;
 }
 
-// ------------------------------------------------------------------------------------------------------ state machine
+// ---- State machine
 
-/** What a state machine may do with its rows while it applies: synchronous, its own writes visible at once. */
+/** Synchronous row access for a state machine. Reads see earlier writes immediately. */
 export interface StateRows {
   get(key: Uint8Array): Buffer | undefined;
-  /** The same, of one of many that are asked for once: it takes no place from those that are asked for again. */
+  /** Like `get`, but does not populate the cache. Use it for scans. */
   peek(key: Uint8Array): Buffer | undefined;
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
 }
 
-/** What the runtime gives a state machine: rows, and views of them at one index. */
+/** Row access plus point-in-time views. */
 export interface ViewableRows extends StateRows {
   /**
-   * Called while an entry is applied: its round ends with it, and once the engine has it, `taken` is given a snapshot of the
-   * rows of exactly that index, which the taker closes; null where it never will be (the replica stops, or its state is
-   * replaced). Nothing that replicas have in common depends on it.
+   * Requests a snapshot of the rows as of the entry being applied. `taken` receives it once the engine has that entry,
+   * and must close it. It receives null if the replica stops or installs a snapshot first, so replicated state must not
+   * depend on the outcome.
    */
   view(taken: (snapshot: EngineSnapshot | null) => void): void;
 }
 
-/**
- * A deterministic function of rows and entries. Rows of the runtime itself live under the first byte 0x00; a state machine
- * uses neither that nor 0xff, nor the empty key.
- */
+/** A deterministic state machine. Row keys must start with a byte from 0x01 to 0xfe; the runtime reserves the rest. */
 export interface StateMachine {
-  /** Reads what it keeps in memory. Called once, before anything is applied, and again on a new instance after a snapshot. */
+  /** Loads in-memory state before the first `apply`. Installing a snapshot creates and opens a new instance. */
   open(engine: StateEngine, rows: ViewableRows): Promise<void>;
-  /** The result goes to the proposer's waiter, if it still waits. Must not throw on any bytes that peers may propose. */
+  /** Applies a committed entry and returns the result for its proposer. Must not throw on malformed entries. */
   apply(entry: Entry): unknown;
-  /** After the last entry of a round, before its rows are written as one atomic batch. */
+  /** Called after each round of entries, before the round's rows are written as one atomic batch. */
   endRound(): void;
   /**
-   * Why this row of the engine is not what this machine wrote, or null. Asked of each row before it is streamed to another
-   * replica: rot must not spread to those that are sound, and whose row it is must know (F35).
+   * Describes the corruption in a row, or returns null. Called for every row of an outgoing snapshot, so that
+   * corruption does not spread to healthy replicas.
    */
   checkRow(key: Buffer, value: Buffer): string | null;
-  /** Equal on any two replicas at the same applied index (F30). Cheap enough to call often. */
+  /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;
 }

@@ -1,10 +1,8 @@
 /**
- * A membership change as bytes, the data of an entry of kind `ConfChange`:
+ * Encodes the payload of a `ConfChange` entry. Integers are little-endian.
  *
- *   change := version(u8 = 1) transition(u8) count(u16) step*
- *   step   := op(u8) id(u64) [ node length(u16) node(utf-8) ]        node: not with op = remove
- *
- * All numbers little endian.
+ *   change := version:u8(1) transition:u8 count:u16 step*
+ *   step   := op:u8 id:u64 [length:u16 node:utf8]        `remove` has no node
  */
 import type { ConfChange, ConfChangeStep } from './types.js';
 
@@ -33,7 +31,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
     view.setBigUint64(at + 1, BigInt(step.op === 'remove' ? step.id : step.member.id), true);
     at += 9;
     if (node === null) return;
-    if (node.length > U16_MAX) throw new Error(`a node's name cannot have ${node.length} bytes`);
+    if (node.length > U16_MAX) throw new Error(`node name is too long: ${node.length} bytes`);
     view.setUint16(at, node.length, true);
     bytes.set(node, at + 2);
     at += 2 + node.length;
@@ -41,15 +39,15 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   return bytes;
 }
 
-/** Throws with a reason on anything that `encodeConfChange` does not write. */
+/** Throws on malformed input. */
 export function decodeConfChange(bytes: Uint8Array): ConfChange {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const need = (end: number): void => {
-    if (end > bytes.length) throw new Error('the membership change is cut short');
+    if (end > bytes.length) throw new Error('the membership change is truncated');
   };
   need(4);
   const version = view.getUint8(0);
-  if (version !== VERSION) throw new Error(`the membership change has format ${version}, this build knows ${VERSION}`);
+  if (version !== VERSION) throw new Error(`the membership change has format ${version}; this build supports ${VERSION}`);
   const transition = TRANSITIONS[view.getUint8(1)];
   if (transition === undefined) throw new Error(`the membership change has an unknown transition ${view.getUint8(1)}`);
   const count = view.getUint16(2, true);
@@ -60,7 +58,7 @@ export function decodeConfChange(bytes: Uint8Array): ConfChange {
     const op = OPS[view.getUint8(at)];
     if (op === undefined) throw new Error(`the membership change has an unknown step ${view.getUint8(at)}`);
     const id = Number(view.getBigUint64(at + 1, true));
-    if (!Number.isSafeInteger(id)) throw new Error('the membership change has an impossible replica id');
+    if (!Number.isSafeInteger(id)) throw new Error('the membership change has an invalid replica id');
     at += 9;
     if (op === 'remove') {
       steps.push({ op, id });
@@ -73,6 +71,6 @@ export function decodeConfChange(bytes: Uint8Array): ConfChange {
     at += 2 + length;
     steps.push({ op, member: { id, node } });
   }
-  if (at !== bytes.length) throw new Error('the membership change has bytes after its end');
+  if (at !== bytes.length) throw new Error('the membership change has trailing bytes');
   return { steps, transition };
 }

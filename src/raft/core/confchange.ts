@@ -1,8 +1,6 @@
 /**
- * What a membership change makes of a configuration (chapter 4): pure functions from one to the next.
- *
- * A change of one voter takes effect directly, since old and new majorities intersect. Anything bigger goes through a
- * joint configuration, in which both decide, and which a second entry leaves.
+ * Computes the configuration that results from a membership change (chapter 4). A single step applies directly, because
+ * old and new majorities intersect. Larger changes use joint consensus.
  */
 import type { ConfChange, ConfChangeStep, ConfState, Member, ReplicaId } from './types.js';
 
@@ -14,7 +12,7 @@ const bad = (detail: string): ConfResult => ({ ok: false, detail });
 
 export const isJoint = (conf: ConfState): boolean => conf.outgoing.length > 0;
 
-/** Whether a configuration knows this replica, in whatever part. */
+/** True if the replica is a voter, an outgoing voter or a learner. */
 export const isMember = ({ voters, outgoing, learners }: ConfState, id: ReplicaId): boolean =>
   [voters, outgoing, learners].some((list) => has(list, id));
 
@@ -24,7 +22,7 @@ const without = (list: readonly Member[], id: ReplicaId): readonly Member[] =>
 const adding = (list: readonly Member[], member: Member): readonly Member[] =>
   [...list, member].sort((a, b) => a.id - b.id);
 
-/** The configuration after `change` is applied to `conf`. */
+/** Applies `change` to `conf`, or explains why it is invalid. */
 export function nextConf(conf: ConfState, change: ConfChange): ConfResult {
   if (change.steps.length === 0) return leaveJoint(conf);
   if (isJoint(conf)) return bad('the joint configuration has to be left first');
@@ -51,8 +49,8 @@ function findProblem(conf: ConfState, steps: readonly ConfChangeStep[]): string 
   const touched = new Set<ReplicaId>();
   for (const step of steps) {
     const id = step.op === 'remove' ? step.id : step.member.id;
-    if (!Number.isSafeInteger(id) || id <= 0) return `${id} is no replica id`;
-    if (touched.has(id)) return `replica ${id} is named twice`;
+    if (!Number.isSafeInteger(id) || id <= 0) return `invalid replica id ${id}`;
+    if (touched.has(id)) return `replica ${id} is listed twice`;
     touched.add(id);
     const isVoter = has(conf.voters, id);
     const isLearner = has(conf.learners, id);
@@ -60,8 +58,8 @@ function findProblem(conf: ConfState, steps: readonly ConfChangeStep[]): string 
       if (!isVoter && !isLearner) return `replica ${id} is not a member`;
       continue;
     }
-    if (step.op === 'add_voter' && isVoter) return `replica ${id} is a voter already`;
-    if (step.op === 'add_learner' && isLearner) return `replica ${id} is a learner already`;
+    if (step.op === 'add_voter' && isVoter) return `replica ${id} is already a voter`;
+    if (step.op === 'add_learner' && isLearner) return `replica ${id} is already a learner`;
     const known = [...conf.voters, ...conf.learners].find((member) => member.id === id);
     if (known !== undefined && known.node !== step.member.node) {
       return `replica ${id} lives on ${known.node}, not on ${step.member.node}`;
@@ -80,7 +78,7 @@ function applyStep(conf: ConfState, step: ConfChangeStep): ConfState {
       };
     case 'add_learner': {
       const voters = without(conf.voters, step.member.id);
-      // Still a voter of the outgoing half: it can only become a learner when that half is gone.
+      // An outgoing voter becomes a learner only when the joint configuration is left.
       if (has(conf.outgoing, step.member.id)) {
         return { ...conf, voters, learnersNext: adding(conf.learnersNext, step.member) };
       }

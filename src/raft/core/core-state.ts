@@ -1,7 +1,4 @@
-/**
- * The state of one replica that all parts of the core work on (Figure 2), and the transitions between roles. What a role
- * does with messages lies in the modules of that part: election, replication, follower, reads, membership, transfer.
- */
+/** The mutable state shared by the modules of the core (Raft paper, Figure 2), and the transitions between roles. */
 import { ForwardedReads } from './forwarded-reads.js';
 import { Leadership } from './leadership.js';
 import { LogView } from './log-view.js';
@@ -22,7 +19,7 @@ import {
 } from './types.js';
 import { WriteQueue } from './write-queue.js';
 
-/** Attempts at an election in quick succession after the leader's process was seen to end. */
+/** Number of election attempts with a short timeout after the leader's process has exited. */
 const HURRIED_ATTEMPTS = 3;
 const HURRIED_TICKS_MIN = 2;
 
@@ -40,22 +37,22 @@ export class CoreState {
   vote: ReplicaId;
   leader: ReplicaId = NO_REPLICA;
   role: Exclude<Role, 'learner'> = 'follower';
-  /** Not null exactly for a leader. */
+  /** Non-null exactly while this replica is the leader. */
   leading: Leadership | null = null;
-  /** Answers to the (pre-)votes of the present candidacy. */
+  /** Votes or pre-votes received in the current candidacy. */
   readonly votes = new Map<ReplicaId, boolean>();
-  /** Ticks that count for the next election, see `tickElection`. */
+  /** See `tickElection`. */
   electionElapsed = 0;
   electionTimeout = 0;
-  /** Ticks since the present candidacy began: votes in it may have been given any time since then. */
+  /** Ticks since the candidacy began, which bounds the age of its votes. */
   candidateFor = 0;
-  /** Elections left to be tried in quick succession. */
+  /** Remaining election attempts with a short timeout. */
   hurried = 0;
-  /** Asked by TimeoutNow to campaign, but a committed change of membership has to be applied first. */
+  /** A TimeoutNow is deferred until a committed membership change is applied. */
   campaignWhenApplied = false;
-  /** For the next Ready. */
+  /** Read results for the next Ready. */
   reads: ReadState[] = [];
-  /** Of the change that made the configuration in force; where that is not known any more, an index after it. */
+  /** See `RaftCore.confIndex`. */
   confIndex: number;
   #conf: ConfState = NO_CONF;
   #isVoter = false;
@@ -64,7 +61,7 @@ export class CoreState {
   constructor(options: CoreOptions) {
     checkOptions(options);
     this.id = options.id;
-    // Not the entries: the log lets go of them one day.
+    // Drop the reference to the entries, so that compaction can free them.
     this.options = { ...options, entries: [] };
     this.term = options.hardState.term;
     this.vote = options.hardState.vote;
@@ -88,8 +85,8 @@ export class CoreState {
   }
 
   /**
-   * Every tick without being the leader. True: it is time for an election. Votes count when they are durable: while there is no
-   * leader, the time that our own disk needs does not count, or elections would end each other where that is longer than the timeout.
+   * Advances the election timer and returns true if it has expired. Without a leader, the timer pauses during disk
+   * writes; otherwise disks slower than the timeout would prevent any election from finishing.
    */
   tickElection(): boolean {
     if (this.role === 'candidate') this.candidateFor++;
@@ -97,7 +94,7 @@ export class CoreState {
     return this.electionElapsed >= this.electionTimeout;
   }
 
-  /** The configuration in force. */
+  /** The active configuration. */
   get conf(): ConfState {
     return this.#conf;
   }
@@ -121,17 +118,17 @@ export class CoreState {
     return first !== 0 && first <= this.log.commit;
   }
 
-  /** Section 6.4: only then does the leader know what is committed. */
+  /** See `RaftCore.hasCommittedInTerm`. */
   get committedInTerm(): boolean {
     return this.role === 'leader' && this.log.termOrZero(this.log.commit) === this.term;
   }
 
-  /** Until its own entry is committed a leader does not know what its predecessors committed, but all of it is before that entry. */
+  /** A new leader does not know the commit index yet, but it cannot be past the first entry of its term. */
   get commitBound(): number {
     return Math.max(this.log.commit, this.leading?.firstOwn ?? 0);
   }
 
-  // ------------------------------------------------------------------------------------------------------------- roles
+  // ---- Role transitions
 
   #enter(newTerm: Term, leader: ReplicaId): void {
     if (newTerm !== this.term) {
@@ -169,7 +166,7 @@ export class CoreState {
     this.#hurry();
   }
 
-  /** Another attempt in the same term. */
+  /** Restarts the election timer for another attempt in the same term. */
   remainCandidate(): void {
     this.restartElectionTimer();
     this.drawElectionTimeout();
@@ -197,12 +194,12 @@ export class CoreState {
     this.appendOwn(EntryKind.Noop, NO_DATA);
   }
 
-  /** The leader's new entry. */
+  /** Appends a new entry as the leader. */
   appendOwn(kind: Kind, data: Uint8Array): void {
     this.log.append({ term: this.term, index: index(this.log.last + 1), kind, data });
   }
 
-  /** The word of the leader of this term has arrived. */
+  /** Records a message from the leader of the current term. */
   heardLeader(from: ReplicaId): void {
     if (this.leader === from && this.role === 'follower') {
       this.restartElectionTimer();
@@ -215,8 +212,8 @@ export class CoreState {
   }
 
   /**
-   * The leader's process has ended: nothing protects it any more, and an election starts after a few ticks, soon again
-   * if that one fails (others may not have noticed yet).
+   * Clears the leader after its process has exited. An election starts within a few ticks and is retried quickly, since
+   * other members may notice the exit later.
    */
   forgetLeader(): void {
     if (this.role !== 'follower' || this.leader === NO_REPLICA) return;
@@ -226,7 +223,7 @@ export class CoreState {
     this.electionTimeout = this.electionElapsed + Math.floor(this.options.random() * 3);
   }
 
-  /** What was asked of a leader that is leader no more, or of ourselves as that leader. */
+  /** Reports all pending ReadIndex requests as lost. Called when the leader changes. */
   loseReads(): void {
     const lost = this.leading === null ? this.forwarded.drain() : this.leading.reads.drainOwn();
     for (const context of lost) this.reads.push({ context, index: null });

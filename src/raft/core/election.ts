@@ -1,7 +1,7 @@
 /**
- * Elections (sections 3.4, 9.6): a replica asks first whether it would win (PreVote), so that one that was cut off cannot
- * raise the term of a group that works; then it campaigns. Its own vote counts, and its requests go out, only when the
- * vote is durable (F1).
+ * Leader election (sections 3.4, 9.6). PreVote keeps a partitioned replica from raising the term of a healthy group. A
+ * candidate requests votes and counts its own only once its vote is durable, so a restart cannot lead to two votes in
+ * one term.
  */
 import type { CoreState } from './core-state.js';
 import { message } from './messages.js';
@@ -10,17 +10,17 @@ import { type Index, index, type Message, MessageType, NO_REPLICA, type ReplicaI
 
 const FORCED = 1;
 
-/** Only voters may, and not while they are about to become something else. */
+/** A pending snapshot may change the configuration, so it blocks campaigning. */
 function mayCampaign(core: CoreState): boolean {
   return core.role !== 'leader' && core.isVoter && !core.log.snapshotPending;
 }
 
 /**
- * The election timeout has passed (or the driver wants the first leader). A candidate whom nobody has refused asks again in the same
- * term: votes may be on their way to disks that take longer than any timeout, and in the next term they would be worth nothing.
+ * Starts an election. A candidate with no rejections retries in the same term, because votes may still be waiting on
+ * slow disks and a new term would invalidate them.
  */
 export function startElection(core: CoreState): void {
-  // Under a configuration that is known to be superseded, majorities need not intersect with those of the present one.
+  // Majorities of an outdated configuration need not intersect those of the current one.
   if (!mayCampaign(core) || core.hasUnappliedCommittedConf) return;
   if (core.role === 'candidate' && ![...core.votes.values()].includes(false)) {
     core.remainCandidate();
@@ -29,11 +29,11 @@ export function startElection(core: CoreState): void {
   }
   core.becomePreCandidate();
   requestVotes(core, MessageType.PreVote, term(core.term + 1), false);
-  // A pre-vote promises nothing: our own counts at once.
+  // A pre-vote need not be durable.
   countVote(core, core.id, true);
 }
 
-/** Section 3.10: the leader itself asked for it, so no pre-vote, and the others shall not mind that they know a leader. */
+/** Campaigns on TimeoutNow (section 3.10), skipping PreVote and overriding leader stickiness. */
 export function campaignForTransfer(core: CoreState): void {
   if (!mayCampaign(core)) return;
   if (core.hasUnappliedCommittedConf) {
@@ -68,21 +68,20 @@ function requestVotes(core: CoreState, type: 1 | 3, forTerm: Term, forced: boole
 }
 
 /**
- * Whoever lacks votes and whoever refuses them tell each other what they know to be committed. Else a group may be without a leader for
- * ever: one whom a change has removed has the longest log, and does not campaign; the others do not know yet that the change is committed,
- * and need its vote.
+ * Vote requests and rejections carry the sender's commit index. This prevents a deadlock: a removed member has the
+ * longest log and does not campaign, while the others need its vote until they learn that the removal is committed.
  */
 const whatIsCommitted = ({ log }: CoreState): { readonly commit: Index; readonly hint: Index } => ({
   commit: index(log.commit),
   hint: index(log.termOrZero(log.commit)),
 });
 
-/** What is committed stays so, whoever says it, and in whatever term. Logs that have the same entry there are the same up to it. */
+/** Adopts the commit index of a vote message of any term, if the local log has the same entry (Log Matching). */
 export function learnCommitted(core: CoreState, { commit, hint: termThere }: Message): void {
   const { log } = core;
   if (core.leading !== null || log.snapshotPending || commit <= log.commit || !log.matches(commit, termThere)) return;
   log.commitTo(commit);
-  // Whom it has asked it chose by a configuration that is superseded.
+  // The campaign was based on an outdated configuration.
   const campaigns = core.role === 'pre_candidate' || core.role === 'candidate';
   if (campaigns && core.hasUnappliedCommittedConf) core.becomeFollower(core.term, NO_REPLICA);
 }
@@ -96,14 +95,14 @@ export function refuseVote(core: CoreState, request: Message): void {
 }
 
 /**
- * A follower that heard a leader within the election timeout does not take part in elections, whatever their term
- * (section 4.2.3): so a removed or partitioned replica disturbs nobody (F19).
+ * Leader stickiness (section 4.2.3): ignore vote requests within an election timeout of hearing from a leader, so that
+ * removed or partitioned replicas cannot disrupt the group.
  */
 export function ignoresVoteRequest(core: CoreState, request: Message): boolean {
   return request.context !== FORCED && core.leader !== NO_REPLICA && core.electionElapsed < core.options.electionTicks;
 }
 
-/** Vote or PreVote, of our own term or (PreVote) a later one. Learners vote, too: they may have been promoted (F23). */
+/** Handles Vote and PreVote. Learners vote too, because they may not know yet that they were promoted. */
 export function handleVoteRequest(core: CoreState, request: Message): void {
   const isPreVote = request.type === MessageType.PreVote;
   const free =
@@ -114,14 +113,14 @@ export function handleVoteRequest(core: CoreState, request: Message): void {
     refuseVote(core, request);
     return;
   }
-  // The term of the request, which for a pre-vote is not ours: the asker takes no notice of past terms.
+  // Respond with the request's term. A pre-candidate would ignore a grant with our lower term.
   const grant = message(responseTo(request), core.id, request.from, request.term);
   if (isPreVote) {
-    // While something is on its way to our disk, that is mostly our vote in an election which this one would end.
+    // A write in flight is usually our vote in an election that this pre-vote would disrupt.
     if (core.writes.idle) core.outbox.send(grant);
     return;
   }
-  // Once: a candidate that asks again and again, and does not hear us, must not keep us from campaigning.
+  // Only on the first grant: a candidate that cannot hear us must not keep us from campaigning.
   if (core.vote !== request.from) core.restartElectionTimer();
   core.vote = request.from;
   core.outbox.sendAfterAppend(grant);
@@ -131,12 +130,12 @@ export function handleVoteResponse(core: CoreState, response: Message): void {
   const expected = core.role === 'pre_candidate' ? MessageType.PreVoteResponse : MessageType.VoteResponse;
   if (core.role !== 'pre_candidate' && core.role !== 'candidate') return;
   if (response.type !== expected) return;
-  // The grant of a pre-vote from an earlier, shorter attempt.
+  // A stale grant from a pre-vote for an earlier term.
   if (core.role === 'pre_candidate' && !response.reject && response.term !== core.term + 1) return;
   countVote(core, response.from, !response.reject);
 }
 
-/** Our vote for ourselves in `votedIn` is durable. */
+/** Counts the candidate's own vote in term `votedIn`, now that it is durable. */
 export function ownVotePersisted(core: CoreState, votedIn: Term): void {
   if (core.role === 'candidate' && core.term === votedIn) countVote(core, core.id, true);
 }

@@ -1,13 +1,13 @@
 /**
- * The follower's half of replication: Append, Heartbeat and snapshots from the leader of its term. An acceptance promises
- * durability and goes only after the entries; a refusal promises nothing.
+ * Follower side of log replication: handles Append, Heartbeat and InstallSnapshot. Acceptances are sent only after the
+ * entries are durable; rejections are sent immediately.
  */
 import { isMember } from './confchange.js';
 import type { CoreState } from './core-state.js';
 import { message } from './messages.js';
 import { type Entry, index, type Message, MessageType, term } from './types.js';
 
-/** Entries that follow on `previous` without a gap, of terms that could be in the leader's log. */
+/** Checks that indexes are contiguous and that terms neither decrease nor exceed the leader's. */
 function wellFormed(append: Message): boolean {
   let previousIndex: number = append.index;
   let previousTerm: number = append.logTerm;
@@ -28,13 +28,13 @@ function accept(core: CoreState, request: Message, upTo: number): void {
 export function handleAppend(core: CoreState, append: Message): void {
   const { log } = core;
   if (!wellFormed(append)) return;
-  // What is committed agrees with every leader's log; the entry before `index` may be compacted already (F4).
+  // Committed entries match every leader's log. The previous entry may be compacted, which is not a conflict.
   if (append.index < log.commit) {
     accept(core, append, log.commit);
     return;
   }
-  // A log alone does not tell a newcomer who the first members were: it refuses even at index 0, and so asks for a
-  // snapshot, which does.
+  // The initial configuration is not in the log. A joining replica rejects even index 0, which makes the leader send a
+  // snapshot.
   const newcomer = core.conf.voters.length === 0;
   if (newcomer || !log.matches(append.index, append.logTerm)) {
     refuse(core, append);
@@ -42,12 +42,12 @@ export function handleAppend(core: CoreState, append: Message): void {
   }
   appendEntries(core, append.entries);
   const lastNew = append.index + append.entries.length;
-  // Beyond `lastNew` our log may differ from the leader's (F3).
+  // Past `lastNew`, our log may diverge from the leader's.
   log.commitTo(Math.min(append.commit, lastNew));
   accept(core, append, lastNew);
 }
 
-/** Only a conflict truncates: the message may be old, and what follows its entries acknowledged since (section 3.5). */
+/** Truncates only on a conflict, since a delayed Append must not remove acknowledged entries (section 3.5). */
 function appendEntries(core: CoreState, entries: readonly Entry[]): void {
   const { log } = core;
   for (const entry of entries) {
@@ -60,7 +60,7 @@ function appendEntries(core: CoreState, entries: readonly Entry[]): void {
   }
 }
 
-/** Names the last place where the logs may agree: the leader's terms up to `index` are at most `logTerm`. */
+/** Rejects an Append, hinting at the last index where the logs may match. */
 function refuse(core: CoreState, append: Message): void {
   const { log } = core;
   const hint = log.lastIndexWithTermAtMost(Math.min(append.index, log.last), append.logTerm);
@@ -75,9 +75,9 @@ function refuse(core: CoreState, append: Message): void {
 }
 
 /**
- * The leader sends a commit index that we have acknowledged. If the entry is not here, then what we acknowledged is lost, as where an old
- * copy of the disk was put back: to commit another one in its place would be worse than to stop. An entry of the leader's own term is the
- * same in all logs; whether an older one is, Appends show.
+ * Applies a heartbeat's commit index, which never exceeds what we acknowledged. Throws if that entry is missing (say,
+ * after restoring an old disk image) rather than committing a different one. Only entries of the leader's term can be
+ * verified here; older ones are committed through Appends.
  */
 function believe({ log }: CoreState, { commit, term: leaderTerm, reject: ofOwnTerm }: Message): void {
   const own = log.termOrZero(commit);
@@ -98,7 +98,7 @@ export function handleHeartbeat(core: CoreState, heartbeat: Message): void {
   );
 }
 
-/** The driver has received all of a snapshot. It becomes the state unless it is obsolete. */
+/** Restores from a fully received snapshot, unless it is obsolete. */
 export function handleInstallSnapshot(core: CoreState, install: Message): void {
   const { log } = core;
   const snapshot = install.snapshot;
@@ -108,12 +108,12 @@ export function handleInstallSnapshot(core: CoreState, install: Message): void {
     return;
   }
   if (log.matches(snapshot.index, snapshot.term)) {
-    // We have all of it, and maybe more that must not be thrown away: all it tells us is that it is committed.
+    // The log already covers the snapshot and may hold later entries, so only advance the commit index.
     log.commitTo(snapshot.index);
     accept(core, install, log.commit);
     return;
   }
-  // Different or missing at the snapshot's index: nothing of the log can be kept (F5, F6).
+  // The entry at the snapshot's index is missing or conflicts, so the whole log is discarded.
   log.restore(snapshot);
   core.writes.restarted();
   core.conf = snapshot.conf;

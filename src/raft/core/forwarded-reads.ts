@@ -1,8 +1,6 @@
 /**
- * ReadIndex at a follower: it asks the leader. All requests that wait share one question; what arrives while it is in
- * flight joins the next one. Messages get lost, so the question is repeated until it is answered or the leader changes.
- *
- * Numbers start at a random one: an answer to a question from before a restart must not pass for an answer to a new one.
+ * Batches a follower's ReadIndex requests to the leader. One request is in flight at a time, and is retried until the
+ * leader responds or changes. Ids start at a random value, so that a response from before a restart cannot match.
  */
 
 const NUMBER_RANGE = 2 ** 48;
@@ -18,7 +16,7 @@ export class ForwardedReads {
     this.#number = Math.floor(random() * NUMBER_RANGE);
   }
 
-  /** A question could be sent. */
+  /** True if a request should be sent. */
   get due(): boolean {
     return this.#asked === null && this.#waiting.length > 0;
   }
@@ -29,7 +27,7 @@ export class ForwardedReads {
     return true;
   }
 
-  /** Returns the number of the question. */
+  /** Moves the waiting reads into a new request and returns its id. */
   ask(): number {
     this.#asked = this.#waiting;
     this.#waiting = [];
@@ -37,7 +35,7 @@ export class ForwardedReads {
     return ++this.#number;
   }
 
-  /** The contexts that the answer is for; null: it is an answer to another question. */
+  /** Completes the request and returns its read contexts, or null if `id` is stale. */
   answered(number: number): readonly number[] | null {
     if (this.#asked === null || number !== this.#number) return null;
     const contexts = this.#asked;
@@ -45,7 +43,7 @@ export class ForwardedReads {
     return contexts;
   }
 
-  /** The number of the question that has to be repeated after `every` ticks without an answer; 0: none. */
+  /** Returns the id of the request to retry after `every` ticks without a response, otherwise 0. */
   tick(every: number): number {
     if (this.#asked === null) return 0;
     this.#ticks++;
@@ -54,7 +52,7 @@ export class ForwardedReads {
     return this.#number;
   }
 
-  /** The leader is lost: the contexts of all requests. */
+  /** Removes and returns all read contexts. */
   drain(): readonly number[] {
     const lost = this.#asked === null ? this.#waiting : this.#asked.concat(this.#waiting);
     this.#asked = null;

@@ -1,3 +1,4 @@
+/** The Raft algorithm as a pure state machine, without I/O or clocks. */
 export { isMember } from './confchange.js';
 export { decodeConfChange, encodeConfChange } from './confchange-codec.js';
 export { RaftCore } from './raft-core.js';

@@ -1,7 +1,4 @@
-/**
- * A window over the Appends that one follower has not answered yet: how many, how many bytes, and up to which index
- * each reaches. It bounds what a slow follower can hold in flight (F42).
- */
+/** Flow control for one follower: limits the number and total size of unacknowledged Appends. */
 export class Inflights {
   readonly #maxMessages: number;
   readonly #maxBytes: number;
@@ -28,7 +25,7 @@ export class Inflights {
     return this.count >= this.#maxMessages || this.#bytes >= this.#maxBytes;
   }
 
-  /** What a further message may hold. Not above 0 when full. */
+  /** Remaining byte budget. Can be negative. */
   get freeBytes(): number {
     return this.#maxBytes - this.#bytes;
   }
@@ -39,7 +36,7 @@ export class Inflights {
     this.#bytes += sizeBytes;
   }
 
-  /** The follower has everything up to `index`. */
+  /** Releases the messages acknowledged up to `index`. */
   freeTo(index: number): void {
     let head = this.#head;
     while (head < this.#ends.length && (this.#ends[head] as number) <= index) {

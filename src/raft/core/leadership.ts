@@ -1,4 +1,4 @@
-/** What a replica keeps only while it is leader: the progress of all members, reads to confirm, a transfer under way. */
+/** Leader-only state: member progress, ReadIndex rounds and leadership transfer. All times are in ticks. */
 import { MemberProgress } from './progress.js';
 import { committedIndex, quorumHolds } from './quorum.js';
 import { ReadRounds } from './read-rounds.js';
@@ -6,13 +6,13 @@ import { type ConfState, type CoreOptions, type Member, NO_REPLICA, type Replica
 
 export class Leadership {
   readonly reads = new ReadRounds();
-  /** Index of the entry with which the leader opens its term. */
+  /** Index of the no-op that starts this term. */
   readonly firstOwn: number;
-  /** Ascending by id; the leader itself is among them unless it is not a member (any more). */
+  /** Sorted by id. Includes the leader while it is a member. */
   members: readonly MemberProgress[] = [];
   voters: readonly MemberProgress[] = [];
   outgoing: readonly MemberProgress[] = [];
-  /** The first entry after it was known that the last change that let a voter go is committed; 0: none yet. */
+  /** The configuration is settled once this index commits (membership.ts). 0 until that entry is appended. */
   settlesAt: number;
   heartbeatElapsed = 0;
   /** Ticks since the election. */
@@ -22,18 +22,18 @@ export class Leadership {
   transferTo: ReplicaId = NO_REPLICA;
   transferElapsed = 0;
   timeoutNowSent = false;
-  /** What was committed at the tick `diskMarkedAt` and must soon be durable here, too (F37). */
+  /** The commit index at `diskMarkedAt`, which the local disk must reach in time (slow-disk.ts). */
   diskMark = 0;
   diskMarkedAt = 0;
-  /** What stood in the log at the tick `paceMarkedAt`; and how many ticks it took to commit the last that was marked so. */
+  /** The last index at `latencyMarkedAt`. `quorumTicks` is how long the previous such index took to commit. */
   paceMark = 0;
   paceMarkedAt = 0;
   quorumTicks = 0;
-  /** The commit index of half an election timeout ago or more, and of the tick `caughtUpMarkedAt`: a learner that has not reached the first is behind. */
+  /** The commit index of at least half an election timeout ago. A learner must reach it to be promoted. */
   caughtUpMark: number;
   nextCaughtUpMark: number;
   caughtUpMarkedAt = 0;
-  /** The tick at which its candidacy began: 0, or before. No vote is older. */
+  /** When the candidacy began; zero or negative. */
   readonly #candidateAt: number;
   readonly #self: ReplicaId;
   readonly #options: CoreOptions;
@@ -47,7 +47,7 @@ export class Leadership {
     this.settlesAt = firstOwn;
     this.caughtUpMark = this.nextCaughtUpMark = firstOwn;
     this.setConf(conf, firstOwn);
-    // Nobody has answered this leader yet; they have an election timeout's time to.
+    // No member has responded yet. CheckQuorum gives them one election timeout.
     for (const member of this.members) member.recentActive = member.id === this.#self;
   }
 
@@ -59,7 +59,7 @@ export class Leadership {
     return this.#byId.get(this.#self);
   }
 
-  /** Keeps what is known of those who stay. `next` is where newcomers are probed first. */
+  /** Updates the members, keeping existing progress. New members are probed from `next`. */
   setConf(conf: ConfState, next: number): void {
     const learners = new Set(conf.learners.map((member) => member.id));
     const ids = new Set<ReplicaId>();
@@ -69,7 +69,7 @@ export class Leadership {
       let progress = this.#byId.get(id);
       if (progress === undefined) {
         progress = new MemberProgress(id, next, this.#options.maxInflightMessages, this.#options.maxInflightBytes);
-        // A newcomer could not be heard of yet: it must not make the next check of the quorum fail.
+        // A new member has had no chance to respond, so it must not fail the next quorum check.
         this.heardOf(progress);
         progress.answeredAt = this.#candidateAt;
         this.#byId.set(id, progress);
@@ -93,20 +93,20 @@ export class Leadership {
     member.heardAt = this.now;
   }
 
-  /** An answer of our own term to what we said at that tick: the member took us for its leader then, however long it has been under way. */
+  /** Records a response to a heartbeat sent at tick `sentAt`, which confirms our leadership as of that tick. */
   answered(member: MemberProgress, askedAt: number): void {
     this.heardOf(member);
     member.answeredAt = Math.max(member.answeredAt, Math.min(askedAt, this.now));
   }
 
-  /** The last tick after which a quorum has answered; votes are answers, too, to what was asked when the candidacy began. */
+  /** The latest tick as of which a quorum confirmed our leadership. Votes count from the start of the candidacy. */
   confirmedAt(): number {
     const answers = (half: readonly MemberProgress[]): { readonly match: number }[] =>
       half.map((voter) => ({ match: voter.id === this.#self ? this.now : voter.answeredAt }));
     return committedIndex(answers(this.voters), answers(this.outgoing));
   }
 
-  /** Section 6.2, every tick: has a quorum been heard of within the last `electionTicks`? */
+  /** CheckQuorum (section 6.2): true if a quorum has responded within the last election timeout. */
   checkQuorum(): boolean {
     const { now } = this;
     const { electionTicks } = this.#options;
@@ -121,8 +121,8 @@ export class Leadership {
   }
 
   /**
-   * With each heartbeat. Who is behind by less than an election timeout has caught up (section 4.2.1): behind a slow disk, or a long line, one is
-   * always some heartbeats behind.
+   * Advances `caughtUpMark`. A lag below one election timeout counts as caught up (section 4.2.1), because a member
+   * with a slow disk or link is always a few heartbeats behind.
    */
   markCaughtUp(commit: number): void {
     if (2 * (this.now - this.caughtUpMarkedAt) < this.#options.electionTicks) return;
@@ -135,7 +135,7 @@ export class Leadership {
     return quorumHolds(this.voters, this.outgoing, (voter) => voter.ackedRound === round || voter.id === this.#self);
   }
 
-  /** The leader alone is a quorum. */
+  /** True if the leader is the only voter. */
   get alone(): boolean {
     return (
       this.voters.length === 1 && this.outgoing.length === 0 && (this.voters[0] as MemberProgress).id === this.#self

@@ -1,14 +1,14 @@
 /**
- * The log as the core sees it: the entries that are still in memory, and how far each of the stages behind it has come.
+ * The core's in-memory log and its cursors:
  *
- *   base ≤ applied ≤ handed out to be applied ≤ min(commit, stable)      stable ≤ handed out to be written ≤ last
+ *   base ≤ applied ≤ handedToApply ≤ min(commit, stable)      stable ≤ handedToWrite ≤ last
  *
- * `base` is the compaction point (or the snapshot from which the log restarted); the entry at `base` itself is gone, its
- * term is known. All stages but `commit` and `applied` go back when a conflict truncates the log.
+ * `base` is the compaction point; only the term of that entry is kept. `stable` is the last durable index. The `handed`
+ * cursors track what has been returned in a Ready. Truncation can move `stable` and `handedToWrite` back.
  */
 import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta, type Term, term } from './types.js';
 
-/** What an entry costs beside its data, in memory and in a message: a round figure, so that empty entries count too. */
+/** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
 
 const GONE: Entry = Object.freeze({ term: term(0), index: index(0), kind: EntryKind.Noop, data: new Uint8Array(0) });
@@ -16,7 +16,7 @@ const GONE: Entry = Object.freeze({ term: term(0), index: index(0), kind: EntryK
 export const entryBytes = (entry: Entry): number => entry.data.length + ENTRY_OVERHEAD_BYTES;
 
 export class LogView {
-  /** Live entries from `#head` on; the slots before it are cleared and dropped when they are the bigger part. */
+  /** Live entries start at `#head`. Earlier slots are trimmed once they make up half of the array. */
   #entries: Entry[];
   #head = 0;
   #base: number;
@@ -32,7 +32,7 @@ export class LogView {
   readonly #confIndexes: number[] = [];
   #snapshot: SnapshotMeta | null = null;
   #snapshotHanded = false;
-  /** The last slice, since followers in step are sent the same one. */
+  /** Caches the last slice, since up-to-date followers all receive the same one. */
   #sliced: readonly Entry[] = NO_ENTRIES;
   #slicedBytes = 0;
 
@@ -104,7 +104,7 @@ export class LogView {
     return entry;
   }
 
-  /** 0 where it is not known: compacted, or beyond the end. */
+  /** Returns 0 if the index is compacted or past the end. */
   termOrZero(i: number): number {
     if (i === this.#base) return this.#baseTerm;
     if (i < this.#base || i > this.last) return 0;
@@ -116,26 +116,26 @@ export class LogView {
     return this.termOrZero(i) as Term;
   }
 
-  /** Is there an entry `i` of term `t` here? Index 0 is part of every log. */
+  /** True if the log has entry `i` with term `t`. */
   matches(i: number, t: number): boolean {
     return i >= this.#base && i <= this.last && this.termOrZero(i) === t;
   }
 
-  /** Section 5.4.1: the later last term wins; with equal terms, the longer log. */
+  /** Section 3.6.1: the later last term wins; with equal terms, the longer log. */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.last);
   }
 
   /**
-   * The highest index at most `from` whose term is at most `maxTerm` (terms only grow along a log, so a binary search);
-   * the base where all terms in memory are higher. `from` itself if it is not in memory.
+   * Returns the highest index up to `from` whose term is at most `maxTerm`, or `base` if there is none. Returns `from`
+   * if it is not in memory.
    */
   lastIndexWithTermAtMost(from: number, maxTerm: number): number {
     if (from > this.last || from <= this.#base) return from;
     let low = this.#base;
     let high = from;
     while (low < high) {
-      // Not by a shift: that has 32 bits, an index 53.
+      // A bit shift would overflow: indexes have 53 bits.
       const middle = low + Math.ceil((high - low) / 2);
       if (this.at(middle).term <= maxTerm) low = middle;
       else high = middle - 1;
@@ -152,7 +152,7 @@ export class LogView {
     if (entry.kind === EntryKind.ConfChange) this.#confIndexes.push(entry.index);
   }
 
-  /** Drops all entries from `from` on: they conflict with the leader's. Throws if one of them is committed. */
+  /** Drops the entries from `from` on. Throws if any is committed. */
   truncateFrom(from: number): void {
     if (from <= this.#commit) {
       throw new Error(`invariant: entry ${from} conflicts with the leader's, but is committed (${this.#commit})`);
@@ -170,7 +170,7 @@ export class LogView {
     this.#sliced = NO_ENTRIES;
   }
 
-  /** False: nothing new. */
+  /** Returns true if the commit index advanced. */
   commitTo(to: number): boolean {
     if (to <= this.#commit) return false;
     if (to > this.last)
@@ -180,12 +180,12 @@ export class LogView {
     return true;
   }
 
-  /** Everything up to `to` is durable. */
+  /** Marks entries up to `to` as durable. */
   stableTo(to: number): void {
     if (to > this.#stable) this.#stable = to;
   }
 
-  // ------------------------------------------------------------------------------------------- handing out, for Ready
+  // ---- Output for Ready
 
   get hasEntriesToWrite(): boolean {
     return this.#handedToWrite < this.last;
@@ -224,14 +224,14 @@ export class LogView {
     return this.#snapshot !== null;
   }
 
-  // ----------------------------------------------------------------------------------------------- applied, compaction
+  // ---- Apply and compaction
 
   /** The first membership change that is not applied; 0 if there is none. */
   get firstUnappliedConf(): number {
     return this.#confIndexes[0] ?? 0;
   }
 
-  /** Marks `to` as applied; the caller has dealt with the membership changes up to it. */
+  /** Advances the applied index. The caller must have processed the membership changes up to `to`. */
   appliedTo(to: number): void {
     if (to > this.#handedToApply) {
       throw new Error(`invariant: applied ${to}, but handed out only up to ${this.#handedToApply}`);
@@ -265,7 +265,7 @@ export class LogView {
     this.#sliced = NO_ENTRIES;
   }
 
-  /** The log restarts after a snapshot: whatever it held is gone (F5, F6). */
+  /** Discards all entries and restarts the log after `snapshot`. */
   restore(snapshot: SnapshotMeta): void {
     this.#entries = [];
     this.#head = 0;
@@ -281,7 +281,7 @@ export class LogView {
     this.#sliced = NO_ENTRIES;
   }
 
-  /** The snapshot at `at` is durable and thereby the state. Of two in quick succession only the later one counts (F8). */
+  /** Marks the snapshot at `at` as durable and applied, unless a later one has replaced it. */
   snapshotPersisted(at: number): void {
     if (this.#snapshot === null || this.#snapshot.index !== at) return;
     this.#snapshot = null;
@@ -289,12 +289,9 @@ export class LogView {
     this.appliedTo(at);
   }
 
-  // ----------------------------------------------------------------------------------------------------------- slices
+  // ---- Slices
 
-  /**
-   * Entries from `from` on, as many as fit, at least one if there is one. Never mutated afterwards. `from` must be in
-   * (base, last + 1].
-   */
+  /** Returns entries from `from` up to `maxBytes`, at least one if any exist. `from` must be in (base, last + 1]. */
   slice(from: number, maxBytes: number): readonly Entry[] {
     const cached = this.#sliced;
     if (cached.length > 0 && (cached[0] as Entry).index === from && this.#slicedBytes <= maxBytes) {
@@ -316,7 +313,7 @@ export class LogView {
     return this.#sliced;
   }
 
-  /** Size of a slice that `slice` has just returned. */
+  /** Size of `entries`. Constant time for the latest result of `slice`. */
   sliceBytes(entries: readonly Entry[]): number {
     if (entries === this.#sliced) return this.#slicedBytes;
     let bytes = 0;

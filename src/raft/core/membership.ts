@@ -1,12 +1,10 @@
 /**
- * Changes of membership (chapter 4). A change is an entry; it takes effect where it is applied, and only one may be on
- * its way at a time. The leader leaves a joint configuration by itself if the change said so, and steps down when it is
- * no voter any more.
+ * Membership changes (chapter 4). One change is pending at a time, and takes effect when its entry is applied.
  *
- * That a change is committed only its leader knows at first, and commit indexes are not synced for their own sake: members that
- * restart may be back under the configuration before it, and need those who have left for an election. So a change has settled
- * only when a majority holds an entry that came after the news, for with it the news is durable (F18). Until then nobody
- * who has left may go.
+ * The commit index is persisted only along with other writes, so a restarted member can fall back to the previous
+ * configuration and need votes from removed members. The leader therefore appends a no-op after changing the voters.
+ * Once it commits, a majority durably knows the change and the configuration is "settled". Removed replicas must not be
+ * deleted before that.
  */
 import { isJoint, nextConf } from './confchange.js';
 import { decodeConfChange, encodeConfChange } from './confchange-codec.js';
@@ -32,22 +30,19 @@ const LEAVE: ConfChange = { steps: [], transition: 'auto' };
 type Reason = (ConfChangeResult & { ok: false })['reason'];
 const refuse = (reason: Reason, detail: string): ConfChangeResult => ({ ok: false, reason, detail });
 
-/**
- * `seenAt`: the `confIndex` under which the caller found that this change is due. Any change since refuses it, so that an
- * order that was long under way has no effect any more.
- */
+/** Proposes a change. `seenAt` is the `confIndex` the caller based it on, which fences delayed requests. */
 export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: number | null): ConfChangeResult {
   const lead = core.leading;
   if (lead === null) return refuse('not_leader', 'only the leader can change the membership');
-  if (lead.transferTo !== NO_REPLICA) return refuse('transferring', `leadership is on its way to ${lead.transferTo}`);
-  // An earlier leader's change may be committed without our knowing it (F20).
+  if (lead.transferTo !== NO_REPLICA) return refuse('transferring', `leadership is being transferred to ${lead.transferTo}`);
+  // A previous leader's change may be committed without our knowledge (raft-dev, July 2015).
   if (!core.committedInTerm) {
     return refuse('term_not_committed', "the leader's first entry of its term is not committed yet");
   }
   const pending = core.log.firstUnappliedConf;
   if (pending !== 0) return refuse('change_in_progress', `the change at ${pending} is not applied yet`);
   if (seenAt !== null && seenAt !== core.confIndex) {
-    return refuse('outdated', `the configuration is that of index ${core.confIndex}, not ${seenAt}`);
+    return refuse('outdated', `the configuration index is ${core.confIndex}, not ${seenAt}`);
   }
   if (isJoint(core.conf) && change.steps.length > 0) {
     return refuse('change_in_progress', 'the joint configuration has to be left first');
@@ -60,10 +55,7 @@ export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: n
   return { ok: true, first: index(core.log.last), term: core.term };
 }
 
-/**
- * The first learner that the change would promote too early (section 4.2.1, F22): it has not even got what was committed
- * one to two heartbeats ago.
- */
+/** Returns the first learner that the change would promote before it has caught up (section 4.2.1). */
 function learnerBehind(core: CoreState, lead: Leadership, change: ConfChange): ReplicaId {
   for (const step of change.steps) {
     if (step.op !== 'add_voter') continue;
@@ -75,7 +67,7 @@ function learnerBehind(core: CoreState, lead: Leadership, change: ConfChange): R
   return NO_REPLICA;
 }
 
-/** The driver has applied everything up to `to`: changes of membership on the way take effect. */
+/** Advances the applied index to `to` and activates the membership changes up to it. */
 export function appliedTo(core: CoreState, to: number): void {
   const { log } = core;
   if (to > log.handedToApply) {
@@ -109,14 +101,14 @@ function switchTo(core: CoreState, conf: ConfState): void {
   lead.setConf(conf, core.log.last + 1);
   if (decidesAnew(before, conf)) lead.settlesAt = 0;
   if (!transferGoesOn(lead, conf)) lead.transferTo = NO_REPLICA;
-  // The new quorum may be satisfied with less.
+  // The new quorum may already have what it needs to commit or to confirm reads.
   maybeCommit(core);
   finishRound(core, lead);
 }
 
 /**
- * Not to somebody who is to go, unless he has been told to campaign and still may. His term ends this one in any case then, and with
- * one more entry here he would not be elected either: the group would be without a leader for an election timeout.
+ * A transfer to a departing voter is aborted, unless TimeoutNow was sent and it can still campaign. Its campaign ends
+ * this term regardless, and appending more entries would make it lose and leave the group without a leader.
  */
 function transferGoesOn({ transferTo, timeoutNowSent }: Leadership, { voters, outgoing }: ConfState): boolean {
   const isHeir = ({ id }: Member): boolean => id === transferTo;
@@ -124,8 +116,8 @@ function transferGoesOn({ transferTo, timeoutNowSent }: Leadership, { voters, ou
 }
 
 /**
- * Other majorities decide from now on, and one of them may hold no majority of before: somebody may go, or, where two have become three,
- * the two without the old leader. Within a joint configuration the old majorities still count.
+ * True if the old majority stops being required: the voters change directly, or a joint configuration ends. Additions
+ * count too, since two of three voters can form a majority without the old leader.
  */
 function decidesAnew(before: ConfState, after: ConfState): boolean {
   if (after.outgoing.length > 0) return false;
@@ -135,7 +127,7 @@ function decidesAnew(before: ConfState, after: ConfState): boolean {
   );
 }
 
-/** Section 4.2.2: the change is committed, others can take over; the one that has most may do so at once. */
+/** Steps down after removal (section 4.2.2) and tells an up-to-date voter to campaign immediately. */
 function stepDownRemoved(core: CoreState, lead: Leadership): void {
   let heir = NO_REPLICA;
   for (const { id } of core.conf.voters) {
@@ -145,7 +137,7 @@ function stepDownRemoved(core: CoreState, lead: Leadership): void {
   core.becomeFollower(core.term, NO_REPLICA);
 }
 
-/** Called whenever what kept the leader from it may be over. */
+/** Appends the entry that leaves a joint configuration or settles a change, if one is due. */
 export function maybeFinishChange(core: CoreState): void {
   const lead = core.leading;
   if (lead === null || lead.transferTo !== NO_REPLICA) return;
@@ -158,10 +150,7 @@ export function maybeFinishChange(core: CoreState): void {
   }
 }
 
-/**
- * A majority of the members will know of the configuration in force whatever happens to them, and no other one is on its way. Of a
- * leader only.
- */
+/** See `RaftCore.confSettled`. */
 export function isSettled(core: CoreState): boolean {
   const lead = core.leading;
   const settled = lead !== null && lead.settlesAt !== 0 && core.log.commit >= lead.settlesAt;

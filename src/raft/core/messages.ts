@@ -1,7 +1,4 @@
-/**
- * One constructor for all messages: every message is born from the same literal, so that the engine sees one hidden
- * class, whatever the type uses.
- */
+/** Builds all Raft messages from one object literal, so that they share a V8 hidden class. */
 import {
   type Entry,
   type Index,
@@ -30,7 +27,7 @@ const NOTHING: MessageFields = Object.freeze({});
 const NO_INDEX = index(0);
 const NO_TERM = term(0);
 
-/** Fields that are left out hold 0, false, `NO_ENTRIES` or null. */
+/** Omitted fields default to 0, false, `NO_ENTRIES` or null. */
 export function message(
   type: MessageType,
   from: ReplicaId,

@@ -1,7 +1,4 @@
-/**
- * Messages on their way into the next Ready: those that may go at once, and those that promise something which must be
- * durable first (a vote, an accepted entry).
- */
+/** Collects messages for the next Ready, separating those that must wait for a durable write (votes, acceptances). */
 import { type Message, MessageType } from './types.js';
 
 const NO_MESSAGES: readonly Message[] = Object.freeze([]);
@@ -25,7 +22,7 @@ export class Outbox {
     for (const message of messages) this.#now.push(message);
   }
 
-  /** An acceptance takes the place of the one before it: of one term, the higher index says both. */
+  /** Queues a message until the next write is durable. Consecutive acceptances are coalesced. */
   sendAfterAppend(message: Message): void {
     const pending = this.#afterAppend;
     const previous = pending[pending.length - 1];

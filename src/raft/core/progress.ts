@@ -1,12 +1,12 @@
 /**
- * What a leader believes of one member's log, and how it may talk to it.
+ * The leader's replication state for one member.
  *
- * - `probe`: the logs' last common entry is not known, or not what has become of entries that were sent; one Append per heartbeat, until
- *   that is known. Entries go once: they may only be slow, and heartbeats overtake them.
- * - `replicate`: it is known; Appends are sent ahead of their answers, as far as the in-flight limits go.
- * - `snapshot`: the entries it needs are gone; nothing is sent until it has a snapshot.
+ * - `probe`: the last matching entry is unknown. One Append is sent per heartbeat. Entries are not resent until
+ *   they are known to be lost, because heartbeats can overtake them.
+ * - `replicate`: Appends are pipelined, up to the in-flight limits.
+ * - `snapshot`: the entries it needs are compacted, so no Appends are sent.
  *
- * Invariant: match < next; all entries strictly between are in flight.
+ * Invariant: match < next, and the entries strictly between them are in flight.
  */
 import { Inflights } from './inflights.js';
 import { type Index, index, type Progress, type ReplicaId } from './types.js';
@@ -20,23 +20,23 @@ export class MemberProgress {
   next: number;
   state: ProgressState = 'probe';
   learner = false;
-  /** It was heard of within the last election timeout. */
+  /** The member responded within the last election timeout. */
   recentActive = false;
-  /** The leader's tick at which it was heard of last; of the leader's election, if it never was. */
+  /** Leader tick of the last response, or of when tracking began. */
   heardAt = 0;
-  /** The leader's tick at which it was sent what it has answered last; that at which the candidacy began, if it never did. */
+  /** Leader tick at which the last acknowledged heartbeat was sent; initially the start of the candidacy. */
   answeredAt = 0;
-  /** Probe: the one Append is out. Replicate: an Append has gone since the last heartbeat's answer. */
+  /** An Append has been sent since the last heartbeat response. */
   paused = false;
-  /** Probe: entries up to here are on their way, or lost. */
+  /** In `probe`: entries up to this index are in flight or lost. */
   sentTo = 0;
-  /** The highest commit index on its way to the member; below `next`. */
+  /** The highest commit index sent. Always below `next`. */
   sentCommit = 0;
-  /** The last ReadIndex round that it has answered. */
+  /** The last ReadIndex round acknowledged. */
   ackedRound = 0;
-  /** The heartbeat interval in which its answer last lifted the pause. */
+  /** The heartbeat interval in which `paused` was last cleared. */
   liftedBeat = -1;
-  /** In state `snapshot`: to be listed in the next Ready. */
+  /** In `snapshot`: list the member in the next `Ready.snapshotsTo`. */
   snapshotDue = false;
 
   constructor(id: ReplicaId, next: number, maxInflightMessages: number, maxInflightBytes: number) {
@@ -59,17 +59,14 @@ export class MemberProgress {
     this.sentCommit = Math.min(this.sentCommit, this.match);
   }
 
-  /** Something did not leave; what was sent before it may still arrive, and is not sent again before that is known. */
+  /** Falls back to probing after a failed send. Earlier messages may still arrive, so they are not resent yet. */
   lostSome(): void {
     const sentTo = this.next - 1;
     this.becomeProbe();
     this.sentTo = sentTo;
   }
 
-  /**
-   * In state `probe` more was acknowledged, or, with `empty`, an Append that went without entries after them: then they are lost, and from
-   * there on everything can be sent.
-   */
+  /** Resumes pipelining once all sent entries are acknowledged, or an `empty` probe shows that they were lost. */
   probeAccepted(empty: boolean): void {
     if (empty || this.match >= this.sentTo) this.becomeReplicate();
   }
@@ -90,14 +87,14 @@ export class MemberProgress {
     return this.state === 'probe' ? this.next > this.sentTo : !this.inflights.full;
   }
 
-  /** Telling it `commit` could advance what it knows. */
+  /** True if sending `commit` could advance the member's commit index. */
   canAdvanceCommit(commit: number): boolean {
     return this.sentCommit < Math.min(commit, this.next - 1);
   }
 
   /**
-   * An Append is due: there are entries that may be sent, or the commit index is news, or the follower has answered a
-   * heartbeat although entries in flight are not acknowledged (an empty Append then finds out whether they were lost).
+   * True if there are entries or a newer commit index to send, or if a heartbeat response arrived while entries are
+   * unacknowledged. In that case an empty Append checks whether they were lost.
    */
   wantsAppend(lastIndex: number, commit: number): boolean {
     if (this.state === 'probe') return !this.paused;
@@ -117,7 +114,7 @@ export class MemberProgress {
     this.sentCommit = Math.min(Math.max(this.sentCommit, commit), this.next - 1);
   }
 
-  /** False: old news. */
+  /** Returns true if `match` advanced. */
   acknowledge(upTo: number): boolean {
     if (upTo <= this.match) return false;
     this.match = upTo;
@@ -126,9 +123,8 @@ export class MemberProgress {
   }
 
   /**
-   * The Append after `rejected` was refused; the logs may agree at `hint`. False: the refusal is of an older Append than
-   * the one that counts. A refusal that moves nothing, of a follower that has lost what it had acknowledged, waits for the
-   * next heartbeat's answer: else the two would say the same again and again, as fast as the line goes.
+   * Lowers `next` after the Append at `rejected` failed; the logs may match at `hint`. Returns false for a stale
+   * rejection. If `next` cannot move (the follower lost acknowledged entries), stays paused to avoid a busy loop.
    */
   backTrack(rejected: number, hint: number): boolean {
     if (this.state === 'snapshot') return false;

@@ -1,18 +1,12 @@
-/**
- * The arithmetic of majorities, also of two at once: within a joint configuration (section 4.3) every decision needs a
- * majority of the incoming and a majority of the outgoing voters.
- */
+/** Quorum arithmetic. A joint configuration needs a majority of both incoming and outgoing voters (section 4.3). */
 import type { Member, ReplicaId } from './types.js';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
-/** Reused by all calls: the core is synchronous and a majority is small. */
+/** Reused to avoid allocation. Safe because the core is synchronous. */
 const scratch: number[] = [];
 
-/**
- * The highest index that a majority has reached. Infinity for no voters: an empty half of a joint configuration never
- * decides.
- */
+/** The highest index that a majority has reached. Infinity for no voters, so an empty half imposes no limit. */
 export function majorityIndex(voters: readonly { readonly match: number }[]): number {
   const n = voters.length;
   if (n === 0) return Number.POSITIVE_INFINITY;
@@ -25,11 +19,11 @@ export function majorityIndex(voters: readonly { readonly match: number }[]): nu
     }
     scratch[at] = match;
   }
-  // Ascending: the element at floor((n - 1) / 2) and all above it, a majority, have reached it.
+  // In ascending order, this element and those after it form a majority.
   return scratch[(n - 1) >> 1] as number;
 }
 
-/** 0 when there are no voters at all: nothing commits in a group without voters. */
+/** The highest index that a majority of both halves has reached, or 0 without voters. */
 export function committedIndex(
   voters: readonly { readonly match: number }[],
   outgoing: readonly { readonly match: number }[],
@@ -65,7 +59,7 @@ function halfResult(half: readonly Member[], votes: ReadonlyMap<ReplicaId, boole
   return isMajority(half.length - no, half.length) ? 'pending' : 'lost';
 }
 
-/** Votes of others than the voters do not count. */
+/** Tallies an election, ignoring votes from non-voters. */
 export function voteResult(
   voters: readonly Member[],
   outgoing: readonly Member[],

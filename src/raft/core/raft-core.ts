@@ -1,7 +1,7 @@
 /**
- * One replica of one Raft group as a pure, synchronous state machine (the design of etcd-io/raft with asynchronous
- * storage writes). It is told what happened (`step`, `tick`, `propose`, …, `persisted`, `applied`) and asked what is to
- * be done about it (`ready`). It holds no clock, no socket, no file; see README.md for the order the driver keeps.
+ * One Raft replica as a pure, synchronous state machine, modelled on etcd-io/raft with asynchronous storage writes. A
+ * driver feeds it inputs (`step`, `tick`, `propose`, `persisted`, `applied`) and carries out the work that `ready`
+ * returns. See docs/design/raft.md.
  */
 import { CoreState, NO_DATA } from './core-state.js';
 import { campaignForTransfer, ownVotePersisted, startElection } from './election.js';
@@ -51,16 +51,16 @@ const NO_REPLICAS: readonly ReplicaId[] = Object.freeze([]);
 
 export class RaftCore {
   readonly #core: CoreState;
-  /** The hard state that was last handed out. */
+  /** The hard state last returned in a Ready. */
   #saved: HardState;
 
-  /** Throws when the options are impossible, or contradict each other: then the disk is damaged. */
+  /** Throws if the options are invalid or the recovered state is inconsistent. */
   constructor(options: CoreOptions) {
     this.#core = new CoreState(options);
     this.#saved = options.hardState;
   }
 
-  // ----------------------------------------------------------------------------------------------------- what it knows
+  // ---- Status
 
   get id(): ReplicaId {
     return this.#core.id;
@@ -71,7 +71,7 @@ export class RaftCore {
   get term(): Term {
     return this.#core.term;
   }
-  /** The leader of this term as far as it is known, perhaps ourselves, or NOBODY. */
+  /** The leader of the current term, or `NO_REPLICA` if unknown. */
   get leader(): ReplicaId {
     return this.#core.leader;
   }
@@ -87,32 +87,31 @@ export class RaftCore {
   get lastIndex(): Index {
     return this.#core.log.last as Index;
   }
-  /** The log is durable up to here. */
+  /** The last durable index. */
   get stableIndex(): Index {
     return this.#core.log.stable as Index;
   }
-  /** The configuration in force: as of the applied index. */
+  /** The configuration as of the applied index. */
   get conf(): ConfState {
     return this.#core.conf;
   }
   /**
-   * Grows with every change of the configuration: the index of the change that made the one in force, or, where a snapshot or
-   * a restart has hidden that, a later one. Two leaders may name different numbers for the same configuration, never one
-   * number for two.
+   * Index of the change that produced `conf`, or a later index after a snapshot or restart. Replicas may report
+   * different indexes for one configuration, but never the same index for two.
    */
   get confIndex(): Index {
     return this.#core.confIndex as Index;
   }
 
   /**
-   * Of a leader: a majority of the members knows of the configuration in force, whatever becomes of them. Before that those who
-   * have left it may still be needed for an election.
+   * Leader only: no change is pending and a majority durably knows the current configuration. Until then, removed
+   * members may still be needed for an election.
    */
   get confSettled(): boolean {
     return isSettled(this.#core);
   }
 
-  /** Bytes of entries in memory, and of those of them that are not committed. */
+  /** Size of the entries in memory. */
   get logBytes(): number {
     return this.#core.log.bytes;
   }
@@ -120,28 +119,28 @@ export class RaftCore {
     return this.#core.log.uncommittedBytes;
   }
 
-  /** Leader, and an entry of its own term is committed: from here on it knows all that is committed (section 6.4). */
+  /** True for a leader that has committed an entry of its term and thus knows the commit index (section 6.4). */
   hasCommittedInTerm(): boolean {
     return this.#core.committedInTerm;
   }
 
-  /** Leader: nothing that is committed by now lies beyond this index, as long as nobody else leads. */
+  /** Leader only: upper bound on the group's commit index, provided that there is no newer leader. */
   get commitBound(): Index {
     return this.#core.commitBound as Index;
   }
 
-  /** Leader: ticks since a quorum had answered it, so that nobody else led. */
+  /** Ticks since a quorum last confirmed this leader. Infinity on other roles. */
   ticksSinceConfirmed(): number {
     const lead = this.#core.leading;
     return lead === null ? Number.POSITIVE_INFINITY : lead.now - lead.confirmedAt();
   }
 
-  /** null: compacted, or beyond the end. */
+  /** Returns null if the index is compacted or past the end of the log. */
   termAt(at: Index): Term | null {
     return this.#core.log.termAt(at);
   }
 
-  /** Entries from `from` on that fit into `maxBytes`, at least one if there is one; none if `from` is compacted. */
+  /** Returns entries from `from` up to `maxBytes`, at least one if any exist. Empty if `from` is compacted. */
   entriesFrom(from: Index, maxBytes: number): readonly Entry[] {
     const { log } = this.#core;
     return from < log.first || from > log.last ? [] : log.slice(from, maxBytes);
@@ -169,12 +168,9 @@ export class RaftCore {
     };
   }
 
-  // ----------------------------------------------------------------------------------------------------- what happened
+  // ---- Inputs
 
-  /**
-   * The only measure of time. `beat`: a leader sends its heartbeats now, also where they are not due yet. Groups that are told so
-   * at the same ticks, `heartbeatTicks` apart, keep in step whenever each was elected.
-   */
+  /** Advances time by one tick. `beat` forces a leader to send heartbeats, which lets a host align its groups. */
   tick(beat = false): void {
     const core = this.#core;
     if (core.leading !== null) {
@@ -207,24 +203,24 @@ export class RaftCore {
   }
 
   /**
-   * A message from a peer. Throws an invariant failure when the group is beyond repair (two leaders in a term, a
-   * committed entry that conflicts with the leader's); malformed messages are dropped.
+   * Handles a message from a peer. Drops malformed messages. Throws an invariant failure on a safety violation, such as
+   * two leaders in one term or a conflict with a committed entry.
    */
   step(incoming: Message): void {
     step(this.#core, incoming);
   }
 
-  /** What the election timeout does, now: a pre-vote comes first. Nothing happens on a leader or a replica that is no voter. */
+  /** Starts an election now, beginning with PreVote. Does nothing on a leader or a non-voter. */
   campaign(): void {
     startElection(this.#core);
   }
 
-  /** The driver knows that the leader's process has ended: an election starts within a few ticks. */
+  /** Reports that the leader's process has exited. An election starts within a few ticks. */
   forgetLeader(): void {
     this.#core.forgetLeader();
   }
 
-  /** All or nothing, as consecutive entries. The payloads must not be changed afterwards. */
+  /** Appends all payloads as consecutive entries, or none. The payloads must not be mutated afterwards. */
   propose(payloads: readonly Uint8Array[]): ProposeResult {
     const core = this.#core;
     const lead = core.leading;
@@ -233,7 +229,7 @@ export class RaftCore {
     const { log } = core;
     let bytes = 0;
     for (const payload of payloads) bytes += payload.length + ENTRY_OVERHEAD_BYTES;
-    // Something must always go, however big: else a giant entry would never get through.
+    // With no backlog, accept any size, or an oversized entry could never be proposed.
     if (log.uncommittedBytes > 0 && log.uncommittedBytes + bytes > core.options.maxUncommittedBytes) {
       return { ok: false, reason: 'too_many_uncommitted' };
     }
@@ -243,8 +239,8 @@ export class RaftCore {
   }
 
   /**
-   * The driver refuses what is proposed, because the disk is full. Where nothing of this group waits for the disk, nothing shows whether others
-   * have space: an empty entry does. If they commit it, this leader gives way (own-disk.ts).
+   * Appends a no-op while the local disk is full, unless a write is already pending. If the followers commit it, they
+   * have space and this leader steps down (slow-disk.ts).
    */
   probeDiskSpace(): void {
     const core = this.#core;
@@ -252,12 +248,12 @@ export class RaftCore {
     core.appendOwn(EntryKind.Noop, NO_DATA);
   }
 
-  /** `seenAt`: refused as `outdated` unless `confIndex` is still this; null: whatever it is. */
+  /** Proposes a membership change. Rejects it as `outdated` if `seenAt` is given and differs from `confIndex`. */
   proposeConfChange(change: ConfChange, seenAt: Index | null = null): ConfChangeResult {
     return proposeConfChange(this.#core, change, seenAt);
   }
 
-  /** The answer comes in `Ready.reads` with the same context, unless false is returned. */
+  /** Requests a read index. If accepted, the result appears in `Ready.reads` with the same context. */
   readIndex(context: number): ReadIndexResult {
     return requestRead(this.#core, context);
   }
@@ -266,17 +262,17 @@ export class RaftCore {
     return transferLeader(this.#core, to);
   }
 
-  /** Messages to `id` are lost. */
+  /** Reports that a message to `id` could not be sent. */
   reportUnreachable(id: ReplicaId): void {
     reportUnreachable(this.#core, id);
   }
 
-  /** The stream of a snapshot at index `at` to `id` has ended: `ok` if the follower has taken all of it. */
+  /** Reports the outcome of sending the snapshot at index `at` to `id`. */
   reportSnapshot(id: ReplicaId, ok: boolean, at: Index): void {
     reportSnapshot(this.#core, id, ok, at);
   }
 
-  /** Everything handed out with this number, and all before it, is durable. */
+  /** Reports that all Readys up to `seq` are durable. */
   persisted(seq: number): void {
     const core = this.#core;
     const { log, writes } = core;
@@ -289,7 +285,7 @@ export class RaftCore {
     ownLogPersisted(core);
   }
 
-  /** The state machine has everything up to `to`. Membership changes on the way take effect now. */
+  /** Reports that entries up to `to` are applied. Membership changes among them take effect now. */
   applied(to: Index): void {
     const core = this.#core;
     appliedTo(core, to);
@@ -299,12 +295,12 @@ export class RaftCore {
     }
   }
 
-  /** Forgets entries up to `to`, at most the applied index. A follower that needs them gets a snapshot. */
+  /** Discards entries up to `to`, which must be applied. Followers that need them get a snapshot. */
   compact(to: Index): void {
     this.#core.log.compact(to);
   }
 
-  // --------------------------------------------------------------------------------------------------- what is to be done
+  // ---- Output
 
   hasReady(): boolean {
     const core = this.#core;
@@ -323,7 +319,7 @@ export class RaftCore {
     );
   }
 
-  /** What has come together since the last call. Each thing is handed out once. */
+  /** Returns the work accumulated since the last call. Each item is returned once. */
   ready(): Ready {
     const core = this.#core;
     const { log, outbox } = core;
@@ -339,7 +335,7 @@ export class RaftCore {
       seq = this.#pushWrite(entries, hardState, snapshot);
       messagesAfterAppend = afterAppend;
     } else if (afterAppend.length > 0) {
-      // Nothing new to wait for: what is being written already is enough, or all is durable.
+      // No new write: the messages depend at most on writes already in flight.
       if (core.writes.idle) outbox.sendAll(afterAppend);
       else core.writes.hold(afterAppend);
     }
@@ -358,7 +354,7 @@ export class RaftCore {
     };
   }
 
-  /** Term and vote must be durable as soon as they change; the commit index is a hint and only ever goes along. */
+  /** Term and vote are written whenever they change. The commit index is only written along with other data. */
   #takeHardState(withOthers: boolean): HardState | null {
     const { term, vote } = this.#core;
     const saved = this.#saved;

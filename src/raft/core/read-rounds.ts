@@ -1,19 +1,17 @@
 /**
- * ReadIndex at the leader (section 6.4), batched: all requests that wait share one round of heartbeats. What arrives
- * while a round is in flight joins the next one: its heartbeats must be sent after the request.
- *
- * A round notes the commit index when it starts. When a quorum has answered its heartbeats in the leader's term, nobody
- * else can have been leader at that moment, so the index covers everything that was acknowledged before the request.
+ * Batches ReadIndex requests on the leader (section 6.4). A round records the commit index and confirms leadership with
+ * a quorum of heartbeats. Requests that arrive during a round wait for the next, because the heartbeats must be sent
+ * after the request.
  */
 import type { ReplicaId } from './types.js';
 
-/** Beyond this many waiting requests further ones are refused: the group has no quorum, or the driver no bounds. */
+/** Bounds memory while the group has no quorum. */
 const WAITING_MAX = 65_536;
 
 export class ReadBatch {
-  /** Contexts of this replica's own requests. */
+  /** Contexts of local requests. */
   readonly own: number[] = [];
-  /** Parallel arrays: followers that asked, and their numbers for it. */
+  /** Parallel arrays describing forwarded requests. */
   readonly askers: ReplicaId[] = [];
   readonly numbers: number[] = [];
 
@@ -28,17 +26,17 @@ export class ReadRounds {
   #round = 0;
   #index = 0;
 
-  /** Number of the round in flight; 0: none. */
+  /** Number of the round in flight, or 0. */
   get inFlight(): number {
     return this.#flying === null ? 0 : this.#round;
   }
 
-  /** A round could start. */
+  /** True if a round should start. */
   get due(): boolean {
     return this.#flying === null && this.#waiting.size > 0;
   }
 
-  /** False: too many wait already. */
+  /** Returns false if the queue is full. */
   askOwn(context: number): boolean {
     if (this.#waiting.size >= WAITING_MAX) return false;
     this.#waiting.own.push(context);
@@ -65,14 +63,14 @@ export class ReadRounds {
     return this.#index;
   }
 
-  /** The round in flight has its quorum: its requests. */
+  /** Ends the round in flight and returns its requests. */
   finish(): ReadBatch {
     const batch = this.#flying as ReadBatch;
     this.#flying = null;
     return batch;
   }
 
-  /** Leadership is lost: the contexts of all own requests. */
+  /** Drops all requests and returns the contexts of the local ones. */
   drainOwn(): readonly number[] {
     const lost = this.#flying === null ? this.#waiting.own : this.#flying.own.concat(this.#waiting.own);
     this.#flying = null;

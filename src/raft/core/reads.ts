@@ -1,4 +1,4 @@
-/** Linearizable reads without a log entry (section 6.4): what leader and follower do with ReadIndex. */
+/** The ReadIndex protocol (section 6.4): linearizable reads on leaders and followers without a log entry. */
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
@@ -7,27 +7,27 @@ import type { ReadBatch } from './read-rounds.js';
 import { sendHeartbeatsToVoters } from './replication.js';
 import { index, type Message, MessageType, NO_REPLICA } from './types.js';
 
-/** Our own request. False: nobody to ask, or too many wait. */
+/** Queues a local read. Returns false if there is no leader or the queue is full. */
 export function requestRead(core: CoreState, context: number): boolean {
   if (core.leading !== null) return core.leading.reads.askOwn(context);
   if (core.leader === NO_REPLICA) return false;
   return core.forwarded.add(context);
 }
 
-/** A read round could start, or a question be sent. */
+/** True if `startReads` has work to do. */
 export function hasReadsDue(core: CoreState): boolean {
   if (core.leading !== null) return core.leading.reads.due && core.committedInTerm;
   return core.forwarded.due;
 }
 
-/** At each Ready: so that all requests since the last one share a round. */
+/** Starts a round or forwards a request. Called once per Ready, so that reads are batched. */
 export function startReads(core: CoreState): void {
   const lead = core.leading;
   if (lead === null) {
     if (core.forwarded.due) sendQuestion(core, core.forwarded.ask());
     return;
   }
-  // Before its own entry is committed the leader may not know what its predecessors have committed (F11).
+  // A leader's commit index may be stale until it has committed an entry of its own term.
   if (!lead.reads.due || !core.committedInTerm) return;
   lead.reads.start(core.log.commit);
   if (lead.alone) answer(core, lead.reads.finish(), lead.reads.index);
@@ -38,20 +38,20 @@ function sendQuestion(core: CoreState, number: number): void {
   core.outbox.send(message(MessageType.ReadIndex, core.id, core.leader, core.term, { context: number }));
 }
 
-/** A question may be lost on its way, or the answer. */
+/** Called on every tick, since the request or its response may be lost. */
 export function repeatQuestion(core: CoreState): void {
   const number = core.forwarded.tick(core.options.heartbeatTicks);
   if (number !== 0) sendQuestion(core, number);
 }
 
-/** A member answered a heartbeat: was it the last that the round needed? (F10: a deposed leader never gets there.) */
+/** Counts a heartbeat response towards the round. A deposed leader never reaches a quorum. */
 export function countRoundAnswer(core: CoreState, lead: Leadership, member: MemberProgress, round: number): void {
   if (round === 0 || round !== lead.reads.inFlight) return;
   member.ackedRound = round;
   finishRound(core, lead);
 }
 
-/** Also after a change of membership: those whose answers are missing may not be needed any more. */
+/** Completes the round in flight if a quorum has confirmed it. */
 export function finishRound(core: CoreState, lead: Leadership): void {
   const round = lead.reads.inFlight;
   if (round !== 0 && lead.roundConfirmed(round)) answer(core, lead.reads.finish(), lead.reads.index);
@@ -70,7 +70,7 @@ function answer(core: CoreState, batch: ReadBatch, at: number): void {
   }
 }
 
-/** A follower asks. We are perhaps not leader (any more): then it shall not wait for us. */
+/** Queues a follower's request. Rejects it if we are not the leader or the queue is full. */
 export function handleReadIndex(core: CoreState, request: Message): void {
   if (core.leading?.reads.askFor(request.from, request.context)) return;
   core.outbox.send(

@@ -1,6 +1,6 @@
 /**
- * The leader's half of replication (sections 3.5, 5.3, 10.2.1): Appends are pipelined, bounded, and made only when the
- * driver takes its Ready, so that everything proposed until then travels in one Append per follower.
+ * Leader side of log replication (sections 3.5, 10.2.1). Appends are pipelined and flow-controlled. They are built when
+ * the driver takes a Ready, so that proposals are batched.
  */
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
@@ -9,8 +9,8 @@ import type { MemberProgress } from './progress.js';
 import { index, type Message, MessageType, NO_ENTRIES, type ReplicaId, term } from './types.js';
 
 /**
- * Advances the commit index to what a quorum holds. Only entries of the leader's own term are counted; those before them
- * are committed along with them (section 3.6.2, Figure 8, F2).
+ * Advances the commit index to the quorum's. Only entries of the current term are committed by counting replicas
+ * (section 3.6.2; Figure 8 of the Raft paper).
  */
 export function maybeCommit(core: CoreState): boolean {
   const lead = core.leading as Leadership;
@@ -19,13 +19,12 @@ export function maybeCommit(core: CoreState): boolean {
   return core.log.commitTo(held);
 }
 
-/** More of the leader's own log is durable: it counts like a follower's acknowledgement (section 10.2.1). */
+/** Counts the leader's own durable entries like a follower's acknowledgement (section 10.2.1). */
 export function ownLogPersisted(core: CoreState): void {
   const self = core.leading?.self;
   if (self?.acknowledge(core.log.stable)) maybeCommit(core);
 }
 
-/** The entries that this member needs next are gone, so that only a snapshot helps; it must be there to receive it. */
 function needsSnapshot(core: CoreState, member: MemberProgress): boolean {
   return member.next < core.log.first;
 }
@@ -43,7 +42,7 @@ export function hasAppends(core: CoreState): boolean {
   return false;
 }
 
-/** Sends every follower what it may be sent now. */
+/** Sends all Appends that flow control allows. */
 export function sendAppends(core: CoreState): void {
   for (const member of (core.leading as Leadership).members) {
     if (member.id === core.id) continue;
@@ -68,7 +67,7 @@ function sendAppend(core: CoreState, member: MemberProgress): void {
     message(MessageType.Append, core.id, member.id, core.term, {
       index: index(previous),
       logTerm: term(log.termOrZero(previous)),
-      // Never beyond what the follower has when it accepts this message (F3).
+      // Capped at what the follower will have matched; its log may diverge after that.
       commit: index(Math.min(log.commit, previous + entries.length)),
       entries,
     }),
@@ -81,7 +80,7 @@ export function sendHeartbeats(core: CoreState): void {
   for (const member of lead.members) if (member.id !== core.id) sendHeartbeat(core, lead, member);
 }
 
-/** To those whose answers count for a ReadIndex round. */
+/** Skips learners, whose responses do not count towards a ReadIndex round. */
 export function sendHeartbeatsToVoters(core: CoreState): void {
   const lead = core.leading as Leadership;
   for (const member of lead.members) {
@@ -91,11 +90,11 @@ export function sendHeartbeatsToVoters(core: CoreState): void {
 }
 
 function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress): void {
-  // Beyond its match the follower's log may still differ from ours (F3).
+  // The follower's log may diverge after `match`.
   const commit = Math.min(member.match, core.log.commit);
   core.outbox.send(
     message(MessageType.Heartbeat, core.id, member.id, core.term, {
-      // Nothing is done by it in the core: by this a follower knows whether it is behind.
+      // Used only by the runtime, to bound follower staleness.
       index: index(core.commitBound),
       commit: index(commit),
       reject: core.log.termOrZero(commit) === core.term,
@@ -105,11 +104,10 @@ function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress
   );
 }
 
-/** Only for a leader. True: the response was from a member and news. */
 export function handleAppendResponse(core: CoreState, response: Message): void {
   const lead = core.leading as Leadership;
   const member = lead.member(response.from);
-  // An acknowledgement of what we do not have is nonsense.
+  // Ignore non-members and acknowledgements past the end of our log.
   if (member === undefined || (!response.reject && response.index > core.log.last)) return;
   lead.heardOf(member);
   if (response.reject) {
@@ -124,18 +122,18 @@ export function handleAppendResponse(core: CoreState, response: Message): void {
   } else if (member.state === 'replicate') {
     member.inflights.freeTo(response.index);
   } else if (member.match + 1 >= core.log.first) {
-    // It has a snapshot, ours or another's: from here on the log will do.
+    // The follower has installed a snapshot and can continue from the log.
     member.becomeReplicate();
   }
   maybeCommit(core);
 }
 
 /**
- * Section 5.3: the follower named the last place where it could agree, given the term of our entry. Of its terms above
- * ours at that place none can be in our log, so probe the last of our entries whose term is not above its.
+ * Skips conflicting entries a term at a time: probes our last entry, at or before the follower's hint, whose term is
+ * not above the follower's term there.
  */
 function backTrack(core: CoreState, member: MemberProgress, response: Message): void {
-  // Every log agrees at index 0. Only a replica that knows no configuration refuses there.
+  // All logs match at index 0, so only a joining replica rejects it.
   if (member.state === 'probe' && member.next === 1 && response.index === 0) {
     member.becomeSnapshot();
     return;
@@ -145,13 +143,13 @@ function backTrack(core: CoreState, member: MemberProgress, response: Message): 
   member.backTrack(response.index, probe);
 }
 
-/** Returns the member that answered, if it is one. */
+/** Returns the sender's progress, or undefined if it is not a member. */
 export function handleHeartbeatResponse(core: CoreState, response: Message): MemberProgress | undefined {
   const lead = core.leading as Leadership;
   const member = lead.member(response.from);
   if (member === undefined) return undefined;
   lead.answered(member, response.logTerm === 0 ? lead.now : response.logTerm - 1);
-  // Once per interval: ReadIndex rounds make many more heartbeats than it takes to find a lost Append.
+  // Resume once per interval, since ReadIndex rounds send far more heartbeats than probing needs.
   if (member.liftedBeat !== lead.beat) {
     member.liftedBeat = lead.beat;
     member.paused = false;
@@ -159,19 +157,18 @@ export function handleHeartbeatResponse(core: CoreState, response: Message): Mem
   return member;
 }
 
-/** The transport could not deliver: what is in flight is probably lost. */
 export function reportUnreachable(core: CoreState, id: ReplicaId): void {
   const member = core.leading?.member(id);
   if (member?.state === 'replicate') member.lostSome();
 }
 
-/** `ok`: the follower has the snapshot, its acknowledgement is on its way. Else it will be listed again. */
+/** Returns the follower to `probe`. After a failure it will be listed in `snapshotsTo` again. */
 export function reportSnapshot(core: CoreState, id: ReplicaId, ok: boolean, at: number): void {
   const member = core.leading?.member(id);
   if (member?.state !== 'snapshot') return;
   member.becomeProbe();
   if (ok) member.next = Math.max(member.next, core.log.first, at + 1);
-  // Probe (or ask for another snapshot) only when the next heartbeat has been answered.
+  // Wait for the next heartbeat response before probing or requesting another snapshot.
   member.paused = true;
 }
 

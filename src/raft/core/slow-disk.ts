@@ -1,18 +1,17 @@
 /**
- * A leader whose own disk has become slow (F37). Its followers' disks commit what its own has not got yet, but it answers
- * only from what is durable here: clients wait for this disk although a quorum does not. So it goes, and tells the follower that has
- * most to campaign at once.
+ * Makes a leader step down when its disk is much slower than the quorum's. Entries are applied only once they are
+ * locally durable, so such a leader delays every client.
  *
- * Measured against what is committed, not by the clock alone: where all disks are slow, or full, nobody does better, and
- * a leader that stays can at least be read from. A disk that is as slow as the others may still be a whole write behind them, since
- * writes do not begin together: so it has twice the time that a quorum lately took for an entry.
+ * The disk is compared with the commit index, because stepping down does not help if all disks are slow or full. An
+ * equally slow disk can lag by a whole write, so the limit is twice the quorum's latency, and at least an election
+ * timeout.
  */
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
 import { MessageType, NO_REPLICA } from './types.js';
 
-/** Every tick. True: the leader has stepped down. */
+/** Called on every tick. Returns true if the leader stepped down. */
 export function tickOwnDisk(core: CoreState, lead: Leadership): boolean {
   const { log, options } = core;
   if (log.commit >= lead.paceMark) {

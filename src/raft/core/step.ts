@@ -1,6 +1,4 @@
-/**
- * A message arrives: first what its term means for ours (Figure 2, "Rules for Servers"), then what our role makes of it.
- */
+/** Handles an incoming message: applies the term rules (Raft paper, Figure 2), then dispatches by type. */
 import type { CoreState } from './core-state.js';
 import {
   campaignForTransfer,
@@ -19,7 +17,7 @@ import { maybeSendTimeoutNow } from './transfer.js';
 import { type Message, MessageType, NO_REPLICA } from './types.js';
 
 export function step(core: CoreState, incoming: Message): void {
-  // To an earlier replica on this node, or a repeat of nonsense.
+  // Drop messages for a previous replica on this node, and those with an invalid sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
   if (isAboutVotes(incoming.type)) learnCommitted(core, incoming);
   if (incoming.term > core.term) {
@@ -39,11 +37,11 @@ const asksForVote = (type: MessageType): boolean => type === MessageType.PreVote
 const isAboutVotes = (type: MessageType): boolean =>
   asksForVote(type) || type === MessageType.PreVoteResponse || type === MessageType.VoteResponse;
 
-/** False: the message is to be ignored altogether. */
+/** Returns false if the message must be ignored. */
 function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   const { type } = incoming;
   if (asksForVote(type) && ignoresVoteRequest(core, incoming)) return false;
-  // A pre-vote is about a term that has not begun, and so is its grant; a refusal comes with the refuser's real term.
+  // A pre-vote and its grant carry a future term. A rejection carries the sender's actual term.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
   core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NO_REPLICA);
   return true;
@@ -51,11 +49,11 @@ function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
 
 function answerLowerTerm(core: CoreState, incoming: Message): void {
   if (isFromLeader(incoming.type)) {
-    // A leader that has missed our term would wait for us for ever, and we, ignored as long as it leads, for it (F17).
-    // This tells it the term; that we accept nothing, index 0 says.
+    // Tell a stale leader our term. Otherwise we would ignore it and its followers would ignore us indefinitely. Index
+    // 0 acknowledges nothing.
     core.outbox.send(message(MessageType.AppendResponse, core.id, incoming.from, core.term));
   } else if (asksForVote(incoming.type)) {
-    // Else a replica with a shorter log and higher term, and one with a longer log and lower term, wait for ever (F16).
+    // Prevents a deadlock between a replica with a higher term and one with a longer log.
     refuseVote(core, incoming);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Leadership transfer (section 3.10): the leader takes no new proposals, waits until the target has its whole log and
- * tells it to campaign at once. If that does not work out within one election timeout it goes on as leader (F15).
+ * Leadership transfer (section 3.10). The leader rejects proposals, waits for the target to catch up, then sends
+ * TimeoutNow. It aborts the transfer after one election timeout.
  */
 import type { CoreState } from './core-state.js';
 import type { Leadership } from './leadership.js';
@@ -32,7 +32,7 @@ export function maybeSendTimeoutNow(core: CoreState): void {
   core.outbox.send(message(MessageType.TimeoutNow, core.id, lead.transferTo, core.term));
 }
 
-/** True: the transfer has just been given up. */
+/** Returns true if the transfer has just timed out. */
 export function tickTransfer(core: CoreState, lead: Leadership): boolean {
   if (lead.transferTo === NO_REPLICA) return false;
   lead.transferElapsed++;

@@ -1,8 +1,6 @@
 /**
- * The vocabulary of the consensus core: what it is told, what it asks for. Plain data, no behaviour.
- *
- * Names and meanings follow Ongaro's dissertation ("Consensus: Bridging Theory and Practice", 2014) and, where the
- * dissertation leaves the driver's side open, etcd-io/raft.
+ * Data types of the Raft core. Names follow etcd-io/raft and Ongaro's dissertation, "Consensus: Bridging Theory and
+ * Practice" (2014). Section numbers in this folder refer to the dissertation.
  */
 
 declare const brand: unique symbol;
@@ -15,9 +13,9 @@ export type Index = number & { readonly [brand]: 'index' };
 export const term = (n: number): Term => n as Term;
 export const index = (n: number): Index => n as Index;
 
-/** One member of one group, unique in the group for ever (a lost disk comes back under a new one). 0 means "nobody". */
+/** Identifies a member within its group. Never reused: a rebuilt replica gets a new id. */
 export type ReplicaId = number;
-/** The name of a process, `n1`. */
+/** A node's name, such as `n1`. */
 export type NodeId = string;
 /** One Raft group. 0 is the controller; shard `sN` is group N. Never reused. */
 export type GroupId = number;
@@ -27,9 +25,9 @@ export const NO_REPLICA: ReplicaId = 0;
 export const EntryKind = {
   /** Payload for the state machine. */
   Command: 0,
-  /** A membership change: `data` is an encoded `ConfChange` (see confchange codec). */
+  /** An encoded `ConfChange` (confchange-codec.ts). */
   ConfChange: 1,
-  /** The entry with which a leader opens its term (section 6.4): empty. */
+  /** An empty entry, such as the one that starts a leader's term (section 6.4). */
   Noop: 2,
 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
@@ -41,14 +39,14 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** What must never be forgotten (Figure 2, "persistent state"), plus the commit index as a hint for restarts. */
+/** Raft's persistent state, plus the commit index as a hint for restarts. */
 export interface HardState {
   readonly term: Term;
   readonly vote: ReplicaId;
   readonly commit: Index;
 }
 
-/** A member's place: which node hosts it. The core carries the node's name and never looks at it. */
+/** A replica and the node that hosts it. */
 export interface Member {
   readonly id: ReplicaId;
   readonly node: NodeId;
@@ -64,7 +62,7 @@ export interface ConfState {
   readonly learners: readonly Member[];
   /** Voters of `outgoing` that become learners when the joint configuration is left. */
   readonly learnersNext: readonly Member[];
-  /** Leave the joint configuration by itself as soon as it is applied. */
+  /** Leave the joint configuration automatically once it is applied. */
   readonly autoLeave: boolean;
 }
 
@@ -74,12 +72,12 @@ export type ConfChangeStep =
   | { readonly op: 'remove'; readonly id: ReplicaId };
 
 export interface ConfChange {
-  /** No steps: leave the joint configuration. One simple step: applied directly; else, or if asked for: joint. */
+  /** An empty list leaves the joint configuration. Several steps, or a `joint_*` transition, enter one. */
   readonly steps: readonly ConfChangeStep[];
   readonly transition: 'auto' | 'joint_implicit' | 'joint_explicit';
 }
 
-/** Identifies a state of the state machine: everything up to `index` is in it, under configuration `conf`. */
+/** The last entry included in a snapshot, and the configuration at that entry. */
 export interface SnapshotMeta {
   readonly index: Index;
   readonly term: Term;
@@ -95,19 +93,19 @@ export const MessageType = {
   AppendResponse: 6,
   Heartbeat: 7,
   HeartbeatResponse: 8,
-  /** A snapshot that the receiver's runtime has received whole and staged (data never passes through the core). */
+  /** Generated locally once a snapshot is fully received. Its data never passes through the core. */
   InstallSnapshot: 9,
-  /** A follower asks the leader for a read index; `context` is the follower's own number for the request. */
+  /** A follower's request for a read index. */
   ReadIndex: 10,
   ReadIndexResponse: 11,
-  /** Campaign now, lease or not (section 3.10). */
+  /** Tells a follower to campaign immediately (section 3.10). */
   TimeoutNow: 12,
 } as const;
 export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 
 /**
- * One flat shape for all messages, so that the engine sees one hidden class. Fields a type does not use hold 0, false,
- * `NO_ENTRIES` or null.
+ * All message types share one shape, and thus one V8 hidden class. Unused fields hold 0, false, `NO_ENTRIES` or null.
+ * Heartbeats and votes reuse some fields as described below; older peers leave those at their defaults.
  */
 export interface Message {
   readonly type: MessageType;
@@ -115,27 +113,28 @@ export interface Message {
   readonly to: ReplicaId;
   readonly term: Term;
   /**
-   * Append: previous index. AppendResponse: matched (or rejected) index. Vote, PreVote: last index. ReadIndexResponse: the read
-   * index. Heartbeat: `RaftCore.commitBound` of the leader; 0 from a version that did not tell,
-   * 2^53 - 1 from a driver that does not vouch for it.
+   * - Append: the previous index. AppendResponse: the matched or rejected index.
+   * - Vote, PreVote: the last index. ReadIndexResponse: the read index.
+   * - Heartbeat: `RaftCore.commitBound`, or 2^53 - 1 if the leader may be deposed.
    */
   readonly index: Index;
   /**
-   * Term of the entry at `index`. AppendResponse with `reject`: term of the entry at `hint`. Heartbeat(Response): one more than the leader's
-   * tick when the heartbeat was sent; 0 from a version that did not tell.
+   * Term of the entry at `index`, or at `hint` in a rejecting AppendResponse. Heartbeat and its response: the leader's
+   * tick at sending, plus one.
    */
   readonly logTerm: Term;
-  /** Heartbeat: only as far as the follower has acknowledged. Vote, PreVote and refusals: what the sender knows; 0 from a version that did not tell. */
+  /** The sender's commit index. In Append and Heartbeat, capped at what the follower is known to match. */
   readonly commit: Index;
   readonly entries: readonly Entry[];
-  /** Heartbeat: the entry at `commit` is of the leader's own term; false also from a version that did not tell. */
+  /** In a Heartbeat: the entry at `commit` is from the leader's term. */
   readonly reject: boolean;
   /**
-   * AppendResponse with `reject`: where the follower's log may still agree (fast back-tracking, section 5.3). Vote, PreVote and refusals: no
-   * index, but the term of the entry at `commit`.
+   * - Rejecting AppendResponse: the last index at which the logs may match.
+   * - Vote, PreVote and their rejections: the term of the entry at `commit`.
+   * - Heartbeat and its response: the runtime's echo token.
    */
   readonly hint: Index;
-  /** Heartbeat(Response): number of the ReadIndex round. ReadIndex(Response): the asker's number. Vote, PreVote: 1 = forced by a transfer. */
+  /** Heartbeats: the ReadIndex round. ReadIndex: the request id. Vote: 1 if caused by a leadership transfer. */
   readonly context: number;
   readonly snapshot: SnapshotMeta | null;
 }
@@ -144,36 +143,39 @@ export const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
 
 export type Role = 'follower' | 'pre_candidate' | 'candidate' | 'leader' | 'learner';
 
-/** A read may be served once the state machine has applied `index`. `index` null: the round was lost, ask again. */
+/** A read may be served once `index` is applied. A null index means the request was lost and must be retried. */
 export interface ReadState {
   readonly context: number;
   readonly index: Index | null;
 }
 
 /**
- * What the driver has to do now. Order that the driver must keep:
- * 1. `messages` may go at once; 2. `snapshot`, then `entries` and `hardState` go to the log (one record batch, in the
- * order of `seq`); 3. only when they are durable: `messagesAfterAppend` go and `persisted(seq)` is called;
- * 4. `committed` is applied in order, then `applied(index)` is called.
+ * Work for the driver, in this order:
+ *
+ * 1. Send `messages`.
+ * 2. Write `snapshot`, `entries` and `hardState` to the log atomically, in `seq` order.
+ * 3. Once that is durable, send `messagesAfterAppend` and call `persisted(seq)`.
+ *
+ * Independently, apply `committed` in order and call `applied(index)`.
  */
 export interface Ready {
-  /** Grows by one with each Ready that has to be persisted; 0 where nothing has. */
+  /** Sequence number of the write, or 0 if there is nothing to persist. */
   readonly seq: number;
   readonly hardState: HardState | null;
-  /** To be appended; entries of the log at and after `entries[0].index` are thereby gone. */
+  /** Entries to append. They replace any existing ones from `entries[0].index` on. */
   readonly entries: readonly Entry[];
-  /** A received snapshot that becomes the state: replaces log and state machine. */
+  /** A received snapshot that replaces the log and the applied state. */
   readonly snapshot: SnapshotMeta | null;
   readonly messages: readonly Message[];
   readonly messagesAfterAppend: readonly Message[];
-  /** Committed and locally durable, in order, each handed out exactly once. */
+  /** Committed and locally durable entries, in order. Each is returned exactly once. */
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadState[];
-  /** Followers that need a snapshot: the driver starts to stream one unless it does already. */
+  /** Followers that need a snapshot. Repeated every heartbeat interval, even while one is in flight. */
   readonly snapshotsTo: readonly ReplicaId[];
 }
 
-/** `ok: false` is a definite refusal: nothing was appended. */
+/** `ok: false` guarantees that nothing was appended. */
 export type ProposeResult =
   | { readonly ok: true; readonly first: Index; readonly term: Term }
   | { readonly ok: false; readonly reason: 'not_leader' | 'transferring' | 'too_many_uncommitted' };
@@ -193,7 +195,7 @@ export type ConfChangeResult =
       readonly detail: string;
     };
 
-/** `false`: no leader is known (or this leader cannot serve): ask again later. */
+/** False if there is no known leader or too many reads are queued. Retry later. */
 export type ReadIndexResult = boolean;
 
 export type TransferResult =
@@ -226,7 +228,6 @@ export interface CoreStatus {
   /** See `RaftCore.confIndex`. */
   readonly confIndex: Index;
   readonly transferTo: ReplicaId;
-  /** Of entries beyond `commit`: what `maxUncommittedBytes` bounds. */
   readonly uncommittedBytes: number;
   /** Empty unless leader. */
   readonly progress: readonly Progress[];
@@ -234,7 +235,7 @@ export interface CoreStatus {
 
 export interface CoreOptions {
   readonly id: ReplicaId;
-  /** Ticks without a leader's word before an election; drawn anew from [electionTicks, 2 * electionTicks). */
+  /** The election timeout is randomized in [electionTicks, 2 * electionTicks). */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
   /** Uniform in [0, 1). */
@@ -242,16 +243,16 @@ export interface CoreOptions {
   /** Limits per follower. */
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
-  /** Limit of the entries in one Append. */
+  /** Maximum size of the entries in one Append. */
   readonly maxMessageBytes: number;
-  /** Proposals are refused (`too_many_uncommitted`) above this many bytes of uncommitted entries. */
+  /** Proposals fail with `too_many_uncommitted` above this backlog. */
   readonly maxUncommittedBytes: number;
-  /** What the log held when it was opened. */
+  /** As recovered from the log. */
   readonly hardState: HardState;
-  /** The compaction point: the entry before the first one of `entries`. `conf` is ignored here. */
+  /** Index and term of the entry before `entries[0]`. */
   readonly compacted: { readonly index: Index; readonly term: Term };
   readonly entries: readonly Entry[];
-  /** What the state machine has already applied, and the configuration as of that index. */
+  /** The state machine's applied index. `conf` is the configuration at that index. */
   readonly applied: Index;
   readonly conf: ConfState;
 }

@@ -1,21 +1,20 @@
 /**
- * What has been handed out to be made durable and is not acknowledged yet, oldest first.
+ * Tracks log writes that the driver has not yet reported durable, and the messages waiting for them.
  *
- * Each write remembers which part of the log it will make durable. A truncation takes that back: a late acknowledgement
- * of entries that have been replaced since must not count for the new ones (F9, the ABA race). It also holds messages
- * which promise what an earlier write is still making durable.
+ * Truncation shrinks the range that pending writes cover, so that a late acknowledgement of replaced entries does not
+ * count for the new ones (the ABA race).
  */
 import { type Message, MessageType, type Term } from './types.js';
 
 export interface PendingWrite {
   readonly seq: number;
-  /** The log is durable up to here with this write; 0: it says nothing about the log. */
+  /** The last index this write makes durable, or 0. */
   last: number;
-  /** The term in which it records our vote for ourselves; 0: it does not. */
+  /** The term of the self-vote that this write records, or 0. */
   readonly ownVote: Term | 0;
-  /** Index of the snapshot it installs; 0: none. */
+  /** Index of the snapshot that this write installs, or 0. */
   readonly snapshot: number;
-  /** Messages that became due later and need this write, but no further one. */
+  /** Messages to send once this write is durable. */
   held: Message[] | null;
 }
 
@@ -27,7 +26,7 @@ export class WriteQueue {
     return this.#writes.length === 0;
   }
 
-  /** Returns the number of the write. */
+  /** Returns the write's sequence number. */
   push(last: number, ownVote: Term | 0, snapshot: number): number {
     const seq = ++this.#seq;
     this.#writes.push({ seq, last, ownVote, snapshot, held: null });
@@ -35,8 +34,8 @@ export class WriteQueue {
   }
 
   /**
-   * The messages go when all that is in the queue now is durable. Only while not idle. A disk may be full for days, and with every
-   * heartbeat the same is said again: once is enough, and of acceptances the highest (F42).
+   * Holds messages until all queued writes are durable. The queue must not be idle. Duplicates are coalesced, because a
+   * full disk can block a write for days while the leader keeps probing.
    */
   hold(messages: readonly Message[]): void {
     const newest = this.#writes[this.#writes.length - 1] as PendingWrite;
@@ -50,17 +49,17 @@ export class WriteQueue {
     }
   }
 
-  /** The log's entries from `from` on are replaced. */
+  /** Records that the entries from `from` on were replaced. */
   truncated(from: number): void {
     for (const write of this.#writes) write.last = Math.min(write.last, from - 1);
   }
 
-  /** The log restarts after a snapshot: no earlier write says anything about the new one. */
+  /** Records that a snapshot replaced the whole log. */
   restarted(): void {
     for (const write of this.#writes) write.last = 0;
   }
 
-  /** Takes the oldest write if its number is at most `seq`. */
+  /** Removes and returns the oldest write if its number is at most `seq`. */
   shiftTo(seq: number): PendingWrite | null {
     if (seq > this.#seq) throw new Error(`invariant: write ${seq} acknowledged, but only ${this.#seq} handed out`);
     const oldest = this.#writes[0];

@@ -1,9 +1,6 @@
 /**
- * Keeps a second process out of a log's directory.
- *
- * The lock must vanish with its owner, however the owner dies, and must not be taken over by a process that happens to
- * get the same pid: so it has to be one of the kernel's. Node itself has none, but LevelDB takes an fcntl lock on its
- * LOCK file: an empty database beside the segments is the lock.
+ * Locks the log directory against other processes. Only a kernel lock is released on a crash and immune to pid reuse.
+ * Node has no API for one, so this opens an empty LevelDB database, which takes an fcntl lock.
  */
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
@@ -14,8 +11,8 @@ export interface DirectoryLock {
 }
 
 /**
- * Rejects with `LogLocked` when another process, or another log of this one, has the directory. A lock whose own files are
- * damaged is made anew: it holds nothing, and LevelDB looks at them only once it has the kernel's lock.
+ * Rejects with `LogLockedError` if the directory is in use. A corrupt lock database is recreated, which is safe because
+ * LevelDB takes the kernel lock before touching its files.
  */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const path = join(directory, 'lock');
@@ -29,7 +26,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     return await open(path);
   } catch (error) {
     refuseIfLocked(directory, error);
-    throw new Error(`the log in ${directory} can't be locked: ${causeOf(error)}`, { cause: error });
+    throw new Error(`cannot lock the log in ${directory}: ${causeOf(error)}`, { cause: error });
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * `LogStorage` on the caller's own thread. Group commit as in production: writes that come while a sync is under way
- * share the next one. When each step runs is the owner's to say, which lets a simulator give the disk its latency.
+ * A `LogStorage` that runs on the caller's thread, with the same group commit as production. The caller schedules each
+ * step, which lets the simulator model disk latency.
  */
 import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
@@ -10,13 +10,13 @@ import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from './segmen
 import { toRecovered } from './segments/stored-group.js';
 import { type BatchWaiters, WriteBatcher } from './write-batcher.js';
 
-/** `write`: soon; `sync`: when the disk has done it; `retry`: in a while, the disk is full. */
+/** When to run a step: `write` soon, `sync` after the disk's latency, `retry` after a delay on a full disk. */
 export type LogStep = 'write' | 'sync' | 'retry';
 
 export interface InProcessLogOptions extends SegmentedLogOptions {
   readonly files: LogFiles;
   readonly schedule: (step: LogStep, run: () => void) => void;
-  /** How much is copied out of old segments in one step. Default 256 KiB. */
+  /** Bytes copied out of old segments per step. Default 256 KiB. */
   readonly maintenanceBytes?: number;
 }
 
@@ -33,11 +33,11 @@ class InProcessLogStorage implements LogStorage {
   readonly #maintenanceBytes: number;
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
-  /** Who waits for what is being written. */
+  /** Waiters of the batches being written. */
   #flying: (BatchWaiters | null)[] = [];
   #busy = false;
   #full = false;
-  /** What later calls are rejected with. */
+  /** Once set, all calls reject with this error. */
   #error: Error | null = null;
   #failure: Error | null = null;
   #closing: Promise<void> | null = null;
@@ -53,7 +53,7 @@ class InProcessLogStorage implements LogStorage {
     this.#maintenanceBytes = maintenanceBytes ?? MAINTENANCE_BYTES;
     this.#batcher = new WriteBatcher(recovered);
     this.#recovered = new Map(recovered.map((stored) => [stored.group, toRecovered(stored)]));
-    // What recovery has found to be of no use goes at once, as in production.
+    // Reclaim obsolete segments right after recovery, as the worker does.
     this.#start();
   }
 
@@ -121,7 +121,7 @@ class InProcessLogStorage implements LogStorage {
     this.#schedule('write', () => this.#run(() => this.#next()));
   }
 
-  /** A step must not outlive the log, nor let an error go anywhere but to those who wait. */
+  /** Runs a step unless the log is closed. An exception fails the log. */
   #run(step: () => void): void {
     if (this.#error === null) {
       try {

@@ -1,7 +1,6 @@
 /**
- * The thread that owns the log of a node: takes what lies in the ring, writes it, syncs it, says so, and sleeps when
- * nothing is left. All I/O is synchronous: libuv's threads are shared with LevelDB, whose compactions would otherwise
- * stop every commit.
+ * The worker thread that writes and syncs batches from the shared ring. It uses synchronous I/O, because LevelDB
+ * compactions can occupy libuv's thread pool and would stall commits.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { NodeLogFiles } from './node-log-files.js';
@@ -17,14 +16,14 @@ export interface LogWorkerData extends Omit<SegmentedLogOptions, 'salt'> {
   readonly ring: SharedArrayBuffer;
 }
 
-/** To the main thread. null: look at the shared control words, something there has changed. */
+/** A message to the main thread. Null signals that `SharedControl` has changed. */
 export type LogWorkerMessage =
   | null
   | { readonly kind: 'opened'; readonly groups: StoredGroup[]; readonly fresh: boolean }
   | { readonly kind: 'failed'; readonly name: string; readonly message: string; readonly code: string | null }
   | { readonly kind: 'closed' };
 
-/** Written and synced at once; a single bigger batch goes whole. */
+/** Target size of one write and sync. Batches are never split. */
 const SYNC_BYTES_MAX = 4 * 1024 * 1024;
 const MAINTENANCE_BYTES = 256 * 1024;
 const REST_AFTER_MS = 20;
@@ -60,7 +59,7 @@ function main(): void {
   }
 }
 
-/** A function of its own: what was recovered must not stay on the stack of the thread's only turn. */
+/** A separate function, so that the long-lived stack frame of `main` does not retain the recovered entries. */
 function openAndTell(data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
   const { log, recovered, fresh } = SegmentedLog.open(new NodeLogFiles(data.directory), {
     segmentBytes: data.segmentBytes,
@@ -94,8 +93,7 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, tell
     shareStats(log, control);
     ring.release(batches.length + batchesOf(meanwhile).length);
     tell(null);
-    // Under load the ring is never empty. A step as big as what was just written keeps up with any load; what it copies is
-    // synced along with what comes next.
+    // Under load the ring is never empty, so clean here too, in proportion to the write. The next sync covers it.
     log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)));
   }
 }
@@ -112,8 +110,8 @@ function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
 const isClosing = (frames: readonly Frame[]): boolean => frames.some((frame) => frame.kind === FrameKind.Close);
 
 /**
- * The frames that came meanwhile and are written, too, as one of them may be the compaction that makes room. Their bytes are
- * gone. null: the log was closed meanwhile.
+ * Retries until the blocked writes succeed. Keeps consuming frames, since one may hold a compaction that frees space.
+ * Returns those frames, whose bytes are no longer valid, or null if the log was closed.
  */
 function waitForSpace(
   log: SegmentedLog,
@@ -124,7 +122,7 @@ function waitForSpace(
   const meanwhile: Frame[] = [];
   control.full = true;
   for (let result = 'full'; result === 'full'; ) {
-    // The log has its own copy, and what comes next may not fit into the ring beside them.
+    // The log has copied the blocked batches, so free their space in the ring.
     ring.release(0);
     tell(null);
     if (control.stoppedWithin(RETRY_FULL_MS)) return null;

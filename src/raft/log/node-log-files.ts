@@ -1,4 +1,4 @@
-/** The log's files on a real file system. The only file of this room that imports node:fs. */
+/** Implements `LogFiles` with node:fs. */
 import {
   closeSync,
   constants,
@@ -18,16 +18,16 @@ import {
 import { join } from 'node:path';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
-/** Of a small disk a twentieth. */
+/** Disk space left to the state engines, capped at 5% of the disk. */
 const SPARE_BYTES = 256 * 1024 * 1024;
 
-/** What is free on the disk, in parts of what the log leaves to others: below 1 it waits. */
+/** Free space as a multiple of the reserved space. Log writes block below 1. */
 function spareParts(directory: string): number {
   const { bavail, blocks, bsize } = statfsSync(directory);
   return (bavail * bsize) / Math.min(SPARE_BYTES, (blocks * bsize) / 20);
 }
 
-/** Who has a choice writes no more: what the log still takes is for elections, and for what makes room. */
+/** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
 export const isNearlyFull = (directory: string): boolean => spareParts(directory) < 2;
 
 class NodeLogFile implements LogFile {
@@ -63,7 +63,7 @@ class NodeLogFile implements LogFile {
     if (written < bytes) this.#finish(buffers, written, offset);
   }
 
-  /** A write may stop short without an error, and says why only when asked for the rest. */
+  /** Completes a short write. Any error surfaces only when the remainder is written. */
   #finish(buffers: readonly Uint8Array[], written: number, offset: number): void {
     let start = 0;
     for (const buffer of buffers) {
@@ -95,7 +95,7 @@ class NodeLogFile implements LogFile {
 export class NodeLogFiles implements LogFiles {
   readonly directory: string;
 
-  /** Creates the directory if need be. */
+  /** Creates the directory if it does not exist. */
   constructor(directory: string) {
     this.directory = directory;
     mkdirSync(directory, { recursive: true });

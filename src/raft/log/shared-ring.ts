@@ -1,11 +1,10 @@
 /**
- * A queue of bytes from the main thread to the log's worker, in shared memory: one writer, one reader, no locks.
+ * A lock-free single-producer, single-consumer ring buffer from the main thread to the log worker. `postMessage` would
+ * cost the event loop several microseconds per batch and leave the worker idle between syncs.
  *
- * Why not messages: a message costs the event loop several microseconds a batch, and a worker that waits for messages is
- * idle from the end of one sync until the next batch has made its way. Here it finds the next batch lying there.
+ *   frame := length:u32 kind:u32 bytes       contiguous, aligned to 8 bytes
  *
- * A frame is contiguous: length:u32 kind:u32 bytes, at multiples of 8. Positions grow for ever (modulo 2^32); a place in
- * the ring is a position modulo the capacity, which is a power of two.
+ * Positions increase modulo 2^32. An offset is a position modulo the capacity, which is a power of two.
  */
 const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;
@@ -23,7 +22,7 @@ export interface Frame {
   readonly bytes: Buffer;
 }
 
-/** What both sides see beside the ring: who is where, and how the log is. */
+/** Ring positions, status flags and statistics shared by both threads. */
 export class SharedControl {
   readonly memory: SharedArrayBuffer;
   readonly #words: Int32Array;
@@ -43,19 +42,19 @@ export class SharedControl {
     return Atomics.load(this.#words, Word.Read);
   }
 
-  /** Wakes the worker. */
+  /** Advances the write position and wakes the worker. */
   publish(written: number): void {
     Atomics.store(this.#words, Word.Written, written);
     Atomics.notify(this.#words, Word.Written);
   }
 
-  /** The frames up to here are done with, and `batches` more are durable. */
+  /** Frees the ring up to `read` and reports `batches` more as durable. */
   release(read: number, batches: number): void {
     Atomics.add(this.#words, Word.Durable, batches);
     Atomics.store(this.#words, Word.Read, read);
   }
 
-  /** Batches that became durable so far, modulo 2^32. */
+  /** Total number of durable batches, modulo 2^32. */
   get durable(): number {
     return Atomics.load(this.#words, Word.Durable);
   }
@@ -68,18 +67,18 @@ export class SharedControl {
     Atomics.store(this.#words, Word.Full, full ? 1 : 0);
   }
 
-  /** Gives up waiting for space. */
+  /** Tells the worker to stop waiting for disk space. */
   stop(): void {
     Atomics.store(this.#words, Word.Stop, 1);
     Atomics.notify(this.#words, Word.Stop);
   }
 
-  /** Sleeps; true as soon as `stop` was called. */
+  /** Blocks until `stop` is called. Returns false on timeout. */
   stoppedWithin(timeoutMs: number): boolean {
     return Atomics.wait(this.#words, Word.Stop, 0, timeoutMs) !== 'timed-out';
   }
 
-  /** Sleeps until something was written beyond `seen`; false if nothing was in time. */
+  /** Blocks until the write position differs from `seen`. Returns false on timeout. */
   writtenWithin(seen: number, timeoutMs: number): boolean {
     return Atomics.wait(this.#words, Word.Written, seen, timeoutMs) !== 'timed-out';
   }
@@ -101,10 +100,10 @@ export class SharedControl {
   }
 }
 
-/** A ring that grew for a huge frame is given back after so many that did not need it. */
+/** A ring that grew for a large frame shrinks after this many small ones. */
 const SMALL_FRAMES = 256;
 
-/** The main thread's end. */
+/** The producer, on the main thread. */
 export class RingWriter {
   readonly #control: SharedControl;
   readonly #sendRing: (memory: SharedArrayBuffer) => void;
@@ -112,7 +111,7 @@ export class RingWriter {
   #ring: Buffer;
   #smallFrames = 0;
 
-  /** `sendRing` hands a bigger ring to the reader, which takes it before it reads on. */
+  /** `sendRing` passes a resized ring to the reader. */
   constructor(control: SharedControl, memory: SharedArrayBuffer, sendRing: (memory: SharedArrayBuffer) => void) {
     this.#control = control;
     this.#ring = Buffer.from(memory);
@@ -120,7 +119,7 @@ export class RingWriter {
     this.#sendRing = sendRing;
   }
 
-  /** False: there is no room now; try again when the reader has released something. */
+  /** Returns false if the ring is full. Retry after the reader has released frames. */
   push(kind: FrameKind, bytes: Buffer = EMPTY): boolean {
     const need = frameBytes(bytes.length);
     const start = this.#control.written;
@@ -157,7 +156,7 @@ export class RingWriter {
   }
 }
 
-/** The worker's end. */
+/** The consumer, on the worker thread. */
 export class RingReader {
   readonly #control: SharedControl;
   readonly #receiveRing: () => SharedArrayBuffer;
@@ -172,12 +171,12 @@ export class RingReader {
     this.#position = control.read;
   }
 
-  /** Where the reader is: what was taken, released or not. */
+  /** End of the frames taken so far, whether released or not. */
   get position(): number {
     return this.#position;
   }
 
-  /** The frames that lie there, in order, up to about `bytesMax`; views that are good until `release`. */
+  /** Returns about `bytesMax` of the available frames, as views that are valid until `release`. */
   take(bytesMax: number): Frame[] {
     const frames: Frame[] = [];
     const end = this.#control.written;

@@ -1,8 +1,6 @@
 /**
- * Production's `LogStorage`: encodes on the main thread, writes and syncs on a worker of its own.
- *
- * What is appended in one turn of the event loop leaves together, at the turn's end; what the worker finds when a sync
- * returns shares the next one.
+ * The production `LogStorage`: encodes on the main thread, and writes and syncs on a worker thread. Appends made in one
+ * callback form a batch, and batches queued during a sync share the next one.
  */
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
@@ -17,11 +15,11 @@ import { FrameKind, RingWriter, SharedControl } from './shared-ring.js';
 import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.js';
 
 export interface OpenLogOptions {
-  /** Created if need be. */
+  /** Created if it does not exist. */
   readonly directory: string;
   /** Default 64 MiB. */
   readonly segmentBytes?: number;
-  /** Zeros written ahead of the log's tail, which makes syncs cheaper. Default 256 KiB. */
+  /** Zeros to preallocate after the tail, which makes syncs cheaper. Default 256 KiB. */
   readonly zeroAheadBytes?: number;
   /** The script of the worker thread. Default: `log-worker.js` beside this file. */
   readonly workerUrl?: URL;
@@ -29,10 +27,7 @@ export interface OpenLogOptions {
 
 const RING_BYTES = 4 * 1024 * 1024;
 
-/**
- * Opens the log in a directory, or starts one. Rejects with `LogLocked` if another process has the directory, with
- * `LogCorrupt` if more is broken than marking groups as damaged can express, or with the I/O error.
- */
+/** Opens or creates the log. Rejects with `LogLockedError`, `LogCorruptError` or an I/O error. */
 export async function openLogStorage(options: OpenLogOptions): Promise<LogStorage> {
   const lock = await lockDirectory(options.directory);
   const control = new SharedControl();
@@ -66,7 +61,7 @@ function opened(worker: Worker): Promise<Opened> {
     const ended = (): void => reject(new Error('the log worker ended before the log was open'));
     worker.once('exit', ended);
     worker.once('message', (message: LogWorkerMessage) => {
-      // They know the promise, and it would know for ever all that was recovered.
+      // These listeners would retain the promise, and with it all recovered entries.
       worker.off('error', reject).off('exit', ended);
       if (message?.kind === 'opened') resolve(message);
       else reject(errorOf(message));
@@ -75,7 +70,7 @@ function opened(worker: Worker): Promise<Opened> {
 }
 
 function errorOf(message: LogWorkerMessage): Error {
-  if (message?.kind !== 'failed') return new Error('invariant: the log worker spoke out of turn');
+  if (message?.kind !== 'failed') return new Error('invariant: unexpected message from the log worker');
   if (message.name === 'LogCorrupt') return new LogCorruptError(message.message);
   return Object.assign(new Error(message.message), message.code === null ? {} : { code: message.code });
 }
@@ -86,13 +81,13 @@ class WorkerLogStorage implements LogStorage {
   readonly #ring: RingWriter;
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
-  /** Of batches in the ring, in order. */
+  /** Waiters of the batches in the ring, in order. */
   #flying: (BatchWaiters | null)[] = [];
-  /** Did not fit into the ring yet. */
+  /** A batch that is waiting for space in the ring. */
   #held: ReadyBatch | null = null;
   #publishing = false;
   #durable = 0;
-  /** What later calls are rejected with. */
+  /** Once set, all calls reject with this error. */
   #error: Error | null = null;
   #failure: Error | null = null;
   #listener: ((error: Error) => void) | null = null;
@@ -152,7 +147,7 @@ class WorkerLogStorage implements LogStorage {
   compact(group: GroupId, to: Index, toTerm: Term): void {
     if (this.#error !== null) return;
     this.#batcher.compact(group, to, toTerm);
-    // Otherwise it leaves with the next write, and nobody writes any more.
+    // A compaction normally goes with the next write, but there may be none while the disk is full.
     if (this.full) this.#publishSoon();
   }
 
@@ -175,7 +170,7 @@ class WorkerLogStorage implements LogStorage {
   async #close(): Promise<void> {
     if (this.#error === null) {
       this.#error = new LogClosedError('the log is closed');
-      // Only a log that waits for space heeds this; it can't keep the rest.
+      // Only affects a worker that is waiting for disk space; it drops the blocked writes.
       this.#control.stop();
       this.#publish();
       this.#sendClose();
@@ -200,7 +195,7 @@ class WorkerLogStorage implements LogStorage {
     this.#publish();
   };
 
-  /** Moves batches into the ring as far as there is room. */
+  /** Moves batches into the ring until it is full. */
   #publish(): void {
     for (;;) {
       this.#held ??= this.#batcher.take();

@@ -1,13 +1,9 @@
-/**
- * The calling side of group commit: checks what groups ask for, encodes it into the open batch, and gives all callers of
- * one batch one promise. When a batch leaves is for the owner to decide.
- */
+/** Group commit: validates writes and encodes them into one batch, whose callers share a promise. */
 import type { GroupId, Index, Term } from '../core/index.js';
 import type { LogWrite } from '../ports.js';
 import { BatchEncoder, checkEntrySize } from './segments/batch-encoder.js';
 import type { StoredGroup } from './segments/stored-group.js';
 
-/** Those who wait for one batch. */
 export interface BatchWaiters {
   readonly promise: Promise<void>;
   readonly resolve: () => void;
@@ -15,9 +11,9 @@ export interface BatchWaiters {
 }
 
 export interface ReadyBatch {
-  /** Good until the next `take`. */
+  /** Valid until the next `take`. */
   readonly bytes: Buffer;
-  /** null: nobody waits (a compaction point alone). */
+  /** Null if the batch holds only compactions. */
   readonly waiters: BatchWaiters | null;
 }
 
@@ -42,7 +38,7 @@ export class WriteBatcher {
     return this.#encoder.empty;
   }
 
-  /** Throws, having encoded nothing, on what no correct caller asks for. */
+  /** Throws on an invalid write, before encoding any of it. */
   append(write: LogWrite): Promise<void> {
     const known = this.#check(write);
     const { group, snapshot, hardState, entries } = write;
@@ -88,7 +84,7 @@ export class WriteBatcher {
 
   compact(group: GroupId, to: Index, toTerm: Term): void {
     const known = this.#groups.get(group);
-    // The group may have been removed, or its log replaced by a snapshot, since the caller decided this.
+    // The group may have been removed or restored from a snapshot in the meantime.
     if (known === undefined || known.damaged || to <= known.compacted) return;
     if (to > known.last) throw new Error(`invariant: group ${group} compacted to ${to}; its log ends at ${known.last}`);
     known.compacted = to;
@@ -109,7 +105,7 @@ export class WriteBatcher {
     return { bytes, waiters };
   }
 
-  /** Those whose batch has not left yet will not see it leave. */
+  /** Rejects the writes in the open batch. */
   fail(error: Error): void {
     this.#waiters?.reject(error);
     this.#waiters = null;

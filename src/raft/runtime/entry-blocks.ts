@@ -1,6 +1,6 @@
 /**
- * Where the data of one group's log entries lies. As it comes it is a view of what many groups share, a frame of the transport or a
- * slab of the process's pool: each entry of a quiet group would keep all of that in memory for as long as it stands in the log.
+ * Copies entry payloads into per-group memory blocks. Payloads arrive as views of shared buffers (transport frames,
+ * Node's buffer pool), which one entry of an idle group would otherwise retain until it is compacted.
  */
 import type { Entry } from '../core/index.js';
 
@@ -12,14 +12,14 @@ export class EntryBlocks {
   #nextBytes = FIRST_BYTES;
   #used = 0;
 
-  /** The same bytes, beside those of entries that leave the log when this one does. */
+  /** Returns the same bytes in memory that no other group shares. */
   keep(data: Uint8Array): Uint8Array {
     if (data.length === 0 || data.buffer.byteLength === data.length) return data;
     if (this.#used + data.length > this.#block.length) {
       const bytes = this.#nextBytes;
-      // Also where this one is too large for it: else a group whose entries are all alike would never have a block.
+      // Grow even if this entry gets its own buffer, or a group of equally large entries would never use blocks.
       this.#nextBytes = Math.min(BLOCK_BYTES, 2 * bytes);
-      // What is large has a block of its own, and what is small goes on where it was.
+      // A large entry gets its own buffer, and the current block stays open.
       if (4 * data.length > bytes) return copied(data, Buffer.allocUnsafeSlow(data.length), 0);
       this.#block = Buffer.allocUnsafeSlow(bytes);
       this.#used = 0;

@@ -1,6 +1,6 @@
 /**
- * The other members of a group: on which nodes they are, and what is sent to them. A newcomer knows no members but itself:
- * it takes whoever writes to it for what he says, until a snapshot tells.
+ * Sends a replica's messages to the nodes of its group's members, and adds the echo tokens to heartbeats that bound
+ * follower staleness.
  */
 import {
   type ConfState,
@@ -20,8 +20,8 @@ import type { LeaderContact } from './read/leader-contact.js';
 import type { PauseDetector } from './read/pause-detector.js';
 
 /**
- * Of a leader that no quorum has confirmed for an election timeout: others may have committed since what it knows nothing of. Its
- * ticks do not tell, after a pause.
+ * Commit bound sent by a leader that no quorum has confirmed for an election timeout. Another leader may have committed
+ * more, and the core cannot tell because it does not tick during a process pause.
  */
 const UNKNOWN_BOUND = index(Number.MAX_SAFE_INTEGER);
 
@@ -30,14 +30,13 @@ export class GroupPeers {
   readonly #core: RaftCore;
   readonly #leaderContact: LeaderContact;
   readonly #pauseDetector: PauseDetector;
-  /** Of this replica's answers. */
   readonly #stamps: HeartbeatEchoes;
-  /** The last one that each member has put on an answer, for the next heartbeat to it. */
+  /** The latest token from each follower, to be echoed in the next heartbeat. */
   readonly #stampOf = new Map<ReplicaId, Index>();
   #nodeOf = new Map<ReplicaId, NodeId>();
-  /** The one that `#nodeOf` was made of. */
+  /** The configuration that `#nodeOf` was built from. */
   #conf: ConfState | null = null;
-  /** The last one that wrote to us and is not in our configuration: a newcomer's leader, before its first snapshot. */
+  /** The latest sender outside our configuration, such as a joining replica's leader before the first snapshot. */
   #stranger: Member | null = null;
 
   constructor(context: ReplicaContext, leaderContact: LeaderContact, pauseDetector: PauseDetector) {
@@ -48,7 +47,7 @@ export class GroupPeers {
     this.#stamps = new HeartbeatEchoes(context.environment.random);
   }
 
-  /** This replica among them. */
+  /** All members, including this replica. */
   get members(): readonly Member[] {
     const conf = this.#core.conf;
     return [...conf.voters, ...conf.outgoing, ...conf.learners];
@@ -64,19 +63,18 @@ export class GroupPeers {
     return this.#nodeOf.get(id) ?? (this.#stranger?.id === id ? this.#stranger.node : undefined);
   }
 
-  /** False: `id` is known to be on another node than the one that its message came from. */
+  /** Records where an unknown sender lives. Returns false if `id` belongs to a node other than `from`. */
   recognize(id: ReplicaId, from: NodeId): boolean {
     const known = this.nodeOf(id);
     if (known === undefined) this.#stranger = { id, node: from };
     return known === undefined || known === from;
   }
 
-  /** A member has answered a heartbeat. */
   answered({ from, hint }: Message): void {
     this.#stampOf.set(from, hint);
   }
 
-  /** When this replica sent the answer that this heartbeat came after, on the node's pulse; null: not known. */
+  /** Lower bound on when a heartbeat was sent, in `PauseDetector` time. Null if unknown. */
   answeredBeforeMs({ hint }: Message): number | null {
     return this.#stamps.sentAtMs(hint);
   }

@@ -1,3 +1,4 @@
+/** The runtime: drives Raft cores with a log, a transport and state engines. */
 export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 export { isCorruption, isUnreadable, ReplicaCorruptError } from './context/corruption.js';
 export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT } from './context/environment.js';

@@ -1,10 +1,4 @@
-/**
- * What a replica writes to the log, and what waits for that: messages that must not go before it is durable, and the core,
- * which is told then. Proposals gather while a write is in flight (proposal-inbox.ts).
- *
- * One write is more than entries: the record that names the engine of a received snapshot **is** the switch to that state
- * (F7). While it is on its way nothing is applied, and no later write is acknowledged before the switch has happened.
- */
+/** Writes a replica's `Ready` to the log. Once it is durable, sends the dependent messages and notifies the core. */
 import type { Message, Ready } from '../core/index.js';
 import type { SnapshotRecord } from '../ports.js';
 import { asError } from './context/corruption.js';
@@ -16,7 +10,7 @@ export class LogWriter implements SwitchWriter {
   readonly #context: ReplicaContext;
   readonly #peers: GroupPeers;
   #inFlight = 0;
-  /** The switch to a received state is being recorded: settles when that state is in force. */
+  /** Set while a snapshot record is being written. Settles once the snapshot is installed. */
   #switching: Promise<void> | null = null;
 
   constructor(context: ReplicaContext, peers: GroupPeers) {
@@ -37,7 +31,7 @@ export class LogWriter implements SwitchWriter {
     const { environment, group, life } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot: null, entries });
-    // While a received snapshot takes the state's place, nothing is acknowledged: the core would take it for applied.
+    // Wait for a pending install: acknowledging a later write would make the core treat the snapshot as applied.
     const acknowledged = this.#switching === null ? durable : durable.then(() => this.#switching);
     acknowledged.then(
       () => {
@@ -48,7 +42,6 @@ export class LogWriter implements SwitchWriter {
     );
   }
 
-  /** `ready` adopts a received state, `snapshot` names its engine; `recorded` puts it in force. */
   writeSwitch(ready: Ready, snapshot: SnapshotRecord, recorded: () => void): void {
     const { seq, hardState, entries, messagesAfterAppend } = ready;
     const { environment, group, life } = this.#context;

@@ -1,14 +1,12 @@
 /**
- * Proposals on their way to the core, and when they go there.
+ * Batches proposals before they reach the core.
  *
- * An append costs almost the same for fifty entries as for one: a record and a sync on every replica, a frame to each and its
- * answer. So what arrives while an append is in flight becomes the next one (architecture decision 6). And where many
- * clients ask again as soon as they have their answers, the first to come back would take an append for themselves: so
- * proposals also wait, for a moment, until as many are here as there lately were clients at once (the idea of PostgreSQL's
- * `commit_delay` and `commit_siblings`, with the siblings measured).
+ * An append costs about the same for fifty entries as for one, so proposals wait while an append is in flight. They
+ * also linger briefly until the batch matches the recent client concurrency; otherwise the first closed-loop client to
+ * return would get an append to itself. Compare PostgreSQL's `commit_delay` and `commit_siblings`.
  *
- * Clients that ask at times of their own must not wait for a crowd that does not come: a wait that ends without it lets the
- * next appends go at once, four times as many as the last time; one that ends with it, half as many.
+ * Open-loop clients gain nothing from lingering, so a linger that times out disables it for the next few appends. That
+ * backoff grows fourfold on each timeout and halves on each success.
  */
 import type { Clock, Timer } from '../ports.js';
 import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
@@ -18,15 +16,13 @@ export interface Proposal {
   readonly waiter: ProposalWaiter;
 }
 
-/** More than this waits for nothing. */
+/** A batch of this size is released immediately. */
 const HELD_BYTES = 256 * 1024;
-/** What an entry without data costs here. */
+/** Counted per proposal in addition to its data. */
 const OVERHEAD_BYTES = 32;
-/** How long proposals wait for company. */
 const GATHER_MS = 2;
-/** With fewer clients at once than this there is little to share. */
+/** Lingering does not pay off with fewer concurrent clients. */
 const CROWD_MIN = 6;
-/** After waits in vain, so many appends go at once. */
 const AT_ONCE_MAX = 64;
 
 export class ProposalInbox {
@@ -34,16 +30,16 @@ export class ProposalInbox {
   readonly #wake: () => void;
   #waiting: Proposal[] = [];
   #bytes = 0;
-  /** Most proposals at once, here and unanswered, since the last append left, and in the time before that. */
+  /** Peak number of outstanding proposals since the last append, and in the interval before it. */
   #crowd = 0;
   #crowdBefore = 0;
   #gathering: Timer | null = null;
   #waitedInVain = false;
-  /** So many appends go without waiting for company; and so many will after the next wait in vain. */
+  /** Appends that will still skip lingering, and the count to use after the next timeout. */
   #atOnce = 0;
   #nextAtOnce = 1;
 
-  /** `wake` is called when those who waited for company should be asked for again. */
+  /** `wake` is called when a linger times out and `take` should be called again. */
   constructor(clock: Clock, wake: () => void) {
     this.#clock = clock;
     this.#wake = wake;
@@ -59,8 +55,10 @@ export class ProposalInbox {
   }
 
   /**
-   * The next append, or none if it is not time for it. `unanswered`: proposals of earlier ones that still wait for their
-   * answers. `appending`: an append is in flight.
+   * Returns the next batch, or an empty array if it should keep waiting.
+   *
+   * @param pending Proposals of earlier batches that have not completed.
+   * @param appending Whether an append is in flight.
    */
   take(unanswered: number, appending: boolean): Proposal[] {
     if (this.empty) return [];
@@ -72,7 +70,7 @@ export class ProposalInbox {
     return this.drain();
   }
 
-  /** True: they wait for company. */
+  /** Returns true if the batch should wait for more proposals. */
   #gather(): boolean {
     const crowd = Math.max(this.#crowd, this.#crowdBefore);
     if (crowd < CROWD_MIN || this.#waiting.length >= crowd) return false;
@@ -85,7 +83,6 @@ export class ProposalInbox {
     return true;
   }
 
-  /** An append leaves: was it worth waiting for? */
   #learn(): void {
     if (this.#waitedInVain) {
       this.#atOnce = this.#nextAtOnce;
@@ -98,7 +95,7 @@ export class ProposalInbox {
     for (const { waiter } of this.drain()) waiter.rejected(reason);
   }
 
-  /** Whatever waits, at once. */
+  /** Removes and returns all queued proposals. */
   drain(): Proposal[] {
     this.#gathering?.cancel();
     this.#gathering = null;

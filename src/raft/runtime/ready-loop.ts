@@ -1,9 +1,6 @@
 /**
- * The driver of one replica: takes `Ready` from the core and does what it says, in the order it demands. Persist, send,
- * apply; nothing is decided here.
- *
- * Batching (architecture decision 6): proposals gather into appends (proposal-inbox.ts); all reads of a turn share one
- * ReadIndex; results of a round are handed out together.
+ * Runs one replica's turn: passes batched proposals and reads to the core, then sends, persists and applies each
+ * `Ready` in the required order.
  */
 import { index, type Ready, type ReplicaId } from '../core/index.js';
 import type { Applier } from './apply/applier.js';
@@ -38,7 +35,7 @@ export class ReadyLoop {
     this.#parts = parts;
   }
 
-  /** Everything that has arrived since the last turn. What is thrown ends the replica. */
+  /** Processes everything queued since the last turn. An exception stops the replica. */
   turn(): void {
     const { core } = this.#context;
     this.#takeProposals();
@@ -47,7 +44,7 @@ export class ReadyLoop {
       while (core.hasReady()) this.#handle(core.ready());
       this.#parts.incoming.discardUnused();
       this.#apply();
-      // What was applied may have changed the membership, and so what is committed.
+      // Applying a membership change can advance the commit index.
     } while (core.hasReady());
   }
 
@@ -55,7 +52,7 @@ export class ReadyLoop {
     const { environment, core } = this.#context;
     const { inbox, proposals, appends, applier } = this.#parts;
     if (inbox.empty) return;
-    // What is in flight on a full disk waits for space; what comes now is told at once (F36).
+    // On a full disk, writes in flight wait for space but new proposals fail fast.
     const { full } = environment.log;
     if (core.role === 'leader' && (full || applier.overloaded)) {
       inbox.refuseAll(full ? 'disk_full' : 'overloaded');
@@ -95,7 +92,7 @@ export class ReadyLoop {
     const { applier, appends, reads, compaction } = this.#parts;
     const { switching } = appends;
     const applies = !switching && applier.apply();
-    // Also where the engine is too slow to apply more: reads of earlier turns need nothing more (F37).
+    // Runs even if applying is paused, since earlier reads may already be satisfied.
     reads.applied(this.#context.core.appliedIndex);
     if (applies) compaction.run();
   }
@@ -104,7 +101,7 @@ export class ReadyLoop {
     const { peers, appends, applier, senders, compaction } = this.#parts;
     const node = peers.nodeOf(to);
     if (node === undefined || appends.switching) return;
-    // The snapshot may be of a later index than what we know to be in the engine.
+    // `rows.written` is only a lower bound on the snapshot's index.
     const { rows } = applier.state;
     if (senders.start(to, node, rows.engine)) compaction.catchUps.begin(to, rows.written.index);
   }

@@ -1,7 +1,8 @@
 /**
- * All replicas of one node: who gets which frame, one tick for all, one turn for all that have something to do. What they
- * send in that turn goes to each peer in one frame, but entries in one for each group, with a lane of its own: over a slow
- * line neither heartbeats nor the entries of others wait for all that one group has to send (F44).
+ * Hosts all replicas of a node: creates and removes them, dispatches incoming frames, and runs their ticks and turns.
+ *
+ * Each turn's messages are batched into one frame per peer. Appends get one frame and transport lane per group, so that
+ * a busy group cannot delay heartbeats or other groups on a slow link.
  */
 import {
   type ConfState,
@@ -48,26 +49,25 @@ export interface ReplicaHostOptions {
   readonly engines: StateEngines;
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
-  /** A replica's role, leader or health has changed, or it has come or gone. */
+  /** Called when a replica is created or removed, or its role, leader or health changes. */
   readonly changed: (group: GroupId) => void;
   readonly fatal: (error: Error) => void;
   readonly event: EventSink;
 }
 
-/** A replica that cannot be trusted: it neither votes nor acknowledges; its files are kept for a person to look at. */
+/** A replica stopped by corruption. It does not vote or acknowledge. Its files stay until it is removed. */
 export interface DamagedReplica {
   readonly group: GroupId;
-  /** null: its log is damaged, and need not be believed in this either. */
+  /** Null if the log is too corrupt to identify the replica. */
   readonly id: ReplicaId | null;
   readonly reason: string;
 }
 
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
-/** How long the news of a commit may wait for company. */
 const NEWS_MS = 2;
 
-/** While groups are made or forgotten, the log is looked at so often. */
+/** How often to check for a full disk while waiting for a group to be created or removed. */
 const FULL_POLL_MS = 100;
 
 const isOnlyNews = (message: Message): boolean => message.type === MessageType.Append && message.entries.length === 0;
@@ -78,12 +78,12 @@ export class ReplicaHost {
   readonly #shared: SharedResources;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #damaged = new Map<GroupId, DamagedReplica>();
-  /** Groups being made or removed: nobody else may do either meanwhile, and the host is not closed before. */
+  /** Groups being created or removed. Each has one operation at a time, and `close` waits for them. */
   readonly #busy = new Map<GroupId, Promise<void>>();
-  /** Replaced, not cleared, as is `#urgent`: V8 gives an old set each new table in the old generation (README.md, "Garbage"). */
+  /** Replaced rather than cleared, like `#urgent` (docs/design/raft.md, "Garbage collection"). */
   #dirty = new Set<Replica>();
   readonly #outgoing = new Map<NodeId, GroupMessage[]>();
-  /** Peers for whom something waits that should go with this turn. */
+  /** Peers with messages that must be sent in this turn. */
   #urgent = new Set<NodeId>();
   #laterFlush: Timer | null = null;
   #scheduled = false;
@@ -118,13 +118,13 @@ export class ReplicaHost {
   }
 
   /**
-   * Resumes every group that the log knows and removes engines that it does not name. Rejects where a replica could not
-   * be opened for a reason that says nothing about its files; then none is left open.
+   * Resumes every group in the log and deletes unreferenced engines. Corrupt replicas are marked as damaged. Any other
+   * failure closes all replicas and rejects.
    */
   static async open(options: ReplicaHostOptions): Promise<ReplicaHost> {
     const names = await options.engines.list();
     const recovered = options.log.recovered();
-    // One that the log names need not be there yet: a crash may have come in between.
+    // After a crash, the log can name an engine that was not created yet.
     const used = [...names, ...[...recovered.values()].map(({ snapshot }) => snapshot.engine)];
     const serial = used.reduce((most, name) => Math.max(most, Number(ENGINE_NAME.exec(name)?.[2] ?? 0)), 0);
     const host = new ReplicaHost(options, serial);
@@ -155,7 +155,7 @@ export class ReplicaHost {
       this.#damage(
         recovered.group,
         null,
-        `the log's configuration of this group does not name ${this.#options.transport.self}`,
+        `the group's stored configuration does not include ${this.#options.transport.self}`,
       );
     } else {
       try {
@@ -175,10 +175,10 @@ export class ReplicaHost {
 
   #damage(group: GroupId, id: ReplicaId | null, reason: string): void {
     this.#damaged.set(group, { group, id, reason });
-    this.#options.event('error', `replica is damaged and does not serve: ${reason}`, { group });
+    this.#options.event('error', `replica is damaged and was not started: ${reason}`, { group });
   }
 
-  // ------------------------------------------------------------------------------------------------------------- replicas
+  // ---- Replicas
 
   get(group: GroupId): Replica | undefined {
     return this.#replicas.get(group);
@@ -190,7 +190,7 @@ export class ReplicaHost {
     return this.#damaged.get(group);
   }
 
-  /** Groups whose replica here was found damaged when it was to be opened: `groups` does not have them. */
+  /** Groups that were found damaged at startup. `groups` does not list them. */
   unopenedGroups(): readonly GroupId[] {
     return [...this.#damaged.keys()];
   }
@@ -200,27 +200,27 @@ export class ReplicaHost {
   }
 
   /**
-   * What arrives now, from whomever, may have been sent so long ago: a process that has stood still (SIGSTOP, a container that was paused) or
-   * slept with its machine finds it all in its sockets. A few ticks where all is well.
+   * How long a message that arrives now may have waited in a socket buffer. Normally a few ticks; longer after a
+   * process pause or host suspend.
    */
   maxMessageAgeMs(): number {
     return this.#shared.pauseDetector.nowMs() - this.#shared.pauseDetector.asOfMs();
   }
 
-  /** Hosted, damaged or about to be either. */
+  /** True if the group is running, damaged, or being created or removed. */
   has(group: GroupId): boolean {
     return this.#replicas.has(group) || this.#damaged.has(group) || this.#busy.has(group);
   }
 
-  /** Whether the replica of a group is this one, as far as can be told: a damaged log may not even say that. */
+  /** Returns false only if the group's local replica is known to have a different id. */
   matchesReplica(group: GroupId, id: ReplicaId): boolean {
     const known = this.#replicas.get(group)?.id ?? this.#damaged.get(group)?.id ?? null;
     return known === null || known === id;
   }
 
   /**
-   * Makes this node's replica of a new group. Every member makes its own from the same list, so all start from the same
-   * configuration at index 0. No effect where the group is known already.
+   * Creates the local replica of a new group. All members must pass the same `members`, which become the configuration
+   * at index 0. Does nothing if the group exists.
    */
   create(group: GroupId, id: ReplicaId, members: readonly Member[], campaign: boolean): Promise<void> {
     if (this.has(group) || this.#closed) return Promise.resolve();
@@ -228,9 +228,8 @@ export class ReplicaHost {
   }
 
   /**
-   * Makes this node's replica of a group that has been at work before. It knows no configuration but itself, so it neither
-   * votes nor campaigns, and refuses entries until a leader whose group it has joined sends a snapshot, which tells who the
-   * members are. No effect where the group is known already.
+   * Creates the local replica of an existing group. It starts as a learner with no known voters, and rejects entries
+   * until the leader sends a snapshot with the configuration. Does nothing if the group exists locally.
    */
   join(group: GroupId, id: ReplicaId): Promise<void> {
     if (this.has(group) || this.#closed) return Promise.resolve();
@@ -244,20 +243,20 @@ export class ReplicaHost {
     const hardState = { term: term(0), vote: 0, commit: index(0) };
     await this.#options.log.append({ group, hardState, snapshot, entries: [] });
     if (this.#closed) return;
-    // Of attempts that came to nothing: whoever wants the replica may try again for hours.
+    // Delete leftovers of failed attempts, which would otherwise accumulate as the caller retries.
     await this.#removeEngines(group);
     if (this.#closed) return;
     const recovered = { group, hardState, snapshot, compacted: base, entries: [], damaged: null };
     const replica = await this.#openReplica(id, recovered);
     if (this.#closed) return replica.stop();
     this.#replicas.set(group, replica);
-    this.#options.event('info', 'replica made', { group, replica: id });
+    this.#options.event('info', 'replica created', { group, replica: id });
     if (campaign) replica.campaignAsPreferredLeader();
     this.#options.changed(group);
     return undefined;
   }
 
-  /** Stops the replica, damaged or not; its log and its data are gone from disk when this resolves. */
+  /** Stops a replica, damaged or not, and deletes its log and data. */
   remove(group: GroupId): Promise<void> {
     const known = this.#replicas.has(group) || this.#damaged.has(group);
     if (!known || this.#busy.has(group) || this.#closed) return Promise.resolve();
@@ -270,15 +269,15 @@ export class ReplicaHost {
     this.#damaged.delete(group);
     await replica?.stop();
     const forgotten = this.#options.log.remove(group);
-    // A full log acknowledges nothing before there is room, and this state may be what takes it. If the process ends in between, the log
-    // names a replica without its state, which is damaged at worst, and is removed again.
+    // On a full disk, delete the engine first, since it may hold the space the log needs. A crash in between leaves at
+    // worst a damaged replica, which is removed again.
     await this.#doneOrFull(forgotten);
     await Promise.all([forgotten, this.#removeEngines(group)]);
     this.#options.event('info', 'replica removed', { group });
     this.#options.changed(group);
   }
 
-  /** Also where the log finds only by what it is to write for this that its disk is full. */
+  /** Waits until `written` settles or the disk is full. Polls, because this very write may fill the disk. */
   #doneOrFull(written: Promise<unknown>): Promise<void> {
     const { clock, log } = this.#options;
     return new Promise((resolve, reject) => {
@@ -307,7 +306,7 @@ export class ReplicaHost {
     return `g${group}-${++this.#engineSerial}`;
   }
 
-  // --------------------------------------------------------------------------------------------------------------- frames
+  // ---- Frames
 
   #onRaftFrame(from: NodeId, frame: Buffer): void {
     if (this.#closed) return;
@@ -317,7 +316,7 @@ export class ReplicaHost {
   #onSnapshotFrame(from: NodeId, bytes: Buffer): void {
     if (this.#closed) return;
     const frame = decodeSnapshotFrame(bytes);
-    if (frame === null) this.#options.event('warn', 'a snapshot frame of an unknown format was dropped', { from });
+    if (frame === null) this.#options.event('warn', 'dropped a malformed snapshot frame', { from });
     else this.#replicas.get(frame.group)?.onSnapshotFrame(from, frame);
   }
 
@@ -332,10 +331,7 @@ export class ReplicaHost {
     }
   }
 
-  /**
-   * That something is committed is news a follower can wait for a moment: under load the next entries take it along, which
-   * halves the frames. What is urgent for the same peer takes it along too.
-   */
+  /** Delays commit-only Appends so that they can share a frame with the next message. Halves frames under load. */
   #flushLater(): void {
     this.#laterFlush ??= this.#options.clock.after(NEWS_MS, () => {
       this.#laterFlush = null;
@@ -363,7 +359,7 @@ export class ReplicaHost {
     }
   }
 
-  // ----------------------------------------------------------------------------------------------------------------- turns
+  // ---- Turns
 
   #schedule(replica: Replica): void {
     this.#dirty.add(replica);
@@ -382,12 +378,12 @@ export class ReplicaHost {
     this.#dirty = new Set();
     this.#passEach(dirty);
     this.#flush();
-    // Only now: what the passes have queued went with this flush, it needs no turn of its own.
+    // Reset after the flush, so that the messages just sent do not schedule another turn.
     this.#scheduled = false;
     if (this.#dirty.size > 0) this.#wake();
   }
 
-  /** Whose reads have used up the time for them comes last in the next turn: those of others would wait for as long as it has any. */
+  /** The replica that exhausts the read budget goes last in the next turn, so that it cannot starve the others. */
   #passEach(replicas: ReadonlySet<Replica>): void {
     const { readBudget } = this.#shared;
     readBudget.reset();
@@ -411,8 +407,8 @@ export class ReplicaHost {
   }
 
   /**
-   * Stops every replica. Transport, log and engines belong to the caller, who closes them afterwards. Groups that are being
-   * made or removed are waited for, unless the disk of the log is full: what waits for it ends only with the log.
+   * Stops all replicas. Waits for creations and removals in flight, unless the disk is full. The caller closes the
+   * transport, log and engines afterwards.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -431,8 +427,8 @@ export class ReplicaHost {
 }
 
 /**
- * Appends of one group must stay in order: who misses one refuses the next. And who is told to campaign is to have what was sent
- * to it before, above all the news of a change of members. Nothing else minds to pass them (F45).
+ * Assigns messages to transport lanes. A group's Appends must stay in order, and TimeoutNow must not overtake them
+ * because they may commit a membership change. Other messages tolerate reordering and get no lane.
  */
 function byLane(batch: readonly GroupMessage[]): Map<GroupId | undefined, GroupMessage[]> {
   const lanes = new Map<GroupId | undefined, GroupMessage[]>();
@@ -446,12 +442,12 @@ function byLane(batch: readonly GroupMessage[]): Map<GroupId | undefined, GroupM
   return lanes;
 }
 
-/** `newEngineName`: of a group and a number that no other engine of this node has. */
+/** `g<group>-<serial>`, where the serial is unique on this node. */
 const ENGINE_NAME = /^g(\d+)-(\d+)$/;
 
 const groupOfEngine = (name: string): GroupId => Number(ENGINE_NAME.exec(name)?.[1] ?? Number.NaN);
 
-/** Of a group whose log is damaged nothing is thrown away (F35): the name that the log gives may be an old one. */
+/** Keeps every engine of a damaged group, because its log may name an outdated one. */
 function enginesInForce(names: readonly string[], recovered: ReadonlyMap<GroupId, RecoveredGroup>): Set<string> {
   const inForce = new Set([...recovered.values()].map((group) => group.snapshot.engine));
   for (const name of names) if (recovered.get(groupOfEngine(name))?.damaged != null) inForce.add(name);

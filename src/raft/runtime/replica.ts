@@ -1,6 +1,6 @@
 /**
- * One replica of a group, as its host and the rest of the node see it: what it knows, what it is asked, and its end. What it
- * does is done in its turns (ready-loop.ts).
+ * One replica of a Raft group: the API for proposals, reads and status. Calls queue their work, and the host runs it in
+ * the replica's next turn (ready-loop.ts).
  */
 import {
   type ConfChange,
@@ -47,7 +47,7 @@ import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
-/** Below the shortest election timeout: nobody else campaigns meanwhile. */
+/** Shorter than the minimum election timeout, so that no other member campaigns in the meantime. */
 const FIRST_CHOICE_TICKS = 8 * TICKS_PER_HEARTBEAT;
 
 /** Budgets and clocks that exist once per node. */
@@ -67,12 +67,12 @@ interface ReplicaOptions {
   readonly schedule: (replica: Replica) => void;
 }
 
-/** Of which the host is told when it changes. */
+/** The host is notified when any of these fields changes. */
 interface Standing {
   readonly role: Role;
   readonly term: Term;
   readonly leader: ReplicaId;
-  /** A leader's first entry is committed; `leads`: and applied. */
+  /** The leader has committed an entry of its term. */
   readonly committed: boolean;
   readonly leads: boolean;
 }
@@ -165,17 +165,14 @@ export class Replica {
     });
   }
 
-  /**
-   * Opens the engine that the log names and resumes. Rejects with an error that `isDamage` knows if its state can't be
-   * trusted, with any other if that could not be found out.
-   */
+  /** Opens the engine named in the log and resumes the replica. Use `isCorruption` to classify a rejection. */
   static async open(options: ReplicaOptions): Promise<Replica> {
     const { recovered, environment, shared } = options;
     const engineName = recovered.snapshot.engine;
     const engine = await environment.engines.open(engineName);
     try {
       const meta = resumedMeta(engine, recovered);
-      // Nothing is written before there is a replica.
+      // No write can fail before the replica exists.
       let replica: Replica | null = null;
       const failed = (error: Error): void => {
         if (replica !== null) replica.#applier.engineFailed(engine, error);
@@ -190,7 +187,7 @@ export class Replica {
     }
   }
 
-  // ------------------------------------------------------------------------------------------------------- what it knows
+  // ---- Status
 
   get machine(): StateMachine {
     return this.#applier.state.machine;
@@ -212,12 +209,12 @@ export class Replica {
     return this.#core.role === 'leader' && this.#life.active;
   }
 
-  /** Leader that has applied an entry of its own term, and so all that was committed before it: its state is up to date. */
+  /** True for a leader that has applied an entry of its own term, and thus everything committed earlier. */
   get isReadyLeader(): boolean {
     return this.isLeader && this.#core.termAt(this.#core.appliedIndex) === this.#core.term;
   }
 
-  /** Node of the leader, or null where it is not known or this replica does not take part any more. */
+  /** The leader's node. Null if it is unknown, or if this replica is stopped or damaged. */
   get leaderNode(): NodeId | null {
     if (this.#core.leader === NO_REPLICA || !this.#life.active) return null;
     return this.nodeOf(this.#core.leader) ?? null;
@@ -235,12 +232,12 @@ export class Replica {
     return this.#core.lastIndex;
   }
 
-  /** null: compacted, or beyond the end. */
+  /** Returns null if the index is compacted or past the end of the log. */
   termAt(at: Index): Term | null {
     return this.#core.termAt(at);
   }
 
-  /** The log as it stands in memory, committed or not; none where `from` is compacted. */
+  /** Returns log entries, including uncommitted ones. Empty if `from` is compacted. */
   entriesFrom(from: Index, maxBytes: number): readonly Entry[] {
     return this.#core.entriesFrom(from, maxBytes);
   }
@@ -253,22 +250,22 @@ export class Replica {
     return this.#incoming.inProgress;
   }
 
-  /** Proposals that wait for what becomes of them, also of a leadership that is over. */
+  /** Number of appended proposals that have not completed, including those of earlier terms. */
   get pendingProposals(): number {
     return this.#proposals.size;
   }
 
-  /** Milliseconds since this replica last knew that its leader leads, be it itself; Infinity if never. */
+  /** Time since the last contact with the leader or, on the leader, with a quorum. Infinity if there was none. */
   leaderAgeMs(): number {
     return this.#leaderContact.ageMs();
   }
 
   /**
-   * How old the applied state may be: everything that was committed so long ago is in it. Up to two heartbeats and a way
-   * there and back where all is well; Infinity where nothing is known or the state can't be trusted.
+   * Upper bound on the age of the applied state: it contains everything committed at least this long ago. Normally at
+   * most two heartbeat intervals plus a round trip. Infinity if unknown or if the replica is damaged.
    */
   stalenessMs(): number {
-    // A newcomer does not know yet what there is to be applied.
+    // A joining replica has no state until its first snapshot.
     if (!this.#life.active || this.#core.conf.voters.length === 0) return Number.POSITIVE_INFINITY;
     return this.#leaderContact.stalenessMs();
   }
@@ -277,7 +274,7 @@ export class Replica {
     return this.#core.status();
   }
 
-  /** Of the snapshot that this leader streams to a member: how many frames have arrived; 0: it streams none. */
+  /** Acknowledged frames of the snapshot in flight to `to`, or 0 if there is none. */
   snapshotFrames(to: ReplicaId): number {
     return this.#senders.acknowledged(to);
   }
@@ -304,7 +301,7 @@ export class Replica {
     return this.#core.conf;
   }
 
-  /** Who read this replica's rows found them not to be what was written, or could not read them: it ends, as if it had found that itself. */
+  /** Reports a failed read of this replica's rows. Corruption stops the replica; an I/O error stops the node. */
   reportReadError(error: Error): void {
     this.#life.fail(error);
   }
@@ -314,7 +311,7 @@ export class Replica {
     return this.#applier.state.rows.settled(this.#core.appliedIndex);
   }
 
-  // --------------------------------------------------------------------------------------------------- what it is asked
+  // ---- Inputs
 
   propose(data: Uint8Array, waiter: ProposalWaiter): void {
     if (!this.isLeader) {
@@ -334,7 +331,7 @@ export class Replica {
     if (!this.#life.active || message.to !== this.id || !this.#peers.recognize(message.from, from)) return;
     if (message.type === MessageType.Append || message.type === MessageType.Heartbeat) {
       if (message.term >= this.#core.term) this.#leaderContact.seen();
-      // A slow engine slows the leader down instead of filling the memory (F42): a message not taken is a message lost.
+      // Backpressure: dropping the Append slows the leader down and bounds memory when the engine is slow.
       if (message.entries.length > 0 && this.#applier.overloaded) return;
     }
     const { entries } = message;
@@ -349,7 +346,7 @@ export class Replica {
     if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
   }
 
-  /** An invariant that fails ends this replica, not its neighbours on the node. */
+  /** An invariant failure stops only this replica. */
   #step(message: Message): void {
     try {
       this.#core.step(message);
@@ -357,7 +354,7 @@ export class Replica {
       this.#life.markDamaged(asError(error));
       return;
     }
-    // Half of all messages of an idle group are such answers, and leave nothing to do.
+    // Heartbeat responses are half of an idle group's traffic and rarely need a turn.
     if (message.type !== MessageType.HeartbeatResponse || this.#core.hasReady()) this.#schedule();
   }
 
@@ -367,7 +364,7 @@ export class Replica {
     else this.#incoming.onFrame(from, frame);
   }
 
-  /** `beat`: see `RaftCore.tick`. */
+  /** See `RaftCore.tick`. */
   tick(beat: boolean): void {
     if (!this.#life.active) return;
     if (this.#firstChoice > 0 && --this.#firstChoice % TICKS_PER_HEARTBEAT === 0) this.#campaignIfLeaderless();
@@ -382,8 +379,8 @@ export class Replica {
   }
 
   /**
-   * This replica is to lead a group that has just been made: it campaigns now, and again with each heartbeat's time for a
-   * while, since the other members may not be there yet. So leaders are spread as the placement says.
+   * Campaigns to lead a new group, so that leaders follow the planned placement. Retries on each heartbeat interval for
+   * a while, because the other members may not exist yet.
    */
   campaignAsPreferredLeader(): void {
     this.#firstChoice = FIRST_CHOICE_TICKS;
@@ -400,7 +397,7 @@ export class Replica {
     this.#schedule();
   }
 
-  /** The process of `node` has ended: if it led this group, there is no point in waiting for it. */
+  /** Reports that a node's process has exited. If it was the leader, an election starts without the usual timeout. */
   nodeGone(node: NodeId): void {
     if (this.leaderNode !== node) return;
     this.#core.forgetLeader();
@@ -416,15 +413,15 @@ export class Replica {
     return result;
   }
 
-  /** `seenAt`: refused as `outdated` unless `confIndex` is still this. */
+  /** Proposes a membership change. Rejects it as `outdated` unless `confIndex` still equals `seenAt`. */
   proposeConfChange(change: ConfChange, seenAt: Index): ConfChangeResult {
-    if (!this.isLeader) return { ok: false, reason: 'not_leader', detail: 'this replica does not lead its group' };
+    if (!this.isLeader) return { ok: false, reason: 'not_leader', detail: 'this replica is not the leader' };
     const result = this.#core.proposeConfChange(change, seenAt);
     this.#schedule();
     return result;
   }
 
-  /** One turn: called by the host, once for all that has arrived since the last. */
+  /** Processes everything queued since the last turn. Called by the host. */
   runTurn(): void {
     if (!this.#life.active) return;
     try {
@@ -446,7 +443,7 @@ export class Replica {
     this.#schedule();
   }
 
-  // -------------------------------------------------------------------------------------------------------------- its end
+  // ---- Role changes and shutdown
 
   #noticeChange(): void {
     const core = this.#core;
@@ -456,7 +453,7 @@ export class Replica {
     const committed = role === 'leader' && core.hasCommittedInTerm();
     const leads = committed && this.isReadyLeader;
     if (sameOffice && known.committed === committed && known.leads === leads) return;
-    // A quorum has just elected it; its first tick may come after its first heartbeat.
+    // The election counts as quorum contact. The first heartbeat can precede the first tick.
     if (role === 'leader' && !sameOffice) this.#leaderContact.noteConfirmed();
     this.#known = { role, term, leader, committed, leads };
     if (core.role !== 'leader') {
@@ -475,12 +472,12 @@ export class Replica {
     this.#compaction.forgetFollowers();
   }
 
-  /** It has been told to stop, and closes its engine. */
+  /** True once `stop` has been called. */
   get stopped(): boolean {
     return this.#stopping !== null;
   }
 
-  /** Answers everyone who waits; resolves when all engines are closed. Does not wait for the log. */
+  /** Completes all waiters and closes the engines. Does not wait for log writes. */
   stop(): Promise<void> {
     this.#stopping ??= this.#stop();
     return this.#stopping;

@@ -1,9 +1,8 @@
 /**
- * One question on a connection of its own: who listens at an address? A hello without a target, the answer, the end. It
- * makes this node no peer of the one it asks; whoever wants to be one dials it by name.
+ * Identifies the node at an address by sending a hello without a target on a short-lived connection.
  *
- * A host name may stand for several nodes, such as that of a service. Then this very node is the first that resolvers name, and beside it
- * may be others that wait to join: so all are asked in turn until one belongs to a cluster.
+ * A host name can resolve to several nodes, including this one and others waiting to join. Its addresses are tried in
+ * turn until one belongs to a cluster.
  */
 import { isIP, type Socket } from 'node:net';
 import type { DiscoveredNode, Timer } from '../ports.js';
@@ -22,18 +21,18 @@ import { MalformedFrame } from './malformed-frame.js';
 import { dial } from './tcp-sockets.js';
 
 export class Discovery {
-  /** Who is there, or null: nobody answered in time, was refused, or was no node of this protocol version. Never rejects. */
+  /** The node found, or null on a timeout, rejection or protocol error. Never rejects. */
   readonly result: Promise<DiscoveredNode | null>;
   readonly #context: LinkContext;
   readonly #address: string;
   readonly #asked = new Set<string>();
-  /** Who it is if nobody better answers. */
+  /** The result if no cluster member responds. */
   #otherwise: DiscoveredNode | null = null;
   #socket: Socket | null = null;
   #deadline: Timer | null = null;
   #resolve: (found: DiscoveredNode | null) => void = () => {};
 
-  /** Dials at once. */
+  /** Starts connecting immediately. */
   constructor(context: LinkContext, address: string) {
     this.#context = context;
     this.#address = address;
@@ -43,7 +42,6 @@ export class Discovery {
     this.#dial();
   }
 
-  /** Nobody wants to know any more. */
   cancel(): void {
     this.#end(null);
   }
@@ -52,7 +50,7 @@ export class Discovery {
     const { clock, limits, counters, tls } = this.#context;
     const to = parseAddress(this.#address);
     if (to === null) {
-      this.#report('outbound_broken', `not an address: ${this.#address}`);
+      this.#report('outbound_broken', `invalid address: ${this.#address}`);
       this.#end(null);
       return;
     }
@@ -62,7 +60,7 @@ export class Discovery {
     this.#socket = socket;
     this.#deadline ??= clock.after(limits.handshakeMs, () => this.#end(null));
     socket.on('error', () => {
-      // 'close' follows and says all that matters.
+      // Handled by the 'close' event that follows.
     });
     socket.once(ready, () => socket.write(encodeHello({ ...this.#context.identity(), target: null })));
     socket.on('data', (chunk) => this.#onData(socket, reader, chunk));

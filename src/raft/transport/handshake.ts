@@ -1,21 +1,16 @@
 /**
- * Who speaks to whom, settled once per connection before any frame. The one who dialled says hello, the other answers
- * and says either yes or why not; then both have checked the other.
+ * The connection handshake. The dialler sends a hello, the listener responds, and each checks the other's identity.
  *
- *   greeting = 'QRTM' version:u16 length:u16 crc:u32 body:byte*length     crc is CRC32C of the body
- *   hello    = clusterId:str node:str incarnation:str target:str          text of length 0: no cluster id yet; no target
- *   answer   = refusal:u8 detail:str clusterId:str node:str incarnation:str maxFrame_bytes:u32
+ *   message  = 'QRTM' version:u16 length:u16 crc:u32 body:byte*length     crc is CRC32C of the body
+ *   hello    = clusterId:str node:str incarnation:str target:str          an empty clusterId or target is null
+ *   response = rejection:u8 detail:str clusterId:str node:str incarnation:str maxFrameBytes:u32
  *   str      = length:u16 utf8*length
  *
- * A hello without a target asks who listens here (`Discovery`): it is answered after the same checks, and that is the end of
- * the connection. It makes no peer of the one who asks, and neither side learns a cluster id by it.
+ * The first twelve bytes are fixed across protocol versions, so that a mismatch can be reported. A hello without a
+ * target is a discovery probe: it passes the same checks, and the connection closes after the response.
  *
- * The first twelve bytes mean the same in every version of the protocol, so that versions can refuse each other by name.
- *
- * A node that belongs to no cluster yet has no cluster id, and that matches any. This is safe because such a node has no
- * replicas: it holds nothing that a foreign cluster could damage and has no vote to give. Once it joins one, the
- * connections it made before are checked again against what was said in the handshake (`stillAgrees`), and those that
- * do not fit are broken before the next frame passes.
+ * A node without a cluster id matches any cluster, which is safe because it has no replicas. Once it joins, its
+ * connections are rechecked before the next frame (`clusterIdStillMatches`).
  */
 import { crc32c } from '@node-rs/crc32';
 import type { NodeId } from '../core/index.js';
@@ -34,11 +29,11 @@ export interface Identity {
 }
 
 export interface Hello extends Identity {
-  /** Whom the dialler means to reach; null: whoever is there, only to hear who that is. */
+  /** The node the dialler expects, or null for discovery. */
   readonly target: NodeId | null;
 }
 
-/** Names under which one node turns another away. */
+/** Reasons to reject a handshake. The wire code is the position plus one. */
 export const REJECTIONS = [
   'wrong_cluster',
   'wrong_incarnation',
@@ -55,7 +50,7 @@ export interface Rejection {
 
 export interface HelloResponse extends Identity {
   readonly rejection: Rejection | null;
-  /** The biggest frame the acceptor takes. */
+  /** The largest frame that the listener accepts. */
   readonly maxFrameBytes: number;
 }
 
@@ -63,9 +58,9 @@ export function formatRejection(rejection: Rejection): string {
   return `${rejection.name}: ${rejection.detail}`;
 }
 
-// --------------------------------------------------------------------------------------------------------------- checks
+// ---- Checks
 
-/** Why `self` does not speak to `peer`, whichever of them dialled; null if it does. */
+/** Returns the reason to reject `peer`, or null. Used by both sides. */
 export function checkIdentity(self: Identity, peer: Identity, expectedIncarnation: string | null): Rejection | null {
   if (!clusterIdsMatch(self.clusterId, peer.clusterId)) {
     return {
@@ -76,33 +71,30 @@ export function checkIdentity(self: Identity, peer: Identity, expectedIncarnatio
   if (expectedIncarnation !== null && peer.incarnation !== expectedIncarnation) {
     return {
       name: 'wrong_incarnation',
-      detail: `${peer.node} shows incarnation ${peer.incarnation}, ${self.node} knows ${expectedIncarnation}: its disk is another one`,
+      detail: `${peer.node} has incarnation ${peer.incarnation}, ${self.node} expects ${expectedIncarnation}: its data directory was replaced`,
     };
   }
   return null;
 }
 
-/** Why the acceptor does not want to be what the dialler takes it for. */
+/** Returns a rejection if the dialler expected a different node. */
 export function checkTarget(self: NodeId, target: NodeId | null): Rejection | null {
   return target === null || target === self
     ? null
-    : { name: 'wrong_node', detail: `${target} was meant, ${self} answers here` };
+    : { name: 'wrong_node', detail: `expected ${target}, reached ${self}` };
 }
 
-/** No cluster id matches any. */
+/** A null id matches any cluster. */
 export function clusterIdsMatch(a: string | null, b: string | null): boolean {
   return a === null || b === null || a === b;
 }
 
-/**
- * Whether a connection made while this node had the cluster id `own` may go on under `now`. It may if nothing has changed
- * or if the other side had told the very id that this node has by now.
- */
+/** True if a connection opened under cluster id `own` is still valid now that this node's id is `now`. */
 export function clusterIdStillMatches(own: string | null, peer: string | null, now: string | null): boolean {
   return own === now || peer === now;
 }
 
-// ---------------------------------------------------------------------------------------------------------------- codec
+// ---- Codec
 
 export function encodeHello(hello: Hello): Buffer {
   return encodeGreeting([
@@ -129,7 +121,7 @@ export function encodeHelloResponse(answer: HelloResponse): Buffer {
 
 function encodeGreeting(fields: readonly Buffer[]): Buffer {
   const body = Buffer.concat(fields);
-  if (body.length > GREETING_BODY_BYTES_MAX) throw new Error(`invariant: a greeting of ${body.length} bytes`);
+  if (body.length > GREETING_BODY_BYTES_MAX) throw new Error(`invariant: handshake too large: ${body.length} bytes`);
   const head = Buffer.alloc(GREETING_HEAD_BYTES);
   MAGIC.copy(head);
   head.writeUInt16LE(PROTOCOL_VERSION, 4);
@@ -149,27 +141,27 @@ function text(value: string): Buffer {
 export interface HandshakeMessage {
   readonly version: number;
   readonly body: Buffer;
-  /** Bytes that came after the greeting. */
+  /** Bytes received after the message. */
   readonly rest: Buffer;
 }
 
-/** Collects the bytes of one greeting. */
+/** Assembles one handshake message from stream chunks. */
 export class HandshakeReader {
   #bytes: Buffer = Buffer.alloc(0);
 
-  /** The greeting once it is complete, null before. Throws `MalformedFrame` as soon as it cannot become one. */
+  /** Returns the message once it is complete, otherwise null. Throws `MalformedFrame` on invalid bytes. */
   push(chunk: Buffer): HandshakeMessage | null {
     this.#bytes = this.#bytes.length === 0 ? chunk : Buffer.concat([this.#bytes, chunk]);
     const bytes = this.#bytes;
     const magic = Math.min(MAGIC.length, bytes.length);
-    if (bytes.compare(MAGIC, 0, magic, 0, magic) !== 0) throw new MalformedFrame('this is not the protocol of a node');
+    if (bytes.compare(MAGIC, 0, magic, 0, magic) !== 0) throw new MalformedFrame('not the Quorate peer protocol');
     if (bytes.length < GREETING_HEAD_BYTES) return null;
     const length = bytes.readUInt16LE(6);
-    if (length > GREETING_BODY_BYTES_MAX) throw new MalformedFrame(`a greeting of ${length} bytes`);
+    if (length > GREETING_BODY_BYTES_MAX) throw new MalformedFrame(`handshake too large: ${length} bytes`);
     const end = GREETING_HEAD_BYTES + length;
     if (bytes.length < end) return null;
     const body = bytes.subarray(GREETING_HEAD_BYTES, end);
-    if (crc32c(body) !== bytes.readUInt32LE(8)) throw new MalformedFrame('checksum mismatch in a greeting');
+    if (crc32c(body) !== bytes.readUInt32LE(8)) throw new MalformedFrame('handshake checksum mismatch');
     return { version: bytes.readUInt16LE(4), body, rest: bytes.subarray(end) };
   }
 }
@@ -184,7 +176,7 @@ export function decodeHello(body: Buffer): Hello {
     target: r.textOrNull(),
   };
   r.end();
-  if (hello.node === '') throw new MalformedFrame('a hello without a node id');
+  if (hello.node === '') throw new MalformedFrame('hello has no node id');
   return hello;
 }
 
@@ -200,10 +192,10 @@ export function decodeHelloResponse(body: Buffer): HelloResponse {
     maxFrameBytes: r.u32(),
   };
   r.end();
-  if (answer.node === '') throw new MalformedFrame('an answer without a node id');
+  if (answer.node === '') throw new MalformedFrame('hello response has no node id');
   if (code === 0) return { ...answer, rejection: null };
   const name = REJECTIONS[code - 1];
-  if (name === undefined) throw new MalformedFrame(`unknown refusal ${code}`);
+  if (name === undefined) throw new MalformedFrame(`unknown rejection code ${code}`);
   return { ...answer, rejection: { name, detail } };
 }
 
@@ -217,7 +209,7 @@ class FieldReader {
 
   #take(bytes: number): number {
     const at = this.#at;
-    if (bytes > this.#body.length - at) throw new MalformedFrame('a greeting ends early');
+    if (bytes > this.#body.length - at) throw new MalformedFrame('handshake is truncated');
     this.#at = at + bytes;
     return at;
   }
@@ -236,13 +228,12 @@ class FieldReader {
     return this.#body.toString('utf8', at, at + length);
   }
 
-  /** Text of length 0 stands for null. */
   textOrNull(): string | null {
     const text = this.text();
     return text === '' ? null : text;
   }
 
   end(): void {
-    if (this.#at !== this.#body.length) throw new MalformedFrame('a greeting goes on after its end');
+    if (this.#at !== this.#body.length) throw new MalformedFrame('handshake has trailing bytes');
   }
 }

@@ -1,7 +1,6 @@
 /**
- * A connection that a peer dialled: it only brings frames. All that goes back is the answer to the handshake and, as bytes
- * are taken, their count: with it the sender knows that the connection lives and how far a snapshot may run ahead. One who
- * only asks who is here gets the answer and nothing else.
+ * The receiving end of a peer connection. After the handshake it sends back only cumulative byte counts, which the
+ * sender uses for liveness and snapshot flow control.
  */
 import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
@@ -24,17 +23,17 @@ import { MalformedFrame } from './malformed-frame.js';
 import { remoteName } from './tcp-sockets.js';
 import { FrameParser } from './wire-frame.js';
 
-/** Bytes taken before the sender is told, unless the tick comes first. */
+/** Received bytes are acknowledged at this interval, and on every tick. */
 const ACK_EVERY_BYTES = 128 * 1024;
-/** Of a refusal's reason, which may hold names that the peer sent: an answer has room for 4 KiB, and a character may take three. */
+/** A rejection can quote peer input and must fit a 4 KiB handshake at three bytes per character. */
 const DETAIL_CHARS_MAX = 1_000;
-/** How long dead hosts may keep a socket of ours. */
+/** TCP keep-alive delay, which frees the sockets of dead hosts. */
 const KEEP_ALIVE_ms = 30_000;
 
 export interface InboundOwner {
-  /** The incarnation this node expects of a peer; null if it knows none. */
+  /** Returns the incarnation expected of a peer, or null if unknown. */
   expected(node: NodeId): string | null;
-  /** A reason not to listen to this peer, beyond what the handshake checks; null if there is none. */
+  /** Returns an application-level reason to reject the peer, or null. */
   admit(peer: Identity): string | null;
   accepted(connection: InboundConnection): void;
   closed(connection: InboundConnection): void;
@@ -50,7 +49,7 @@ export class InboundConnection {
   readonly #parser: FrameParser;
   #own: Identity;
   #peer: Identity | null = null;
-  /** `answered`: the last word has been said (a refusal, or who is here), and the connection ends. */
+  /** `closing`: a rejection or discovery response has been sent. */
   #phase: 'greeting' | 'open' | 'answered' | 'closed' = 'greeting';
   #deadline: Timer;
   #takenBytes = 0;
@@ -66,10 +65,10 @@ export class InboundConnection {
       context.counters.framesReceived++;
       owner.deliver(this.#peer!.node, channel, frame);
     });
-    this.#deadline = context.clock.after(context.limits.handshakeMs, () => this.close('no handshake in time'));
+    this.#deadline = context.clock.after(context.limits.handshakeMs, () => this.close('handshake timed out'));
     socket.setKeepAlive(true, KEEP_ALIVE_ms);
     socket.on('error', () => {
-      // 'close' follows and says all that matters.
+      // Handled by the 'close' event that follows.
     });
     socket.on('data', (chunk) => this.#onData(chunk));
     socket.once('close', () => this.close(null));
@@ -80,7 +79,7 @@ export class InboundConnection {
     return this.#peer;
   }
 
-  /** Ends the connection. `reason` null: it had ended by itself. */
+  /** Closes the connection and reports `reason`, unless it is null. */
   close(reason: string | null): void {
     if (this.#phase === 'closed') return;
     if (reason !== null && this.#phase !== 'answered') this.#report('inbound_broken', reason);
@@ -91,7 +90,7 @@ export class InboundConnection {
     this.#owner.closed(this);
   }
 
-  /** Breaks the connection if what it was accepted on holds no more. */
+  /** Closes the connection if the peer would no longer pass the handshake. */
   recheck(): void {
     if (this.#phase !== 'open') return;
     const refusal = this.#objection(this.#peer!);
@@ -99,7 +98,7 @@ export class InboundConnection {
     else this.#checkCluster();
   }
 
-  /** Tells the sender what was taken since the last time. */
+  /** Acknowledges the bytes received so far. */
   tick(): void {
     if (this.#phase === 'open' && this.#checkCluster()) this.#acknowledge();
   }
@@ -160,7 +159,7 @@ export class InboundConnection {
     this.#hangUp({ ...refusal, detail: refusal.detail.slice(0, DETAIL_CHARS_MAX) });
   }
 
-  /** Answers and ends the connection; the deadline sees to it if the other side does not. */
+  /** Responds and half-closes. The handshake deadline closes the socket if the peer does not. */
   #hangUp(refusal: Rejection | null): void {
     this.#phase = 'answered';
     this.#socket.end(this.#answer(refusal));
@@ -179,7 +178,7 @@ export class InboundConnection {
   }
 
   #acknowledge(): void {
-    // Counts are cumulative: while one has not left, the next can wait.
+    // Acknowledgements are cumulative, so skip this one if the previous one is still buffered.
     if (this.#phase !== 'open' || this.#takenBytes === this.#ackedBytes || this.#socket.writableLength > 0) return;
     this.#ackedBytes = this.#takenBytes;
     const count = Buffer.allocUnsafe(8);

@@ -1,4 +1,4 @@
-/** Frames between nodes, and the codec of Raft messages. */
+/** The TCP transport between nodes, and the wire format of Raft messages. */
 
 export { type HostPort, parseAddress } from './address.js';
 export type { Identity } from './handshake.js';

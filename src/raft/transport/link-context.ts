@@ -1,4 +1,4 @@
-/** What every connection of one transport shares: who we are, limits, time and chance, and where to report. */
+/** The limits, counters, events and write buffer shared by all connections of a transport. */
 import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import type { Clock, PeerEvent, Random } from '../ports.js';
@@ -12,13 +12,13 @@ export interface TransportLimits {
   readonly frameBytes: number;
   /** Per peer and channel. */
   readonly queue: QueueLimits;
-  /** What may wait in the socket's own buffer: beyond that, frames wait where priorities still count. */
+  /** Limit of the socket's write buffer. Further frames stay in the send queue, where they can be prioritized. */
   readonly socketBytes: number;
-  /** How far Snapshot may run ahead of what the peer has confirmed. At least 256 KiB, since peers confirm in steps of 128 KiB. */
+  /** Snapshot frames pause at this many unacknowledged bytes. At least 256 KiB, twice the acknowledgement interval. */
   readonly snapshotWindowBytes: number;
-  /** From the start of a dial, or from an accepted socket, to the end of the handshake. */
+  /** Timeout for connecting and completing the handshake. */
   readonly handshakeMs: number;
-  /** A connection on which the peer confirms nothing for so long, though something was sent, is dead. Whole seconds. */
+  /** A connection is closed after this long without acknowledgement of sent data. Rounded up to seconds. */
   readonly stallMs: number;
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
@@ -37,7 +37,7 @@ export const DEFAULT_LIMITS: TransportLimits = {
   backoffMaxMs: 1000,
 };
 
-/** Something an operator may want to read. Nothing has to be done about it. */
+/** A diagnostic event for the log. */
 export interface TransportEvent {
   readonly name:
     | 'inbound_refused'
@@ -46,31 +46,31 @@ export interface TransportEvent {
     | 'outbound_broken'
     | 'frame_too_large'
     | 'listener';
-  /** The peer, as far as it is known. */
+  /** The peer, if known. */
   readonly node: NodeId | null;
   readonly remote: string;
   readonly reason: string;
 }
 
-/** Totals since the transport was opened, except where they say what is now. */
+/** The first three fields are gauges. The rest are totals since the transport was opened. */
 export interface TransportStats {
-  /** Now: peers we can send to. */
+  /** Established outbound connections. */
   readonly connected: number;
-  /** Now: peers that can send to us. */
+  /** Established inbound connections. */
   readonly inbound: number;
-  /** Now: bytes in all send queues, with some overhead per frame. */
+  /** Bytes in all send queues, including per-frame overhead. */
   readonly queuedBytes: number;
   readonly framesSent: number;
   readonly framesReceived: number;
-  /** Frames that `send` did not take because a queue was full. */
+  /** Frames dropped because a queue was full. */
   readonly framesRejected: number;
   readonly sentBytes: number;
   readonly receivedBytes: number;
   readonly writes: number;
   readonly dials: number;
-  /** Handshakes that ended with a refusal, by either side. */
+  /** Handshakes rejected by either side. */
   readonly refusals: number;
-  /** Connections broken because of bytes that no healthy peer sends. */
+  /** Connections closed because of malformed data. */
   readonly malformed: number;
 }
 
@@ -99,7 +99,7 @@ export interface LinkContext {
   readonly tls: TransportTls | undefined;
   readonly counters: Counters;
   readonly writer: SocketWriter;
-  /** This node as of now: its cluster id may come later. */
+  /** This node's current identity. The cluster id is set when it joins. */
   identity(): Identity;
   /** Called with the cluster id of a peer while this node has none. */
   learnClusterId(clusterId: string, from: NodeId): void;
@@ -108,9 +108,8 @@ export interface LinkContext {
 }
 
 /**
- * One buffer in which the fragments of a write are laid side by side: copying small frames into one write is cheaper than
- * handing the kernel a vector of them. A write that the kernel takes at once leaves the buffer free for the next one;
- * otherwise it stays with the socket and a new one is made.
+ * A reusable buffer for socket writes: copying small frames into it is cheaper than a vectored write. If the kernel
+ * does not accept a write immediately, the socket keeps the buffer and a new one is allocated.
  */
 export class SocketWriter {
   buffer: Buffer;

@@ -1,16 +1,16 @@
 /**
- * Raft messages of many groups in one frame, in a layout written by hand: this is the hottest codec of the store, once per
- * follower and batch. All integers are little-endian; u53 is a u64 whose value is a safe integer.
+ * Encodes Raft messages of many groups into frames. Hand-written because it is the store's hottest codec. Integers are
+ * little-endian; u53 is a u64 that holds a safe integer.
  *
  *   frame    = version:u8(1) message*
- *   message  = group:u32 type:u8 flags:u8 from:u53 to:u53 term:u53 index:u53 logTerm:u53 commit:u53 hint:u53 context:u53
- *              [entries] [snapshot]                         flags: 1 reject, 2 snapshot follows, 4 entries follow
- *   entries  = firstIndex:u53 count:u32 entry*              indices are contiguous, so only the first one travels
+ *   message  = group:u32 type:u8 flags:u8 from:u53 to:u53 term:u53 index:u53 logTerm:u53 commit:u53 hint:u53
+ *              context:u53 [entries] [snapshot]             flags: 1 reject, 2 has snapshot, 4 has entries
+ *   entries  = firstIndex:u53 count:u32 entry*              indexes are contiguous
  *   entry    = term:u53 kind:u8 length:u32 byte*length
- *   snapshot = index:u53 term:u53 autoLeave:u8 voters outgoing learners learnersNext
- *   each list of members = count:u16 (id:u53 length:u16 utf8*length)*
+ *   snapshot = index:u53 term:u53 autoLeave:u8 members{4}   voters, outgoing, learners, learnersNext
+ *   members  = count:u16 (id:u53 length:u16 utf8*length)*
  *
- * The end of the frame ends the last message. Integrity (CRC32C) is the business of the frame that carries this one.
+ * Checksums are added by wire-frame.ts.
  */
 import {
   type ConfState,
@@ -29,7 +29,7 @@ import { MalformedFrame } from './malformed-frame.js';
 
 export const MESSAGE_FORMAT_VERSION = 1;
 
-/** Frames are split above this many bytes, so that one slow frame never holds up the messages of other groups for long. */
+/** Batches are split at this size, so that one frame cannot delay other groups for long. */
 export const MAX_BATCH_FRAME_BYTES = 1024 * 1024;
 
 export interface GroupMessage {
@@ -51,10 +51,7 @@ const HIGH_MAX = 0x1f_ffff;
 const TYPE_MAX = MessageType.TimeoutNow;
 const KIND_MAX = EntryKind.Noop;
 
-/**
- * Encodes in order. A frame exceeds `maxFrameBytes` only if it holds one message that does so alone. Frames are freshly
- * allocated and belong to the caller.
- */
+/** Encodes messages in order into new buffers. A frame exceeds `maxFrameBytes` only for a single large message. */
 export function encodeMessages(
   batch: readonly GroupMessage[],
   maxFrameBytes: number = MAX_BATCH_FRAME_BYTES,
@@ -75,7 +72,7 @@ export function encodeMessages(
   return frames;
 }
 
-/** Bytes that the message takes within a frame. */
+/** Encoded size in bytes. */
 export function messageSize(message: Message): number {
   let size = MESSAGE_HEAD_BYTES;
   const entries = message.entries;
@@ -166,7 +163,7 @@ function writeMembers(w: FrameWriter, members: readonly Member[]): void {
   }
 }
 
-/** Fills one buffer whose size is known beforehand. Values out of range are a caller's bug, not an outcome. */
+/** Writes into a buffer of known size. Throws on out-of-range values. */
 class FrameWriter {
   readonly bytes: Buffer;
   readonly #view: DataView;
@@ -208,10 +205,10 @@ class FrameWriter {
 }
 
 /**
- * Calls `deliver` for each message in order. Data of entries are views into `frame`.
+ * Calls `deliver` for each message in order. Entry payloads are views of `frame`.
  *
- * Throws `MalformedFrame` for any bytes that `encodeMessages` does not produce; messages before the broken one have been
- * delivered by then. Allocates in proportion to the frame's length, whatever the counts in it claim.
+ * Throws `MalformedFrame` on invalid input, after delivering the preceding messages. Allocation is bounded by the
+ * frame's length, whatever counts it contains.
  */
 export function decodeMessages(frame: Buffer, deliver: (group: GroupId, message: Message) => void): void {
   const reader = new FrameReader(frame);
@@ -247,9 +244,9 @@ function readMessage(r: FrameReader): Message {
 function readEntries(r: FrameReader): readonly Entry[] {
   const first = r.u53();
   const count = r.u32();
-  if (count === 0) throw new MalformedFrame('an announced list of entries is empty');
+  if (count === 0) throw new MalformedFrame('empty entry list');
   r.need(count * ENTRY_HEAD_BYTES);
-  if (first + count > Number.MAX_SAFE_INTEGER) throw new MalformedFrame('entry indices leave the safe range');
+  if (first + count > Number.MAX_SAFE_INTEGER) throw new MalformedFrame('entry index exceeds 2^53');
   const entries = new Array<Entry>(count);
   for (let i = 0; i < count; i++) {
     const term = r.u53() as Term;
@@ -264,7 +261,7 @@ function readSnapshot(r: FrameReader): SnapshotMeta {
   const index = r.u53() as Index;
   const term = r.u53() as Term;
   const autoLeave = r.u8();
-  if (autoLeave > 1) throw new MalformedFrame(`a flag is ${autoLeave}`);
+  if (autoLeave > 1) throw new MalformedFrame(`invalid autoLeave flag ${autoLeave}`);
   const conf: ConfState = {
     voters: readMembers(r),
     outgoing: readMembers(r),
@@ -286,7 +283,7 @@ function readMembers(r: FrameReader): readonly Member[] {
   return members;
 }
 
-/** Every read is checked against the end of the frame. */
+/** A bounds-checked reader. */
 class FrameReader {
   readonly #frame: Buffer;
   readonly #view: DataView;
@@ -299,7 +296,7 @@ class FrameReader {
 
   need(bytes: number): void {
     if (bytes > this.#frame.length - this.at) {
-      throw new MalformedFrame(`${bytes} bytes wanted at ${this.at} of ${this.#frame.length}`);
+      throw new MalformedFrame(`frame is truncated: need ${bytes} bytes at ${this.at} of ${this.#frame.length}`);
     }
   }
 

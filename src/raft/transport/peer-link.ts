@@ -1,10 +1,10 @@
 /**
- * The way to one peer: one connection at a time, dialled by us and used only for sending. What comes back on it is the
- * answer to the handshake and then acknowledgements, each the count (u64) of bytes the peer has taken since.
+ * The outbound connection to one peer: dials, sends frames and reconnects. After the handshake, the peer sends back
+ * only acknowledgements, each the total number of bytes received as a u64.
  *
- *   waiting ──dial──► dialling ──answer ok──► up
+ *   waiting ──dial──► dialling ──handshake──► up
  *      ▲                 │                     │
- *      └──── back-off ◄──┴───── broken ◄───────┘     a connection that had been up is dialled again at once
+ *      └──── backoff ◄───┴────── error ◄───────┘     a stable connection is redialled without backoff
  */
 import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
@@ -27,9 +27,9 @@ import { MalformedFrame } from './malformed-frame.js';
 import { SendQueue } from './send-queue.js';
 import { dial } from './tcp-sockets.js';
 
-/** A connection that lasted less than this is not dialled again at once: it would be broken again at once. */
+/** A connection that lasted this long is redialled immediately. */
 const STABLE_AFTER_ms = 1000;
-/** A dial that has waited so long is not worth waiting for once the peer is known to be back. */
+/** A dial older than this is restarted when the peer connects to us. */
 const STALE_DIAL_ms = 200;
 const ACK_BYTES = 8;
 export const TICK_ms = 1000;
@@ -56,7 +56,7 @@ export class PeerLink {
   #address: PeerAddress;
   #phase: 'waiting' | 'dialling' | 'up' | 'closed' = 'waiting';
   #socket: Socket | null = null;
-  /** Back-off while waiting, end of patience while dialling. */
+  /** The backoff timer while waiting, or the handshake timeout while dialling. */
   #timer: Timer | null = null;
   #sinceMs = 0;
   #backoffMs: number;
@@ -68,12 +68,12 @@ export class PeerLink {
   #ackTail: Buffer = Buffer.alloc(0);
   #ackedAtTickBytes = 0;
   #stalledTicks = 0;
-  /** A flush is due at the end of the current callback, or of the current turn. */
+  /** Whether a flush is scheduled after the current callback, or after the current event loop iteration. */
   #dueNow = false;
   #dueSoon = false;
-  /** Where somebody else has answered: a name may stand for several nodes. */
+  /** Addresses at which a different node responded. A host name can resolve to several nodes. */
   readonly #others = new Set<string>();
-  /** The last event that said why there is no connection, told once. */
+  /** The last connection failure reported, to suppress repeats. */
   #told: string | null = null;
 
   constructor(context: LinkContext, peer: NodeId, address: PeerAddress) {
@@ -93,13 +93,13 @@ export class PeerLink {
     return this.#queue.bytes;
   }
 
-  /** Takes over a changed address or incarnation; a connection that does not fit it is broken. */
+  /** Updates the peer's address and incarnation, reconnecting if necessary. */
   update(address: PeerAddress): void {
     const moved = address.address !== this.#address.address;
     const renamed = address.incarnation !== this.#address.incarnation;
     this.#address = address;
     if (moved) {
-      this.#end(this.#socket, { reason: `the peer is at ${address.address} now` });
+      this.#end(this.#socket, { reason: `peer moved to ${address.address}` });
     } else if (renamed && this.#shown !== null) {
       const refusal = checkIdentity(this.#own, this.#shown, address.incarnation);
       if (refusal !== null) this.#end(this.#socket, { reason: formatRejection(refusal), refusal });
@@ -107,7 +107,7 @@ export class PeerLink {
     if ((moved || renamed) && this.#phase === 'waiting') this.dial();
   }
 
-  /** The peer has just dialled us, so it is there: no more waiting. */
+  /** Skips the backoff, because an inbound connection shows that the peer is up. */
   peerDialled(): void {
     this.#backoffMs = this.#context.limits.backoffMinMs;
     const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_ms;
@@ -121,14 +121,14 @@ export class PeerLink {
     this.#queue.clear();
   }
 
-  // ---------------------------------------------------------------------------------------------------------- connecting
+  // ---- Connecting
 
   dial(): void {
     const { clock, limits, counters, tls } = this.#context;
     this.#timer?.cancel();
     const to = parseAddress(this.#address.address);
     if (to === null) {
-      const reason = `not an address: ${this.#address.address}`;
+      const reason = `invalid address: ${this.#address.address}`;
       if (this.#told !== reason) this.#report('outbound_broken', reason);
       this.#told = reason;
       this.#wait();
@@ -139,7 +139,7 @@ export class PeerLink {
     this.#sinceMs = clock.monotonicMs();
     const { socket, ready } = dial(to, tls, this.#others);
     this.#socket = socket;
-    this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'no answer in time' }));
+    this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'handshake timed out' }));
     let failure: NodeJS.ErrnoException | null = null;
     const reader = new HandshakeReader();
     socket.on('error', (error) => {
@@ -186,7 +186,7 @@ export class PeerLink {
     const meant = answer.node === this.#peer;
     const refusal =
       answer.rejection ??
-      (meant ? null : { name: 'wrong_node' as const, detail: `${this.#peer} was meant, ${answer.node} answered` }) ??
+      (meant ? null : { name: 'wrong_node' as const, detail: `expected ${this.#peer}, reached ${answer.node}` }) ??
       checkIdentity(this.#own, answer, this.#address.incarnation);
     if (refusal !== null) {
       this.#refuse(socket, refusal);
@@ -223,14 +223,14 @@ export class PeerLink {
     this.#end(socket, { reason: formatRejection(refusal), refusal });
   }
 
-  // -------------------------------------------------------------------------------------------------------- disconnecting
+  // ---- Disconnecting
 
   #end(socket: Socket | null, ending: Ending): void {
     if (socket === null || socket !== this.#socket) return;
     const wasUp = this.#phase === 'up';
     const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_ms;
     this.#abandon();
-    // Once all of them have been tried, too: the name may stand for other addresses by now.
+    // Includes running out of addresses: the name may resolve differently by now.
     if (ending.refusal === undefined) this.#others.clear();
     if (wasUp) this.#report('outbound_broken', ending.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
@@ -239,13 +239,13 @@ export class PeerLink {
     } else if (ending.gone === true) {
       this.#tellOnce('gone', { kind: 'gone' });
     }
-    // A listener may have closed us or dialled by now.
+    // A listener may have closed or redialled the link.
     if (this.#phase !== 'waiting' || this.#timer !== null) return;
     if (stable && ending.refusal === undefined) this.dial();
     else this.#wait();
   }
 
-  /** Drops the connection without a word. */
+  /** Drops the connection without emitting events. */
   #abandon(): void {
     this.#timer?.cancel();
     this.#timer = null;
@@ -278,12 +278,12 @@ export class PeerLink {
     this.#context.report({ name, node: this.#peer, remote: this.#address.address, reason });
   }
 
-  // -------------------------------------------------------------------------------------------------------------- sending
+  // ---- Sending
 
   send(channel: Channel, frame: Uint8Array, lane?: number): boolean {
     if (this.#phase !== 'up') return false;
     if (frame.length > this.#maxFrameBytes) {
-      this.#report('frame_too_large', `a frame of ${frame.length} bytes, the peer takes ${this.#maxFrameBytes}`);
+      this.#report('frame_too_large', `frame of ${frame.length} bytes exceeds the limit of ${this.#maxFrameBytes}`);
       return false;
     }
     if (!this.#queue.push(channel, frame, lane)) {
@@ -296,8 +296,8 @@ export class PeerLink {
   }
 
   /**
-   * Raft's frames are batched by the one who sends them, once per turn: they go when the current callback ends, and take
-   * along what waits on the other channels. Others wait for the end of the turn, so that many answers make one write.
+   * Schedules a flush of all channels. Raft frames are already batched by the host, so they go right after the current
+   * callback. Other frames wait for the end of the event loop iteration, to share one write.
    */
   #schedule(channel: Channel): void {
     if (channel === Channel.Raft) {
@@ -339,7 +339,7 @@ export class PeerLink {
     const whole = bytes.length - (bytes.length % ACK_BYTES);
     this.#ackTail = bytes.subarray(whole);
     if (whole === 0) return;
-    // The counts only grow, so the last one says it all.
+    // Acknowledgements are cumulative, so only the last one matters.
     const acked = Number(bytes.readBigUInt64LE(whole - ACK_BYTES));
     if (acked < this.#ackedBytes || acked > this.#sentBytes) {
       throw new MalformedFrame(`${acked} bytes acknowledged of ${this.#sentBytes}`);
@@ -348,7 +348,9 @@ export class PeerLink {
     this.#flush();
   }
 
-  /** Once per `TICK_ms`. Counts ticks, not time, so that a pause of this very process does not count against the peer. */
+  /**
+   * Detects a stalled connection. Counts ticks rather than time, so a local process pause is not blamed on the peer.
+   */
   tick(): void {
     if (this.#phase !== 'up' || !this.#checkCluster()) return;
     const waiting = this.#sentBytes > this.#ackedBytes && this.#ackedBytes === this.#ackedAtTickBytes;

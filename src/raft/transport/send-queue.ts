@@ -1,18 +1,17 @@
 /**
- * What waits to be written to one peer, and in which order it goes. Per channel a bounded queue; between channels:
- * Raft and Rpc take turns of a fragment's size; Snapshot goes when neither waits and the peer has taken what was sent
- * (see `credit`), but never less than one fragment per `SNAPSHOT_SHARE_BYTES` of the others, so that a busy
- * link cannot keep a follower out for ever.
+ * Bounded, prioritized queues of the frames for one peer. Raft and Rpc alternate in turns of one fragment's size.
+ * Snapshot is sent when both are empty and its window allows, but gets at least one fragment per `SNAPSHOT_SHARE_BYTES`
+ * of other traffic so that it cannot starve.
  */
 import { Channel } from '../ports.js';
 import { FRAGMENT_BYTES, FRAGMENT_HEADER_BYTES, FRAGMENT_PAYLOAD_BYTES, writeFragment } from './wire-frame.js';
 
 export const SNAPSHOT_SHARE_BYTES = 1024 * 1024;
 
-/** A lane's turn ends with the frame that reaches this: small ones go together. */
+/** A lane's turn ends with the frame that reaches this size. */
 const TURN_BYTES = FRAGMENT_BYTES;
 
-/** Bookkeeping per frame that counts against the bound, so that a flood of tiny frames is bounded too. */
+/** Counted per frame, so that the limit also bounds a flood of tiny frames. */
 const FRAME_OVERHEAD_BYTES = 64;
 
 export interface QueueLimits {
@@ -26,7 +25,7 @@ export class SendQueue {
   readonly #rpc: ChannelQueue;
   readonly #snapshot: ChannelQueue;
   #rpcTurn = false;
-  /** What has gone in the present turn. */
+  /** Bytes sent in the current turn. */
   #turnBytes = 0;
   #sinceSnapshotBytes = 0;
 
@@ -36,7 +35,7 @@ export class SendQueue {
     this.#snapshot = new ChannelQueue(Channel.Snapshot, limits.snapshotBytes);
   }
 
-  /** False: the channel's queue is full. An empty lane takes any frame. `lane`: see `Transport.send`. */
+  /** Returns false if the queue is full. An empty lane accepts any frame. See `Transport.send`. */
   push(channel: Channel, frame: Uint8Array, lane: number | null = null): boolean {
     if (channel === Channel.Raft) return this.#raft.push(frame, lane);
     return channel === Channel.Rpc ? this.#rpc.push(frame, lane) : this.#snapshot.push(frame, lane);
@@ -54,9 +53,8 @@ export class SendQueue {
   }
 
   /**
-   * Writes fragments into `target` from its start and returns where they end. Stops when nothing may go or when
-   * another whole fragment might not fit. `credit` is how many bytes may be sent ahead of the peer before Snapshot has
-   * to hold back.
+   * Writes about `maxBytes` of fragments into `target` and returns their size. `credit` is the number of bytes left in
+   * the snapshot window.
    */
   fill(target: Buffer, room: number, credit: number): number {
     const limit = Math.min(room, target.length);
@@ -76,7 +74,7 @@ export class SendQueue {
     return at;
   }
 
-  /** By bytes, not by frames: else each of a hundred acknowledgements would wait for 64 KiB of requests. */
+  /** Turns are measured in bytes, or each small Raft frame would wait behind 64 KiB of RPC data. */
   #countTurn(rpc: boolean, bytes: number): void {
     if (rpc !== this.#rpcTurn) this.#turnBytes = 0;
     this.#turnBytes += bytes;
@@ -95,19 +93,16 @@ export class SendQueue {
   }
 }
 
-/**
- * One channel's frames. Its lanes take turns of a fragment's size, but of whole frames; what has no lane goes before them: so nobody
- * waits for all that one group has to send (F44).
- */
+/** One channel's frames. Lanes are served round-robin at frame boundaries, so one group cannot block the rest. */
 class ChannelQueue {
   readonly #channel: Channel;
   readonly #limitBytes: number;
-  /** What has no lane: it waits for nothing but the rest of the frame that is under way. */
+  /** Frames without a lane. They wait only for a partly sent frame. */
   readonly #first = new Lane();
-  /** Those in which something waits; the one whose turn it is comes first. */
+  /** Non-empty lanes in round-robin order. */
   #lanes = new Map<number, Lane>();
   #lanesBytes = 0;
-  /** What the lane whose turn it is has sent in it. */
+  /** Bytes sent in the current lane's turn. */
   #turnBytes = 0;
 
   constructor(channel: Channel, limitBytes: number) {
@@ -137,7 +132,7 @@ class ChannelQueue {
 
   writeFragment(target: Buffer, at: number): number {
     const turn = this.#lanes.entries().next().value;
-    // Frames of one channel do not mix.
+    // Frames of one channel must not interleave.
     if (turn === undefined || !(this.#first.empty || turn[1].begun)) {
       return this.#first.writeFragment(target, at, this.#channel);
     }
@@ -152,7 +147,7 @@ class ChannelQueue {
 
   #endTurn(number: number, lane: Lane): void {
     this.#turnBytes = 0;
-    // An old map that is emptied gets a new table in the old generation, here one a frame (../runtime/README.md, "Garbage").
+    // Replace the map rather than emptying it (docs/design/raft.md, "Garbage collection").
     if (this.#lanes.size === 1) this.#lanes = new Map();
     else this.#lanes.delete(number);
     if (!lane.empty) this.#lanes.set(number, lane);
@@ -166,11 +161,11 @@ class ChannelQueue {
   }
 }
 
-/** Frames that go one after the other. */
+/** A FIFO queue of frames. */
 class Lane {
   #frames: Uint8Array[] = [];
   #head = 0;
-  /** How much of the first frame has gone. */
+  /** Bytes of the first frame already sent. */
   #offset = 0;
   bytes = 0;
 
@@ -220,5 +215,5 @@ class Lane {
   }
 }
 
-/** Takes the place of a frame that has gone, so that its memory can go too. */
+/** Replaces a sent frame so that it can be garbage collected. */
 const NOTHING = new Uint8Array(0);

@@ -1,25 +1,25 @@
-/** The only file of this room that opens sockets: plain TCP, or TLS with certificates on both sides. */
+/** Opens peer sockets and listeners, over plain TCP or mutual TLS. */
 import { lookup as lookUp } from 'node:dns';
 import { createServer, connect as dialTcp, type LookupFunction, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, connect as dialTls, type PeerCertificate } from 'node:tls';
 import type { HostPort } from './address.js';
 
-/** PEM. Both sides show their certificate and check the other's against `ca`. */
+/** PEM-encoded credentials. Both sides verify the other's certificate against `ca`. */
 export interface TransportTls {
   readonly key: string | Buffer;
   readonly cert: string | Buffer;
   readonly ca: string | Buffer;
-  /** Replaces the check that the certificate names the host that was dialled. */
+  /** Overrides host name verification. */
   readonly checkServerIdentity?: (host: string, certificate: PeerCertificate) => Error | undefined;
 }
 
 type LookedUp = Parameters<LookupFunction>[2];
-/** Who waits for the address of a name that is being looked up. */
+/** Callbacks of the DNS lookups in flight, by host. */
 const lookups = new Map<string, LookedUp[]>();
 
 /**
- * A dial joins the look-up that one before it began. Where the first name server is down, each takes longer (5 s by default) than a dial may:
- * begun anew with each, none would ever end in time, though the second server answers.
+ * Shares a DNS lookup between dials. If the first name server is down, a lookup takes longer (5 s by default) than the
+ * dial timeout, so separate lookups would never finish in time.
  */
 const lookupOnce: LookupFunction = (host, options, done) => {
   const others = lookups.get(host);
@@ -35,7 +35,7 @@ const lookupOnce: LookupFunction = (host, options, done) => {
   });
 };
 
-/** For a name that stands for several nodes: leaves out where others than the one that is looked for have answered. */
+/** A DNS lookup that omits the given addresses. */
 const lookupExcept =
   (except: ReadonlySet<string>): LookupFunction =>
   (host, options, done) =>
@@ -47,11 +47,11 @@ const lookupExcept =
 
 export interface Dialled {
   readonly socket: Socket;
-  /** The event that says bytes may flow. */
+  /** The event that signals that the connection is established. */
   readonly ready: 'connect' | 'secureConnect';
 }
 
-/** `except`: addresses that are not meant, if the host is a name. */
+/** Connects to `to`. If the host is a name, skips the addresses in `except`. */
 export function dial(to: HostPort, tls: TransportTls | undefined, except: ReadonlySet<string>): Dialled {
   const lookup = except.size === 0 ? lookupOnce : lookupExcept(except);
   if (tls === undefined) {
@@ -76,7 +76,7 @@ export interface Listener {
   close(): Promise<void>;
 }
 
-/** Resolves when the port is open; rejects when it cannot be. `accepted` gets each socket that is ready for bytes. */
+/** Starts listening, or rejects if the port cannot be bound. `accepted` receives each established socket. */
 export function listen(
   at: HostPort,
   tls: TransportTls | undefined,
@@ -95,7 +95,7 @@ export function listen(
     server.once('error', reject);
     server.listen(at.port, at.host, () => {
       server.off('error', reject);
-      // Accepting can fail later on, for want of file descriptors: that costs a connection, not the node.
+      // An accept error, such as running out of file descriptors, must not crash the node.
       server.on('error', (error) => failed('', error));
       resolve({ address: { host: at.host, port: boundPort(server) }, close: () => closeServer(server, sockets) });
     });

@@ -1,6 +1,6 @@
 /**
- * `Transport` over TCP: one stream per peer and direction for all groups. Each node dials every peer and sends only on what it
- * dialled; what it accepts it only reads. So there is never a question which of two crossing connections counts.
+ * Implements `Transport` with one TCP connection per peer and direction, shared by all groups. A node sends only on
+ * connections that it dialled, so simultaneous dials need no tie-breaking.
  */
 import type { NodeId } from '../core/index.js';
 import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
@@ -23,15 +23,15 @@ import { CHANNELS } from './wire-frame.js';
 
 export interface TcpTransportOptions {
   readonly self: NodeId;
-  /** Port 0: any free one, see `TcpTransport.address`. */
+  /** Port 0 picks a free port; see `TcpTransport.address`. */
   readonly listen: HostPort;
-  /** Drawn at the node's first start and kept with its disk. */
+  /** A random id generated at first start and stored in the data directory. */
   readonly incarnation: string;
-  /** Null while the node belongs to no cluster; asked anew for each connection. */
+  /** Returns the current cluster id, or null before the node has joined. */
   readonly clusterId: () => string | null;
-  /** A peer showed its cluster id while this node had none. */
+  /** Called with a peer's cluster id while this node has none. */
   readonly onClusterId?: (clusterId: string, from: NodeId) => void;
-  /** A reason to refuse a peer that dials us and passes all other checks (a tombstone), or null. */
+  /** Returns a reason to reject an otherwise valid inbound peer, such as its removal, or null. */
   readonly admit?: (peer: Identity) => string | null;
   readonly onEvent?: (event: TransportEvent) => void;
   readonly clock: Clock;
@@ -41,15 +41,15 @@ export interface TcpTransportOptions {
 }
 
 export interface TcpTransport extends Transport {
-  /** Where this transport listens. */
+  /** The bound address. */
   readonly address: HostPort;
   stats(): TransportStats;
 }
 
-/** Resolves when the port is open; rejects with the system's error (`EADDRINUSE`, …) when it cannot be. */
+/** Starts the transport. Rejects with the system error, such as `EADDRINUSE`, if it cannot listen. */
 export async function openTcpTransport(options: TcpTransportOptions): Promise<TcpTransport> {
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
-  if (limits.snapshotWindowBytes < 256 * 1024) throw new Error('invariant: a snapshot window of at least 256 KiB');
+  if (limits.snapshotWindowBytes < 256 * 1024) throw new Error('invariant: snapshotWindowBytes is below 256 KiB');
   const hub = new Hub(options, limits);
   await hub.open();
   return hub;
@@ -66,7 +66,7 @@ class Hub implements TcpTransport, InboundOwner {
   readonly #listeners: PeerListener[] = [];
   readonly #links = new Map<NodeId, PeerLink>();
   readonly #inbound = new Map<NodeId, InboundConnection>();
-  /** Those that have not passed the handshake yet, too. */
+  /** All inbound connections, including those still in the handshake. */
   readonly #accepted = new Set<InboundConnection>();
   readonly #discoveries = new Set<Discovery>();
   #peers: ReadonlyMap<NodeId, PeerAddress> = new Map();
@@ -122,7 +122,7 @@ class Hub implements TcpTransport, InboundOwner {
     return { ...this.#context.counters, connected, queuedBytes, inbound: this.#inbound.size };
   }
 
-  // ------------------------------------------------------------------------------------------------------------ Transport
+  // ---- Transport
 
   send(to: NodeId, channel: Channel, frame: Uint8Array, lane?: number): boolean {
     const link = this.#links.get(to);
@@ -150,7 +150,7 @@ class Hub implements TcpTransport, InboundOwner {
       this.#links.delete(node);
     }
     for (const [node, inbound] of this.#inbound) {
-      if (before.has(node) && !this.#peers.has(node)) inbound.close('no peer any more');
+      if (before.has(node) && !this.#peers.has(node)) inbound.close('peer removed');
       else inbound.recheck();
     }
     for (const [node, address] of this.#peers) {
@@ -164,7 +164,7 @@ class Hub implements TcpTransport, InboundOwner {
         created.dial();
       }
     }
-    // Last: listeners may set other peers.
+    // Emit last, because listeners may call `setPeers` again.
     for (const node of lost) this.#context.emit(node, { kind: 'lost' });
   }
 
@@ -199,7 +199,7 @@ class Hub implements TcpTransport, InboundOwner {
     });
   }
 
-  // --------------------------------------------------------------------------------------------------------- InboundOwner
+  // ---- InboundOwner
 
   expected(node: NodeId): string | null {
     return this.#peers.get(node)?.incarnation ?? null;
@@ -213,7 +213,7 @@ class Hub implements TcpTransport, InboundOwner {
     const node = connection.peer!.node;
     const before = this.#inbound.get(node);
     this.#inbound.set(node, connection);
-    before?.close('the peer has dialled again');
+    before?.close('peer reconnected');
     this.#links.get(node)?.peerDialled();
   }
 

@@ -1,19 +1,19 @@
 /**
- * How frames of three channels share one byte stream. A frame travels as one or more fragments, so that a big one on one
- * channel never makes a small one on another wait for all of it:
+ * Multiplexes channels over one byte stream. Frames are split into fragments, so that a large frame does not block
+ * other channels:
  *
  *   fragment = crc:u32 length:u32 version:u8(1) channel:u8 flags:u8 zero:u8 payload:byte*length
- *              flags: 1 first fragment of its frame, 2 last; crc is CRC32C over all that follows it
+ *              flags: 1 first fragment, 2 last fragment; crc is CRC32C of the rest
  *
- * Fragments of one channel are in order and not interleaved with another frame of the same channel. TCP's own checksum
- * misses about one in 2^16 damaged segments; CRC32C costs some 80 µs per MiB.
+ * Frames of one channel do not interleave. TCP's checksum misses about one in 2^16 corrupt segments; CRC32C costs about
+ * 80 µs per MiB.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { Channel } from '../ports.js';
 import { MalformedFrame } from './malformed-frame.js';
 
 export const FRAGMENT_HEADER_BYTES = 12;
-/** Header and payload together. Small enough to let others pass, big enough that headers cost nothing. */
+/** Maximum fragment size, including the header. */
 export const FRAGMENT_BYTES = 64 * 1024;
 export const FRAGMENT_PAYLOAD_BYTES = FRAGMENT_BYTES - FRAGMENT_HEADER_BYTES;
 export const CHANNELS = 3;
@@ -22,7 +22,7 @@ const FRAGMENT_VERSION = 1;
 const FIRST = 1;
 const LAST = 2;
 
-/** Writes one fragment of `frame` at `target[at]`, where there must be room, and returns its end. */
+/** Writes one fragment of `frame` at `target[at]` and returns its end offset. `target` must be large enough. */
 export function writeFragment(
   target: Buffer,
   at: number,
@@ -44,20 +44,17 @@ export function writeFragment(
 }
 
 /**
- * Cuts a byte stream into frames. A frame that arrives whole within a chunk is handed out as a view into it; only what
- * spans chunks or fragments is copied.
- *
- * `push` throws `MalformedFrame` for bytes that no sender writes, for a broken checksum and for a frame above the limit;
- * the stream is useless afterwards. What a handler throws passes through.
+ * Reassembles frames from a byte stream, copying only those that span chunks or fragments. `push` throws
+ * `MalformedFrame` on invalid or oversized input, after which the parser is unusable. Handler exceptions propagate.
  */
 export class FrameParser {
   readonly #maxFrameBytes: number;
   readonly #deliver: (channel: Channel, frame: Buffer) => void;
-  /** A header that the last chunk cut. */
+  /** A partly received header. */
   readonly #header = Buffer.alloc(FRAGMENT_HEADER_BYTES);
-  /** A fragment (header included) that the last chunk cut, or null while not even the header is complete. */
+  /** A partly received fragment including its header, or null until the header is complete. */
   #cut: Buffer | null = null;
-  /** Bytes present of `#cut`, or else of `#header`. */
+  /** Bytes received of `#partial`, or else of `#header`. */
   #have = 0;
   readonly #parts: (Buffer[] | null)[] = [null, null, null];
   readonly #partBytes = [0, 0, 0];
@@ -68,7 +65,7 @@ export class FrameParser {
     this.#deliver = deliver;
   }
 
-  /** Nothing is delivered any more, not even from the chunk that is being parsed. */
+  /** Stops delivery immediately, even within the current chunk. */
   stop(): void {
     this.#stopped = true;
   }
@@ -84,7 +81,7 @@ export class FrameParser {
     if (!this.#stopped && at < chunk.length) this.#keep(chunk, at);
   }
 
-  /** Completes what the chunks before have left, and returns where in this one the rest begins. */
+  /** Continues a partial fragment and returns the number of bytes consumed. */
   #resume(chunk: Buffer): number {
     let at = 0;
     if (this.#cut === null) {
@@ -152,6 +149,6 @@ export class FrameParser {
 
 function payloadLength(header: Buffer, at: number): number {
   const length = header.readUInt32LE(at + 4);
-  if (length > FRAGMENT_PAYLOAD_BYTES) throw new MalformedFrame(`fragment of ${length} bytes`);
+  if (length > FRAGMENT_PAYLOAD_BYTES) throw new MalformedFrame(`fragment too large: ${length} bytes`);
   return length;
 }

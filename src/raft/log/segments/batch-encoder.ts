@@ -1,6 +1,5 @@
 /**
- * Encodes what groups want written into one batch's bytes, with room for the batch header in front. Two buffers take
- * turns: one is being filled while the other one's bytes are on their way to the disk.
+ * Encodes records into a batch, leaving space for its header. Double-buffered, so encoding continues during a write.
  */
 import type { Entry, HardState } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
@@ -27,7 +26,7 @@ import {
 
 const INITIAL_BYTES = 4 * 1024;
 const NO_BYTES = Buffer.alloc(0);
-/** A buffer that one huge batch made grow beyond this is not kept. */
+/** Larger buffers are not reused. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024;
 
 export class BatchEncoder {
@@ -43,7 +42,7 @@ export class BatchEncoder {
     return this.#length;
   }
 
-  /** One record for each run of equal terms. */
+  /** Encodes one record per run of entries with the same term. */
   entries(group: number, entries: readonly Entry[], type: RecordType = RecordType.Entries): void {
     for (let from = 0; from < entries.length; ) {
       const term = entries[from]!.term;
@@ -83,10 +82,7 @@ export class BatchEncoder {
     this.#copy(RecordType.State, group, encodeStateBody(state));
   }
 
-  /**
-   * The batch, padded, its header still blank; null: nothing was written. The bytes are good until the next `take`;
-   * encoding may go on meanwhile.
-   */
+  /** Returns the padded batch with a blank header, or null if it is empty. Valid until the next `take`. */
   take(): Buffer | null {
     if (this.empty) return null;
     const length = alignUp(this.#length);
@@ -105,7 +101,7 @@ export class BatchEncoder {
     body.copy(this.#bytes, at);
   }
 
-  /** Returns where the body goes. */
+  /** Writes a record header and returns the offset of the body. */
   #record(type: RecordType, group: number, bodyBytes: number): number {
     this.#reserve(RECORD_HEADER_BYTES + bodyBytes);
     writeRecordHeader(this.#bytes, this.#length, type, group, bodyBytes);
@@ -123,7 +119,7 @@ export class BatchEncoder {
   }
 }
 
-/** The invariant that `entriesBodyBytes` and the length word rely on. */
+/** Throws if the entry's size does not fit the length field. */
 export function checkEntrySize(entry: Entry): void {
-  if (entry.data.length > ENTRY_BYTES_MAX) throw new Error(`invariant: an entry of ${entry.data.length} bytes`);
+  if (entry.data.length > ENTRY_BYTES_MAX) throw new Error(`invariant: entry too large: ${entry.data.length} bytes`);
 }

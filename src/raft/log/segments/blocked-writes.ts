@@ -1,7 +1,6 @@
 /**
- * Writes that wait for space on a full disk. As they came they may not fit although a part of them would give space back: a
- * compaction beside the entries it makes room for, or the end of another group. So they are taken apart by group, the
- * smallest first; each group's records keep their order, which is all that the log promises of writes that are not durable.
+ * Holds writes that are blocked by a full disk. A batch that does not fit may contain a compaction or removal that
+ * would free space, so batches are split by group and retried smallest first. Each group's records keep their order.
  */
 import type { GroupState, GroupTable } from './group-table.js';
 import { POSITION_BODY_BYTES, readPosition } from './record-bodies.js';
@@ -18,7 +17,7 @@ import {
 const COMPACTION_BATCH_BYTES = BATCH_HEADER_BYTES + RECORD_HEADER_BYTES + POSITION_BODY_BYTES;
 
 export class WaitingWrites {
-  /** A batch for each group, its header and its records' blank as `BatchEncoder.take` leaves them. */
+  /** One batch per group, with blank headers. */
   #batches: Buffer[] = [];
   #endsState = false;
 
@@ -27,14 +26,14 @@ export class WaitingWrites {
   }
 
   /**
-   * A group that the log has ends, or gets another state. Its owner removes the old state, which may be most of what is on the disk, but
-   * only once the log has acknowledged that; and it acknowledges nothing as long as anything waits.
+   * True if a blocked write removes a group or installs a snapshot. Either allows an engine to be deleted, but only
+   * after the write is acknowledged, which requires all blocked writes to finish.
    */
   get endsState(): boolean {
     return this.#endsState && !this.empty;
   }
 
-  /** Behind those that wait already. The bytes are copied. */
+  /** Queues a copy of `batches`. */
   add(batches: readonly Buffer[], table: GroupTable): void {
     if (batches.length === 0) return;
     if (this.empty) this.#endsState = false;
@@ -56,8 +55,8 @@ export class WaitingWrites {
   }
 
   /**
-   * Hands out batch by batch until one is refused; that one and the rest wait on. `frees`: it makes older records useless.
-   * True: some do not wait any more.
+   * Passes batches to `write` until it returns false. `frees` marks a batch that makes older records obsolete. Returns
+   * true if any was written.
    */
   writeTo(write: (batch: Buffer, frees: boolean) => boolean): boolean {
     let written = 0;
@@ -70,8 +69,8 @@ export class WaitingWrites {
   }
 
   /**
-   * The compactions among them that concern entries the table knows: true already, and free of what stands before them in
-   * their group. They stay where they are too, where they then change nothing. null: there are none.
+   * Returns a batch of the compaction records that can safely be written early, because they cover only entries already
+   * in the log, or null. They also stay queued; writing them twice is harmless.
    */
   compactions(table: GroupTable): Buffer | null {
     const found: Buffer[] = [];
@@ -85,10 +84,10 @@ export class WaitingWrites {
 
 const voids = (type: RecordType): boolean => type === RecordType.Removed || type === RecordType.Snapshot;
 
-/** Nobody will ever know of the earlier record of the same group: it need not be written, and may be what does not fit. */
+/** True if `later` makes an earlier record of the same group unnecessary to write. */
 function makesVoid(later: RecordType, earlier: RecordType): boolean {
   if (later === RecordType.Removed) return true;
-  // A first snapshot is also how a group begins; and a hard state counts on.
+  // An earlier snapshot may create the group, and the hard state outlives a snapshot.
   return (
     later === RecordType.Snapshot &&
     earlier !== RecordType.Snapshot &&
@@ -97,7 +96,7 @@ function makesVoid(later: RecordType, earlier: RecordType): boolean {
   );
 }
 
-/** Room for these is scarce: what is made useless has to be more than what it takes to say so. */
+/** True if the compaction frees more bytes than its record takes. */
 function isWorthIt(state: GroupState, to: number): boolean {
   let bytes = 0;
   for (const extent of state.extents) if (extent.last <= to) bytes += extent.bytes;
@@ -111,7 +110,7 @@ function freesSpace(batch: Buffer): boolean {
   return false;
 }
 
-/** Behind a snapshot or a removal they speak of entries that the table does not have. */
+/** Stops at a snapshot or removal, since later compactions refer to entries that are not in the table. */
 function latestCompaction(batch: Buffer, table: GroupTable): RecordView | null {
   let latest: RecordView | null = null;
   let kept = Number.POSITIVE_INFINITY;

@@ -1,10 +1,10 @@
-/** Where a group's live entries lie: runs in order of index, without overlap. */
+/** Maps a group's live entries to records on disk, as a sorted list of non-overlapping index ranges. */
 
 export interface Extent {
   readonly segment: number;
-  /** Of the record's header, in the segment's file. */
+  /** File offset of the record header. */
   readonly offset: number;
-  /** Of the whole record, which may hold more entries than are still live. */
+  /** Size of the whole record, including entries that are no longer live. */
   readonly bytes: number;
   first: number;
   last: number;
@@ -12,7 +12,7 @@ export interface Extent {
   body: Buffer | null;
 }
 
-/** Forgets all entries up to `through`. `dead` is called for each extent that is gone. */
+/** Drops the entries up to `through`, calling `dead` for each extent removed. */
 export function dropThrough(extents: Extent[], through: number, dead: (extent: Extent) => void): void {
   let gone = 0;
   while (gone < extents.length && extents[gone]!.last <= through) dead(extents[gone++]!);
@@ -21,7 +21,7 @@ export function dropThrough(extents: Extent[], through: number, dead: (extent: E
   if (front !== undefined && front.first <= through) front.first = through + 1;
 }
 
-/** Forgets all entries after `last`. */
+/** Drops the entries after `last`. */
 export function truncateAfter(extents: Extent[], last: number, dead: (extent: Extent) => void): void {
   while (extents.length > 0 && extents[extents.length - 1]!.first > last) dead(extents.pop()!);
   const back = extents[extents.length - 1];
@@ -40,7 +40,7 @@ export function findExtent(extents: readonly Extent[], index: number): number {
   return low;
 }
 
-/** Puts a copy of entries in the place of the originals, which may be whole extents, parts of them, or already gone. */
+/** Inserts relocated entries, replacing or trimming the extents that they overlap. */
 export function placeExtent(extents: Extent[], placed: Extent, dead: (extent: Extent) => void): void {
   const at = findExtent(extents, placed.first);
   const before = extents[at];
@@ -50,7 +50,7 @@ export function placeExtent(extents: Extent[], placed: Extent, dead: (extent: Ex
     from++;
   }
   let to = from;
-  // Only where records were lost can a copy lie inside what is known: the original then counts as missing.
+  // A copy lies strictly inside an extent only if records were lost. Treat the original as missing.
   if (before !== undefined && before.first < placed.first && before.last > placed.last) dead(extents[to++]!);
   while (to < extents.length && extents[to]!.last <= placed.last) dead(extents[to++]!);
   const after = extents[to];

@@ -1,12 +1,12 @@
 /**
- * Which groups a log has, in ten bytes: every batch states it, so that a group whose every record is lost is missed, and
- * can be named if it is the only one.
+ * A ten-byte digest of the set of groups in the log, stored in every batch header. Recovery uses it to detect groups
+ * whose records are all lost, and to identify the group if there is only one.
  */
 export interface GroupCensus {
   readonly count: number;
   /** XOR of the ids. */
   readonly xor: number;
-  /** Sum of 16-bit hashes of the ids, modulo 2^16: tells one missing group from a mixture with the same XOR. */
+  /** Sum of 16-bit hashes of the ids, modulo 2^16. Distinguishes sets with the same XOR. */
   readonly check: number;
 }
 
@@ -27,13 +27,13 @@ export const withoutGroup = ({ count, xor, check }: GroupCensus, group: number):
 export const sameCensus = (a: GroupCensus, b: GroupCensus): boolean =>
   a.count === b.count && a.xor === b.xor && a.check === b.check;
 
-/** The one group that `whole` counts and `part` does not; null if that is not the whole difference. */
+/** Returns the group that is in `whole` but not in `part`, or null if they differ in any other way. */
 export function missingGroup(whole: GroupCensus, part: GroupCensus): number | null {
   const group = (whole.xor ^ part.xor) >>> 0;
   return sameCensus(withGroup(part, group), whole) ? group : null;
 }
 
-/** The finalizer of MurmurHash3: not linear, unlike the XOR beside it. */
+/** The MurmurHash3 finalizer, chosen because it is not linear in XOR. */
 function hash16(group: number): number {
   let h = group | 0;
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b);

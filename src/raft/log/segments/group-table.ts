@@ -1,9 +1,9 @@
 /**
- * What the log knows of each group: the result of all records in order. The same code runs when records are written and
- * when they are read back, so that the two can't differ. Entries themselves are not kept, only where they are.
+ * The log's in-memory index: each group's state and the location of its entries. Writing and recovery apply records
+ * through the same code, so they cannot diverge.
  *
- * A hole is a place where records were lost. The chain of `seq` tells whose: a group whose next record follows on its
- * last one has lost nothing. After a loss, whatever later records say in full is good again (`trust`).
+ * A hole is a corrupt region where records may have been lost. Per-group sequence numbers show which groups it
+ * affected. An affected group is still intact if later records supersede everything it may have lost.
  */
 import { type HardState, index, type Term, term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
@@ -29,11 +29,11 @@ const NO_SNAPSHOT: SnapshotRecord = {
   engine: '',
 };
 
-/** What has been said in full since records of the group were lost. */
+/** The parts of a group's state that were rewritten after it lost records. */
 interface Trust {
   hardState: boolean;
   base: boolean;
-  /** Entries from here on. */
+  /** First index of the rewritten entries. */
   from: number;
 }
 
@@ -45,17 +45,17 @@ export interface GroupState {
   compacted: Position;
   last: number;
   extents: Extent[];
-  /** A hole came after the group's latest record: it may have swallowed one. */
+  /** A hole follows the group's latest record, so a newer one may be lost. */
   suspect: boolean;
   trust: Trust | null;
   damaged: string | null;
 }
 
-/** Where a record lies, or (`offset` -1) will lie once its batch has a place. */
+/** Location of the batch that holds a record. */
 export interface RecordPlace {
   readonly segment: number;
   readonly offset: number;
-  /** Keep the bodies of entries: recovery hands them out. */
+  /** Retain entry bodies, for recovery. */
   readonly keepBodies: boolean;
 }
 
@@ -65,7 +65,7 @@ export class GroupTable {
   readonly liveBytes = new Map<number, number>();
   #census = NO_GROUPS;
   #holes: string | null = null;
-  /** Their bodies are views of the segment that is being read. */
+  /** Extents, by group, whose bodies still point into the segment being read. */
   readonly #read = new Map<number, Extent[]>();
 
   get census(): GroupCensus {
@@ -83,7 +83,7 @@ export class GroupTable {
     return (this.groups.get(group)?.seq ?? firstSeq(place) - 1) + 1;
   }
 
-  /** Records may have been lost here. */
+  /** Notes that records may have been lost at the current position. */
   hole(reason: string): void {
     this.#holes = reason;
     for (const state of this.groups.values()) state.suspect = true;
@@ -162,7 +162,7 @@ export class GroupTable {
     return state;
   }
 
-  /** A group of which nothing is left but its id. */
+  /** Adds a damaged group whose records are all lost. */
   createLost(group: number, reason: string): void {
     this.#create({ type: RecordType.State, group, seq: 0, at: 0, body: Buffer.alloc(0) }).damaged = reason;
   }
@@ -224,7 +224,7 @@ export class GroupTable {
     return extent;
   }
 
-  /** A segment has been read whole: nothing refers to its bytes any more when this returns. */
+  /** Copies the live bodies out of the segment just read, so that its buffer can be freed. */
   endSegment(): void {
     for (const extents of this.#read.values()) copyBodies(extents);
     this.#read.clear();
@@ -278,13 +278,10 @@ export class GroupTable {
   }
 
   #inconsistent(state: GroupState, what: string): void {
-    state.damaged ??= `the log of group ${state.group} contradicts itself: ${what}`;
+    state.damaged ??= `the log of group ${state.group} is inconsistent: ${what}`;
   }
 
-  /**
-   * The verdict at the end of recovery: decides which groups are damaged and forgets the doubts about the others.
-   * A damaged group keeps its state as a best effort, and none of its entries.
-   */
+  /** Decides which groups are damaged. A damaged group keeps its last known state but no entries. */
   judge(): void {
     for (const state of this.groups.values()) {
       state.damaged ??= this.#doubt(state) ?? missingEntries(state);
@@ -305,18 +302,18 @@ export class GroupTable {
   }
 }
 
-/** Each of the first segments has room for 4 GiB; they would use up all exact numbers after 128 TiB. */
+/** The first 2^20 segments get 2^32 sequence numbers each. At that rate safe integers would last only 128 TiB. */
 const WIDE_SEGMENTS = 2 ** 20;
 const WIDE = 2 ** 32;
-/** So the others have what the biggest of them takes, with a batch at its end. */
+/** Later segments get 2^28 each, enough for a default-sized segment plus one large batch. */
 const NARROW = 2 ** 28;
 
-/** The last one whose places are exact numbers: after 1,088 TiB, in segments of 64 MiB. */
+/** The last segment whose sequence numbers are safe integers: 1,088 TiB of 64 MiB segments. */
 export const SEGMENTS_MAX = WIDE_SEGMENTS + (2 ** 53 - WIDE_SEGMENTS * WIDE) / NARROW - 1;
 
 /**
- * Unique in the log for ever, and above every number that an earlier group of the same id has used: numbers grow by one
- * a record, places by at least a record header.
+ * Derives a new group's first sequence number from its log position. Positions grow faster than sequence numbers, so it
+ * exceeds any number used by a removed group with the same id.
  */
 function firstSeq({ segment, offset }: RecordPlace): number {
   const wide = Math.min(segment, WIDE_SEGMENTS);

@@ -1,21 +1,21 @@
-/** What a caller of the log may have to tell apart. */
+/** Errors thrown by the write-ahead log. */
 
-/** The bytes on disk cannot be what this log wrote, beyond what marking groups as damaged can express. */
+/** The log has corruption that cannot be attributed to specific groups. */
 export class LogCorruptError extends Error {
   override readonly name = 'LogCorrupt';
 }
 
-/** The log was closed (or has never become usable), so this write will not become durable. */
+/** The log was closed before the write became durable. */
 export class LogClosedError extends Error {
   override readonly name = 'LogClosed';
 }
 
-/** Another process, or another log of this process, has the directory. */
+/** The directory is in use by another log, in this process or another. */
 export class LogLockedError extends Error {
   override readonly name = 'LogLocked';
 }
 
-/** There is no room for what opening the log has to write. Nothing is wrong with what is there: free space and try again. */
+/** The disk is too full to open the log. The log is intact: free some space and retry. */
 export class LogFullError extends Error {
   override readonly name = 'LogFull';
 }

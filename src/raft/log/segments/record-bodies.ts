@@ -1,4 +1,4 @@
-/** The bodies of the log's records, read and written. The grammar is at the top of `record-codec.ts`. */
+/** Encodes and decodes the bodies of log records. The format is documented in record-codec.ts. */
 import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import { LogCorruptError } from './log-error.js';
@@ -6,7 +6,7 @@ import { ENTRIES_PREFIX_BYTES, ENTRY_BYTES_MAX } from './record-codec.js';
 
 const KIND_SHIFT = 28;
 
-/** Bytes of the body of an Entries record that holds `entries[from..to)`, which share one term. */
+/** Size of the Entries body for `entries[from..to)`, which must share one term. */
 export function entriesBodyBytes(entries: readonly Entry[], from: number, to: number): number {
   let bytes = ENTRIES_PREFIX_BYTES + 4 * (to - from);
   for (let i = from; i < to; i++) bytes += entries[i]!.data.length;
@@ -31,12 +31,12 @@ export function writeEntriesBody(bytes: Buffer, at: number, entries: readonly En
 
 /** First and last index of an Entries or Moved body. */
 export function readEntriesRange(body: Buffer): { first: number; last: number } {
-  if (body.length < ENTRIES_PREFIX_BYTES) throw new LogCorruptError('a log record of entries is too short');
+  if (body.length < ENTRIES_PREFIX_BYTES) throw new LogCorruptError('an Entries record is truncated');
   const first = body.readDoubleLE(0);
   return { first, last: first + body.readUInt32LE(16) - 1 };
 }
 
-/** The entries of a body with an index in [`first`, `last`]; their data are views into `body`. */
+/** Appends the entries in [`first`, `last`] to `into`. Their payloads are views of `body`. */
 export function readEntries(body: Buffer, first: number, last: number, into: Entry[]): void {
   const range = readEntriesRange(body);
   const term = body.readDoubleLE(8) as Term;
@@ -45,7 +45,7 @@ export function readEntries(body: Buffer, first: number, last: number, into: Ent
   for (let index = range.first; index <= range.last; index++) {
     const word = body.readUInt32LE(lengthAt);
     const length = word & ENTRY_BYTES_MAX;
-    if (dataAt + length > body.length) throw new LogCorruptError('a log record of entries is too short');
+    if (dataAt + length > body.length) throw new LogCorruptError('an Entries record is truncated');
     if (index >= first && index <= last) {
       const data = body.subarray(dataAt, dataAt + length);
       into.push({ term, index: index as Index, kind: (word >>> KIND_SHIFT) as EntryKind, data });
@@ -84,7 +84,7 @@ export const readPosition = (body: Buffer, at = 0): Position => ({
   term: body.readDoubleLE(at + 8) as Term,
 });
 
-/** The rare part of a record: configuration and engine name, as JSON. */
+/** The JSON part of Snapshot and State records. */
 interface SnapshotText {
   readonly engine: string;
   readonly conf: ConfState;
@@ -104,7 +104,7 @@ export function readSnapshotBody(body: Buffer): SnapshotRecord {
   return { ...readPosition(body), conf: text.conf, engine: text.engine };
 }
 
-/** All that a segment's opening says about one group. */
+/** A group's state as stored in a segment preamble. */
 export interface GroupStateBody {
   readonly hardState: HardState;
   readonly snapshot: SnapshotRecord;
@@ -142,6 +142,6 @@ function parseText(bytes: Buffer): SnapshotText {
   try {
     return JSON.parse(bytes.toString()) as SnapshotText;
   } catch (error) {
-    throw new LogCorruptError(`a log record holds no JSON where it should: ${String(error)}`);
+    throw new LogCorruptError(`invalid JSON in a log record: ${String(error)}`);
   }
 }

@@ -1,31 +1,32 @@
 /**
- * The format of the log on disk. All numbers little-endian; `f64` holds integers below 2^53; CRCs are CRC-32C.
+ * The on-disk format of the log. Numbers are little-endian, `f64` holds integers below 2^53, and CRCs are CRC-32C.
  *
  *     segment  := header header batch* zero*            one file, `<number, 10 digits>.wal`
  *     header   := magic:"QRTLOG\r\n" version:u32 segment:u32 salt:u64 previousSegment:u32 previousLength:u32 zero*
- *                 crc:u32                               512 bytes, twice, so that no single sector takes both;
- *                                                       previousSegment 0: there is none, or it had been removed
- *     batch    := magic:u32 headerCrc:u32 salt:u64 version:u16 groupCheck:u16 payloadLength:u32 payloadCrc:u32 segment:u32
- *                 offset:u32 synced:u32 groupCount:u32 groupXor:u32 payload          starts at a multiple of 8
- *                 headerCrc is over salt..groupXor; offset is the batch's own; synced: all of this segment below that
- *                 offset had been synced before the batch was written (and all earlier segments whole); the group
- *                 fields: which groups the log has after this batch, see group-census.ts
- *     payload  := record* zero*                         empty in a batch that only states what is synced
+ *                 crc:u32                               512 bytes, stored twice to survive a bad sector
+ *                 previousSegment: 0 if there is none
+ *     batch    := magic:u32 headerCrc:u32 salt:u64 version:u16 groupCheck:u16 payloadLength:u32 payloadCrc:u32
+ *                 segment:u32 offset:u32 synced:u32 groupCount:u32 groupXor:u32 payload        aligned to 8 bytes
+ *                 headerCrc: covers salt..groupXor
+ *                 offset: the position of this batch
+ *                 synced: everything before this offset was durable when the batch was written
+ *                 group*: the set of groups after this batch (group-digest.ts)
+ *     payload  := record* zero*                         a batch with no records is a "sync marker"
  *     record   := type:u8 zero:u24 bodyLength:u32 group:u32 bodyCrc:u32 seq:f64 body
- *                 seq: of one group's records, each one more than the one before; the first one's is drawn from its place
- *     body of  Entries   := first:f64 term:f64 count:u32 (kind<<28 | length):u32{count} data{count}   first = last + 1
- *              Moved     := as Entries: live entries copied out of an old segment; takes nothing away
+ *                 seq: consecutive per group; the first is derived from the record's position
+ *     body of  Entries   := first:f64 term:f64 count:u32 (kind<<28 | length):u32{count} data{count}
+ *              Moved     := as Entries                  live entries copied from an old segment
  *              HardState := term:f64 vote:f64 commit:f64
- *              Truncate  := last:f64                    the last index that stays
- *              Snapshot  := index:f64 term:f64 json     {engine, conf}: drops all entries; creates the group
+ *              Truncate  := last:f64                    the last index to keep
+ *              Snapshot  := index:f64 term:f64 json     {engine, conf}; drops all entries, or creates the group
  *              Compacted := index:f64 term:f64
  *              Removed   :=
  *              State     := term:f64 vote:f64 commit:f64 snapshotIndex:f64 snapshotTerm:f64 compactedIndex:f64
- *                           compactedTerm:f64 last:f64 json    {engine, conf, damaged}; its seq is that of the
- *                           group's latest record: it repeats what is known and adds nothing
+ *                           compactedTerm:f64 last:f64 json
+ *                           {engine, conf, damaged}; a checkpoint that repeats the group's latest seq
  *
- * A segment opens with the State of every group, in two copies of the same batches (synced: 0), and, once these are synced, an
- * empty batch that states it.
+ * A segment's "preamble" is its headers plus two copies of every group's State, in batches with synced = 0. A sync
+ * marker follows once the preamble is durable.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { GroupCensus } from './group-digest.js';
@@ -37,7 +38,7 @@ export const SEGMENT_HEADER_BYTES = 2 * SEGMENT_HEADER_COPY_BYTES;
 export const BATCH_HEADER_BYTES = 48;
 export const RECORD_HEADER_BYTES = 24;
 export const ENTRIES_PREFIX_BYTES = 20;
-/** Four bits of the length word are the kind. */
+/** The top four bits of the length field hold the entry kind. */
 export const ENTRY_BYTES_MAX = 0x0fff_ffff;
 
 export const RecordType = {
@@ -56,19 +57,19 @@ const SEGMENT_MAGIC = Buffer.from('QRTLOG\r\n', 'latin1');
 const BATCH_MAGIC = 0xb5a7_c4e9;
 const BATCH_MAGIC_BYTES = Buffer.from([0xe9, 0xc4, 0xa7, 0xb5]);
 
-/** Batches and with them the log's tail lie at multiples of this. */
+/** Rounds up to the 8-byte alignment of batches. */
 export const alignUp = (bytes: number): number => (bytes + 7) & ~7;
 
 export const segmentName = (segment: number): string => `${String(segment).padStart(10, '0')}.wal`;
 
-/** null: not the name of a segment. */
+/** Returns null if the name is not a segment's. */
 export function segmentOfName(name: string): number | null {
   return /^\d{10}\.wal$/.test(name) ? Number.parseInt(name, 10) : null;
 }
 
 export interface SegmentHeader {
   readonly segment: number;
-  /** Eight random bytes of this log: bytes of another log, or of a client who guesses, are not taken for a batch. */
+  /** Eight random bytes per log, so that client data or another log's data cannot be mistaken for a batch. */
   readonly salt: Buffer;
   readonly previousSegment: number;
   readonly previousLength: number;
@@ -88,7 +89,7 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
   return bytes;
 }
 
-/** From either copy; null: neither is whole. Throws `LogCorrupt` on a format this build does not know. */
+/** Decodes the first intact copy, or returns null. Throws `LogCorruptError` on an unknown format version. */
 export function decodeSegmentHeader(bytes: Buffer, name: string): SegmentHeader | null {
   for (let at = 0; at + SEGMENT_HEADER_COPY_BYTES <= bytes.length && at < SEGMENT_HEADER_BYTES; at += 512) {
     const copy = bytes.subarray(at, at + SEGMENT_HEADER_COPY_BYTES);
@@ -120,7 +121,7 @@ export interface BatchHeader {
   readonly census: GroupCensus;
 }
 
-/** `batch` is room for the header followed by the payload; its length is a multiple of 8. */
+/** Fills in the header at the start of `batch`, whose length must be a multiple of 8. */
 export function sealBatch(batch: Buffer, header: BatchHeader): void {
   batch.writeUInt32LE(BATCH_MAGIC, 0);
   header.salt.copy(batch, 8, 0, 8);
@@ -141,7 +142,7 @@ export interface ScannedHeader extends BatchHeader {
   readonly payloadCrc: number;
 }
 
-/** null: there is no whole batch header of this segment and (if given) this salt at `at`. */
+/** Returns null unless `at` holds an intact batch header of this segment and, if given, this salt. */
 export function readBatchHeader(
   bytes: Buffer,
   at: number,
@@ -169,7 +170,7 @@ export function readBatchHeader(
   };
 }
 
-/** The next place at or after `from` where a batch could start, or -1. */
+/** Returns the next offset at or after `from` where a batch could start, or -1. */
 export function findBatchMagic(bytes: Buffer, from: number): number {
   for (let at = bytes.indexOf(BATCH_MAGIC_BYTES, from); at >= 0; at = bytes.indexOf(BATCH_MAGIC_BYTES, at + 1)) {
     if ((at & 7) === 0) return at;
@@ -177,7 +178,7 @@ export function findBatchMagic(bytes: Buffer, from: number): number {
   return -1;
 }
 
-/** Writes a record's header; `seq` and `bodyCrc` are filled in by `finishRecord` when the record's place is known. */
+/** Writes a record header, leaving `seq` and `bodyCrc` to `finishRecord`. */
 export function writeRecordHeader(
   bytes: Buffer,
   at: number,
@@ -202,15 +203,12 @@ export interface RecordView {
   readonly type: RecordType;
   readonly group: number;
   readonly seq: number;
-  /** Where the record starts, in the bytes it was read from. */
+  /** Offset of the record in its buffer. */
   readonly at: number;
   readonly body: Buffer;
 }
 
-/**
- * The record at `at`, or null at the padding that ends a payload. The bytes are covered by a CRC: what does not fit the
- * grammar was written by another program, and throws `LogCorrupt`.
- */
+/** Returns the record at `at`, or null at the end of the payload. Throws `LogCorruptError` if it is malformed. */
 export function readRecord(bytes: Buffer, at: number, end: number): RecordView | null {
   if (at + RECORD_HEADER_BYTES > end) return null;
   const type = bytes.readUInt32LE(at);
@@ -228,7 +226,7 @@ export function readRecord(bytes: Buffer, at: number, end: number): RecordView |
   };
 }
 
-/** The records of a batch, in order; as it may be changed meanwhile, each is read when it is asked for. Throws as `readRecord`. */
+/** Iterates lazily over a batch's records, so the caller may modify the batch. Throws like `readRecord`. */
 export function* recordsOf(batch: Buffer): Generator<RecordView, void> {
   for (let at = BATCH_HEADER_BYTES; ; ) {
     const record = readRecord(batch, at, batch.length);
@@ -238,11 +236,11 @@ export function* recordsOf(batch: Buffer): Generator<RecordView, void> {
   }
 }
 
-/** The whole record, its header too, out of the batch that it was read from. */
+/** Returns a view of the record, including its header. */
 export const recordBytes = (record: RecordView, batch: Buffer): Buffer =>
   batch.subarray(record.at, record.at + RECORD_HEADER_BYTES + record.body.length);
 
-/** For a record read alone, outside its batch. */
+/** Verifies the checksum of a record that was read without its batch. */
 export function recordIsWhole(record: RecordView, bytes: Buffer): boolean {
   return bytes.readUInt32LE(record.at + 12) === crc32c(record.body);
 }

@@ -1,13 +1,12 @@
 /**
- * The bodies of the entries that recovery hands out. While a segment is read they are views of its bytes. What is still live at
- * its end is copied into blocks: a buffer for each record costs more than the record, and one for all would stay in memory until the
- * last entry in it is compacted.
+ * Copies recovered entries out of a segment's buffer into 1 MiB blocks. A buffer per record would cost more than the
+ * record, and one buffer for all would stay in memory until its last entry is compacted.
  */
 import type { Extent } from './extents.js';
 
 const BLOCK_BYTES = 1024 * 1024;
 
-/** `extents`: all of one segment. Those that are dead have no body any more. */
+/** `extents` must belong to one segment. Dead extents have no body and are skipped. */
 export function copyBodies(extents: readonly Extent[]): void {
   let left = 0;
   for (const { body } of extents) left += body?.length ?? 0;

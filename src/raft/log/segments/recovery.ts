@@ -1,10 +1,9 @@
 /**
- * Opening a log: all segments in order, every record applied to the group table, holes noted, the torn tail cut.
+ * Recovers the log at startup: replays all segments into a `GroupTable`, notes corruption and truncates a torn tail.
  *
- * A new segment's opening is synced before anything else is written to it. A last segment that is hardly longer than
- * that, and in which no batch says that anything was synced, was never in use: it goes, and the one before it is the last.
- * Not so where the one before it is gone: it was given up because this one's opening was safe, and is all there is now. If
- * nothing of that can be read, there is no telling which groups there were: an empty log would have them begun anew.
+ * A last segment that is barely longer than its preamble and shows no sync comes from an interrupted rollover, and is
+ * deleted. If its predecessor is gone, however, its preamble must have been durable. Recovery then fails if it is
+ * unreadable, because an empty log would let groups be recreated without their votes and entries.
  */
 import { missingGroup, sameCensus } from './group-digest.js';
 import { GroupTable } from './group-table.js';
@@ -24,7 +23,7 @@ import { type ScannedBatch, type SegmentScan, scanSegment } from './segment-scan
 export interface OpenSegment {
   readonly segment: number;
   readonly file: LogFile;
-  /** Bytes in use; the last segment's file may go on with zeros. */
+  /** Bytes in use. The last segment's file may continue with preallocated zeros. */
   lengthBytes: number;
 }
 
@@ -32,17 +31,17 @@ export interface Recovery {
   readonly table: GroupTable;
   /** In order; empty for a new log. */
   readonly segments: OpenSegment[];
-  /** There was no segment at all, used or not. */
+  /** No segment file existed. */
   readonly fresh: boolean;
-  /** null for a new log. */
+  /** Null for a new log. */
   readonly salt: Buffer | null;
-  /** The verdict is not yet on disk: a new segment has to be opened before anything else is written. */
+  /** New corruption was found. A new segment must record the result before anything else is written. */
   readonly verdictIsNew: boolean;
 }
 
 export const FIRST_SEGMENT = 1;
 
-/** Reasons of damage that this recovery has yet to find may be in the opening: only a clearly longer file was in use. */
+/** Allows for damage descriptions in the preamble that the replay has not seen. */
 const OPENING_SLACK_BYTES = 4096;
 
 interface Candidate extends OpenSegment {
@@ -50,7 +49,7 @@ interface Candidate extends OpenSegment {
   readonly header: SegmentHeader | null;
 }
 
-/** Throws `LogCorrupt` when the bytes can't be from this log, or groups are lost whose ids nothing tells. */
+/** Throws `LogCorruptError` if a segment belongs to another log, or if lost groups cannot be identified. */
 export function recover(files: LogFiles): Recovery {
   const candidates: Candidate[] = [];
   try {
@@ -82,7 +81,7 @@ function recoverFrom(files: LogFiles, candidates: Candidate[]): Recovery {
 interface Replay {
   readonly table: GroupTable;
   readonly salt: Buffer | null;
-  /** The last batch that counts. */
+  /** The last batch replayed. */
   last: ScannedBatch | null;
   lastHasHole: boolean;
 }
@@ -116,8 +115,8 @@ function noteMissing(table: GroupTable, candidates: readonly Candidate[], i: num
 }
 
 /**
- * The segment that was being written; takes it away if it never was in use. The first one is left to be written anew in its
- * place: at no moment there is no file, for that would look like a log that was taken away (F25).
+ * Replays the last segment, or deletes it if it was never used. An unused first segment is left to be overwritten,
+ * because an empty directory would look like a wiped disk.
  */
 function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): void {
   const last = candidates.at(-1);
@@ -138,7 +137,7 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   }
   if (scan.items.every((item) => item.kind === 'hole') && (!mayBeUnused || candidates.length === 1)) {
     throw new LogCorruptError(
-      `${files.directory}: nothing can be read of ${last.name}, which was in use, and what came before it is gone`,
+      `${files.directory}: ${last.name} is unreadable and no earlier segment precedes it`,
     );
   }
   noteMissing(replay.table, candidates, candidates.length - 1);
@@ -148,7 +147,7 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   writeAgain(last, bytes, scan.synced);
 }
 
-/** What a file's length alone tells: about what an opening takes that holds the groups as they are, or nothing. */
+/** Returns the preamble's size if the file is so long that the preamble must have been synced, otherwise 0. */
 function provenOpening(table: GroupTable, segment: number, fileBytes: number): number {
   const header = { segment, salt: Buffer.alloc(8), previousSegment: 0, previousLength: 0 };
   const opening = encodeOpening(table, header).length;
@@ -174,7 +173,7 @@ function openCandidates(files: LogFiles, candidates: Candidate[]): void {
   }
 }
 
-/** What the next segment says of this one's length; else the file's own, to which it was cut when it was sealed. */
+/** The length recorded in the next segment's header, falling back to the file size. */
 function sealedLength(candidate: Candidate, next: Candidate, fileBytes: number): number {
   const header = next.header;
   return header !== null && header.previousSegment === candidate.segment ? header.previousLength : fileBytes;
@@ -197,7 +196,7 @@ function applyScan(replay: Replay, candidate: Candidate, bytes: Buffer, scan: Se
   table.endSegment();
 }
 
-/** What lies behind the tail was never acknowledged, and must not be taken for a later batch some day. */
+/** Truncates unacknowledged bytes, so that a later recovery cannot mistake them for valid batches. */
 function cutTail(candidate: Candidate, bytes: Buffer): void {
   if (isZero(bytes, candidate.lengthBytes)) return;
   candidate.file.truncate(candidate.lengthBytes);
@@ -205,8 +204,8 @@ function cutTail(candidate: Candidate, bytes: Buffer): void {
 }
 
 /**
- * What nothing proves to have been synced may be in the page cache only: where a sync has failed, the kernel takes the pages for
- * clean, and no later sync writes them (F33). Whoever opens the log syncs it next.
+ * Rewrites the bytes not proven to be synced; the caller syncs them next. After a failed fsync the kernel marks pages
+ * clean, so they may exist only in the page cache.
  */
 function writeAgain(candidate: Candidate, bytes: Buffer, synced: number): void {
   const tail = bytes.subarray(Math.min(synced, candidate.lengthBytes), candidate.lengthBytes);
@@ -219,8 +218,8 @@ function isZero(bytes: Buffer, from: number): boolean {
 }
 
 /**
- * Compares the table with what the last batch says the log holds: a group's only record may have been lost, or the one
- * that removed it (that group then is damaged already). What can't be resolved is no basis to go on.
+ * Compares the table with the last batch's group digest. One missing group is added as damaged. One extra group lost
+ * its Removed record and is already suspect. Any other difference throws.
  */
 function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch | null): void {
   if (last === null) return;
@@ -229,7 +228,7 @@ function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch |
   const group = missingGroup(census, table.census);
   if (group === null) {
     throw new LogCorruptError(
-      `${files.directory}: the log held ${census.count} groups; ${table.groups.size} are left, and which are lost can't be told`,
+      `${files.directory}: found ${table.groups.size} of ${census.count} groups and cannot identify the lost ones`,
     );
   }
   table.createLost(group, `all records of group ${group} are lost`);

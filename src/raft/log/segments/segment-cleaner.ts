@@ -1,4 +1,4 @@
-/** Copies live entries out of an old segment, so that a few entries of idle groups do not keep all of it. */
+/** Copies live entries out of an old segment, so that idle groups do not prevent its deletion. */
 import type { Entry } from '../../core/index.js';
 import type { BatchEncoder } from './batch-encoder.js';
 import { findExtent } from './extents.js';
@@ -22,7 +22,7 @@ export class SegmentCleaner {
     this.#table = table;
   }
 
-  /** Encodes about `budgetBytes` of the segment's live entries; nothing only if it has none. Throws `LogCorrupt`. */
+  /** Encodes about `budgetBytes` of live entries, at least one if any exist. Throws `LogCorruptError`. */
   copyFrom(segment: OpenSegment, budgetBytes: number, into: BatchEncoder): void {
     for (let round = 0; round < 2 && into.empty; round++) {
       if (this.#segment !== segment.segment || this.#jobs.length === 0) this.#plan(segment.segment);
@@ -41,7 +41,7 @@ export class SegmentCleaner {
     }
   }
 
-  /** The log may have moved on since the job was planned: what is there now counts. */
+  /** Looks the extent up again, since it may have changed after the job was planned. */
   #copy(job: Job, segment: OpenSegment, into: BatchEncoder): void {
     const extents = this.#table.groups.get(job.group)?.extents ?? [];
     const extent = extents[findExtent(extents, job.index)];

@@ -1,6 +1,6 @@
 /**
- * How a segment begins: its header, and the state of every group in two copies. Until all of it is synced nothing else
- * goes into the segment: a file that is longer than its opening has been in use.
+ * Encodes a segment's preamble: its header and two copies of every group's state. The preamble is synced before
+ * anything else is written to the segment.
  */
 import { BatchEncoder } from './batch-encoder.js';
 import type { GroupTable } from './group-table.js';
@@ -13,7 +13,6 @@ import {
   sealBatch,
 } from './record-codec.js';
 
-/** Of groups' states, in one batch. */
 const OPENING_BATCH_BYTES = 1024 * 1024;
 const COPIES = 2;
 
@@ -45,7 +44,7 @@ function numberStates(batch: Buffer, table: GroupTable): void {
   for (const record of recordsOf(batch)) {
     const state = table.groups.get(record.group);
     if (record.type !== RecordType.State || state === undefined)
-      throw new Error('invariant: an opening holds states only');
+      throw new Error('invariant: a preamble holds only State records');
     finishRecord(batch, record.at, state.seq);
   }
 }

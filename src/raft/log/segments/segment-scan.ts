@@ -1,10 +1,9 @@
 /**
- * Reads one segment's bytes as a sequence of whole batches, and tells a torn tail from corruption (F34).
+ * Scans a segment for intact batches and distinguishes a torn tail from corruption.
  *
- * Pages that were not synced reach the disk in any order, or not at all. So bytes that are no batch mean nothing by
- * themselves, and a whole batch behind them proves nothing either. But each batch header says up to where the segment
- * had been synced before it was written: broken bytes below the highest such offset were once safely on disk, and have
- * been corrupted since. Broken bytes at or above it, and everything behind them, were never acknowledged: they are cut.
+ * Unsynced pages reach the disk in any order, so a valid batch after invalid bytes does not prove corruption. Instead,
+ * each batch header records how far the segment had been synced. Invalid bytes below the highest such offset are
+ * corruption. Invalid bytes above it are treated as an unacknowledged write and end the log.
  */
 import { crc32c } from '@node-rs/crc32';
 import {
@@ -22,7 +21,7 @@ export interface ScannedBatch {
   readonly end: number;
 }
 
-/** Corrupt: `[from, to)` was synced once and can't be read any more. */
+/** The range `[from, to)` was synced but is now corrupt. */
 export interface ScannedHole {
   readonly kind: 'hole';
   readonly from: number;
@@ -31,15 +30,17 @@ export interface ScannedHole {
 
 export interface SegmentScan {
   readonly items: readonly (ScannedBatch | ScannedHole)[];
-  /** Where the next batch belongs: behind the last one that counts. */
+  /** Offset at which to write the next batch. */
   readonly tail: number;
   /** The highest offset that is proven to have been synced. */
   readonly synced: number;
 }
 
 /**
- * `syncedAtLeast`: what is known from elsewhere to have been synced (a later segment's header); 'opening': the segment's
- * opening, however long it is. `salt` null: any. Throws `LogCorrupt` on a batch in a format this build does not know.
+ * Throws `LogCorruptError` on an unknown format version.
+ *
+ * @param salt Null accepts any salt.
+ * @param syncedAtLeast An offset known to have been synced, or 'preamble' for the end of the preamble.
  */
 export function scanSegment(
   bytes: Buffer,
@@ -58,7 +59,7 @@ export function scanSegment(
     }
     synced = Math.max(synced, header.synced);
     const end = at + BATCH_HEADER_BYTES + header.payloadLength;
-    // Only batches of the opening say that nothing is synced.
+    // Only preamble batches have `synced` = 0.
     if (syncedAtLeast === 'opening' && header.synced === 0) synced = Math.max(synced, end);
     if (payloadIsWhole(bytes, header, end)) {
       found.push({ kind: 'batch', header, end });
@@ -75,7 +76,7 @@ function payloadIsWhole(bytes: Buffer, header: ScannedHeader, end: number): bool
   return crc32c(bytes.subarray(header.offset + BATCH_HEADER_BYTES, end)) === header.payloadCrc;
 }
 
-/** Puts holes between batches that do not touch, up to the first gap that nothing proves to have been synced. */
+/** Turns gaps below `synced` into holes, and stops at the first gap above it. */
 function arrange(found: readonly ScannedBatch[], synced: number): SegmentScan {
   const items: (ScannedBatch | ScannedHole)[] = [];
   let tail = SEGMENT_HEADER_BYTES;

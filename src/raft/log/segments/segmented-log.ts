@@ -1,9 +1,8 @@
 /**
- * The engine of the log: batches to the end of the last segment, a new segment when it is full, old segments gone when
- * nothing in them is needed any more. Synchronous, single-threaded, told when to sync; who calls it decides where it runs.
+ * The synchronous core of the write-ahead log: appends batches, rolls over to new segments and reclaims old ones. The
+ * caller decides when to sync.
  *
- * Each segment opens with the state of every group, synced before anything else goes in: so an older segment holds
- * nothing but entries that anybody needs, and an idle group never loses its vote.
+ * Each segment starts with the state of every group, so deleting older segments never loses an idle group's vote.
  */
 import { BatchEncoder } from './batch-encoder.js';
 import { WaitingWrites } from './blocked-writes.js';
@@ -27,7 +26,7 @@ import { type StoredGroup, takeStoredGroups } from './stored-group.js';
 
 export interface SegmentedLogOptions {
   readonly segmentBytes: number;
-  /** Zeros written ahead of the tail: a sync then need not change the file's length. 0: none. */
+  /** Zeros to preallocate after the tail, so that most syncs need not update the file size. 0 disables it. */
   readonly zeroAheadBytes: number;
   /** Eight random bytes; used when the log is new. */
   readonly salt: Buffer;
@@ -35,7 +34,7 @@ export interface SegmentedLogOptions {
 
 export const DEFAULT_SEGMENT_BYTES = 64 * 1024 * 1024;
 export const DEFAULT_ZERO_AHEAD_BYTES = 256 * 1024;
-/** Copied at a time out of an old segment on a full disk. */
+/** Bytes copied out of an old segment per step while the disk is full. */
 const FULL_COPY_BYTES = 1024 * 1024;
 const ZEROS = Buffer.alloc(256 * 1024);
 
@@ -49,7 +48,7 @@ export interface EngineStats {
 export interface OpenedLog {
   readonly log: SegmentedLog;
   readonly recovered: StoredGroup[];
-  /** There was none. */
+  /** No log existed before. */
   readonly fresh: boolean;
 }
 
@@ -61,7 +60,7 @@ export class SegmentedLog {
   readonly #segments: OpenSegment[];
   readonly #cleaner: SegmentCleaner;
   readonly #copies = new BatchEncoder();
-  /** File length up to which the last segment is known to hold zeros behind its tail. */
+  /** End of the preallocated zeros in the last segment. */
   #allocated = 0;
   #synced = 0;
   #resting = false;
@@ -69,16 +68,13 @@ export class SegmentedLog {
   #syncs = 0;
   #records = 0;
 
-  /**
-   * Reads the log in `files` or starts a new one. Throws on I/O errors, and `LogCorrupt` where marking groups as damaged
-   * is not enough.
-   */
+  /** Recovers or creates the log. Throws `LogCorruptError`, `LogFullError` or an I/O error. */
   static open(files: LogFiles, options: SegmentedLogOptions): OpenedLog {
     const recovery = recover(files);
     const recovered = takeStoredGroups(recovery.table);
     const log = new SegmentedLog(files, options, recovery.table, recovery.segments, recovery.salt ?? options.salt);
     if ((recovery.segments.length === 0 || recovery.verdictIsNew) && log.#roll(0) === 'full') {
-      throw new LogFullError(`the disk is full: the log in ${files.directory} can't be opened`);
+      throw new LogFullError(`the disk is full: cannot open the log in ${files.directory}`);
     }
     return { log, recovered, fresh: recovery.fresh };
   }
@@ -102,8 +98,8 @@ export class SegmentedLog {
     const head = segments.at(-1);
     if (head === undefined) return;
     this.#allocated = head.file.sizeBytes();
-    // What was read is the truth from now on, so it has to be as durable as what will be built on it; also that a later segment has been
-    // removed, by a process that died over it: with that one back, this one would look sealed where it goes on.
+    // Make the recovered state durable before building on it. That includes a crashed process's deletion of a later
+    // segment, which would make this one look sealed if it reappeared.
     files.syncDirectory();
     head.file.sync();
     this.#synced = head.lengthBytes;
@@ -114,10 +110,10 @@ export class SegmentedLog {
   }
 
   /**
-   * Writes batches as `BatchEncoder.take` gives them; their headers and record headers are filled in here. Not durable
-   * before `sync`. 'full': there is no room on the disk, also without the segments that nobody needs; the log has copied what
-   * it could not write, and the caller calls `retry`, or `append` with what has come since, until one of them returns 'ok'.
-   * Only then is all of it written. Throws on any other I/O error: then the log is to be dropped.
+   * Writes batches from `BatchEncoder.take`, filling in their headers. They are durable after `sync`.
+   *
+   * Returns 'full' if the disk has no space. The log then keeps a copy, and the caller must call `retry` or `append`
+   * until one returns 'ok'. Throws on other I/O errors, after which the log must be abandoned.
    */
   append(batches: readonly Buffer[]): 'ok' | 'full' {
     if (this.#waiting.empty && this.#tryToWrite(batches)) return 'ok';
@@ -126,7 +122,7 @@ export class SegmentedLog {
   }
 
   retry(): 'ok' | 'full' {
-    // What was written of it may be what makes room for the rest.
+    // Writing some of the batches may free space for the rest.
     for (let some = true; some && !this.#waiting.empty; ) {
       this.#writeCompactions();
       this.#giveBackAll();
@@ -135,20 +131,20 @@ export class SegmentedLog {
     return this.#waiting.empty ? 'ok' : 'full';
   }
 
-  /** On a full disk nothing else gives space back: what waits may wait for what some of these make useless. */
+  /** Writes compaction records ahead of the blocked writes, since they may free the space that those need. */
   #writeCompactions(): void {
     const batch = this.#waiting.compactions(this.#table);
     if (batch !== null) this.#squeezeIn(batch);
   }
 
-  /** What gives space back: into the segment as it is, however full, as a new one needs more room than it has. */
+  /** Writes a batch that frees space into the current segment, using the reserve and ignoring the size limit. */
   #squeezeIn(batch: Buffer): boolean {
     const fits = this.#hasRoom(batch.length, 0);
     if (fits) this.#put([batch], batch.length);
     return fits;
   }
 
-  /** All that `maintain` would, and more, as each byte counts now; but not what is itself a copy made for that. */
+  /** Reclaims space more aggressively than `maintain`. Does not copy the same entries twice. */
   #giveBackAll(): void {
     for (const before = this.#head.segment; ; ) {
       this.sync();
@@ -162,7 +158,7 @@ export class SegmentedLog {
     return segment < before && (2 * this.#oldestLive() < lengthBytes || this.#isWasteful());
   }
 
-  /** False: there is no room for what is still needed of it. */
+  /** Returns false if there is no space for the copies. */
   #copyOldest(): boolean {
     const copies = this.#copiesOfOldest(FULL_COPY_BYTES);
     return this.#tryToWrite([copies]) || (2 * this.#oldestLive() <= this.#reserve && this.#squeezeIn(copies));
@@ -172,9 +168,9 @@ export class SegmentedLog {
     return this.#table.liveBytes.get(this.#segments[0]!.segment) ?? 0;
   }
 
-  /** False: there is no room for them. */
+  /** Returns false if there is no space. */
   #tryToWrite(batches: readonly Buffer[]): boolean {
-    // What is left for others may be used for what gives much more back.
+    // The space left to the engines may be used for a write that allows an engine to be deleted.
     if (!this.#waiting.endsState && this.#files.isLowOnSpace?.() === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
@@ -184,7 +180,7 @@ export class SegmentedLog {
     return true;
   }
 
-  /** There is room for them. */
+  /** The space must already be allocated. */
   #put(batches: readonly Buffer[], bytes: number): void {
     this.#place(batches);
     const head = this.#head;
@@ -193,7 +189,7 @@ export class SegmentedLog {
     this.#resting = false;
   }
 
-  /** Everything written so far survives a power cut when it returns. Throws on failure, after which nothing is certain. */
+  /** Makes all writes durable. If it throws, the log must be abandoned. */
   sync(): void {
     const head = this.#head;
     if (this.#synced === head.lengthBytes) return;
@@ -203,8 +199,8 @@ export class SegmentedLog {
   }
 
   /**
-   * States, unsynced, that all is synced. To be called when nothing more comes for a while: corruption of the last
-   * batches can be told from a torn tail only by something behind them.
+   * Writes an empty batch that records the last sync. Call it when idle: without it, corruption in the last batches
+   * would look like a torn tail.
    */
   rest(): void {
     const head = this.#head;
@@ -216,8 +212,8 @@ export class SegmentedLog {
   }
 
   /**
-   * One step of giving space back: removes an old segment, or copies about `budgetBytes` of what is still needed out of
-   * it. True: there is more to do. To be called when all is synced; the caller syncs afterwards.
+   * Deletes the oldest segment or copies about `budgetBytes` of its live entries. Returns true if there may be more to
+   * do. The caller syncs before and after.
    */
   maintain(budgetBytes: number): boolean {
     if (!this.#waiting.empty || this.#segments.length < 2 || this.#synced !== this.#head.lengthBytes) return false;
@@ -231,11 +227,11 @@ export class SegmentedLog {
   #copiesOfOldest(budgetBytes: number): Buffer {
     this.#cleaner.copyFrom(this.#segments[0]!, budgetBytes, this.#copies);
     const batch = this.#copies.take();
-    if (batch === null) throw new Error('invariant: a segment has live entries that nobody owns');
+    if (batch === null) throw new Error('invariant: a segment has live bytes but no extents');
     return batch;
   }
 
-  /** The oldest segment, which is not the one being written, has nothing that anybody needs. */
+  /** True if the oldest segment is sealed and has no live entries. */
   #hasDeadSegment(): boolean {
     return this.#segments.length > 1 && !this.#table.liveBytes.has(this.#segments[0]!.segment);
   }
@@ -253,7 +249,7 @@ export class SegmentedLog {
     return { segments: this.#segments.length, bytes, syncs: this.#syncs, records: this.#records };
   }
 
-  /** All that was written is durable when it returns. Not to be called after a failure: see `abandon`. */
+  /** Syncs and closes the log. After a failure, call `abandon` instead. */
   close(): void {
     try {
       if (this.#waiting.empty) {
@@ -266,12 +262,12 @@ export class SegmentedLog {
     }
   }
 
-  /** Closes the files as they are. After a failed sync nothing may be synced again: it would report success (F33). */
+  /** Closes the files without syncing. A sync that follows a failed one could falsely report success. */
   abandon(): void {
     for (const segment of this.#segments) segment.file.close();
   }
 
-  /** More than half of the log is of no use, beyond what a few segments may waste. */
+  /** True if more than half of the log is garbage, beyond an allowance of three segments. */
   #isWasteful(): boolean {
     return this.stats().bytes > 2 * this.#table.liveBytesTotal + 3 * this.#options.segmentBytes;
   }
@@ -283,7 +279,7 @@ export class SegmentedLog {
 
   #openingEnd = SEGMENT_HEADER_BYTES;
 
-  /** Gives records their numbers, notes what they mean, and completes the batches' headers. */
+  /** Assigns sequence numbers, applies the records to the table and fills in the batch headers. */
   #place(batches: readonly Buffer[]): void {
     const head = this.#head;
     let offset = head.lengthBytes;
@@ -305,12 +301,14 @@ export class SegmentedLog {
     sealBatch(batch, { salt: this.#salt, segment, offset, synced, census: this.#table.census });
   }
 
-  /** What of the zeros ahead is for what gives space back only, so that the log can always say what it does not need any more. */
+  /** Preallocated bytes reserved for records that free space, so that they fit on a full disk. */
   get #reserve(): number {
     return this.#options.zeroAheadBytes >> 2;
   }
 
-  /** Makes sure that a write of `bytes` at the tail can't run out of space, by writing zeros there first. */
+  /**
+   * Preallocates zeros so that writing `bytes` at the tail cannot run out of space. Returns false if the disk is full.
+   */
   #hasRoom(bytes: number, reserve = this.#reserve): boolean {
     const head = this.#head;
     const need = head.lengthBytes + bytes + reserve;
@@ -330,7 +328,7 @@ export class SegmentedLog {
     return false;
   }
 
-  /** Seals the last segment and opens the next one, ready to be written to, with room for `bytes`. */
+  /** Seals the last segment and creates the next, with space for `bytes`. */
   #roll(bytes: number): 'ok' | 'full' {
     const head = this.#segments.at(-1);
     if (head !== undefined) {
@@ -357,13 +355,12 @@ export class SegmentedLog {
   }
 
   /**
-   * A new segment with its opening, durable, and a batch behind it that says so, which is not: the next sync takes it along.
-   * `maintain` removes nothing before that, so that whoever finds no older segments finds this one to be in use (see
-   * recovery). null: the disk is full, and nothing of it is left.
+   * Creates a segment with a durable preamble and an unsynced sync marker. `maintain` deletes nothing until the marker
+   * is synced, which recovery relies on. Returns null, after cleaning up, if the disk is full.
    */
   #open(segment: number, previous: OpenSegment | null, bytes: number): OpenSegment | null {
     const name = segmentName(segment);
-    // Only the first one may be there, never used: see recovery.
+    // Recovery leaves an unused first segment in place.
     const again = previous === null && this.#files.list().includes(name);
     let file: LogFile | null = null;
     try {
@@ -381,7 +378,7 @@ export class SegmentedLog {
       const mark = Buffer.alloc(BATCH_HEADER_BYTES);
       this.#seal(mark, segment, opening.length, opening.length);
       file.write([mark], opening.length);
-      // An opening without groups has nothing in it to be read: were the zeros there and the mark not, the log would look lost.
+      // The first preamble has no batches. If the zeros were persisted without the marker, it would look corrupt.
       if (previous === null) file.sync();
       const lengthBytes = opening.length + mark.length;
       writeZeros(file, lengthBytes, lengthBytes + bytes + this.#reserve);

@@ -1,4 +1,4 @@
-/** A recovered group with its entries still encoded: what the worker hands to the main thread, without copying. */
+/** A recovered group with its entries still encoded, so that the worker can transfer it without copying. */
 import { type Entry, type GroupId, type HardState, index } from '../../core/index.js';
 import type { RecoveredGroup, SnapshotRecord } from '../../ports.js';
 import type { GroupTable } from './group-table.js';
@@ -17,11 +17,11 @@ export interface StoredGroup {
 export interface StoredRun {
   readonly first: number;
   readonly last: number;
-  /** Body of an Entries record. Its ArrayBuffer holds nothing but such bodies. */
+  /** Body of an Entries record. Its ArrayBuffer holds only such bodies and is safe to transfer. */
   readonly body: Uint8Array;
 }
 
-/** Takes the bodies out of the table. */
+/** Returns all groups, moving their entry bodies out of the table. */
 export function takeStoredGroups(table: GroupTable): StoredGroup[] {
   const groups: StoredGroup[] = [];
   for (const state of table.groups.values()) {

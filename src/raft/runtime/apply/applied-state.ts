@@ -1,12 +1,10 @@
 /**
- * The applied state of one replica: rows in an engine, plus what was applied but is still on its way into it.
+ * A write buffer that gives the state machine synchronous rows on top of an asynchronous engine.
  *
- * Applying is synchronous, the engine is not. So a round's rows go to an open batch in memory, where they are visible at
- * once; while one batch is being written, later rounds gather in the next. Each batch is atomic and carries the applied
- * index, term and configuration (F31): the rows in the engine always are those of exactly one index.
+ * Rows go to an open batch in memory and are visible immediately. One batch is written at a time. Each batch is atomic
+ * and includes the applied index, term and configuration, so the engine always reflects exactly one index.
  *
- * A view is a snapshot of the engine at the index of one entry. So the batch with that entry's round is sealed: later rounds
- * go into another one, and the snapshot is taken between the two.
+ * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, Index, SnapshotMeta, Term } from '../../core/index.js';
@@ -14,10 +12,10 @@ import type { EngineOp, EngineSnapshot, StateEngine, ViewableRows } from '../../
 import { asError, EngineReadError, isCorruption, ReplicaCorruptError } from '../context/corruption.js';
 import { asBuffer, type RowScope } from './row-cache.js';
 
-/** First byte 0x00 belongs to the runtime; the rest of the key names the row. */
+/** Key of the row that holds `AppliedMeta`. The prefix 0x00 is reserved for the runtime. */
 export const META_KEY: Buffer = Buffer.from([0x00, 0x6d]);
 const META_VERSION = 1;
-/** Every row is below this. */
+/** Exclusive upper bound of all row keys. */
 export const ROWS_END = Buffer.from([0xff]);
 
 export interface AppliedMeta {
@@ -48,7 +46,7 @@ interface SettledWaiter {
 
 const newBatch = (): Batch => ({ ops: [], byName: new Map(), views: [], bytes: 0, meta: null });
 
-/** As JSON: a configuration goes with every batch, and rarely changes. */
+/** Caches the JSON of configurations, which are written with every batch but rarely change. */
 const confTexts = new WeakMap<ConfState, string>();
 
 function confText(conf: ConfState): string {
@@ -60,7 +58,7 @@ function confText(conf: ConfState): string {
   return text;
 }
 
-/** Rows the state machine may not touch, as they stand in the engine. */
+/** Encodes the meta row as `crc32c:u32le json`. */
 export function encodeMeta(meta: SnapshotMeta): Buffer {
   const { index, term, conf } = meta;
   const body = Buffer.from(`{"v":${META_VERSION},"index":${index},"term":${term},"conf":${confText(conf)}}`);
@@ -70,24 +68,24 @@ export function encodeMeta(meta: SnapshotMeta): Buffer {
   return row;
 }
 
-/** Throws `ReplicaDamaged` when the row is not what `encodeMeta` wrote, another error when another version wrote it. */
+/** Throws `ReplicaCorruptError` on a checksum mismatch, and a plain error on an unknown version. */
 export function decodeMeta(row: Buffer): AppliedMeta {
   const body = row.subarray(4);
   if (row.length < 5 || row.readUInt32LE(0) !== crc32c(body))
-    throw new ReplicaCorruptError('the row of the applied index is corrupt');
+    throw new ReplicaCorruptError('the applied index row is corrupt');
   const parsed = JSON.parse(body.toString()) as { v: number; index: Index; term: Term; conf: ConfState };
   if (parsed.v !== META_VERSION)
-    throw new Error(`the applied state has format ${parsed.v}, this build knows ${META_VERSION}`);
+    throw new Error(`the applied state has format ${parsed.v}; this build supports ${META_VERSION}`);
   return { index: parsed.index, term: parsed.term, conf: parsed.conf };
 }
 
-/** No row of the state machine: the runtime checks it where it reads it. */
+/** True for rows that belong to the runtime rather than the state machine. */
 export const isRuntimeRow = (key: Buffer): boolean => key[0] === META_KEY[0];
 
 export class AppliedState implements ViewableRows {
   readonly engine: StateEngine;
   #open = newBatch();
-  /** Rounds up to one that somebody wants to see, waiting to be written, the oldest first. Usually none. */
+  /** Unwritten batches that end with a view request, oldest first. Usually empty. */
   readonly #sealed: Batch[] = [];
   #flying: Batch | null = null;
   #written: AppliedMeta;
@@ -100,8 +98,9 @@ export class AppliedState implements ViewableRows {
   #pacing = false;
 
   /**
-   * `initial` is what the engine's meta row says, or the base of a new group. `pace` calls back when the next batch may go;
-   * one that is big, or that somebody waits for, goes at once. `cache` is this state's alone.
+   * @param initial The engine's meta row, or index 0 for a new group.
+   * @param cache A scope used only by this instance.
+   * @param pace Delays the next write. Bypassed for large batches and those with waiters.
    */
   constructor(
     engine: StateEngine,
@@ -117,7 +116,7 @@ export class AppliedState implements ViewableRows {
     this.#onFailure = onFailure;
   }
 
-  /** null: a new engine. */
+  /** Returns null for a new engine. */
   static readMeta(engine: StateEngine): AppliedMeta | null {
     const row = engine.get(META_KEY);
     return row === undefined ? null : decodeMeta(row);
@@ -150,7 +149,7 @@ export class AppliedState implements ViewableRows {
     return op === undefined ? this.#read(key) : op.value;
   }
 
-  /** Whoever applies has to break off either way; only damage is damage. */
+  /** Wraps I/O errors so that they are not mistaken for corruption. */
   #read(key: Uint8Array): Buffer | null {
     try {
       return this.engine.get(key) ?? null;
@@ -199,12 +198,12 @@ export class AppliedState implements ViewableRows {
     this.#open.views.push(taken);
   }
 
-  /** Somebody wants to see the state as it is after the entry that was applied last: its round ends with it. */
+  /** True if the last applied entry requested a view, which must end the round. */
   get viewed(): boolean {
     return this.#open.views.length > 0;
   }
 
-  /** Closes a round: its rows and `meta` become one atomic batch, perhaps together with rounds that wait already. */
+  /** Ends a round. Its rows are written atomically with `meta`, possibly together with other rounds. */
   endRound(meta: AppliedMeta): void {
     this.#open.meta = meta;
     if (this.viewed) {
@@ -214,10 +213,7 @@ export class AppliedState implements ViewableRows {
     this.#writeInTime();
   }
 
-  /**
-   * The log is the durability, so rows need not hurry: rounds that come shortly one after the other share a batch, and a
-   * row that many of them change is written once.
-   */
+  /** Delays writes to coalesce rounds and repeated updates. This is safe because the log provides durability. */
   #writeInTime(): void {
     if (this.#flying !== null || !this.#anyToWrite || this.#closed) return;
     if (this.#sealed.length > 0 || this.#settledWaiters.length > 0 || this.#open.bytes >= WRITE_AT_BYTES) {
@@ -253,7 +249,7 @@ export class AppliedState implements ViewableRows {
       () => {
         this.#flying = null;
         this.#written = meta;
-        // Before anything more is written.
+        // Take snapshots before the next batch is written.
         for (const taken of batch.views) taken(this.#closed ? null : this.engine.snapshot());
         this.#wakeSettled();
         this.#writeInTime();
@@ -270,12 +266,12 @@ export class AppliedState implements ViewableRows {
     );
   }
 
-  /** Rows of exactly this index are in the engine (not necessarily durable). */
+  /** The position of the last batch written to the engine. It is not necessarily durable. */
   get written(): AppliedMeta {
     return this.#written;
   }
 
-  /** Too much waits for the engine: apply nothing more until `onDrained` has run. */
+  /** True if the buffer is full. Applying must pause until the `onDrained` callback runs. */
   get saturated(): boolean {
     return this.#sealed.reduce((sum, batch) => sum + batch.bytes, this.#open.bytes) > MAX_WAITING_BYTES;
   }
@@ -284,7 +280,7 @@ export class AppliedState implements ViewableRows {
     this.#onDrained = run;
   }
 
-  /** Resolves when everything applied up to `index` is in the engine, or never will be: it is closed. */
+  /** Resolves when the engine has all rows up to `index`, or when this state is frozen. */
   settled(index: Index): Promise<void> {
     if (this.#written.index >= index || this.#closed) return Promise.resolve();
     return new Promise((resolve) => {
@@ -304,8 +300,8 @@ export class AppliedState implements ViewableRows {
   }
 
   /**
-   * Nothing more reaches the engine but the batch in flight: the log has it, and a round that was broken off must not be
-   * written along with the rounds before it. Waiters for `settled` are let go.
+   * Stops writing, except for the batch in flight, and releases all waiters. The open batch may hold a partial round,
+   * so it is dropped; the log can replay it.
    */
   freeze(): void {
     this.#closed = true;
@@ -315,7 +311,7 @@ export class AppliedState implements ViewableRows {
     for (const { views } of [...this.#sealed, this.#open]) for (const taken of views.splice(0)) taken(null);
   }
 
-  /** Freezes, and waits for the batch in flight. */
+  /** Freezes the state and closes the engine. */
   async close(): Promise<void> {
     this.freeze();
     await this.engine.close();

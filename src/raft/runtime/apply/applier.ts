@@ -1,6 +1,6 @@
 /**
- * The state in force, and how committed entries get into it: in rounds, each of them some entries, one atomic batch of rows
- * with the applied index in it (F31), then the answers.
+ * Applies committed entries to the state machine in rounds. Each round's rows are written atomically with the applied
+ * index. Proposals complete at the end of their round, without waiting for the engine.
  */
 import { type Entry, EntryKind } from '../../core/index.js';
 import type { StateEngine } from '../../ports.js';
@@ -28,7 +28,7 @@ export class Applier {
     return this.#state;
   }
 
-  /** More is committed than the engine takes in. */
+  /** True if the backlog of committed entries exceeds its limit. */
   get overloaded(): boolean {
     return this.#queue.bytes > this.#context.environment.settings.maxUncommittedBytes;
   }
@@ -37,27 +37,26 @@ export class Applier {
     this.#queue.push(committed);
   }
 
-  /** What waits is in the state that comes next. */
+  /** Drops queued entries that a snapshot supersedes. */
   clear(): void {
     this.#queue.clear();
   }
 
-  /** Returns the state whose place this one takes. */
+  /** Replaces the active state and returns the previous one. */
   switchTo(state: OpenState): OpenState {
     const old = this.#state;
     this.#state = state;
     return old;
   }
 
-  /** An engine that was replaced is nobody's any more. */
+  /** Reports an engine failure, unless that engine is not the active one. */
   engineFailed(engine: StateEngine, error: Error): void {
     if (engine === this.#state.rows.engine) this.#context.life.engineFailed(error);
   }
 
   /**
-   * As much as goes in one turn. A follower that catches up has 16 MiB at once, which may be a hundred thousand entries and seconds of
-   * work: the other replicas of the node have their turns in between. False: the rest waits until the engine has taken in what was
-   * applied.
+   * Applies a bounded number of entries, so that a large backlog does not block the node's other replicas. Returns
+   * false if applying is paused until the engine catches up.
    */
   apply(): boolean {
     if (this.#queue.empty) return true;
@@ -72,7 +71,7 @@ export class Applier {
     return true;
   }
 
-  /** Returns where the next round begins: a view ends this one. */
+  /** Applies one round and returns where the next begins. An entry that requests a view ends its round. */
   #applyRound(entries: readonly Entry[], from: number): number {
     const { core } = this.#context;
     const { rows, machine } = this.#state;

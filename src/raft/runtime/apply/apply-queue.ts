@@ -1,7 +1,7 @@
-/** Committed entries that wait to be applied, oldest first, and how much they hold. */
+/** A FIFO queue of committed entries waiting to be applied. */
 import type { Entry } from '../../core/index.js';
 
-/** Applied entries are let go when they are so many and the bigger part. */
+/** The array is trimmed when at least this many entries, and more than half, are consumed. */
 const SHED_MIN = 4096;
 
 export class ApplyQueue {
@@ -13,7 +13,7 @@ export class ApplyQueue {
     return this.#head === this.#entries.length;
   }
 
-  /** Of the entries' data. */
+  /** Total payload size. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -25,7 +25,7 @@ export class ApplyQueue {
     }
   }
 
-  /** The next entries up to either limit; at least one if there is one. */
+  /** Removes entries until either limit is reached. Returns at least one unless the queue is empty. */
   take(maxEntries: number, maxBytes: number): readonly Entry[] {
     const entries = this.#entries;
     const from = this.#head;

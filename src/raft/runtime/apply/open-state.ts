@@ -1,4 +1,4 @@
-/** A state that a replica works on or may come to work on: an engine, the rows on their way into it, and a machine over both. */
+/** Bundles a state engine with its write buffer and its state machine. */
 import type { GroupId } from '../../core/index.js';
 import type { StateEngine, StateMachine } from '../../ports.js';
 import type { ReplicaEnvironment } from '../context/environment.js';
@@ -14,14 +14,14 @@ export interface OpenState {
 export interface StateBase {
   readonly engineName: string;
   readonly engine: StateEngine;
-  /** What the engine's rows are of. */
+  /** The log position that the engine's rows reflect. */
   readonly meta: AppliedMeta;
 }
 
-/** How long rows gather before they go to the engine. */
+/** How long rows are buffered before they are written to the engine. */
 const GATHER_ROWS_MS = 32;
 
-/** The machine has yet to read what it keeps in memory: `machine.open`. `failed`: the engine did not take what was written. */
+/** The caller must still call `machine.open`. `failed` is called if an engine write fails. */
 export function stateOn(
   base: StateBase,
   environment: ReplicaEnvironment,

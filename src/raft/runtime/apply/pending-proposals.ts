@@ -1,23 +1,23 @@
 /**
- * Who waits for which log entry. A proposal is answered by what is committed at its index: its own entry (same term), or
- * another one, and then it certainly never will be (state machine safety).
+ * Matches committed entries to waiting proposals. A proposal succeeds if the entry committed at its index has its term.
+ * Otherwise it can never be applied (State Machine Safety).
  */
 import type { Index, Term } from '../../core/index.js';
 
 export interface ProposalWaiter {
-  /** The entry was committed and applied here; `result` is the state machine's. */
+  /** The entry was committed and applied locally. `result` comes from the state machine. */
   applied(result: unknown, index: Index): void;
-  /** Certainly not applied, now or ever. */
+  /** The proposal will never be applied. */
   rejected(reason: ProposalRejection): void;
-  /** May or may not be applied some day; this replica will not know. */
+  /** The proposal may or may not be applied: the replica stopped, or a snapshot skipped its index. */
   unknown(): void;
 }
 
 export type ProposalRejection = 'not_leader' | 'transferring' | 'overloaded' | 'disk_full' | 'superseded';
 
 /**
- * Those of one term of leadership, in the order of their indexes: a queue, from whose head committed ones leave. An array
- * with a head, not a `Map`, whose old tables would keep everything alive that comes after them (README).
+ * One term's proposals in index order. Arrays avoid the GC cost of a busy `Map` (docs/design/raft.md, "Garbage
+ * collection").
  */
 class TermQueue {
   readonly term: Term;
@@ -35,17 +35,16 @@ class TermQueue {
 
   push(index: Index, waiter: ProposalWaiter): void {
     const last = this.#indexes.at(-1);
-    if (this.size > 0 && index <= (last as number)) throw new Error('invariant: a leader proposes at growing indexes');
+    if (this.size > 0 && index <= (last as number)) throw new Error('invariant: proposal indexes must increase');
     this.#indexes.push(index);
     this.#waiters.push(waiter);
   }
 
-  /** Whoever waits for exactly this index, if he is next. */
+  /** Removes and returns the first waiter if it is waiting for `index`. */
   take(index: Index): ProposalWaiter | null {
     return this.#indexes[this.#head] === index ? this.#shift() : null;
   }
 
-  /** Those who wait for an index up to this one. */
   takeUpTo(index: Index): ProposalWaiter[] {
     const taken: ProposalWaiter[] = [];
     while (this.size > 0 && this.#indexes[this.#head]! <= index) taken.push(this.#shift());
@@ -65,20 +64,20 @@ class TermQueue {
   }
 }
 
-/** Places before the head of a queue that stay empty. */
+/** Consumed array slots are reclaimed at this count. */
 const SHIFTED_MAX = 4_096;
 
 export class PendingProposals {
-  /** By growing terms. All but the last are of leaderships that were lost. */
+  /** In ascending term order. */
   #queues: TermQueue[] = [];
-  /** Term of the last entry that was reported committed while somebody waited. */
+  /** Term of the last entry committed while a queue existed. */
   #term = 0;
 
   get size(): number {
     return this.#queues.reduce((sum, queue) => sum + queue.size, 0);
   }
 
-  /** `index` grows within a term, terms never shrink. */
+  /** `index` must increase within a term, and `term` must not decrease. */
   add(index: Index, term: Term, waiter: ProposalWaiter): void {
     let queue = this.#queues.at(-1);
     if (queue === undefined || queue.term !== term) {
@@ -102,7 +101,7 @@ export class PendingProposals {
     }
   }
 
-  /** Terms only grow along a log: behind a committed entry of `term`, nothing of an earlier term can ever be committed. */
+  /** Rejects proposals of earlier terms: they cannot commit after an entry of `term` has. */
   #supersede(term: Term): void {
     const superseded = this.#queues.filter((queue) => queue.term < term);
     if (superseded.length === 0) return;
@@ -110,7 +109,7 @@ export class PendingProposals {
     for (const queue of superseded) for (const waiter of queue.takeUpTo(LAST_INDEX)) waiter.rejected('superseded');
   }
 
-  /** A snapshot jumped over these indexes: what was committed there is not known any more. */
+  /** Reports an unknown outcome for proposals up to `index`, which a snapshot has skipped. */
   skippedTo(index: Index): void {
     const skipped = this.#queues.flatMap((queue) => queue.takeUpTo(index));
     for (const waiter of skipped) waiter.unknown();

@@ -1,21 +1,21 @@
 /**
- * Rows that were asked for lately, of all replicas of one node together, within a budget of bytes. The engine's own cache
- * holds blocks, and looking a row up in it costs as much as the rest of applying a small write.
+ * A node-wide LRU cache of rows. Even a hit in the engine's block cache costs as much as the rest of applying a small
+ * write.
  *
- * Values are kept as strings of one byte a character: they lie on the heap without a buffer's own allocation, and hold
- * on to nothing else (a view would keep the frame alive that it came in).
+ * Values are stored as latin1 strings, which need no off-heap allocation and, unlike buffer views, do not retain the
+ * frame they arrived in.
  */
 import { LRUCache } from 'lru-cache';
 
 /** Larger values cost more to copy than they save. */
 const VALUE_BYTES_MAX = 4_096;
-/** Of a row beside its key and value: the entry, the place in the cache's lists. */
+/** Estimated bookkeeping cost per row. */
 const ROW_OVERHEAD_BYTES = 128;
 
-/** No such row. No value is one character above a byte. */
+/** Marks a row that does not exist. Outside latin1, so no value can equal it. */
 const ABSENT = '\u0100';
 
-/** Changed in place where its size stays: a row that is written is mostly one that has just been asked for. */
+/** Mutable, so that a write of the same size can skip the LRU update. */
 interface KeptRow {
   text: string;
 }
@@ -24,7 +24,7 @@ export class RowCache {
   readonly #rows: LRUCache<string, KeptRow> | null;
   #scopes = 0;
 
-  /** 0: it keeps nothing. */
+  /** A size of 0 disables the cache. */
   constructor(maxBytes: number) {
     this.#rows =
       maxBytes <= 0
@@ -35,12 +35,11 @@ export class RowCache {
           });
   }
 
-  /** What is kept now, as it is counted. */
   get bytes(): number {
     return this.#rows?.calculatedSize ?? 0;
   }
 
-  /** For the rows of one engine that nobody else writes. What an older scope left is pushed out in time. */
+  /** Returns a new namespace for one engine. All writes to that engine must go through it. */
   scope(): RowScope {
     return new RowScope(this.#rows, `${(this.#scopes++).toString(36)}/`);
   }
@@ -51,7 +50,7 @@ export class RowScope {
   readonly #prefix: string;
   #lastKey: Uint8Array | null = null;
   #lastName = '';
-  /** What was found or put last, under which name. The cache may have pushed it out since: then nobody finds it there. */
+  /** The most recently used row. Updating it after eviction is harmless. */
   #lastRow: KeptRow | undefined = undefined;
   #lastRowName = '';
 
@@ -61,8 +60,8 @@ export class RowScope {
   }
 
   /**
-   * A row's name as a string, of all rows of the node. Whoever asks for a row often writes it next, under the same key: then
-   * the name, whose hash is known, is made only once. Keys never change.
+   * Returns the cache key for a row. Reuses the last string and its hash, because a read is often followed by a write
+   * of the same row. `key` must not be mutated.
    */
   nameOf(key: Uint8Array): string {
     if (key === this.#lastKey) return this.#lastName;
@@ -71,7 +70,7 @@ export class RowScope {
     return this.#lastName;
   }
 
-  /** null: there is no such row. undefined: not known here. */
+  /** Returns null if the row is known not to exist, and undefined on a cache miss. */
   get(name: string): Buffer | null | undefined {
     const row = this.#rows?.get(name);
     if (row === undefined) return undefined;
@@ -80,13 +79,13 @@ export class RowScope {
     return bytesOf(row);
   }
 
-  /** The same; the row is not among those that were asked for lately because of it. */
+  /** Like `get`, but does not update recency. */
   peek(name: string): Buffer | null | undefined {
     const row = this.#rows?.peek(name);
     return row === undefined ? undefined : bytesOf(row);
   }
 
-  /** What the row is found to be. */
+  /** Caches the result of a read. */
   learn(name: string, value: Uint8Array | null): void {
     if (value === null || value.length <= VALUE_BYTES_MAX) this.#keep(name, value === null ? ABSENT : textOf(value));
   }
@@ -98,7 +97,7 @@ export class RowScope {
     this.#rows.set(name, this.#lastRow);
   }
 
-  /** What the row is from now on. Rows that nobody has asked for do not push others out. */
+  /** Updates a row if it is cached. Writes alone do not populate the cache. */
   change(name: string, value: Uint8Array | null): void {
     const row = name === this.#lastRowName ? this.#lastRow : this.#rows?.peek(name);
     if (row === undefined) return;
@@ -115,7 +114,7 @@ export class RowScope {
 
 const bytesOf = ({ text }: KeptRow): Buffer | null => (text === ABSENT ? null : Buffer.from(text, 'latin1'));
 
-/** A view. */
+/** Wraps the bytes without copying. */
 export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 

@@ -1,27 +1,25 @@
-/**
- * A replica whose files are not what was written. It stops; nothing it holds may be given out, and it never votes again.
- * Any other failure to open (too many open files, no permission) says nothing about the files and stops the node instead.
- */
+/** Distinguishes corruption, which stops one replica, from other I/O errors, which stop the node. */
+/** A replica's files are corrupt. The replica must never serve or vote again. */
 export class ReplicaCorruptError extends Error {
   override readonly name = 'ReplicaDamaged';
   readonly code = 'REPLICA_DAMAGED';
 }
 
-/** The engine could not be read for a reason that says nothing about its files, such as too many open ones. */
+/** An engine read failed for a reason other than corruption, such as too many open files. */
 export class EngineReadError extends Error {
   override readonly name = 'EngineUnreadable';
 }
 
-/** By code, since engines and state machines have errors of their own: `ENGINE_DAMAGED`, `DAMAGED_STATE`. */
+/** Checks the error's code, because engines and state machines define their own error classes. */
 export function isCorruption(error: unknown): error is Error {
   const code = (error as { code?: unknown } | null)?.code;
   return code === 'REPLICA_DAMAGED' || code === 'ENGINE_DAMAGED' || code === 'DAMAGED_STATE';
 }
 
-/** What reading a replica's rows fails with where it must end: alone, or with its node. */
+/** True for the errors that a reader of rows must pass to `Replica.reportReadError`. */
 export const isUnreadable = (error: unknown): error is Error => isCorruption(error) || error instanceof EngineReadError;
 
-/** An invariant that fails on what the disk gave back is damage, too; anything else is passed on as it is. */
+/** Treats an invariant failure on recovered data as corruption. Returns other errors unchanged. */
 export function asCorruption(error: unknown): unknown {
   if (isCorruption(error) || !(error instanceof Error) || !error.message.startsWith('invariant:')) return error;
   return new ReplicaCorruptError(error.message, { cause: error });

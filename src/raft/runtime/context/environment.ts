@@ -1,4 +1,4 @@
-/** What a replica is given by its host: the ports, the host's outgoing queues, and whom to tell. */
+/** The settings, ports and callbacks that a host provides to its replicas. */
 import type { GroupId, Message, NodeId } from '../../core/index.js';
 import type { Clock, LogStorage, Random, StateEngines, StateMachine } from '../../ports.js';
 
@@ -7,17 +7,17 @@ export interface RaftSettings {
   readonly electionTimeoutMs: number;
   /** A group's log is compacted when its entries in memory exceed this. */
   readonly snapshotLogBytes: number;
-  /** What leaders of the node, together, keep beyond twice that for followers that are being sent a snapshot. */
+  /** Node-wide budget for entries retained beyond twice `snapshotLogBytes` while followers receive snapshots. */
   readonly catchUpLogBytes: number;
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
   readonly maxMessageBytes: number;
   readonly maxUncommittedBytes: number;
-  /** What the node keeps in memory of its replicas' rows, for all of them together. */
+  /** Node-wide size of the row cache. */
   readonly rowCacheBytes: number;
 }
 
-/** Ticks are half a heartbeat, so that election timeouts are drawn finely enough to avoid split votes. */
+/** Half-heartbeat ticks give randomized election timeouts enough resolution to avoid split votes. */
 export const TICKS_PER_HEARTBEAT = 2;
 
 export type EventLevel = 'debug' | 'info' | 'warn' | 'error';
@@ -33,9 +33,9 @@ export interface ReplicaEnvironment {
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
   readonly sendSnapshot: (to: NodeId, frame: Buffer) => boolean;
   readonly newEngineName: (group: GroupId) => string;
-  /** The replica's role, leader or health has changed. */
+  /** Reports a change of role, leader or health. */
   readonly changed: (group: GroupId) => void;
-  /** The node can't go on (F33). */
+  /** Reports an I/O error after which the node must stop. */
   readonly fatal: (error: Error) => void;
   readonly event: EventSink;
 }

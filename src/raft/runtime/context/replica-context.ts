@@ -1,4 +1,4 @@
-/** What the parts of one replica have in common. */
+/** The dependencies shared by the components of one replica. */
 import type { GroupId, RaftCore, ReplicaId } from '../../core/index.js';
 import type { EventLevel, ReplicaEnvironment } from './environment.js';
 import type { ReplicaLifecycle } from './replica-lifecycle.js';
@@ -9,9 +9,9 @@ export interface ReplicaContext {
   readonly id: ReplicaId;
   readonly core: RaftCore;
   readonly life: ReplicaLifecycle;
-  /** There is something to do in the next turn. */
+  /** Requests a turn. */
   readonly schedule: () => void;
-  /** Its role, leader or health has changed. */
+  /** Reports a change of role, leader or health. */
   readonly changed: () => void;
   readonly event: (level: EventLevel, text: string) => void;
 }

@@ -1,18 +1,17 @@
 /**
- * Whether a replica takes part, and how that ends. It is told to stop; or its files turn out to be damaged, and it ends
- * alone, whoever found that; or the node's disk fails, and with it the node (F33). In each case it does nothing more, from
- * that moment on: it sends, votes, acknowledges and writes nothing, and everyone who waits is answered.
+ * Tracks whether a replica is active. It becomes inactive on shutdown, on corruption (which affects only this replica)
+ * or on an I/O error (which stops the node). It then sends and writes nothing, and all waiters are completed.
  */
 import { EngineReadError, isCorruption } from './corruption.js';
 import type { EventSink } from './environment.js';
 
 export interface LifecycleHooks {
-  /** Nothing more may reach the engine. */
+  /** Stops writes to the engine. */
   readonly freeze: () => void;
-  /** Whoever waits here must not wait any longer. */
+  /** Completes all pending proposals and reads. */
   readonly abandon: () => void;
   readonly changed: () => void;
-  /** The node can't go on. */
+  /** Stops the node. */
   readonly fatal: (error: Error) => void;
   readonly event: EventSink;
 }
@@ -36,35 +35,35 @@ export class ReplicaLifecycle {
     return this.#stopped;
   }
 
-  /** What was found, or null. */
+  /** Why the replica failed, or null. */
   get damage(): string | null {
     return this.#damage;
   }
 
-  /** An invariant that fails, or files that can't be trusted, end this replica, not its neighbours on the node. */
+  /** Stops this replica after corruption or an invariant failure. */
   markDamaged(error: Error): void {
     if (!this.active) return;
     this.#damage = error.message;
     this.#options.freeze();
-    this.#options.event('error', `replica is damaged and stops: ${error.message}`, { stack: error.stack });
+    this.#options.event('error', `replica is damaged and has stopped: ${error.message}`, { stack: error.stack });
     this.#options.abandon();
     this.#options.changed();
   }
 
-  /** A turn broke off, or who read the rows beside it. Files that can't be read for want of handles are as good as ever: they must not count as damaged (F35). */
+  /** Handles an exception from a turn or a read. An I/O error must not mark intact files as damaged. */
   fail(error: Error): void {
     if (error instanceof EngineReadError) this.fatal(error);
     else this.markDamaged(error);
   }
 
-  /** Of its engine: damaged files end this replica, any other failure is the disk's, and so the node's. */
+  /** Handles an engine error: corruption stops the replica, anything else the node. */
   engineFailed(error: Error): void {
     if (!this.active) return;
     if (isCorruption(error)) this.markDamaged(error);
     else this.fatal(error);
   }
 
-  /** The node has to end. Until it has, this replica does nothing any more. */
+  /** Deactivates the replica and stops the node. */
   fatal(error: Error): void {
     if (this.#failed || this.#stopped) return;
     this.#failed = true;

@@ -1,19 +1,19 @@
 /**
- * Whether the two clocks of a machine have parted. Where it sleeps, its monotonic clock stands still and its wall clock does
- * not; or the wall clock was set. Which of the two it was cannot be told.
+ * Detects jumps of the wall clock relative to the monotonic clock. Either the host was suspended, which stops the
+ * monotonic clock, or the wall clock was set. The two cases are indistinguishable.
  */
 import type { Clock } from '../../ports.js';
 
-/** Clocks that run on part by less between two looks, which must be no more than some seconds apart. */
+/** Exceeds normal drift, provided that polls are at most a few seconds apart. */
 const PARTED_MS = 1_000;
 
-/** By how much the wall clock is ahead of the monotonic one: more by each sleep of the machine, or where the wall clock is set ahead. */
+/** Wall time minus monotonic time. Grows when the host is suspended or the wall clock is set forward. */
 export const wallClockOffsetMs = (clock: Pick<Clock, 'wallMs' | 'monotonicMs'>): number =>
   clock.wallMs() - clock.monotonicMs();
 
 export class ClockJumpDetector {
   readonly #clock: Clock;
-  /** The wall clock minus the monotonic one, when they were last looked at. */
+  /** The offset at the last poll. */
   #apartMs: number;
 
   constructor(clock: Clock) {
@@ -21,7 +21,7 @@ export class ClockJumpDetector {
     this.#apartMs = wallClockOffsetMs(clock);
   }
 
-  /** By how much they have parted since the last look, in either direction; 0: they have not. */
+  /** Returns the absolute size of the jump since the last poll in milliseconds, or 0. */
   poll(monotonicMs: number): number {
     const apartMs = this.#clock.wallMs() - monotonicMs;
     const partedMs = Math.abs(apartMs - this.#apartMs);

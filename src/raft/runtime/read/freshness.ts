@@ -1,9 +1,9 @@
 /**
- * As of when a replica's state is up to date: it has applied all that was committed at that moment. Its leader says now and
- * then how far that is; each such word counts from when the state is there.
+ * Computes the latest time at which a replica's applied state was known to be complete. The leader reports commit
+ * bounds periodically, and each takes effect once the replica has applied its index.
  */
 
-/** Words that wait: one for each tick, so a state that has more of them to wait for is older than anybody wants to see. */
+/** Bounds arrive about once per tick. A replica that is further behind is too stale to be useful. */
 const WAITING_MAX = 1024;
 
 interface Word {
@@ -12,25 +12,22 @@ interface Word {
 }
 
 export class Freshness {
-  /** Not applied yet; both `index` and `atMs` ascend. */
+  /** Bounds not reached yet, ascending by both index and time. */
   readonly #waiting: Word[] = [];
   #asOfMs = Number.NEGATIVE_INFINITY;
 
-  /**
-   * Nothing that was committed at `atMs` lies beyond `index`; the state has everything up to `applied`. Words that this
-   * satisfies make room here, for there may be nobody who asks how old the state is.
-   */
+  /** Records that nothing past `index` was committed at `atMs`. Also prunes the bounds that `applied` has reached. */
   note(index: number, atMs: number, applied: number): void {
     this.asOfMs(applied);
     const waiting = this.#waiting;
     if (atMs <= (waiting.at(-1)?.atMs ?? this.#asOfMs)) return;
-    // A newer word that asks for no more, perhaps of another leader, is worth more.
+    // A newer bound supersedes older ones with an equal or higher index.
     while (waiting.length > 0 && waiting.at(-1)!.index >= index) waiting.pop();
     if (index <= applied) this.#asOfMs = atMs;
     else if (waiting.length < WAITING_MAX) waiting.push({ index, atMs });
   }
 
-  /** For a state that has everything up to `applied`; -Infinity: not known. */
+  /** Returns the time as of which a state at `applied` is complete, or -Infinity if unknown. */
   asOfMs(applied: number): number {
     const waiting = this.#waiting;
     let done = 0;

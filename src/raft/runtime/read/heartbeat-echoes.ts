@@ -1,11 +1,11 @@
 /**
- * Numbers that a follower puts on its answers to heartbeats. Its leader sends the last one back with the next heartbeat: so that
- * one was sent after the answer, however long it has been under way since, be it behind entries, in sockets, or in front of a
- * process that was paused. Clocks of two nodes are never compared.
+ * Tokens that let a follower bound the age of a heartbeat without comparing clocks. The follower puts a token in each
+ * heartbeat response and the leader echoes the latest one. A heartbeat was therefore sent after its token was issued,
+ * however long it was delayed.
  */
 import type { Random } from '../../ports.js';
 
-/** Answers whose times are known. More of them are under way only on a line on which nothing is fresh. */
+/** Number of tokens whose issue times are remembered. */
 const KEPT = 1024;
 const FIRST_MAX = 2 ** 48;
 
@@ -14,19 +14,18 @@ export class HeartbeatEchoes {
   readonly #first: number;
   #next: number;
 
-  /** Begins anywhere: what comes back may be of a process that has ended. */
+  /** Starts at a random value, so that tokens from before a restart are not recognized. */
   constructor(random: Random) {
     this.#first = 1 + Math.floor(random.next() * FIRST_MAX);
     this.#next = this.#first;
   }
 
-  /** For an answer that goes now. */
   issue(nowMs: number): number {
     this.#sentMs[this.#next % KEPT] = nowMs;
     return this.#next++;
   }
 
-  /** null: not of this process, or too long ago. */
+  /** Returns when the token was issued, or null if it is unknown or too old. */
   sentAtMs(stamp: number): number | null {
     const known = stamp >= Math.max(this.#first, this.#next - KEPT) && stamp < this.#next;
     return known ? this.#sentMs[stamp % KEPT]! : null;

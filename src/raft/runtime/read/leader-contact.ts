@@ -1,6 +1,6 @@
 /**
- * When this replica last knew that its leader leads, be it itself, and what that says about the age of the applied state (README,
- * "How old a state is"). Times are of the node's pulse: of when what was heard was sent at the earliest.
+ * Tracks a replica's last contact with its leader and the resulting bound on staleness (docs/design/raft.md, "Stale
+ * reads"). Times come from `PauseDetector` and are lower bounds on when a message was sent.
  */
 import type { Index, RaftCore } from '../../core/index.js';
 import { Freshness } from './freshness.js';
@@ -10,7 +10,7 @@ export class LeaderContact {
   readonly #core: RaftCore;
   readonly #pulse: PauseDetector;
   readonly #freshness = new Freshness();
-  /** On a leader: when a quorum confirmed it. */
+  /** Last contact with the leader or, on the leader, with a quorum. */
   #seenMs = Number.NEGATIVE_INFINITY;
 
   constructor(core: RaftCore, pulse: PauseDetector) {
@@ -18,21 +18,21 @@ export class LeaderContact {
     this.#pulse = pulse;
   }
 
-  /** Something came from it. */
+  /** Records a message from the leader. */
   seen(): void {
     this.#seenMs = this.#pulse.asOfMs();
   }
 
-  /** A heartbeat of the present term, sent after `asOfMs`: beyond `bound` its leader had committed nothing then. */
+  /** Records a heartbeat of the current term: at `asOfMs`, nothing past `bound` was committed. */
   heartbeat(bound: Index, asOfMs: number): void {
-    // From a leader of a version that does not tell: what we know to be committed.
+    // Older leaders send 0; fall back to the local commit index.
     const { commit, appliedIndex } = this.#core;
     this.#freshness.note(bound > 0 ? bound : commit, asOfMs, appliedIndex);
   }
 
   /**
-   * A leader is no fresher than the last answers of a quorum: it may have been paused, and deposed meanwhile. Votes are such answers, and may
-   * have been under way since its candidacy began.
+   * Records when a quorum last confirmed this leader, which may have been deposed since. Votes count as of the start of
+   * the candidacy, because they may have been delayed.
    */
   noteConfirmed(): void {
     const atMs = this.#pulse.asOfMs(this.#core.ticksSinceConfirmed());
@@ -40,12 +40,12 @@ export class LeaderContact {
     this.#freshness.note(this.#core.commitBound, atMs, this.#core.appliedIndex);
   }
 
-  /** Milliseconds since then; Infinity if never. */
+  /** Time since the last contact, or Infinity. */
   ageMs(): number {
     return this.#pulse.nowMs() - this.#seenMs;
   }
 
-  /** How old the applied state may be; Infinity where nothing is known. */
+  /** Upper bound on the age of the applied state, or Infinity. */
   stalenessMs(): number {
     return this.#pulse.nowMs() - this.#freshness.asOfMs(this.#core.appliedIndex);
   }

@@ -1,18 +1,18 @@
 /**
- * Reads that wait for a ReadIndex (dissertation, section 6.4): all that arrive in one turn share one request; an answer
- * frees them once the state machine has applied its index. The core answers each request sooner or later, be it with
- * "lost": then they are asked again. (Asking again by the clock would drop answers that are merely slow, for ever.)
+ * Linearizable reads waiting for a ReadIndex (dissertation section 6.4). Reads of one turn share a request and are
+ * served once its index is applied. A request is retried only when the core reports it lost; a timeout would discard
+ * every response on a slow link.
  */
 import type { Index, ReadState } from '../../core/index.js';
 import type { ReadBudget } from './read-budget.js';
 
 export interface ReadWaiter {
   /**
-   * The applied state now contains everything acknowledged before the read was asked for. What this throws ends the replica, as
-   * damage; then `refused` follows.
+   * The applied state now includes every write acknowledged before the read began. An exception stops the replica, and
+   * `rejected` is then called.
    */
   ready(): void;
-  /** The replica stops, or too many reads wait here already; ask elsewhere. */
+  /** The replica is stopping or has too many pending reads. Try another replica. */
   rejected(): void;
 }
 
@@ -26,15 +26,15 @@ interface Confirmed {
   readonly waiters: readonly ReadWaiter[];
 }
 
-/** Without a leader nobody is answered, and those who ask do not stop asking (F42). */
+/** Bounds memory while there is no leader. */
 const WAITING_MAX = 65_536;
 
 export class PendingReads {
   readonly #time: ReadBudget;
-  /** Asks for another turn. */
+  /** Requests another turn. */
   readonly #schedule: () => void;
   #fresh: ReadWaiter[] = [];
-  /** Few: in the order of their contexts. Not a Map, whose old tables would keep the waiters of later rounds alive (README). */
+  /** An array avoids the GC cost of a busy `Map` (docs/design/raft.md, "Garbage collection"). */
   #asked: Asked[] = [];
   #confirmed: Confirmed[] = [];
   #size = 0;
@@ -46,12 +46,12 @@ export class PendingReads {
     this.#schedule = schedule;
   }
 
-  /** Somebody's question is still to be asked. */
+  /** True if some reads still need a ReadIndex request. */
   get waiting(): boolean {
     return this.#fresh.length > 0;
   }
 
-  /** False: too many wait already. */
+  /** Returns false if the queue is full. */
   add(waiter: ReadWaiter): boolean {
     if (this.#size >= WAITING_MAX) return false;
     this.#size++;
@@ -59,7 +59,7 @@ export class PendingReads {
     return true;
   }
 
-  /** `ask` returns false where no leader is known: the reads stay and are asked again at the next tick. */
+  /** Issues one request for all queued reads. If `request` returns false (no leader), they stay queued. */
   requestIndex(ask: (context: number) => boolean): void {
     if (this.#fresh.length === 0) return;
     const context = ++this.#context;
@@ -90,8 +90,8 @@ export class PendingReads {
   }
 
   /**
-   * A waiter that throws has found what ends the replica: it and those behind it wait on, to be refused with all others. One
-   * that ends the replica by itself has had its answer; those behind it are refused.
+   * Serves a batch within the read budget. If a waiter throws, it and the rest are requeued for `abandonAll` to reject.
+   * If a waiter stops the replica without throwing, only the rest are rejected.
    */
   #serve({ index, waiters }: Confirmed): void {
     let served = 0;
@@ -111,7 +111,7 @@ export class PendingReads {
     }
   }
 
-  /** Nobody is added any more. */
+  /** Rejects all reads. No more may be added. */
   abandonAll(): void {
     this.#abandoned = true;
     const all = [...this.#fresh];

@@ -1,10 +1,7 @@
-/** What answers to reads take of a turn: one for all replicas of a host, since they share its turns. */
+/** Limits the time that all replicas of a node spend serving reads in one turn. */
 import type { Clock } from '../../ports.js';
 
-/**
- * So long a turn may be busy with answers; the rest have the next ones. To read a value of a MiB and to pass it on takes milliseconds: where
- * hundreds are asked for at once, heartbeats would wait for all of them, and every group that this node leads would elect another leader (F44).
- */
+/** Without a limit, hundreds of 1 MiB reads would delay heartbeats long enough to trigger elections. */
 const TURN_MS = 20;
 
 export class ReadBudget {
@@ -24,12 +21,12 @@ export class ReadBudget {
     return this.#spentMs >= TURN_MS;
   }
 
-  /** Answers are given from now on. */
+  /** Starts timing. */
   begin(): void {
     this.#sinceMs = this.#clock.monotonicMs();
   }
 
-  /** One has been given. */
+  /** Charges the time since the last `begin` or `charge`. */
   charge(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#spentMs += nowMs - this.#sinceMs;

@@ -1,32 +1,32 @@
 /**
- * Followers on their way back by a snapshot. While a state of index S is streamed and opened, writes go on; were the log
- * compacted beyond S meanwhile, the follower would need the next state as soon as it has this one, and so on for as long as
- * there are writes. So what follows S is kept until the follower has it, then in rounds (section 4.2.1): what was written
- * while it caught up with the last one. The rounds end when what is kept is no more than what is kept for anybody.
+ * Holds back log compaction for followers that are catching up from a snapshot.
+ *
+ * Writes continue while a snapshot is sent. If the log were compacted past its index, the follower would immediately
+ * need another one. Later entries are therefore retained, in rounds (dissertation section 4.2.1), until the log is back
+ * within its normal size.
  */
 import type { Index, Progress, ReplicaId } from '../../core/index.js';
 
 interface CatchUp {
-  /** What follows this index is kept. */
+  /** Entries after this index are retained. */
   from: number;
-  /** Once the follower has this, the round is over. */
+  /** The round ends when the follower reaches this index. */
   goal: number;
 }
 
 export class CatchUpTracker {
   readonly #followers = new Map<ReplicaId, CatchUp>();
 
-  /** A stream begins; its state is of this index or a later one. */
+  /** Starts tracking a follower whose snapshot will be at index `at` or later. */
   begin(to: ReplicaId, at: Index): void {
     this.#followers.set(to, { from: at, goal: at });
   }
 
-  /** Of which index it is. */
   setSnapshotIndex(to: ReplicaId, at: Index): void {
     if (this.#followers.has(to)) this.begin(to, at);
   }
 
-  /** Those for whom nothing less than what follows `floor` would do. */
+  /** Stops tracking the followers that hold compaction at or below `floor`. */
   dropUpTo(floor: Index): void {
     for (const [id, { from }] of this.#followers) if (from <= floor) this.#followers.delete(id);
   }
@@ -36,14 +36,14 @@ export class CatchUpTracker {
   }
 
   /**
-   * Up to where the log may be compacted, `written` at most. Followers that are not heard of do not count; nor, if `near`, those
-   * that are through with their round: what is kept is so little that it is kept for anybody.
+   * Returns the highest index that may be compacted, at most `written`. Ignores inactive followers. If the log is
+   * `withinLimit`, stops tracking followers that have finished their round.
    */
   floor(followers: readonly Progress[], first: Index, written: Index, near: boolean): Index {
     let floor = written;
     for (const [id, catchUp] of this.#followers) {
       const follower = followers.find((progress) => progress.id === id);
-      // Not a member any more, or too late: it needs another state.
+      // The follower was removed, or the entries it needs are already compacted.
       if (follower === undefined || catchUp.from + 1 < first) {
         this.#followers.delete(id);
         continue;
@@ -54,7 +54,7 @@ export class CatchUpTracker {
           this.#followers.delete(id);
           continue;
         }
-        // One that is abreast needs nothing of what is kept: there is no point in giving it up.
+        // A follower that has caught up must not hold the floor, or `dropUpTo` could drop it for no gain.
         catchUp.from = follower.match >= written ? written : catchUp.goal;
         catchUp.goal = written;
       }

@@ -1,7 +1,6 @@
 /**
- * How much of a group's log is kept. When its entries in memory exceed the limit, the engine is flushed, and the log
- * forgotten up to what was in the engine before: never what is not durable in its rows. A leader keeps more than that for
- * followers that are a little behind, and for those that are being sent a snapshot (catch-ups.ts, log-reserve.ts).
+ * Compacts a group's log when it exceeds `snapshotLogBytes`. The engine is flushed first, so only entries whose effects
+ * are durable are discarded. A leader retains more for followers that are catching up.
  */
 import type { Index, RaftCore } from '../../core/index.js';
 import type { Applier } from '../apply/applier.js';
@@ -14,7 +13,6 @@ export class LogCompaction {
   readonly #core: RaftCore;
   readonly #applier: Applier;
   readonly #reserve: LogReserve;
-  /** Followers that are being sent a snapshot. */
   readonly catchUps = new CatchUpTracker();
   #running = false;
 
@@ -25,7 +23,7 @@ export class LogCompaction {
     this.#reserve = reserve;
   }
 
-  /** Compacts if it is time for it. */
+  /** Starts a compaction if one is due. */
   run(): void {
     const { environment, group, life } = this.#context;
     if (this.#running) return;
@@ -53,8 +51,8 @@ export class LogCompaction {
   }
 
   /**
-   * A follower that is a little behind gets entries, not a snapshot, as long as that costs at most twice the limit. One that
-   * is sent a snapshot gets what follows it, as long as the node's reserve suffices.
+   * Chooses the index to compact to. Retains up to twice the limit for a lagging follower, and as much as the node's
+   * reserve allows for a follower that is receiving a snapshot.
    */
   #target(written: Index, limit: number): Index {
     const { life } = this.#context;
@@ -80,11 +78,11 @@ export class LogCompaction {
     this.#reserve.release(this);
     this.#context.event(
       'warn',
-      `no more log is kept for who gets the snapshot at index ${floor}: it will need another one`,
+      `log reserve exhausted: the follower catching up from index ${floor} will need another snapshot`,
     );
   }
 
-  /** Nobody gets a snapshot from here any more. */
+  /** Stops retaining entries for followers. Called when leadership is lost. */
   forgetFollowers(): void {
     this.catchUps.clear();
     this.#reserve.release(this);

@@ -1,6 +1,6 @@
 /**
- * Log entries that a node's leaders keep in memory for followers on their way back, beyond what every group may keep: one
- * bound for all groups of the node together, since after a failure many of them stream at once.
+ * Memory budget for the extra log entries that leaders retain while followers receive snapshots. It is node-wide
+ * because many groups send snapshots at once after a failure.
  */
 export class LogReserve {
   readonly #limitBytes: number;
@@ -11,7 +11,7 @@ export class LogReserve {
     this.#limitBytes = limitBytes;
   }
 
-  /** `bytes` is all that the holder has then. False: there is not so much left, and it has what it had. */
+  /** Sets the holder's total reservation. Returns false and changes nothing if that would exceed the budget. */
   take(holder: object, bytes: number): boolean {
     const sum = this.#sumBytes - (this.#taken.get(holder) ?? 0) + bytes;
     if (sum > this.#limitBytes) return false;

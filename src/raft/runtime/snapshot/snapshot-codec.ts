@@ -1,14 +1,14 @@
 /**
- * Frames of a snapshot stream (channel `Snapshot`). A stream is `begin`, `rows`…, `end`, numbered from 0; the receiver
- * acknowledges the highest number up to which it has everything, after it has written it.
+ * Wire format of snapshot streams. A stream is `begin`, any number of `rows`, then `end`, numbered from 0. The receiver
+ * acknowledges cumulatively, after writing.
  *
- * frame := version:u8(1) msgpack(SnapshotFrame as array)
+ *   frame := version:u8(1) msgpack(SnapshotFrame)       property names are part of the format
  */
 import { Packr } from 'msgpackr';
 import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
 
 const VERSION = 1;
-/** How many frames a sender may be ahead of the acknowledgements. */
+/** Maximum number of unacknowledged frames. */
 export const WINDOW_FRAMES = 4;
 const packr = new Packr({ useRecords: false, moreTypes: false });
 
@@ -16,7 +16,7 @@ export interface FrameHeader {
   readonly group: GroupId;
   readonly from: ReplicaId;
   readonly to: ReplicaId;
-  /** Unique to one attempt of one sender. */
+  /** Identifies one attempt by one sender. */
   readonly stream: number;
   readonly seq: number;
 }
@@ -34,7 +34,7 @@ export type SnapshotFrame = FrameHeader &
       }
     | { readonly kind: 'rows'; readonly rows: readonly SnapshotRow[] }
     | { readonly kind: 'end'; readonly rowCount: number; readonly crc: number }
-    /** `early`: this frame is here, and some before it are missing. */
+    /** `early` reports a gap: that frame arrived, but some before it did not. */
     | { readonly kind: 'ack'; readonly early?: number }
     | { readonly kind: 'refuse'; readonly reason: string }
   );
@@ -47,7 +47,7 @@ export function encodeSnapshotFrame(frame: SnapshotFrame): Buffer {
   return bytes;
 }
 
-/** null for bytes that are no frame of this version. */
+/** Returns null for a malformed frame or an unknown version. */
 export function decodeSnapshotFrame(bytes: Buffer): SnapshotFrame | null {
   if (bytes.length < 2 || bytes[0] !== VERSION) return null;
   let value: unknown;

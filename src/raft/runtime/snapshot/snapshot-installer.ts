@@ -1,8 +1,9 @@
 /**
- * A state that a leader streams here, on its way to take the place of the one in force. Once all of it is here
- * (snapshot-receiver.ts) it is opened: what can't be opened never comes into force. Then the core is told, and if it wants
- * the state, the log records the new engine's name (appends.ts): that record is the switch (F7). There is one at a time;
- * another one that arrives meanwhile is dropped, and so is one that the core does not want (F8).
+ * Replaces a replica's state with a received snapshot.
+ *
+ * The staged engine is opened first, so an unusable snapshot is never installed. It is then offered to the core. If the
+ * core accepts it, one log record naming the new engine makes the switch atomic across crashes. A snapshot that is
+ * obsolete, or that arrives while another is staged, is dropped.
  */
 import { index, type Message, MessageType, NO_ENTRIES, type NodeId, type Ready, type Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
@@ -28,15 +29,15 @@ interface SnapshotInstallerParts {
   readonly rowCache: RowCache;
   readonly applier: Applier;
   readonly proposals: PendingProposals;
-  /** Tells the core. */
+  /** Delivers a message to the core. */
   readonly step: (message: Message) => void;
 }
 
-/** All of it is here. */
+/** A fully received snapshot. */
 interface Incoming {
   readonly staged: StagedSnapshot;
   readonly state: OpenState;
-  /** The core has been told; it wants it, or it never will. */
+  /** The core has seen it. If the next Ready does not carry it, it was ignored. */
   offered: boolean;
 }
 
@@ -45,7 +46,7 @@ export class SnapshotInstaller {
   readonly #parts: SnapshotInstallerParts;
   readonly #receiver: SnapshotReceiver;
   #incoming: Incoming | null = null;
-  /** Engines being opened, closed and removed beside everything else. Never rejects. */
+  /** Pending opens, closes and removals of engines. Never rejects. */
   #background: Promise<unknown> = Promise.resolve();
 
   constructor(context: ReplicaContext, parts: SnapshotInstallerParts) {
@@ -65,7 +66,7 @@ export class SnapshotInstaller {
     });
   }
 
-  /** Some of it is here, or all. */
+  /** True while a snapshot is being received or installed. */
   get inProgress(): boolean {
     return this.#incoming !== null || this.#receiver.receiving;
   }
@@ -91,7 +92,7 @@ export class SnapshotInstaller {
         () => this.#offer(incoming),
         (error: unknown) => {
           if (life.stopped) return undefined;
-          this.#context.event('error', `a received snapshot can't be opened: ${asError(error).message}`);
+          this.#context.event('error', `cannot open received snapshot: ${asError(error).message}`);
           this.#incoming = null;
           return this.#drop(staged);
         },
@@ -120,7 +121,7 @@ export class SnapshotInstaller {
     });
   }
 
-  /** The core found it stale. */
+  /** Drops the staged snapshot if the core ignored it. */
   discardUnused(): void {
     const incoming = this.#incoming;
     if (incoming === null || !incoming.offered || this.#parts.appends.switching) return;
@@ -128,7 +129,7 @@ export class SnapshotInstaller {
     this.#inBackground(this.#drop(incoming.staged));
   }
 
-  /** The core wants it: it is the snapshot of `ready`. */
+  /** Installs the staged snapshot, which `ready` must carry. */
   adopt(ready: Ready): void {
     const incoming = this.#incoming;
     const meta = ready.snapshot;
@@ -136,7 +137,7 @@ export class SnapshotInstaller {
       throw new Error('invariant: the core adopts a snapshot that is not staged');
     }
     const { applier, appends } = this.#parts;
-    // They are all of before the snapshot: what the core hands out from now on comes after.
+    // The snapshot covers all queued entries.
     applier.clear();
     const record = { ...meta, engine: incoming.staged.engineName };
     appends.writeSwitch(ready, record, () => this.#switchTo(incoming));
@@ -158,24 +159,24 @@ export class SnapshotInstaller {
     await this.#context.environment.engines.remove(engineName);
   }
 
-  /** What fails here is I/O of the node's own disk. */
+  /** Tracks local disk work. A failure is fatal for the node. */
   #inBackground(work: Promise<void>): Promise<void> {
     const done = work.catch((error: unknown) => this.#context.life.fatal(asError(error)));
     this.#background = Promise.all([this.#background, done]);
     return done;
   }
 
-  /** Resolves when nothing is left of one that was not all here. */
+  /** Stops receiving and deletes any partial snapshot. */
   stopReceiving(): Promise<void> {
     return this.#receiver.close();
   }
 
-  /** Resolves when no engine is being opened, closed or removed any more. */
+  /** Resolves when background engine operations have finished. */
   settled(): Promise<unknown> {
     return this.#background;
   }
 
-  /** Of one that never came into force; once all has settled. */
+  /** Closes a staged snapshot that was never installed. Call it after `settled`. */
   close(): Promise<void> | undefined {
     return this.#incoming?.state.rows.close();
   }

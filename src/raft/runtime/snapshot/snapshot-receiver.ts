@@ -1,9 +1,6 @@
 /**
- * Receives a snapshot stream into an engine of its own, beside the one in force. Only when all of it is there, checked
- * and flushed, the replica is told; the switch itself is a record in the log (F7).
- *
- * Everything that touches engines happens in one queue, one piece after the other. The sender is at most a window ahead;
- * frames of the window that come before their turn wait here.
+ * Receives a snapshot stream into a new engine, and hands it to `SnapshotInstaller` once it is complete, verified and
+ * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
@@ -19,7 +16,7 @@ export interface StagedSnapshot {
   readonly engine: StateEngine;
 }
 
-/** A sender sends again every few seconds at least what is not acknowledged, and gives up after 15 s of silence (snapshot-sender.ts). */
+/** Longer than the sender's timeouts (snapshot-sender.ts). */
 const SILENCE_MS = 20_000;
 
 export interface SnapshotReceiverOptions {
@@ -29,10 +26,10 @@ export interface SnapshotReceiverOptions {
   readonly engines: StateEngines;
   readonly newEngineName: () => string;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
-  /** The engine belongs to the replica from here on. Resolves when the replica has taken it up, or dropped it. */
+  /** Takes ownership of the engine. Resolves once the snapshot has been offered to the core or dropped. */
   readonly staged: (snapshot: StagedSnapshot) => Promise<void>;
   readonly event: (text: string) => void;
-  /** An engine could not be closed or removed. */
+  /** Called if an engine cannot be closed or removed. */
   readonly failed: (error: Error) => void;
 }
 
@@ -44,22 +41,21 @@ interface Stream {
   readonly leaderTerm: Term;
   readonly engineName: string;
   engine: StateEngine | null;
-  /** Number of the frame that is taken next; all before `done` are written. */
+  /** The next frame to process. Frames before `done` are written. */
   next: number;
   done: number;
   readonly early: Map<number, SnapshotFrame>;
   rowCount: number;
   crc: number;
-  /** When its sender was last heard. */
   heardMs: number;
-  /** All of it is here, and the engine has another owner. */
+  /** The stream is complete and `staged` owns the engine. */
   handedOver: boolean;
 }
 
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
   #stream: Stream | null = null;
-  /** Highest number of a stream that was begun. A sender's numbers grow, and a later leader's are higher. */
+  /** Highest stream id seen. Ids grow with each attempt and each term. */
   #newest = 0;
   #work: Promise<void> = Promise.resolve();
   #silence: Timer | null = null;
@@ -75,20 +71,20 @@ export class SnapshotReceiver {
 
   onFrame(fromNode: NodeId, frame: SnapshotFrame): void {
     if (this.#closed || frame.to !== this.#options.replica) return;
-    // A repetition that comes late must not end the stream that has begun since.
+    // A delayed duplicate must not replace a newer stream.
     if (frame.kind === 'begin' && frame.stream > this.#newest) this.#begin(fromNode, frame);
     const stream = this.#stream;
     if (stream === null || stream.id !== frame.stream) {
-      this.#refuse(fromNode, frame, 'no such stream here');
+      this.#refuse(fromNode, frame, 'unknown stream');
       return;
     }
     stream.heardMs = this.#options.clock.monotonicMs();
     if (frame.seq < stream.next) {
-      // Also while it is being written: the sender hears that somebody is at work.
+      // Acknowledge duplicates even during a write, to keep the sender from timing out.
       this.#ack(stream, frame);
     } else if (frame.seq < stream.next + WINDOW_FRAMES) {
       stream.early.set(frame.seq, frame);
-      // Frames of one stream arrive in the order in which they were sent: what is not here by now was lost.
+      // Frames arrive in order, so a gap means loss.
       if (!stream.early.has(stream.next)) this.#ack(stream, frame, frame.seq);
       this.#proceed(stream);
     }
@@ -106,7 +102,7 @@ export class SnapshotReceiver {
       leaderTerm: frame.leaderTerm,
       engineName: this.#options.newEngineName(),
       engine: null,
-      // What it says is here now. The engine is opened for the frame after it: its sender hears meanwhile that somebody is at work.
+      // `begin` is acknowledged immediately. Opening the engine can be slow and waits for the next frame.
       next: 1,
       done: 1,
       early: new Map(),
@@ -119,7 +115,7 @@ export class SnapshotReceiver {
     if (old !== null) this.#enqueue(() => this.#discard(old));
   }
 
-  /** Its sender may have died, or lead no more: what it has left half done takes as much room as the state itself. */
+  /** Discards a stream whose sender has stopped, since a partial snapshot can use a lot of disk space. */
   #watchSilence(waitMs: number = SILENCE_MS): void {
     this.#silence?.cancel();
     this.#silence = this.#options.clock.after(waitMs, () => {
@@ -128,24 +124,24 @@ export class SnapshotReceiver {
       if (this.#closed || stream === null || stream.handedOver) return;
       const leftMs = stream.heardMs + SILENCE_MS - this.#options.clock.monotonicMs();
       if (leftMs > 0) return this.#watchSilence(leftMs);
-      this.#abandon(stream, 'has fallen silent');
+      this.#abandon(stream, 'timed out');
     });
   }
 
-  /** The replica is in this term now: what an earlier leader sends would be refused once all of it was here. */
+  /** Aborts a stream from a leader of an earlier term, which the core would reject anyway. */
   enterTerm(term: Term): void {
     const stream = this.#stream;
     if (this.#closed || stream === null || stream.handedOver || stream.leaderTerm >= term) return;
-    this.#abandon(stream, 'leads no more');
+    this.#abandon(stream, 'is no longer the leader');
   }
 
   #abandon(stream: Stream, why: string): void {
-    this.#options.event(`a snapshot is given up: its sender ${why}`);
+    this.#options.event(`snapshot aborted: sender ${why}`);
     this.#stream = null;
     this.#enqueue(() => this.#discard(stream));
   }
 
-  /** Takes the next frame if it is here and the one before it is written. */
+  /** Processes the next frame if it has arrived and the previous one is written. */
   #proceed(stream: Stream): void {
     if (stream.next > stream.done) return;
     const frame = stream.early.get(stream.next);
@@ -163,9 +159,9 @@ export class SnapshotReceiver {
     });
   }
 
-  /** Returns what is wrong with the frame, or null. */
+  /** Writes one frame. Returns the reason if it is invalid, otherwise null. */
   async #take(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
-    if (frame.kind === 'begin') return 'a stream begins with its first frame';
+    if (frame.kind === 'begin') return 'unexpected begin frame';
     stream.engine ??= await this.#options.engines.open(stream.engineName);
     if (frame.kind === 'rows') {
       const ops: EngineOp[] = [];
@@ -176,7 +172,7 @@ export class SnapshotReceiver {
       stream.rowCount += ops.length;
       await stream.engine!.write(ops);
     } else if (frame.kind === 'end') {
-      if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'the rows received do not add up';
+      if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'row count or checksum mismatch';
       await stream.engine!.flush();
     }
     return null;
@@ -187,7 +183,7 @@ export class SnapshotReceiver {
       const { meta, leaderTerm, from, engineName } = stream;
       stream.handedOver = true;
       stream.early.clear();
-      // Only then: a leader that goes on sooner finds the old log here, takes the state for lost, and sends the next one.
+      // Acknowledge only afterwards. Otherwise the leader would probe the old log and send another snapshot.
       void this.#options.staged({ meta, leaderTerm, from, engineName, engine: stream.engine! }).then(() => {
         stream.done = stream.next;
         if (!this.#closed && this.#stream === stream) this.#ack(stream, frame);
@@ -228,7 +224,7 @@ export class SnapshotReceiver {
   }
 
   #refuse(to: NodeId, frame: SnapshotFrame, reason: string): void {
-    this.#options.event(`snapshot refused: ${reason}`);
+    this.#options.event(`snapshot rejected: ${reason}`);
     this.#reply(to, frame, { kind: 'refuse', reason, seq: frame.seq });
   }
 
@@ -241,7 +237,7 @@ export class SnapshotReceiver {
     this.#options.send(to, encodeSnapshotFrame({ group, from: this.#options.replica, to: from, stream, ...body }));
   }
 
-  /** Resolves when nothing is left of a stream that was not handed over. */
+  /** Stops receiving and deletes any partial snapshot. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#silence?.cancel();

@@ -1,12 +1,10 @@
 /**
- * Streams one consistent state to one follower: pages out of an engine snapshot, never more than a window of them in
- * memory. Frames may be lost; what is not acknowledged in time is sent again (go-back-N).
+ * Streams an engine snapshot to one follower, with a sliding window of pages and go-back-N retransmission.
  *
- * What "in time" is the line and the follower's disk say: twice what the last acknowledgement took. Repetitions that come too soon
- * stand in the queue in front of what is new, and where a page takes longer than a fixed patience nothing else would ever get
- * through. So a second one is of the oldest frame only, and each waits twice as long. The stream's last frame, which is small, goes
- * along: nothing new comes after it from which the receiver could tell what else is missing. Whoever answers a repetition is at work,
- * however long a page or the last flush takes: only one who is silent is given up.
+ * The retransmission timeout is twice the time the last acknowledgement took, and doubles on each retry, because early
+ * retransmissions would starve new pages on a slow link. Once it is above the minimum, only the oldest frame and the
+ * `end` frame are resent; the latter lets the receiver report other gaps. A slow receiver is tolerated indefinitely;
+ * only a silent one fails the stream.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
@@ -18,7 +16,7 @@ import { encodeSnapshotFrame, type SnapshotFrame, type SnapshotRow, WINDOW_FRAME
 const PAGE_BYTES = 256 * 1024;
 const PAGE_ROWS = 4096;
 const RESEND_MS = 500;
-/** Well below the silence after which a receiver gives up (snapshot-receiver.ts). */
+/** Must stay well below the receiver's idle timeout. */
 const RESEND_MS_MAX = 7_500;
 const GIVE_UP_MS = 15_000;
 
@@ -32,9 +30,9 @@ export interface SnapshotSenderOptions {
   readonly snapshot: EngineSnapshot;
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
-  /** Why a row must not be sent on, or null. */
+  /** See `StateMachine.checkRow`. */
   readonly fault: (row: EngineRow) => string | null;
-  /** A row is not what was written, or the rows can't be read; told after `done`. */
+  /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
   readonly done: (ok: boolean, why: string) => void;
 }
@@ -62,9 +60,8 @@ export class SnapshotSender {
   #progressAtMs: number;
   #heardAtMs: number;
   #repeatedAtMs = Number.NEGATIVE_INFINITY;
-  /** Frames before this one have been sent again because they were missing. */
+  /** Frames below this number were already resent in response to a gap report. */
   #missingTo = 0;
-  /** Without progress for so long, frames are sent again. */
   #patienceMs = RESEND_MS;
 
   constructor(options: SnapshotSenderOptions) {
@@ -80,7 +77,7 @@ export class SnapshotSender {
     return this.#options.stream;
   }
 
-  /** Frames that have arrived. */
+  /** Number of acknowledged frames. */
   get acknowledged(): number {
     return this.#nextSeq - this.#unacked.length;
   }
@@ -93,7 +90,7 @@ export class SnapshotSender {
     this.#send(frame);
   }
 
-  /** The transport owns what it is given, and a lost frame is sent again: so it gets a copy. */
+  /** Sends a copy, because the transport takes ownership and the frame may be resent. */
   #send(frame: Buffer): void {
     this.#options.send(this.#options.to.node, Buffer.from(frame));
   }
@@ -108,7 +105,7 @@ export class SnapshotSender {
         if (!this.#finished) this.#page(rows);
       })
       .catch((error: unknown) => {
-        // Whoever has ended it has closed the snapshot, perhaps under this read.
+        // Finishing closes the snapshot, which can fail a read in flight.
         if (this.#finished) return;
         this.#fail(`reading the snapshot failed: ${String(error)}`, asError(error));
       });
@@ -126,7 +123,7 @@ export class SnapshotSender {
     for (const row of rows) {
       const fault = this.#options.fault(row);
       if (fault !== null)
-        return this.#fail(`a row of this replica is damaged: ${fault}`, new ReplicaCorruptError(fault));
+        return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
       this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
       page.push([row.key, row.value]);
     }
@@ -153,11 +150,11 @@ export class SnapshotSender {
     if (!moved) return;
     this.#patienceMs = Math.min(RESEND_MS_MAX, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
     this.#progressAtMs = nowMs;
-    if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'received whole');
+    if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'completed');
     else this.#fill();
   }
 
-  /** Those before `early` were lost; once, since every frame after them says so. */
+  /** Resends the frames before `early`, once each, although every later frame reports the same gap. */
   #sendMissing(early: number): void {
     for (const { seq, frame } of this.#unacked) {
       if (seq >= early) return;
@@ -182,7 +179,7 @@ export class SnapshotSender {
     const all = this.#patienceMs === RESEND_MS;
     const last = this.#readAll ? this.#unacked.length - 1 : 0;
     for (const [i, { frame }] of this.#unacked.entries()) if (all || i === 0 || i === last) this.#send(frame);
-    // What was sent again before may have been lost again.
+    // Earlier retransmissions may have been lost too.
     this.#missingTo = 0;
     this.#repeatedAtMs = nowMs;
     this.#patienceMs = Math.min(RESEND_MS_MAX, 2 * this.#patienceMs);

@@ -1,4 +1,4 @@
-/** The snapshots that a leader streams: at most one at a time to each follower. */
+/** Manages a leader's outgoing snapshots: at most one per follower, with backoff between attempts. */
 import { type GroupId, type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
 import type { Clock, EngineRow, EngineSnapshot, StateEngine } from '../../ports.js';
 import { type AppliedMeta, AppliedState } from '../apply/applied-state.js';
@@ -11,14 +11,14 @@ export interface SnapshotSendersOptions {
   readonly from: ReplicaId;
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
-  /** null: not leader any more. */
+  /** Returns null if leadership was lost. */
   readonly leaderTerm: () => Term | null;
-  /** Why a row is not what its machine wrote, or null. */
+  /** See `StateMachine.checkRow`. */
   readonly fault: (row: EngineRow) => string | null;
   readonly started: (to: ReplicaId, node: NodeId, meta: AppliedMeta) => void;
-  /** `at`: the index of the state that was sent. */
+  /** `at` is the snapshot's index. */
   readonly done: (to: ReplicaId, node: NodeId, at: Index, ok: boolean, why: string) => void;
-  /** The engine's state could not be read, or is damaged. */
+  /** Called if the engine is corrupt or unreadable. */
   readonly failed: (engine: StateEngine, error: Error) => void;
 }
 
@@ -28,18 +28,17 @@ interface Streamed {
   readonly leaderTerm: Term;
 }
 
-/** What a follower was sent lately. */
 interface Lately {
   readonly streams: number;
   readonly lastMs: number;
 }
 
-/** One that needs a state again and again cannot use it, or has no room for it. The first ones go at once. */
+/** Further attempts back off: a follower that keeps needing snapshots probably cannot store or open them. */
 const AT_ONCE = 2;
 const PAUSE_MS = { first: 250, most: 5_000 };
 const FORGOTTEN_MS = 30_000;
 
-/** Streams of later terms have higher numbers: receivers go by that. A term has room for so many. */
+/** Stream ids grow with the term, so that a receiver can recognize the newest stream. */
 const STREAMS_PER_TERM = 2 ** 20;
 
 export class SnapshotSenders {
@@ -54,8 +53,8 @@ export class SnapshotSenders {
   }
 
   /**
-   * False: one is on its way already, or there have been so many that the next one waits. The snapshot's own row says which index it is of: a write may have reached the engine since we last
-   * heard.
+   * Starts sending a snapshot. Returns false if one is in flight or the follower is in backoff. The index comes from
+   * the snapshot's own meta row, because the engine can be ahead of the last write that resolved.
    */
   start(to: ReplicaId, node: NodeId, engine: StateEngine): boolean {
     if (this.#senders.has(to) || this.#starting.has(to) || !this.#mayStart(to)) return false;
@@ -66,9 +65,9 @@ export class SnapshotSenders {
         this.#starting.delete(to);
         const leaderTerm = this.#options.leaderTerm();
         if (meta === null || leaderTerm === null) return snapshot.close();
-        // What is in the engine may be a moment older than the change that made `to` a member; it would not know itself by it.
+        // The engine may lag the change that added `to`, which ignores a snapshot that does not list it.
         if (!isMember(meta.conf, to)) {
-          this.#options.done(to, node, meta.index, false, 'it is of before that replica joined, a later one is needed');
+          this.#options.done(to, node, meta.index, false, 'snapshot predates the replica\'s membership; will retry');
           return snapshot.close();
         }
         this.#send(to, node, engine, { snapshot, meta, leaderTerm });
@@ -118,7 +117,7 @@ export class SnapshotSenders {
     return this.#lastStream;
   }
 
-  /** Frames of the snapshot under way that have arrived; 0: none is. */
+  /** Acknowledged frames of the snapshot in flight to `to`, or 0 if there is none. */
   acknowledged(to: ReplicaId): number {
     return this.#senders.get(to)?.acknowledged ?? 0;
   }
