@@ -96,7 +96,7 @@ function streamTo(cluster: LocalCluster, id: string, sinceMs: number): Stream {
     .filter(({ group, time }) => group === SHARD.group && time >= sinceMs)
     .sort((a, b) => a.time - b.time);
   const begun = lines.filter(({ msg }) => msg.startsWith('sending a snapshot ') && msg.endsWith(` to ${id}`));
-  const ended = lines.find(({ msg }) => msg === `snapshot to ${id}: received whole`);
+  const ended = lines.find(({ msg }) => msg === `snapshot to ${id}: completed`);
   const began = begun.findLast(({ node, time }) => node === ended?.node && time <= ended.time);
   if (ended === undefined || began === undefined) throw new Error(`${id} has become a member without a snapshot`);
   return { sender: ended.node, streamMs: ended.time - began.time, streams: begun.length };

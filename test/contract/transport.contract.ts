@@ -235,7 +235,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await open('n2', { incarnation: 'wiped' });
       a.transport.setPeers(peers(['n2', 'original']));
       await world.until(() => a.reasons.length === 1);
-      expect(a.reasons[0]).toMatch(/^wrong_incarnation: n2 shows incarnation wiped, n1 knows original/);
+      expect(a.reasons[0]).toMatch(/^wrong_incarnation: n2 has incarnation wiped, n1 expects original/);
       expect(a.send('n2', 'x')).toBe(false);
     });
 
@@ -245,7 +245,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       a.transport.setPeers(peers(['n2', 'original']));
       b.transport.setPeers(peers('n1'));
       await world.until(() => b.reasons.length === 1);
-      expect(b.reasons[0]).toMatch(/^wrong_incarnation: n2 shows incarnation newcomer, n1 knows original/);
+      expect(b.reasons[0]).toMatch(/^wrong_incarnation: n2 has incarnation newcomer, n1 expects original/);
       expect(b.send('n1', 'x')).toBe(false);
     });
 
@@ -264,7 +264,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await open('n2');
       a.transport.setPeers(new Map([['n3', { address: world.address('n2'), incarnation: null }]]));
       await world.until(() => a.reasons.length === 1);
-      expect(a.reasons[0]).toBe('wrong_node: n3 was meant, n2 answers here');
+      expect(a.reasons[0]).toBe('wrong_node: expected n3, reached n2');
       expect(a.events).toEqual(['n3 refused']);
     });
 

@@ -47,7 +47,8 @@ export function decodeConfChange(bytes: Uint8Array): ConfChange {
   };
   need(4);
   const version = view.getUint8(0);
-  if (version !== VERSION) throw new Error(`the membership change has format ${version}; this build supports ${VERSION}`);
+  if (version !== VERSION)
+    throw new Error(`the membership change has format ${version}; this build supports ${VERSION}`);
   const transition = TRANSITIONS[view.getUint8(1)];
   if (transition === undefined) throw new Error(`the membership change has an unknown transition ${view.getUint8(1)}`);
   const count = view.getUint16(2, true);

@@ -4,9 +4,7 @@
  */
 import type { ConfChange, ConfChangeStep, ConfState, Member, ReplicaId } from './types.js';
 
-export type ConfResult =
-  | { readonly ok: true; readonly conf: ConfState }
-  | { readonly ok: false; readonly detail: string };
+type ConfResult = { readonly ok: true; readonly conf: ConfState } | { readonly ok: false; readonly detail: string };
 
 const bad = (detail: string): ConfResult => ({ ok: false, detail });
 

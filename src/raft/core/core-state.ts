@@ -20,8 +20,8 @@ import {
 import { WriteQueue } from './write-queue.js';
 
 /** Number of election attempts with a short timeout after the leader's process has exited. */
-const HURRIED_ATTEMPTS = 3;
-const HURRIED_TICKS_MIN = 2;
+const FAST_ELECTIONS = 3;
+const FAST_ELECTION_MIN_TICKS = 2;
 
 export const NO_DATA = new Uint8Array(0);
 const NO_CONF: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -45,9 +45,9 @@ export class CoreState {
   electionElapsed = 0;
   electionTimeout = 0;
   /** Ticks since the candidacy began, which bounds the age of its votes. */
-  candidateFor = 0;
+  candidateTicks = 0;
   /** Remaining election attempts with a short timeout. */
-  hurried = 0;
+  fastElections = 0;
   /** A TimeoutNow is deferred until a committed membership change is applied. */
   campaignWhenApplied = false;
   /** Read results for the next Ready. */
@@ -72,10 +72,10 @@ export class CoreState {
       throw new Error(`invariant: the log ends in term ${this.log.lastTerm}, but only term ${this.term} was recorded`);
     }
     this.forwarded = new ForwardedReads(options.random);
-    this.drawElectionTimeout();
+    this.randomizeElectionTimeout();
   }
 
-  drawElectionTimeout(): void {
+  randomizeElectionTimeout(): void {
     const { electionTicks, random } = this.options;
     this.electionTimeout = electionTicks + Math.floor(random() * electionTicks);
   }
@@ -89,7 +89,7 @@ export class CoreState {
    * writes; otherwise disks slower than the timeout would prevent any election from finishing.
    */
   tickElection(): boolean {
-    if (this.role === 'candidate') this.candidateFor++;
+    if (this.role === 'candidate') this.candidateTicks++;
     if (this.leader !== NO_REPLICA || this.writes.idle) this.electionElapsed++;
     return this.electionElapsed >= this.electionTimeout;
   }
@@ -135,56 +135,56 @@ export class CoreState {
       this.term = newTerm;
       this.vote = NO_REPLICA;
     }
-    this.loseReads();
+    this.failReads();
     this.leading = null;
     this.leader = leader;
     this.restartElectionTimer();
     this.campaignWhenApplied = false;
     this.votes.clear();
-    this.drawElectionTimeout();
+    this.randomizeElectionTimeout();
   }
 
   becomeFollower(newTerm: Term, leader: ReplicaId): void {
     if (newTerm < this.term) throw new Error(`invariant: term ${newTerm} after ${this.term}`);
     this.#enter(newTerm, leader);
     this.role = 'follower';
-    if (leader !== NO_REPLICA) this.hurried = 0;
+    if (leader !== NO_REPLICA) this.fastElections = 0;
   }
 
   /** Section 9.6: neither the term nor the vote changes. */
   becomePreCandidate(): void {
     this.#enter(this.term, NO_REPLICA);
     this.role = 'pre_candidate';
-    this.#hurry();
+    this.#maybeShortenTimeout();
   }
 
   becomeCandidate(): void {
     this.#enter(term(this.term + 1), NO_REPLICA);
     this.role = 'candidate';
-    this.candidateFor = 0;
+    this.candidateTicks = 0;
     this.vote = this.id;
-    this.#hurry();
+    this.#maybeShortenTimeout();
   }
 
   /** Restarts the election timer for another attempt in the same term. */
   remainCandidate(): void {
     this.restartElectionTimer();
-    this.drawElectionTimeout();
-    this.#hurry();
+    this.randomizeElectionTimeout();
+    this.#maybeShortenTimeout();
   }
 
-  #hurry(): void {
-    if (this.hurried === 0) return;
-    this.hurried--;
-    this.electionTimeout = HURRIED_TICKS_MIN + Math.floor(this.options.random() * 3);
+  #maybeShortenTimeout(): void {
+    if (this.fastElections === 0) return;
+    this.fastElections--;
+    this.electionTimeout = FAST_ELECTION_MIN_TICKS + Math.floor(this.options.random() * 3);
   }
 
   becomeLeader(): void {
     this.#enter(this.term, this.id);
     this.role = 'leader';
-    this.hurried = 0;
+    this.fastElections = 0;
     const firstOwn = this.log.last + 1;
-    this.leading = new Leadership(this.options, this.conf, firstOwn, this.candidateFor);
+    this.leading = new Leadership(this.options, this.conf, firstOwn, this.candidateTicks);
     const self = this.leading.self;
     if (self !== undefined) {
       self.match = this.log.stable;
@@ -200,7 +200,7 @@ export class CoreState {
   }
 
   /** Records a message from the leader of the current term. */
-  heardLeader(from: ReplicaId): void {
+  onLeaderMessage(from: ReplicaId): void {
     if (this.leader === from && this.role === 'follower') {
       this.restartElectionTimer();
       return;
@@ -217,14 +217,14 @@ export class CoreState {
    */
   forgetLeader(): void {
     if (this.role !== 'follower' || this.leader === NO_REPLICA) return;
-    this.loseReads();
+    this.failReads();
     this.leader = NO_REPLICA;
-    this.hurried = HURRIED_ATTEMPTS;
+    this.fastElections = FAST_ELECTIONS;
     this.electionTimeout = this.electionElapsed + Math.floor(this.options.random() * 3);
   }
 
   /** Reports all pending ReadIndex requests as lost. Called when the leader changes. */
-  loseReads(): void {
+  failReads(): void {
     const lost = this.leading === null ? this.forwarded.drain() : this.leading.reads.drainOwn();
     for (const context of lost) this.reads.push({ context, index: null });
   }

@@ -50,13 +50,13 @@ function campaign(core: CoreState, forced: boolean): void {
 
 function requestVotes(core: CoreState, type: 1 | 3, forTerm: Term, forced: boolean): void {
   const { log } = core;
-  const asked = new Set<ReplicaId>([core.id]);
+  const requested = new Set<ReplicaId>([core.id]);
   for (const half of [core.conf.voters, core.conf.outgoing]) {
     for (const { id } of half) {
-      if (asked.has(id)) continue;
-      asked.add(id);
+      if (requested.has(id)) continue;
+      requested.add(id);
       const request = message(type, core.id, id, forTerm, {
-        ...whatIsCommitted(core),
+        ...commitInfo(core),
         index: index(log.last),
         logTerm: term(log.lastTerm),
         context: forced ? FORCED : 0,
@@ -71,15 +71,15 @@ function requestVotes(core: CoreState, type: 1 | 3, forTerm: Term, forced: boole
  * Vote requests and rejections carry the sender's commit index. This prevents a deadlock: a removed member has the
  * longest log and does not campaign, while the others need its vote until they learn that the removal is committed.
  */
-const whatIsCommitted = ({ log }: CoreState): { readonly commit: Index; readonly hint: Index } => ({
+const commitInfo = ({ log }: CoreState): { readonly commit: Index; readonly hint: Index } => ({
   commit: index(log.commit),
   hint: index(log.termOrZero(log.commit)),
 });
 
 /** Adopts the commit index of a vote message of any term, if the local log has the same entry (Log Matching). */
-export function learnCommitted(core: CoreState, { commit, hint: termThere }: Message): void {
+export function learnCommitted(core: CoreState, { commit, hint: commitTerm }: Message): void {
   const { log } = core;
-  if (core.leading !== null || log.snapshotPending || commit <= log.commit || !log.matches(commit, termThere)) return;
+  if (core.leading !== null || log.snapshotPending || commit <= log.commit || !log.matches(commit, commitTerm)) return;
   log.commitTo(commit);
   // The campaign was based on an outdated configuration.
   const campaigns = core.role === 'pre_candidate' || core.role === 'candidate';
@@ -89,9 +89,9 @@ export function learnCommitted(core: CoreState, { commit, hint: termThere }: Mes
 const responseTo = ({ type }: Message): MessageType =>
   type === MessageType.PreVote ? MessageType.PreVoteResponse : MessageType.VoteResponse;
 
-export function refuseVote(core: CoreState, request: Message): void {
-  const refusal = { ...whatIsCommitted(core), reject: true };
-  core.outbox.send(message(responseTo(request), core.id, request.from, core.term, refusal));
+export function rejectVote(core: CoreState, request: Message): void {
+  const rejection = { ...commitInfo(core), reject: true };
+  core.outbox.send(message(responseTo(request), core.id, request.from, core.term, rejection));
 }
 
 /**
@@ -105,12 +105,12 @@ export function ignoresVoteRequest(core: CoreState, request: Message): boolean {
 /** Handles Vote and PreVote. Learners vote too, because they may not know yet that they were promoted. */
 export function handleVoteRequest(core: CoreState, request: Message): void {
   const isPreVote = request.type === MessageType.PreVote;
-  const free =
+  const canVote =
     core.vote === request.from ||
     (core.vote === NO_REPLICA && core.leader === NO_REPLICA) ||
     (isPreVote && request.term > core.term);
-  if (!free || !core.log.isUpToDate(request.index, request.logTerm)) {
-    refuseVote(core, request);
+  if (!canVote || !core.log.isUpToDate(request.index, request.logTerm)) {
+    rejectVote(core, request);
     return;
   }
   // Respond with the request's term. A pre-candidate would ignore a grant with our lower term.

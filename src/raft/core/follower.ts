@@ -35,9 +35,9 @@ export function handleAppend(core: CoreState, append: Message): void {
   }
   // The initial configuration is not in the log. A joining replica rejects even index 0, which makes the leader send a
   // snapshot.
-  const newcomer = core.conf.voters.length === 0;
-  if (newcomer || !log.matches(append.index, append.logTerm)) {
-    refuse(core, append);
+  const joining = core.conf.voters.length === 0;
+  if (joining || !log.matches(append.index, append.logTerm)) {
+    reject(core, append);
     return;
   }
   appendEntries(core, append.entries);
@@ -61,7 +61,7 @@ function appendEntries(core: CoreState, entries: readonly Entry[]): void {
 }
 
 /** Rejects an Append, hinting at the last index where the logs may match. */
-function refuse(core: CoreState, append: Message): void {
+function reject(core: CoreState, append: Message): void {
   const { log } = core;
   const hint = log.lastIndexWithTermAtMost(Math.min(append.index, log.last), append.logTerm);
   core.outbox.send(
@@ -79,7 +79,7 @@ function refuse(core: CoreState, append: Message): void {
  * after restoring an old disk image) rather than committing a different one. Only entries of the leader's term can be
  * verified here; older ones are committed through Appends.
  */
-function believe({ log }: CoreState, { commit, term: leaderTerm, reject: ofOwnTerm }: Message): void {
+function commitFromHeartbeat({ log }: CoreState, { commit, term: leaderTerm, reject: ofOwnTerm }: Message): void {
   const own = log.termOrZero(commit);
   if (commit > log.last || own === leaderTerm) log.commitTo(commit);
   else if (ofOwnTerm && commit > log.commit)
@@ -89,7 +89,7 @@ function believe({ log }: CoreState, { commit, term: leaderTerm, reject: ofOwnTe
 }
 
 export function handleHeartbeat(core: CoreState, heartbeat: Message): void {
-  believe(core, heartbeat);
+  commitFromHeartbeat(core, heartbeat);
   core.outbox.send(
     message(MessageType.HeartbeatResponse, core.id, heartbeat.from, core.term, {
       logTerm: heartbeat.logTerm,

@@ -26,8 +26,8 @@ export class Leadership {
   diskMark = 0;
   diskMarkedAt = 0;
   /** The last index at `latencyMarkedAt`. `quorumTicks` is how long the previous such index took to commit. */
-  paceMark = 0;
-  paceMarkedAt = 0;
+  latencyMark = 0;
+  latencyMarkedAt = 0;
   quorumTicks = 0;
   /** The commit index of at least half an election timeout ago. A learner must reach it to be promoted. */
   caughtUpMark: number;
@@ -39,10 +39,10 @@ export class Leadership {
   readonly #options: CoreOptions;
   readonly #byId = new Map<ReplicaId, MemberProgress>();
 
-  constructor(options: CoreOptions, conf: ConfState, firstOwn: number, candidateFor: number) {
+  constructor(options: CoreOptions, conf: ConfState, firstOwn: number, candidateTicks: number) {
     this.#self = options.id;
     this.#options = options;
-    this.#candidateAt = -candidateFor;
+    this.#candidateAt = -candidateTicks;
     this.firstOwn = firstOwn;
     this.settlesAt = firstOwn;
     this.caughtUpMark = this.nextCaughtUpMark = firstOwn;
@@ -70,8 +70,8 @@ export class Leadership {
       if (progress === undefined) {
         progress = new MemberProgress(id, next, this.#options.maxInflightMessages, this.#options.maxInflightBytes);
         // A new member has had no chance to respond, so it must not fail the next quorum check.
-        this.heardOf(progress);
-        progress.answeredAt = this.#candidateAt;
+        this.markActive(progress);
+        progress.confirmedAt = this.#candidateAt;
         this.#byId.set(id, progress);
       }
       progress.learner = learners.has(id);
@@ -88,22 +88,22 @@ export class Leadership {
     return committedIndex(this.voters, this.outgoing);
   }
 
-  heardOf(member: MemberProgress): void {
+  markActive(member: MemberProgress): void {
     member.recentActive = true;
-    member.heardAt = this.now;
+    member.activeAt = this.now;
   }
 
   /** Records a response to a heartbeat sent at tick `sentAt`, which confirms our leadership as of that tick. */
-  answered(member: MemberProgress, askedAt: number): void {
-    this.heardOf(member);
-    member.answeredAt = Math.max(member.answeredAt, Math.min(askedAt, this.now));
+  onHeartbeatAck(member: MemberProgress, sentAt: number): void {
+    this.markActive(member);
+    member.confirmedAt = Math.max(member.confirmedAt, Math.min(sentAt, this.now));
   }
 
   /** The latest tick as of which a quorum confirmed our leadership. Votes count from the start of the candidacy. */
   confirmedAt(): number {
-    const answers = (half: readonly MemberProgress[]): { readonly match: number }[] =>
-      half.map((voter) => ({ match: voter.id === this.#self ? this.now : voter.answeredAt }));
-    return committedIndex(answers(this.voters), answers(this.outgoing));
+    const acks = (half: readonly MemberProgress[]): { readonly match: number }[] =>
+      half.map((voter) => ({ match: voter.id === this.#self ? this.now : voter.confirmedAt }));
+    return committedIndex(acks(this.voters), acks(this.outgoing));
   }
 
   /** CheckQuorum (section 6.2): true if a quorum has responded within the last election timeout. */
@@ -111,12 +111,12 @@ export class Leadership {
     const { now } = this;
     const { electionTicks } = this.#options;
     for (const member of this.members) {
-      if (now - member.heardAt >= electionTicks && member.id !== this.#self) member.recentActive = false;
+      if (now - member.activeAt >= electionTicks && member.id !== this.#self) member.recentActive = false;
     }
     return quorumHolds(
       this.voters,
       this.outgoing,
-      (voter) => voter.id === this.#self || now - voter.heardAt < electionTicks,
+      (voter) => voter.id === this.#self || now - voter.activeAt < electionTicks,
     );
   }
 
@@ -136,7 +136,7 @@ export class Leadership {
   }
 
   /** True if the leader is the only voter. */
-  get alone(): boolean {
+  get isOnlyVoter(): boolean {
     return (
       this.voters.length === 1 && this.outgoing.length === 0 && (this.voters[0] as MemberProgress).id === this.#self
     );

@@ -11,7 +11,12 @@ import { type Entry, EntryKind, type Index, index, NO_ENTRIES, type SnapshotMeta
 /** Estimated cost of an entry beyond its payload, so that empty entries count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
 
-const GONE: Entry = Object.freeze({ term: term(0), index: index(0), kind: EntryKind.Noop, data: new Uint8Array(0) });
+const COMPACTED: Entry = Object.freeze({
+  term: term(0),
+  index: index(0),
+  kind: EntryKind.Noop,
+  data: new Uint8Array(0),
+});
 
 export const entryBytes = (entry: Entry): number => entry.data.length + ENTRY_OVERHEAD_BYTES;
 
@@ -253,7 +258,7 @@ export class LogView {
     const end = this.#position(to);
     for (let i = this.#head; i <= end; i++) {
       this.#bytes -= entryBytes(this.#entries[i] as Entry);
-      this.#entries[i] = GONE;
+      this.#entries[i] = COMPACTED;
     }
     this.#head = end + 1;
     this.#base = to;

@@ -28,29 +28,30 @@ import {
 const LEAVE: ConfChange = { steps: [], transition: 'auto' };
 
 type Reason = (ConfChangeResult & { ok: false })['reason'];
-const refuse = (reason: Reason, detail: string): ConfChangeResult => ({ ok: false, reason, detail });
+const reject = (reason: Reason, detail: string): ConfChangeResult => ({ ok: false, reason, detail });
 
 /** Proposes a change. `seenAt` is the `confIndex` the caller based it on, which fences delayed requests. */
 export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: number | null): ConfChangeResult {
   const lead = core.leading;
-  if (lead === null) return refuse('not_leader', 'only the leader can change the membership');
-  if (lead.transferTo !== NO_REPLICA) return refuse('transferring', `leadership is being transferred to ${lead.transferTo}`);
+  if (lead === null) return reject('not_leader', 'only the leader can change the membership');
+  if (lead.transferTo !== NO_REPLICA)
+    return reject('transferring', `leadership is being transferred to ${lead.transferTo}`);
   // A previous leader's change may be committed without our knowledge (raft-dev, July 2015).
   if (!core.committedInTerm) {
-    return refuse('term_not_committed', "the leader's first entry of its term is not committed yet");
+    return reject('term_not_committed', "the leader's first entry of its term is not committed yet");
   }
   const pending = core.log.firstUnappliedConf;
-  if (pending !== 0) return refuse('change_in_progress', `the change at ${pending} is not applied yet`);
+  if (pending !== 0) return reject('change_in_progress', `the change at ${pending} is not applied yet`);
   if (seenAt !== null && seenAt !== core.confIndex) {
-    return refuse('outdated', `the configuration index is ${core.confIndex}, not ${seenAt}`);
+    return reject('outdated', `the configuration index is ${core.confIndex}, not ${seenAt}`);
   }
   if (isJoint(core.conf) && change.steps.length > 0) {
-    return refuse('change_in_progress', 'the joint configuration has to be left first');
+    return reject('change_in_progress', 'the joint configuration has to be left first');
   }
   const next = nextConf(core.conf, change);
-  if (!next.ok) return refuse('invalid', next.detail);
+  if (!next.ok) return reject('invalid', next.detail);
   const behind = learnerBehind(core, lead, change);
-  if (behind !== NO_REPLICA) return refuse('learner_behind', `learner ${behind} has not caught up`);
+  if (behind !== NO_REPLICA) return reject('learner_behind', `learner ${behind} has not caught up`);
   core.appendOwn(EntryKind.ConfChange, encodeConfChange(change));
   return { ok: true, first: index(core.log.last), term: core.term };
 }
@@ -99,8 +100,8 @@ function switchTo(core: CoreState, conf: ConfState): void {
     return;
   }
   lead.setConf(conf, core.log.last + 1);
-  if (decidesAnew(before, conf)) lead.settlesAt = 0;
-  if (!transferGoesOn(lead, conf)) lead.transferTo = NO_REPLICA;
+  if (quorumChanges(before, conf)) lead.settlesAt = 0;
+  if (!transferContinues(lead, conf)) lead.transferTo = NO_REPLICA;
   // The new quorum may already have what it needs to commit or to confirm reads.
   maybeCommit(core);
   finishRound(core, lead);
@@ -110,16 +111,16 @@ function switchTo(core: CoreState, conf: ConfState): void {
  * A transfer to a departing voter is aborted, unless TimeoutNow was sent and it can still campaign. Its campaign ends
  * this term regardless, and appending more entries would make it lose and leave the group without a leader.
  */
-function transferGoesOn({ transferTo, timeoutNowSent }: Leadership, { voters, outgoing }: ConfState): boolean {
-  const isHeir = ({ id }: Member): boolean => id === transferTo;
-  return voters.some(isHeir) || (timeoutNowSent && outgoing.some(isHeir));
+function transferContinues({ transferTo, timeoutNowSent }: Leadership, { voters, outgoing }: ConfState): boolean {
+  const isTarget = ({ id }: Member): boolean => id === transferTo;
+  return voters.some(isTarget) || (timeoutNowSent && outgoing.some(isTarget));
 }
 
 /**
  * True if the old majority stops being required: the voters change directly, or a joint configuration ends. Additions
  * count too, since two of three voters can form a majority without the old leader.
  */
-function decidesAnew(before: ConfState, after: ConfState): boolean {
+function quorumChanges(before: ConfState, after: ConfState): boolean {
   if (after.outgoing.length > 0) return false;
   const stay = new Set(after.voters.map(({ id }) => id));
   return (
@@ -129,11 +130,11 @@ function decidesAnew(before: ConfState, after: ConfState): boolean {
 
 /** Steps down after removal (section 4.2.2) and tells an up-to-date voter to campaign immediately. */
 function stepDownRemoved(core: CoreState, lead: Leadership): void {
-  let heir = NO_REPLICA;
+  let successor = NO_REPLICA;
   for (const { id } of core.conf.voters) {
-    if (id !== core.id && lead.member(id)?.match === core.log.last) heir = id;
+    if (id !== core.id && lead.member(id)?.match === core.log.last) successor = id;
   }
-  if (heir !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
+  if (successor !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, successor, core.term));
   core.becomeFollower(core.term, NO_REPLICA);
 }
 

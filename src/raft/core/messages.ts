@@ -12,7 +12,7 @@ import {
   term,
 } from './types.js';
 
-export interface MessageFields {
+interface MessageFields {
   readonly index?: Index;
   readonly logTerm?: Term;
   readonly commit?: Index;

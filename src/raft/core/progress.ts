@@ -11,7 +11,7 @@
 import { Inflights } from './inflights.js';
 import { type Index, index, type Progress, type ReplicaId } from './types.js';
 
-export type ProgressState = 'probe' | 'replicate' | 'snapshot';
+type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 export class MemberProgress {
   readonly id: ReplicaId;
@@ -23,9 +23,9 @@ export class MemberProgress {
   /** The member responded within the last election timeout. */
   recentActive = false;
   /** Leader tick of the last response, or of when tracking began. */
-  heardAt = 0;
+  activeAt = 0;
   /** Leader tick at which the last acknowledged heartbeat was sent; initially the start of the candidacy. */
-  answeredAt = 0;
+  confirmedAt = 0;
   /** An Append has been sent since the last heartbeat response. */
   paused = false;
   /** In `probe`: entries up to this index are in flight or lost. */
@@ -35,7 +35,7 @@ export class MemberProgress {
   /** The last ReadIndex round acknowledged. */
   ackedRound = 0;
   /** The heartbeat interval in which `paused` was last cleared. */
-  liftedBeat = -1;
+  resumedBeat = -1;
   /** In `snapshot`: list the member in the next `Ready.snapshotsTo`. */
   snapshotDue = false;
 
@@ -60,7 +60,7 @@ export class MemberProgress {
   }
 
   /** Falls back to probing after a failed send. Earlier messages may still arrive, so they are not resent yet. */
-  lostSome(): void {
+  onSendFailed(): void {
     const sentTo = this.next - 1;
     this.becomeProbe();
     this.sentTo = sentTo;

@@ -1,13 +1,13 @@
 /** Quorum arithmetic. A joint configuration needs a majority of both incoming and outgoing voters (section 4.3). */
 import type { Member, ReplicaId } from './types.js';
 
-export type VoteResult = 'won' | 'lost' | 'pending';
+type VoteResult = 'won' | 'lost' | 'pending';
 
 /** Reused to avoid allocation. Safe because the core is synchronous. */
 const scratch: number[] = [];
 
 /** The highest index that a majority has reached. Infinity for no voters, so an empty half imposes no limit. */
-export function majorityIndex(voters: readonly { readonly match: number }[]): number {
+function majorityIndex(voters: readonly { readonly match: number }[]): number {
   const n = voters.length;
   if (n === 0) return Number.POSITIVE_INFINITY;
   for (let i = 0; i < n; i++) {
@@ -32,7 +32,7 @@ export function committedIndex(
   return Math.min(majorityIndex(voters), majorityIndex(outgoing));
 }
 
-export function isMajority(count: number, of: number): boolean {
+function isMajority(count: number, of: number): boolean {
   return count * 2 > of;
 }
 

@@ -8,7 +8,7 @@ import { campaignForTransfer, ownVotePersisted, startElection } from './election
 import type { Leadership } from './leadership.js';
 import { ENTRY_OVERHEAD_BYTES } from './log-view.js';
 import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership.js';
-import { hasReadsDue, repeatQuestion, requestRead, startReads } from './reads.js';
+import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads.js';
 import {
   hasAppends,
   ownLogPersisted,
@@ -18,7 +18,7 @@ import {
   sendHeartbeats,
   takeSnapshotsDue,
 } from './replication.js';
-import { tickOwnDisk } from './slow-disk.js';
+import { checkSlowDisk } from './slow-disk.js';
 import { step } from './step.js';
 import { tickTransfer, transferLeader } from './transfer.js';
 import {
@@ -178,7 +178,7 @@ export class RaftCore {
       return;
     }
     const due = core.tickElection();
-    repeatQuestion(core);
+    retryForwardedRead(core);
     if (due) startElection(core);
   }
 
@@ -189,7 +189,7 @@ export class RaftCore {
       core.becomeFollower(core.term, NO_REPLICA);
       return;
     }
-    if (tickOwnDisk(core, lead)) return;
+    if (checkSlowDisk(core, lead)) return;
     if (tickTransfer(core, lead)) maybeFinishChange(core);
     lead.heartbeatElapsed++;
     if (lead.heartbeatElapsed < core.options.heartbeatTicks && !beat) return;

@@ -12,47 +12,47 @@ export class ReadBatch {
   /** Contexts of local requests. */
   readonly own: number[] = [];
   /** Parallel arrays describing forwarded requests. */
-  readonly askers: ReplicaId[] = [];
-  readonly numbers: number[] = [];
+  readonly followers: ReplicaId[] = [];
+  readonly requestIds: number[] = [];
 
   get size(): number {
-    return this.own.length + this.askers.length;
+    return this.own.length + this.followers.length;
   }
 }
 
 export class ReadRounds {
   #waiting = new ReadBatch();
-  #flying: ReadBatch | null = null;
+  #current: ReadBatch | null = null;
   #round = 0;
   #index = 0;
 
   /** Number of the round in flight, or 0. */
   get inFlight(): number {
-    return this.#flying === null ? 0 : this.#round;
+    return this.#current === null ? 0 : this.#round;
   }
 
   /** True if a round should start. */
   get due(): boolean {
-    return this.#flying === null && this.#waiting.size > 0;
+    return this.#current === null && this.#waiting.size > 0;
   }
 
   /** Returns false if the queue is full. */
-  askOwn(context: number): boolean {
+  addOwn(context: number): boolean {
     if (this.#waiting.size >= WAITING_MAX) return false;
     this.#waiting.own.push(context);
     return true;
   }
 
-  askFor(asker: ReplicaId, number: number): boolean {
+  addForwarded(follower: ReplicaId, requestId: number): boolean {
     if (this.#waiting.size >= WAITING_MAX) return false;
-    this.#waiting.askers.push(asker);
-    this.#waiting.numbers.push(number);
+    this.#waiting.followers.push(follower);
+    this.#waiting.requestIds.push(requestId);
     return true;
   }
 
   /** Returns the number of the new round. */
   start(commit: number): number {
-    this.#flying = this.#waiting;
+    this.#current = this.#waiting;
     this.#waiting = new ReadBatch();
     this.#index = commit;
     return ++this.#round;
@@ -65,15 +65,15 @@ export class ReadRounds {
 
   /** Ends the round in flight and returns its requests. */
   finish(): ReadBatch {
-    const batch = this.#flying as ReadBatch;
-    this.#flying = null;
+    const batch = this.#current as ReadBatch;
+    this.#current = null;
     return batch;
   }
 
   /** Drops all requests and returns the contexts of the local ones. */
   drainOwn(): readonly number[] {
-    const lost = this.#flying === null ? this.#waiting.own : this.#flying.own.concat(this.#waiting.own);
-    this.#flying = null;
+    const lost = this.#current === null ? this.#waiting.own : this.#current.own.concat(this.#waiting.own);
+    this.#current = null;
     this.#waiting = new ReadBatch();
     return lost;
   }

@@ -9,7 +9,7 @@ import { index, type Message, MessageType, NO_REPLICA } from './types.js';
 
 /** Queues a local read. Returns false if there is no leader or the queue is full. */
 export function requestRead(core: CoreState, context: number): boolean {
-  if (core.leading !== null) return core.leading.reads.askOwn(context);
+  if (core.leading !== null) return core.leading.reads.addOwn(context);
   if (core.leader === NO_REPLICA) return false;
   return core.forwarded.add(context);
 }
@@ -24,28 +24,28 @@ export function hasReadsDue(core: CoreState): boolean {
 export function startReads(core: CoreState): void {
   const lead = core.leading;
   if (lead === null) {
-    if (core.forwarded.due) sendQuestion(core, core.forwarded.ask());
+    if (core.forwarded.due) forwardRead(core, core.forwarded.start());
     return;
   }
   // A leader's commit index may be stale until it has committed an entry of its own term.
   if (!lead.reads.due || !core.committedInTerm) return;
   lead.reads.start(core.log.commit);
-  if (lead.alone) answer(core, lead.reads.finish(), lead.reads.index);
+  if (lead.isOnlyVoter) respond(core, lead.reads.finish(), lead.reads.index);
   else sendHeartbeatsToVoters(core);
 }
 
-function sendQuestion(core: CoreState, number: number): void {
-  core.outbox.send(message(MessageType.ReadIndex, core.id, core.leader, core.term, { context: number }));
+function forwardRead(core: CoreState, requestId: number): void {
+  core.outbox.send(message(MessageType.ReadIndex, core.id, core.leader, core.term, { context: requestId }));
 }
 
 /** Called on every tick, since the request or its response may be lost. */
-export function repeatQuestion(core: CoreState): void {
-  const number = core.forwarded.tick(core.options.heartbeatTicks);
-  if (number !== 0) sendQuestion(core, number);
+export function retryForwardedRead(core: CoreState): void {
+  const requestId = core.forwarded.tick(core.options.heartbeatTicks);
+  if (requestId !== 0) forwardRead(core, requestId);
 }
 
 /** Counts a heartbeat response towards the round. A deposed leader never reaches a quorum. */
-export function countRoundAnswer(core: CoreState, lead: Leadership, member: MemberProgress, round: number): void {
+export function countRoundAck(core: CoreState, lead: Leadership, member: MemberProgress, round: number): void {
   if (round === 0 || round !== lead.reads.inFlight) return;
   member.ackedRound = round;
   finishRound(core, lead);
@@ -54,17 +54,17 @@ export function countRoundAnswer(core: CoreState, lead: Leadership, member: Memb
 /** Completes the round in flight if a quorum has confirmed it. */
 export function finishRound(core: CoreState, lead: Leadership): void {
   const round = lead.reads.inFlight;
-  if (round !== 0 && lead.roundConfirmed(round)) answer(core, lead.reads.finish(), lead.reads.index);
+  if (round !== 0 && lead.roundConfirmed(round)) respond(core, lead.reads.finish(), lead.reads.index);
 }
 
-function answer(core: CoreState, batch: ReadBatch, at: number): void {
+function respond(core: CoreState, batch: ReadBatch, at: number): void {
   const readIndex = index(at);
   for (const context of batch.own) core.reads.push({ context, index: readIndex });
-  for (let i = 0; i < batch.askers.length; i++) {
+  for (let i = 0; i < batch.followers.length; i++) {
     core.outbox.send(
-      message(MessageType.ReadIndexResponse, core.id, batch.askers[i] as number, core.term, {
+      message(MessageType.ReadIndexResponse, core.id, batch.followers[i] as number, core.term, {
         index: readIndex,
-        context: batch.numbers[i] as number,
+        context: batch.requestIds[i] as number,
       }),
     );
   }
@@ -72,7 +72,7 @@ function answer(core: CoreState, batch: ReadBatch, at: number): void {
 
 /** Queues a follower's request. Rejects it if we are not the leader or the queue is full. */
 export function handleReadIndex(core: CoreState, request: Message): void {
-  if (core.leading?.reads.askFor(request.from, request.context)) return;
+  if (core.leading?.reads.addForwarded(request.from, request.context)) return;
   core.outbox.send(
     message(MessageType.ReadIndexResponse, core.id, request.from, core.term, {
       reject: true,
@@ -82,7 +82,7 @@ export function handleReadIndex(core: CoreState, request: Message): void {
 }
 
 export function handleReadIndexResponse(core: CoreState, response: Message): void {
-  const contexts = core.forwarded.answered(response.context);
+  const contexts = core.forwarded.finish(response.context);
   if (contexts === null) return;
   const at = response.reject ? null : response.index;
   for (const context of contexts) core.reads.push({ context, index: at });

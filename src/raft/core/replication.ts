@@ -14,9 +14,9 @@ import { index, type Message, MessageType, NO_ENTRIES, type ReplicaId, term } fr
  */
 export function maybeCommit(core: CoreState): boolean {
   const lead = core.leading as Leadership;
-  const held = Math.min(lead.quorumIndex(), core.log.last);
-  if (held <= core.log.commit || core.log.termOrZero(held) !== core.term) return false;
-  return core.log.commitTo(held);
+  const replicated = Math.min(lead.quorumIndex(), core.log.last);
+  if (replicated <= core.log.commit || core.log.termOrZero(replicated) !== core.term) return false;
+  return core.log.commitTo(replicated);
 }
 
 /** Counts the leader's own durable entries like a follower's acknowledgement (section 10.2.1). */
@@ -109,14 +109,14 @@ export function handleAppendResponse(core: CoreState, response: Message): void {
   const member = lead.member(response.from);
   // Ignore non-members and acknowledgements past the end of our log.
   if (member === undefined || (!response.reject && response.index > core.log.last)) return;
-  lead.heardOf(member);
+  lead.markActive(member);
   if (response.reject) {
     backTrack(core, member, response);
     return;
   }
   const empty = response.index === member.next - 1;
-  const news = member.acknowledge(response.index);
-  if (!news && !(member.match === response.index && member.state === 'probe')) return;
+  const advanced = member.acknowledge(response.index);
+  if (!advanced && !(member.match === response.index && member.state === 'probe')) return;
   if (member.state === 'probe') {
     member.probeAccepted(empty);
   } else if (member.state === 'replicate') {
@@ -148,10 +148,10 @@ export function handleHeartbeatResponse(core: CoreState, response: Message): Mem
   const lead = core.leading as Leadership;
   const member = lead.member(response.from);
   if (member === undefined) return undefined;
-  lead.answered(member, response.logTerm === 0 ? lead.now : response.logTerm - 1);
+  lead.onHeartbeatAck(member, response.logTerm === 0 ? lead.now : response.logTerm - 1);
   // Resume once per interval, since ReadIndex rounds send far more heartbeats than probing needs.
-  if (member.liftedBeat !== lead.beat) {
-    member.liftedBeat = lead.beat;
+  if (member.resumedBeat !== lead.beat) {
+    member.resumedBeat = lead.beat;
     member.paused = false;
   }
   return member;
@@ -159,7 +159,7 @@ export function handleHeartbeatResponse(core: CoreState, response: Message): Mem
 
 export function reportUnreachable(core: CoreState, id: ReplicaId): void {
   const member = core.leading?.member(id);
-  if (member?.state === 'replicate') member.lostSome();
+  if (member?.state === 'replicate') member.onSendFailed();
 }
 
 /** Returns the follower to `probe`. After a failure it will be listed in `snapshotsTo` again. */

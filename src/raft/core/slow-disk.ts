@@ -12,12 +12,12 @@ import { message } from './messages.js';
 import { MessageType, NO_REPLICA } from './types.js';
 
 /** Called on every tick. Returns true if the leader stepped down. */
-export function tickOwnDisk(core: CoreState, lead: Leadership): boolean {
+export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {
   const { log, options } = core;
-  if (log.commit >= lead.paceMark) {
-    lead.quorumTicks = lead.now - lead.paceMarkedAt;
-    lead.paceMark = log.last;
-    lead.paceMarkedAt = lead.now;
+  if (log.commit >= lead.latencyMark) {
+    lead.quorumTicks = lead.now - lead.latencyMarkedAt;
+    lead.latencyMark = log.last;
+    lead.latencyMarkedAt = lead.now;
   }
   if (log.stable >= lead.diskMark) {
     lead.diskMark = log.commit;
@@ -25,20 +25,20 @@ export function tickOwnDisk(core: CoreState, lead: Leadership): boolean {
     return false;
   }
   if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * lead.quorumTicks)) return false;
-  const heir = bestPlaced(core, lead);
-  if (heir !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, heir, core.term));
+  const successor = mostUpToDateVoter(core, lead);
+  if (successor !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, successor, core.term));
   core.becomeFollower(core.term, NO_REPLICA);
   return true;
 }
 
-function bestPlaced(core: CoreState, lead: Leadership): number {
+function mostUpToDateVoter(core: CoreState, lead: Leadership): number {
   let best = NO_REPLICA;
-  let most: number = core.log.commit - 1;
+  let bestMatch: number = core.log.commit - 1;
   for (const { id } of core.conf.voters) {
     const member = lead.member(id);
-    if (id === core.id || member === undefined || !member.recentActive || member.match <= most) continue;
+    if (id === core.id || member === undefined || !member.recentActive || member.match <= bestMatch) continue;
     best = id;
-    most = member.match;
+    bestMatch = member.match;
   }
   return best;
 }

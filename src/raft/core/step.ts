@@ -6,12 +6,12 @@ import {
   handleVoteResponse,
   ignoresVoteRequest,
   learnCommitted,
-  refuseVote,
+  rejectVote,
 } from './election.js';
 import { handleAppend, handleHeartbeat, handleInstallSnapshot } from './follower.js';
 import type { Leadership } from './leadership.js';
 import { message } from './messages.js';
-import { countRoundAnswer, handleReadIndex, handleReadIndexResponse } from './reads.js';
+import { countRoundAck, handleReadIndex, handleReadIndexResponse } from './reads.js';
 import { handleAppendResponse, handleHeartbeatResponse } from './replication.js';
 import { maybeSendTimeoutNow } from './transfer.js';
 import { type Message, MessageType, NO_REPLICA } from './types.js';
@@ -19,11 +19,11 @@ import { type Message, MessageType, NO_REPLICA } from './types.js';
 export function step(core: CoreState, incoming: Message): void {
   // Drop messages for a previous replica on this node, and those with an invalid sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
-  if (isAboutVotes(incoming.type)) learnCommitted(core, incoming);
+  if (isVoteMessage(incoming.type)) learnCommitted(core, incoming);
   if (incoming.term > core.term) {
     if (!acceptHigherTerm(core, incoming)) return;
   } else if (incoming.term < core.term) {
-    answerLowerTerm(core, incoming);
+    handleLowerTerm(core, incoming);
     return;
   }
   dispatch(core, incoming);
@@ -32,29 +32,29 @@ export function step(core: CoreState, incoming: Message): void {
 const isFromLeader = (type: MessageType): boolean =>
   type === MessageType.Append || type === MessageType.Heartbeat || type === MessageType.InstallSnapshot;
 
-const asksForVote = (type: MessageType): boolean => type === MessageType.PreVote || type === MessageType.Vote;
+const isVoteRequest = (type: MessageType): boolean => type === MessageType.PreVote || type === MessageType.Vote;
 
-const isAboutVotes = (type: MessageType): boolean =>
-  asksForVote(type) || type === MessageType.PreVoteResponse || type === MessageType.VoteResponse;
+const isVoteMessage = (type: MessageType): boolean =>
+  isVoteRequest(type) || type === MessageType.PreVoteResponse || type === MessageType.VoteResponse;
 
 /** Returns false if the message must be ignored. */
 function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   const { type } = incoming;
-  if (asksForVote(type) && ignoresVoteRequest(core, incoming)) return false;
+  if (isVoteRequest(type) && ignoresVoteRequest(core, incoming)) return false;
   // A pre-vote and its grant carry a future term. A rejection carries the sender's actual term.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
   core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NO_REPLICA);
   return true;
 }
 
-function answerLowerTerm(core: CoreState, incoming: Message): void {
+function handleLowerTerm(core: CoreState, incoming: Message): void {
   if (isFromLeader(incoming.type)) {
     // Tell a stale leader our term. Otherwise we would ignore it and its followers would ignore us indefinitely. Index
     // 0 acknowledges nothing.
     core.outbox.send(message(MessageType.AppendResponse, core.id, incoming.from, core.term));
-  } else if (asksForVote(incoming.type)) {
+  } else if (isVoteRequest(incoming.type)) {
     // Prevents a deadlock between a replica with a higher term and one with a longer log.
-    refuseVote(core, incoming);
+    rejectVote(core, incoming);
   }
 }
 
@@ -70,15 +70,15 @@ function dispatch(core: CoreState, incoming: Message): void {
       handleVoteResponse(core, incoming);
       return;
     case MessageType.Append:
-      core.heardLeader(incoming.from);
+      core.onLeaderMessage(incoming.from);
       handleAppend(core, incoming);
       return;
     case MessageType.Heartbeat:
-      core.heardLeader(incoming.from);
+      core.onLeaderMessage(incoming.from);
       handleHeartbeat(core, incoming);
       return;
     case MessageType.InstallSnapshot:
-      core.heardLeader(incoming.from);
+      core.onLeaderMessage(incoming.from);
       handleInstallSnapshot(core, incoming);
       return;
     case MessageType.AppendResponse:
@@ -87,7 +87,7 @@ function dispatch(core: CoreState, incoming: Message): void {
       maybeSendTimeoutNow(core);
       return;
     case MessageType.HeartbeatResponse:
-      if (core.leading !== null) heartbeatAnswered(core, core.leading, incoming);
+      if (core.leading !== null) onHeartbeatResponse(core, core.leading, incoming);
       return;
     case MessageType.ReadIndex:
       handleReadIndex(core, incoming);
@@ -101,7 +101,7 @@ function dispatch(core: CoreState, incoming: Message): void {
   }
 }
 
-function heartbeatAnswered(core: CoreState, lead: Leadership, response: Message): void {
+function onHeartbeatResponse(core: CoreState, lead: Leadership, response: Message): void {
   const member = handleHeartbeatResponse(core, response);
-  if (member !== undefined) countRoundAnswer(core, lead, member, response.context);
+  if (member !== undefined) countRoundAck(core, lead, member, response.context);
 }

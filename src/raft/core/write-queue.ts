@@ -6,7 +6,7 @@
  */
 import { type Message, MessageType, type Term } from './types.js';
 
-export interface PendingWrite {
+interface PendingWrite {
   readonly seq: number;
   /** The last index this write makes durable, or 0. */
   last: number;

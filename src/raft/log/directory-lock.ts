@@ -19,13 +19,13 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   try {
     return await open(path);
   } catch (error) {
-    refuseIfLocked(directory, error);
+    throwIfLocked(directory, error);
   }
   try {
     await ClassicLevel.destroy(path);
     return await open(path);
   } catch (error) {
-    refuseIfLocked(directory, error);
+    throwIfLocked(directory, error);
     throw new Error(`cannot lock the log in ${directory}: ${causeOf(error)}`, { cause: error });
   }
 }
@@ -36,7 +36,7 @@ async function open(path: string): Promise<DirectoryLock> {
   return { release: () => lock.close() };
 }
 
-function refuseIfLocked(directory: string, error: unknown): void {
+function throwIfLocked(directory: string, error: unknown): void {
   const { cause } = error as { cause?: { code?: unknown } };
   const code = cause?.code ?? (error as { code?: unknown }).code;
   if (code !== 'LEVEL_LOCKED') return;

@@ -11,9 +11,9 @@ import { toRecovered } from './segments/stored-group.js';
 import { type BatchWaiters, WriteBatcher } from './write-batcher.js';
 
 /** When to run a step: `write` soon, `sync` after the disk's latency, `retry` after a delay on a full disk. */
-export type LogStep = 'write' | 'sync' | 'retry';
+type LogStep = 'write' | 'sync' | 'retry';
 
-export interface InProcessLogOptions extends SegmentedLogOptions {
+interface InProcessLogOptions extends SegmentedLogOptions {
   readonly files: LogFiles;
   readonly schedule: (step: LogStep, run: () => void) => void;
   /** Bytes copied out of old segments per step. Default 256 KiB. */
@@ -34,7 +34,7 @@ class InProcessLogStorage implements LogStorage {
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
   /** Waiters of the batches being written. */
-  #flying: (BatchWaiters | null)[] = [];
+  #inFlight: (BatchWaiters | null)[] = [];
   #busy = false;
   #full = false;
   /** Once set, all calls reject with this error. */
@@ -68,23 +68,23 @@ class InProcessLogStorage implements LogStorage {
   }
 
   append(write: LogWrite): Promise<void> {
-    const refusal = this.#refusal();
-    if (refusal !== null) return Promise.reject(refusal);
+    const error = this.#closedError();
+    if (error !== null) return Promise.reject(error);
     const promise = this.#batcher.append(write);
     this.#start();
     return promise;
   }
 
   remove(group: GroupId): Promise<void> {
-    const refusal = this.#refusal();
-    if (refusal !== null) return Promise.reject(refusal);
+    const error = this.#closedError();
+    if (error !== null) return Promise.reject(error);
     const promise = this.#batcher.remove(group);
     this.#start();
     return promise;
   }
 
   compact(group: GroupId, to: Index, toTerm: Term): void {
-    if (this.#refusal() === null) this.#batcher.compact(group, to, toTerm);
+    if (this.#closedError() === null) this.#batcher.compact(group, to, toTerm);
   }
 
   onFailure(listener: (error: Error) => void): void {
@@ -103,7 +103,7 @@ class InProcessLogStorage implements LogStorage {
   }
 
   async #close(): Promise<void> {
-    if (this.#full) this.#die(new LogClosedError('the log was closed while its disk was full'));
+    if (this.#full) this.#rejectAll(new LogClosedError('the log was closed while its disk was full'));
     if (this.#error === null && !this.#batcher.empty) this.#start();
     if (this.#busy) await new Promise<void>((resolve) => (this.#onIdle = resolve));
     this.#error ??= new LogClosedError('the log is closed');
@@ -111,7 +111,7 @@ class InProcessLogStorage implements LogStorage {
     else this.#log.abandon();
   }
 
-  #refusal(): Error | null {
+  #closedError(): Error | null {
     return this.#error ?? (this.#closing === null ? null : new LogClosedError('the log is closed'));
   }
 
@@ -136,7 +136,7 @@ class InProcessLogStorage implements LogStorage {
 
   #next(): void {
     const batch = this.#batcher.take();
-    if (batch !== null) this.#flying.push(batch.waiters);
+    if (batch !== null) this.#inFlight.push(batch.waiters);
     if (batch !== null) this.#written(this.#log.append([batch.bytes]));
     else if (this.#full) this.#written(this.#log.retry());
     else this.#sync();
@@ -150,12 +150,12 @@ class InProcessLogStorage implements LogStorage {
 
   #sync(): void {
     this.#log.sync();
-    for (const waiters of this.#flying.splice(0)) waiters?.resolve();
+    for (const waiters of this.#inFlight.splice(0)) waiters?.resolve();
     if (this.#log.maintain(this.#maintenanceBytes) || !this.#batcher.empty) {
       this.#schedule('write', () => this.#run(() => this.#next()));
       return;
     }
-    this.#log.rest();
+    this.#log.writeSyncMarker();
     this.#idle();
   }
 
@@ -167,14 +167,14 @@ class InProcessLogStorage implements LogStorage {
   #fail(error: Error): void {
     if (this.#error !== null) return;
     this.#failure = error;
-    this.#die(error);
+    this.#rejectAll(error);
     this.#listener?.(error);
   }
 
-  #die(error: Error): void {
+  #rejectAll(error: Error): void {
     this.#error = error;
     this.#full = false;
-    for (const waiters of this.#flying.splice(0)) waiters?.reject(error);
+    for (const waiters of this.#inFlight.splice(0)) waiters?.reject(error);
     this.#batcher.fail(error);
   }
 }

@@ -26,14 +26,14 @@ export type LogWorkerMessage =
 /** Target size of one write and sync. Batches are never split. */
 const SYNC_BYTES_MAX = 4 * 1024 * 1024;
 const MAINTENANCE_BYTES = 256 * 1024;
-const REST_AFTER_MS = 20;
+const SYNC_MARKER_DELAY_MS = 20;
 const RETRY_FULL_MS = 100;
 const NO_FRAMES: readonly Frame[] = [];
 
 function main(): void {
   const port = parentPort;
   if (port === null) throw new Error('invariant: the log worker runs in a worker thread only');
-  const tell = (message: LogWorkerMessage): void => port.postMessage(message);
+  const post = (message: LogWorkerMessage): void => port.postMessage(message);
   try {
     const data = workerData as LogWorkerData;
     const control = new SharedControl(data.control);
@@ -43,24 +43,24 @@ function main(): void {
       return received.message;
     };
     const ring = new RingReader(control, data.ring, receiveRing);
-    const log = openAndTell(data, control, port);
+    const log = openLog(data, control, port);
     try {
-      serve(log, control, ring, tell);
+      serve(log, control, ring, post);
     } catch (error) {
       log.abandon();
       throw error;
     }
     log.close();
-    tell({ kind: 'closed' });
+    post({ kind: 'closed' });
   } catch (thrown) {
     const error = asError(thrown);
     const code = (error as { code?: unknown }).code;
-    tell({ kind: 'failed', name: error.name, message: error.message, code: typeof code === 'string' ? code : null });
+    post({ kind: 'failed', name: error.name, message: error.message, code: typeof code === 'string' ? code : null });
   }
 }
 
 /** A separate function, so that the long-lived stack frame of `main` does not retain the recovered entries. */
-function openAndTell(data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
+function openLog(data: LogWorkerData, control: SharedControl, port: MessagePort): SegmentedLog {
   const { log, recovered, fresh } = SegmentedLog.open(new NodeLogFiles(data.directory), {
     segmentBytes: data.segmentBytes,
     zeroAheadBytes: data.zeroAheadBytes,
@@ -72,7 +72,7 @@ function openAndTell(data: LogWorkerData, control: SharedControl, port: MessageP
   return log;
 }
 
-function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, tell: (message: null) => void): void {
+function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, post: (message: null) => void): void {
   for (let closing = false; !closing; ) {
     const frames = ring.take(SYNC_BYTES_MAX);
     if (frames.length === 0) {
@@ -83,16 +83,16 @@ function serve(log: SegmentedLog, control: SharedControl, ring: RingReader, tell
     }
     const batches = batchesOf(frames);
     const bytes = batches.reduce((sum, batch) => sum + batch.length, 0);
-    let meanwhile: readonly Frame[] | null = NO_FRAMES;
+    let extraFrames: readonly Frame[] | null = NO_FRAMES;
     if (bytes > 0) {
-      if (log.append(batches) === 'full') meanwhile = waitForSpace(log, control, ring, tell);
-      if (meanwhile === null) return;
+      if (log.append(batches) === 'full') extraFrames = waitForSpace(log, control, ring, post);
+      if (extraFrames === null) return;
       log.sync();
     }
-    closing = isClosing(frames) || isClosing(meanwhile);
+    closing = isClosing(frames) || isClosing(extraFrames);
     shareStats(log, control);
-    ring.release(batches.length + batchesOf(meanwhile).length);
-    tell(null);
+    ring.release(batches.length + batchesOf(extraFrames).length);
+    post(null);
     // Under load the ring is never empty, so clean here too, in proportion to the write. The next sync covers it.
     log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)));
   }
@@ -102,8 +102,8 @@ const batchesOf = (frames: readonly Frame[]): Buffer[] =>
   frames.filter((frame) => frame.kind === FrameKind.Batch).map((frame) => frame.bytes);
 
 function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
-  if (control.writtenWithin(seen, REST_AFTER_MS)) return;
-  log.rest();
+  if (control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
+  log.writeSyncMarker();
   control.writtenWithin(seen, Number.POSITIVE_INFINITY);
 }
 
@@ -117,22 +117,22 @@ function waitForSpace(
   log: SegmentedLog,
   control: SharedControl,
   ring: RingReader,
-  tell: (message: null) => void,
+  post: (message: null) => void,
 ): Frame[] | null {
-  const meanwhile: Frame[] = [];
+  const extraFrames: Frame[] = [];
   control.full = true;
   for (let result = 'full'; result === 'full'; ) {
     // The log has copied the blocked batches, so free their space in the ring.
     ring.release(0);
-    tell(null);
+    post(null);
     if (control.stoppedWithin(RETRY_FULL_MS)) return null;
     const more = ring.take(SYNC_BYTES_MAX);
-    meanwhile.push(...more);
+    extraFrames.push(...more);
     result = log.append(batchesOf(more));
     shareStats(log, control);
   }
   control.full = false;
-  return meanwhile;
+  return extraFrames;
 }
 
 function shareStats(log: SegmentedLog, control: SharedControl): void {

@@ -19,16 +19,16 @@ import { join } from 'node:path';
 import type { LogFile, LogFiles } from './segments/log-files.js';
 
 /** Disk space left to the state engines, capped at 5% of the disk. */
-const SPARE_BYTES = 256 * 1024 * 1024;
+const RESERVED_BYTES = 256 * 1024 * 1024;
 
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
-function spareParts(directory: string): number {
+function freeSpaceRatio(directory: string): number {
   const { bavail, blocks, bsize } = statfsSync(directory);
-  return (bavail * bsize) / Math.min(SPARE_BYTES, (blocks * bsize) / 20);
+  return (bavail * bsize) / Math.min(RESERVED_BYTES, (blocks * bsize) / 20);
 }
 
 /** True if client writes should be rejected, leaving the remaining log space for elections and deletions. */
-export const isNearlyFull = (directory: string): boolean => spareParts(directory) < 2;
+export const isNearlyFull = (directory: string): boolean => freeSpaceRatio(directory) < 2;
 
 class NodeLogFile implements LogFile {
   readonly #fd: number;
@@ -127,7 +127,7 @@ export class NodeLogFiles implements LogFiles {
   }
 
   isLowOnSpace(): boolean {
-    return spareParts(this.directory) < 1;
+    return freeSpaceRatio(this.directory) < 1;
   }
 
   #path(name: string): string {

@@ -107,7 +107,7 @@ const SMALL_FRAMES = 256;
 export class RingWriter {
   readonly #control: SharedControl;
   readonly #sendRing: (memory: SharedArrayBuffer) => void;
-  readonly #usual: number;
+  readonly #defaultBytes: number;
   #ring: Buffer;
   #smallFrames = 0;
 
@@ -115,7 +115,7 @@ export class RingWriter {
   constructor(control: SharedControl, memory: SharedArrayBuffer, sendRing: (memory: SharedArrayBuffer) => void) {
     this.#control = control;
     this.#ring = Buffer.from(memory);
-    this.#usual = memory.byteLength;
+    this.#defaultBytes = memory.byteLength;
     this.#sendRing = sendRing;
   }
 
@@ -124,12 +124,12 @@ export class RingWriter {
     const need = frameBytes(bytes.length);
     const start = this.#control.written;
     const used = (start - this.#control.read) >>> 0;
-    this.#smallFrames = 2 * need > this.#usual ? 0 : this.#smallFrames + 1;
+    this.#smallFrames = 2 * need > this.#defaultBytes ? 0 : this.#smallFrames + 1;
     if (2 * need > this.#ring.length) {
       if (used > 0) return false;
-      this.#renew(2 * need);
-    } else if (this.#ring.length > this.#usual && used === 0 && this.#smallFrames > SMALL_FRAMES) {
-      this.#renew(this.#usual);
+      this.#resize(2 * need);
+    } else if (this.#ring.length > this.#defaultBytes && used === 0 && this.#smallFrames > SMALL_FRAMES) {
+      this.#resize(this.#defaultBytes);
     }
     const capacity = this.#ring.length;
     const at = start & (capacity - 1);
@@ -148,7 +148,7 @@ export class RingWriter {
     this.#ring.writeUInt32LE(kind, at + 4);
   }
 
-  #renew(atLeast: number): void {
+  #resize(atLeast: number): void {
     const memory = new SharedArrayBuffer(2 ** Math.ceil(Math.log2(atLeast)));
     this.#ring = Buffer.from(memory);
     this.#sendRing(memory);

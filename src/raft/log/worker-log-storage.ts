@@ -14,7 +14,7 @@ import { type StoredGroup, toRecovered } from './segments/stored-group.js';
 import { FrameKind, RingWriter, SharedControl } from './shared-ring.js';
 import { type BatchWaiters, type ReadyBatch, WriteBatcher } from './write-batcher.js';
 
-export interface OpenLogOptions {
+interface OpenLogOptions {
   /** Created if it does not exist. */
   readonly directory: string;
   /** Default 64 MiB. */
@@ -82,7 +82,7 @@ class WorkerLogStorage implements LogStorage {
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
   /** Waiters of the batches in the ring, in order. */
-  #flying: (BatchWaiters | null)[] = [];
+  #inFlight: (BatchWaiters | null)[] = [];
   /** A batch that is waiting for space in the ring. */
   #held: ReadyBatch | null = null;
   #publishing = false;
@@ -200,7 +200,7 @@ class WorkerLogStorage implements LogStorage {
     for (;;) {
       this.#held ??= this.#batcher.take();
       if (this.#held === null || !this.#ring.push(FrameKind.Batch, this.#held.bytes)) return;
-      this.#flying.push(this.#held.waiters);
+      this.#inFlight.push(this.#held.waiters);
       this.#held = null;
     }
   }
@@ -214,7 +214,7 @@ class WorkerLogStorage implements LogStorage {
     const durable = this.#control.durable;
     const batches = (durable - this.#durable) >>> 0;
     this.#durable = durable;
-    for (const waiters of this.#flying.splice(0, batches)) waiters?.resolve();
+    for (const waiters of this.#inFlight.splice(0, batches)) waiters?.resolve();
     if (this.#held !== null || this.full) this.#publish();
     if (this.#closing !== null && this.#failure === null) this.#sendClose();
   }
@@ -233,9 +233,9 @@ class WorkerLogStorage implements LogStorage {
   }
 
   #rejectAll(error: Error): void {
-    for (const waiters of this.#flying) waiters?.reject(error);
+    for (const waiters of this.#inFlight) waiters?.reject(error);
     this.#held?.waiters?.reject(error);
-    this.#flying = [];
+    this.#inFlight = [];
     this.#held = null;
     this.#batcher.fail(error);
   }

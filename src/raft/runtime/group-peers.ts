@@ -30,21 +30,21 @@ export class GroupPeers {
   readonly #core: RaftCore;
   readonly #leaderContact: LeaderContact;
   readonly #pauseDetector: PauseDetector;
-  readonly #stamps: HeartbeatEchoes;
+  readonly #echoes: HeartbeatEchoes;
   /** The latest token from each follower, to be echoed in the next heartbeat. */
-  readonly #stampOf = new Map<ReplicaId, Index>();
+  readonly #tokenOf = new Map<ReplicaId, Index>();
   #nodeOf = new Map<ReplicaId, NodeId>();
   /** The configuration that `#nodeOf` was built from. */
   #conf: ConfState | null = null;
   /** The latest sender outside our configuration, such as a joining replica's leader before the first snapshot. */
-  #stranger: Member | null = null;
+  #unknownSender: Member | null = null;
 
   constructor(context: ReplicaContext, leaderContact: LeaderContact, pauseDetector: PauseDetector) {
     this.#context = context;
     this.#core = context.core;
     this.#leaderContact = leaderContact;
     this.#pauseDetector = pauseDetector;
-    this.#stamps = new HeartbeatEchoes(context.environment.random);
+    this.#echoes = new HeartbeatEchoes(context.environment.random);
   }
 
   /** All members, including this replica. */
@@ -57,43 +57,43 @@ export class GroupPeers {
     if (this.#conf !== this.#core.conf) {
       this.#conf = this.#core.conf;
       this.#nodeOf = new Map(this.members.map((member) => [member.id, member.node]));
-      if (this.#nodeOf.has(this.#stranger?.id ?? NO_REPLICA)) this.#stranger = null;
-      for (const id of this.#stampOf.keys()) if (!this.#nodeOf.has(id)) this.#stampOf.delete(id);
+      if (this.#nodeOf.has(this.#unknownSender?.id ?? NO_REPLICA)) this.#unknownSender = null;
+      for (const id of this.#tokenOf.keys()) if (!this.#nodeOf.has(id)) this.#tokenOf.delete(id);
     }
-    return this.#nodeOf.get(id) ?? (this.#stranger?.id === id ? this.#stranger.node : undefined);
+    return this.#nodeOf.get(id) ?? (this.#unknownSender?.id === id ? this.#unknownSender.node : undefined);
   }
 
   /** Records where an unknown sender lives. Returns false if `id` belongs to a node other than `from`. */
-  recognize(id: ReplicaId, from: NodeId): boolean {
+  acceptSender(id: ReplicaId, from: NodeId): boolean {
     const known = this.nodeOf(id);
-    if (known === undefined) this.#stranger = { id, node: from };
+    if (known === undefined) this.#unknownSender = { id, node: from };
     return known === undefined || known === from;
   }
 
-  answered({ from, hint }: Message): void {
-    this.#stampOf.set(from, hint);
+  onHeartbeatResponse({ from, hint }: Message): void {
+    this.#tokenOf.set(from, hint);
   }
 
   /** Lower bound on when a heartbeat was sent, in `PauseDetector` time. Null if unknown. */
-  answeredBeforeMs({ hint }: Message): number | null {
-    return this.#stamps.sentAtMs(hint);
+  heartbeatSentAfterMs({ hint }: Message): number | null {
+    return this.#echoes.sentAtMs(hint);
   }
 
   sendAll(messages: readonly Message[]): void {
     const { environment, group } = this.#context;
     for (const message of messages) {
       const node = this.nodeOf(message.to);
-      if (node !== undefined) environment.sendRaft(node, group, this.#stamped(message));
+      if (node !== undefined) environment.sendRaft(node, group, this.#annotate(message));
     }
   }
 
-  #stamped(message: Message): Message {
+  #annotate(message: Message): Message {
     const { settings } = this.#context.environment;
     if (message.type === MessageType.HeartbeatResponse)
-      return { ...message, hint: index(this.#stamps.issue(this.#pauseDetector.nowMs())) };
+      return { ...message, hint: index(this.#echoes.issue(this.#pauseDetector.nowMs())) };
     if (message.type !== MessageType.Heartbeat) return message;
-    const vouches = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
-    const hint = this.#stampOf.get(message.to) ?? index(0);
-    return { ...message, hint, index: vouches ? message.index : UNKNOWN_BOUND };
+    const confirmed = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
+    const hint = this.#tokenOf.get(message.to) ?? index(0);
+    return { ...message, hint, index: confirmed ? message.index : UNKNOWN_BOUND };
   }
 }

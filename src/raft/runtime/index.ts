@@ -5,4 +5,4 @@ export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT
 export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';
-export { type DamagedReplica, ReplicaHost, type ReplicaHostOptions } from './replica-host.js';
+export { ReplicaHost } from './replica-host.js';

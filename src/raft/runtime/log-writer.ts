@@ -28,7 +28,7 @@ export class LogWriter implements SwitchWriter {
 
   write(ready: Ready): void {
     const { seq, hardState, entries, messagesAfterAppend } = ready;
-    const { environment, group, life } = this.#context;
+    const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot: null, entries });
     // Wait for a pending install: acknowledging a later write would make the core treat the snapshot as applied.
@@ -38,33 +38,33 @@ export class LogWriter implements SwitchWriter {
         this.#inFlight--;
         this.#persisted(seq, messagesAfterAppend);
       },
-      (error: Error) => life.fatal(error),
+      (error: Error) => lifecycle.fatal(error),
     );
   }
 
-  writeSwitch(ready: Ready, snapshot: SnapshotRecord, recorded: () => void): void {
+  writeSwitch(ready: Ready, snapshot: SnapshotRecord, onDurable: () => void): void {
     const { seq, hardState, entries, messagesAfterAppend } = ready;
-    const { environment, group, life } = this.#context;
+    const { environment, group, lifecycle } = this.#context;
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot, entries });
     this.#switching = durable.then(() => {
       this.#inFlight--;
       this.#switching = null;
-      if (!life.active) return;
-      recorded();
+      if (!lifecycle.active) return;
+      onDurable();
       this.#persisted(seq, messagesAfterAppend);
     });
-    this.#switching.catch((error: Error) => life.fatal(error));
+    this.#switching.catch((error: Error) => lifecycle.fatal(error));
   }
 
   #persisted(seq: number, messagesAfterAppend: readonly Message[]): void {
-    const { core, life, schedule } = this.#context;
-    if (!life.active) return;
+    const { core, lifecycle, schedule } = this.#context;
+    if (!lifecycle.active) return;
     this.#peers.sendAll(messagesAfterAppend);
     try {
       core.persisted(seq);
     } catch (error) {
-      life.markDamaged(asError(error));
+      lifecycle.markDamaged(asError(error));
     }
     schedule();
   }

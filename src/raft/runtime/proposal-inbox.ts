@@ -11,19 +11,19 @@
 import type { Clock, Timer } from '../ports.js';
 import type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
 
-export interface Proposal {
+interface Proposal {
   readonly data: Uint8Array;
   readonly waiter: ProposalWaiter;
 }
 
 /** A batch of this size is released immediately. */
-const HELD_BYTES = 256 * 1024;
+const MAX_BATCH_BYTES = 256 * 1024;
 /** Counted per proposal in addition to its data. */
 const OVERHEAD_BYTES = 32;
-const GATHER_MS = 2;
+const LINGER_MS = 2;
 /** Lingering does not pay off with fewer concurrent clients. */
-const CROWD_MIN = 6;
-const AT_ONCE_MAX = 64;
+const MIN_CONCURRENCY = 6;
+const MAX_SKIPS = 64;
 
 export class ProposalInbox {
   readonly #clock: Clock;
@@ -31,13 +31,13 @@ export class ProposalInbox {
   #waiting: Proposal[] = [];
   #bytes = 0;
   /** Peak number of outstanding proposals since the last append, and in the interval before it. */
-  #crowd = 0;
-  #crowdBefore = 0;
-  #gathering: Timer | null = null;
-  #waitedInVain = false;
+  #concurrency = 0;
+  #previousConcurrency = 0;
+  #lingerTimer: Timer | null = null;
+  #lingerTimedOut = false;
   /** Appends that will still skip lingering, and the count to use after the next timeout. */
-  #atOnce = 0;
-  #nextAtOnce = 1;
+  #skips = 0;
+  #nextSkips = 1;
 
   /** `wake` is called when a linger times out and `take` should be called again. */
   constructor(clock: Clock, wake: () => void) {
@@ -60,46 +60,46 @@ export class ProposalInbox {
    * @param pending Proposals of earlier batches that have not completed.
    * @param appending Whether an append is in flight.
    */
-  take(unanswered: number, appending: boolean): Proposal[] {
+  take(pending: number, appending: boolean): Proposal[] {
     if (this.empty) return [];
-    this.#crowd = Math.max(this.#crowd, this.#waiting.length + unanswered);
-    if (this.#bytes < HELD_BYTES && (appending || this.#gather())) return [];
-    this.#learn();
-    this.#crowdBefore = this.#crowd;
-    this.#crowd = this.#waiting.length + unanswered;
+    this.#concurrency = Math.max(this.#concurrency, this.#waiting.length + pending);
+    if (this.#bytes < MAX_BATCH_BYTES && (appending || this.#linger())) return [];
+    this.#updateBackoff();
+    this.#previousConcurrency = this.#concurrency;
+    this.#concurrency = this.#waiting.length + pending;
     return this.drain();
   }
 
   /** Returns true if the batch should wait for more proposals. */
-  #gather(): boolean {
-    const crowd = Math.max(this.#crowd, this.#crowdBefore);
-    if (crowd < CROWD_MIN || this.#waiting.length >= crowd) return false;
-    if (this.#atOnce > 0 || this.#waitedInVain) return false;
-    this.#gathering ??= this.#clock.after(GATHER_MS, () => {
-      this.#gathering = null;
-      this.#waitedInVain = true;
+  #linger(): boolean {
+    const concurrency = Math.max(this.#concurrency, this.#previousConcurrency);
+    if (concurrency < MIN_CONCURRENCY || this.#waiting.length >= concurrency) return false;
+    if (this.#skips > 0 || this.#lingerTimedOut) return false;
+    this.#lingerTimer ??= this.#clock.after(LINGER_MS, () => {
+      this.#lingerTimer = null;
+      this.#lingerTimedOut = true;
       this.#wake();
     });
     return true;
   }
 
-  #learn(): void {
-    if (this.#waitedInVain) {
-      this.#atOnce = this.#nextAtOnce;
-      this.#nextAtOnce = Math.min(4 * this.#nextAtOnce, AT_ONCE_MAX);
-    } else if (this.#gathering !== null) this.#nextAtOnce = Math.max(1, this.#nextAtOnce / 2);
-    else if (this.#atOnce > 0) this.#atOnce--;
+  #updateBackoff(): void {
+    if (this.#lingerTimedOut) {
+      this.#skips = this.#nextSkips;
+      this.#nextSkips = Math.min(4 * this.#nextSkips, MAX_SKIPS);
+    } else if (this.#lingerTimer !== null) this.#nextSkips = Math.max(1, this.#nextSkips / 2);
+    else if (this.#skips > 0) this.#skips--;
   }
 
-  refuseAll(reason: ProposalRejection): void {
+  rejectAll(reason: ProposalRejection): void {
     for (const { waiter } of this.drain()) waiter.rejected(reason);
   }
 
   /** Removes and returns all queued proposals. */
   drain(): Proposal[] {
-    this.#gathering?.cancel();
-    this.#gathering = null;
-    this.#waitedInVain = false;
+    this.#lingerTimer?.cancel();
+    this.#lingerTimer = null;
+    this.#lingerTimedOut = false;
     const drained = this.#waiting;
     this.#waiting = [];
     this.#bytes = 0;

@@ -14,15 +14,15 @@ import type { LogCompaction } from './snapshot/log-compaction.js';
 import type { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
-export interface ReadyLoopParts {
+interface ReadyLoopParts {
   readonly inbox: ProposalInbox;
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly peers: GroupPeers;
-  readonly appends: LogWriter;
+  readonly logWriter: LogWriter;
   readonly applier: Applier;
   readonly compaction: LogCompaction;
-  readonly incoming: SnapshotInstaller;
+  readonly installer: SnapshotInstaller;
   readonly senders: SnapshotSenders;
 }
 
@@ -42,7 +42,7 @@ export class ReadyLoop {
     this.#parts.reads.requestIndex((context) => core.readIndex(context));
     do {
       while (core.hasReady()) this.#handle(core.ready());
-      this.#parts.incoming.discardUnused();
+      this.#parts.installer.discardUnused();
       this.#apply();
       // Applying a membership change can advance the commit index.
     } while (core.hasReady());
@@ -50,16 +50,16 @@ export class ReadyLoop {
 
   #takeProposals(): void {
     const { environment, core } = this.#context;
-    const { inbox, proposals, appends, applier } = this.#parts;
+    const { inbox, proposals, logWriter, applier } = this.#parts;
     if (inbox.empty) return;
     // On a full disk, writes in flight wait for space but new proposals fail fast.
     const { full } = environment.log;
     if (core.role === 'leader' && (full || applier.overloaded)) {
-      inbox.refuseAll(full ? 'disk_full' : 'overloaded');
+      inbox.rejectAll(full ? 'disk_full' : 'overloaded');
       if (full) core.probeDiskSpace();
       return;
     }
-    const taken = inbox.take(proposals.size, appends.inFlight);
+    const taken = inbox.take(proposals.size, logWriter.inFlight);
     if (taken.length === 0) return;
     const result = core.propose(taken.map((proposal) => proposal.data));
     if (!result.ok) {
@@ -74,11 +74,11 @@ export class ReadyLoop {
 
   #handle(ready: Ready): void {
     const { core, schedule } = this.#context;
-    const { peers, incoming, appends, applier, reads } = this.#parts;
+    const { peers, installer, logWriter, applier, reads } = this.#parts;
     peers.sendAll(ready.messages);
-    if (ready.hardState !== null) incoming.enterTerm(ready.hardState.term);
-    if (ready.snapshot !== null) incoming.adopt(ready);
-    else if (ready.seq > 0) appends.write(ready);
+    if (ready.hardState !== null) installer.enterTerm(ready.hardState.term);
+    if (ready.snapshot !== null) installer.install(ready);
+    else if (ready.seq > 0) logWriter.write(ready);
     applier.push(ready.committed);
     if (ready.reads.length > 0) {
       reads.onReadStates(ready.reads);
@@ -89,8 +89,8 @@ export class ReadyLoop {
   }
 
   #apply(): void {
-    const { applier, appends, reads, compaction } = this.#parts;
-    const { switching } = appends;
+    const { applier, logWriter, reads, compaction } = this.#parts;
+    const { switching } = logWriter;
     const applies = !switching && applier.apply();
     // Runs even if applying is paused, since earlier reads may already be satisfied.
     reads.applied(this.#context.core.appliedIndex);
@@ -98,9 +98,9 @@ export class ReadyLoop {
   }
 
   #startSnapshot(to: ReplicaId): void {
-    const { peers, appends, applier, senders, compaction } = this.#parts;
+    const { peers, logWriter, applier, senders, compaction } = this.#parts;
     const node = peers.nodeOf(to);
-    if (node === undefined || appends.switching) return;
+    if (node === undefined || logWriter.switching) return;
     // `rows.written` is only a lower bound on the snapshot's index.
     const { rows } = applier.state;
     if (senders.start(to, node, rows.engine)) compaction.catchUps.begin(to, rows.written.index);

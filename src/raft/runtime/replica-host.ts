@@ -41,7 +41,7 @@ import { Replica, type SharedResources } from './replica.js';
 import { LogReserve } from './snapshot/log-reserve.js';
 import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
 
-export interface ReplicaHostOptions {
+interface ReplicaHostOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: LogStorage;
@@ -56,7 +56,7 @@ export interface ReplicaHostOptions {
 }
 
 /** A replica stopped by corruption. It does not vote or acknowledge. Its files stay until it is removed. */
-export interface DamagedReplica {
+interface DamagedReplica {
   readonly group: GroupId;
   /** Null if the log is too corrupt to identify the replica. */
   readonly id: ReplicaId | null;
@@ -65,12 +65,13 @@ export interface DamagedReplica {
 
 const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
-const NEWS_MS = 2;
+const COMMIT_NOTICE_DELAY_MS = 2;
 
 /** How often to check for a full disk while waiting for a group to be created or removed. */
 const FULL_POLL_MS = 100;
 
-const isOnlyNews = (message: Message): boolean => message.type === MessageType.Append && message.entries.length === 0;
+const isCommitNotice = (message: Message): boolean =>
+  message.type === MessageType.Append && message.entries.length === 0;
 
 export class ReplicaHost {
   readonly #options: ReplicaHostOptions;
@@ -85,7 +86,7 @@ export class ReplicaHost {
   readonly #outgoing = new Map<NodeId, GroupMessage[]>();
   /** Peers with messages that must be sent in this turn. */
   #urgent = new Set<NodeId>();
-  #laterFlush: Timer | null = null;
+  #flushTimer: Timer | null = null;
   #scheduled = false;
   #tick: Timer | null = null;
   #closed = false;
@@ -126,10 +127,10 @@ export class ReplicaHost {
     const recovered = options.log.recovered();
     // After a crash, the log can name an engine that was not created yet.
     const used = [...names, ...[...recovered.values()].map(({ snapshot }) => snapshot.engine)];
-    const serial = used.reduce((most, name) => Math.max(most, Number(ENGINE_NAME.exec(name)?.[2] ?? 0)), 0);
+    const serial = used.reduce((max, name) => Math.max(max, Number(ENGINE_NAME.exec(name)?.[2] ?? 0)), 0);
     const host = new ReplicaHost(options, serial);
-    const inForce = enginesInForce(names, recovered);
-    for (const name of names) if (!inForce.has(name)) await options.engines.remove(name);
+    const referenced = referencedEngines(names, recovered);
+    for (const name of names) if (!referenced.has(name)) await options.engines.remove(name);
     try {
       for (const group of recovered.values()) await host.#resume(group);
     } catch (error) {
@@ -150,9 +151,9 @@ export class ReplicaHost {
     const members = [...voters, ...outgoing, ...learners];
     const id = members.find((member) => member.node === this.#options.transport.self)?.id;
     if (recovered.damaged !== null) {
-      this.#damage(recovered.group, null, recovered.damaged);
+      this.#markDamaged(recovered.group, null, recovered.damaged);
     } else if (id === undefined) {
-      this.#damage(
+      this.#markDamaged(
         recovered.group,
         null,
         `the group's stored configuration does not include ${this.#options.transport.self}`,
@@ -163,7 +164,7 @@ export class ReplicaHost {
         this.#replicas.set(recovered.group, replica);
       } catch (error) {
         if (!isCorruption(error)) throw error;
-        this.#damage(recovered.group, id, error.message);
+        this.#markDamaged(recovered.group, id, error.message);
       }
     }
   }
@@ -173,7 +174,7 @@ export class ReplicaHost {
     return Replica.open({ id, recovered, environment: this.#environment, shared: this.#shared, schedule });
   }
 
-  #damage(group: GroupId, id: ReplicaId | null, reason: string): void {
+  #markDamaged(group: GroupId, id: ReplicaId | null, reason: string): void {
     this.#damaged.set(group, { group, id, reason });
     this.#options.event('error', `replica is damaged and was not started: ${reason}`, { group });
   }
@@ -224,7 +225,9 @@ export class ReplicaHost {
    */
   create(group: GroupId, id: ReplicaId, members: readonly Member[], campaign: boolean): Promise<void> {
     if (this.has(group) || this.#closed) return Promise.resolve();
-    return this.#alone(group, () => this.#make(group, id, { ...NO_MEMBERS, voters: members }, campaign));
+    return this.#runExclusive(group, () =>
+      this.#createReplica(group, id, { ...NO_MEMBERS, voters: members }, campaign),
+    );
   }
 
   /**
@@ -234,10 +237,10 @@ export class ReplicaHost {
   join(group: GroupId, id: ReplicaId): Promise<void> {
     if (this.has(group) || this.#closed) return Promise.resolve();
     const self = { id, node: this.#options.transport.self };
-    return this.#alone(group, () => this.#make(group, id, { ...NO_MEMBERS, learners: [self] }, false));
+    return this.#runExclusive(group, () => this.#createReplica(group, id, { ...NO_MEMBERS, learners: [self] }, false));
   }
 
-  async #make(group: GroupId, id: ReplicaId, conf: ConfState, campaign: boolean): Promise<void> {
+  async #createReplica(group: GroupId, id: ReplicaId, conf: ConfState, campaign: boolean): Promise<void> {
     const base = { index: index(0), term: term(0) };
     const snapshot = { ...base, conf, engine: this.#newEngineName(group) };
     const hardState = { term: term(0), vote: 0, commit: index(0) };
@@ -260,7 +263,7 @@ export class ReplicaHost {
   remove(group: GroupId): Promise<void> {
     const known = this.#replicas.has(group) || this.#damaged.has(group);
     if (!known || this.#busy.has(group) || this.#closed) return Promise.resolve();
-    return this.#alone(group, () => this.#remove(group));
+    return this.#runExclusive(group, () => this.#remove(group));
   }
 
   async #remove(group: GroupId): Promise<void> {
@@ -268,11 +271,11 @@ export class ReplicaHost {
     this.#replicas.delete(group);
     this.#damaged.delete(group);
     await replica?.stop();
-    const forgotten = this.#options.log.remove(group);
+    const logRemoved = this.#options.log.remove(group);
     // On a full disk, delete the engine first, since it may hold the space the log needs. A crash in between leaves at
     // worst a damaged replica, which is removed again.
-    await this.#doneOrFull(forgotten);
-    await Promise.all([forgotten, this.#removeEngines(group)]);
+    await this.#doneOrFull(logRemoved);
+    await Promise.all([logRemoved, this.#removeEngines(group)]);
     this.#options.event('info', 'replica removed', { group });
     this.#options.changed(group);
   }
@@ -282,11 +285,11 @@ export class ReplicaHost {
     const { clock, log } = this.#options;
     return new Promise((resolve, reject) => {
       let timer: Timer | null = null;
-      const look = (): void => {
+      const poll = (): void => {
         if (log.full) resolve();
-        else timer = clock.after(FULL_POLL_MS, look);
+        else timer = clock.after(FULL_POLL_MS, poll);
       };
-      look();
+      poll();
       written.then(() => resolve(), reject).finally(() => timer?.cancel());
     });
   }
@@ -296,7 +299,7 @@ export class ReplicaHost {
     for (const name of await engines.list()) if (groupOfEngine(name) === group) await engines.remove(name);
   }
 
-  #alone(group: GroupId, work: () => Promise<void>): Promise<void> {
+  #runExclusive(group: GroupId, work: () => Promise<void>): Promise<void> {
     const done = work().finally(() => this.#busy.delete(group));
     this.#busy.set(group, done);
     return done;
@@ -324,7 +327,7 @@ export class ReplicaHost {
     const waiting = this.#outgoing.get(to);
     if (waiting === undefined) this.#outgoing.set(to, [{ group, message }]);
     else waiting.push({ group, message });
-    if (isOnlyNews(message)) this.#flushLater();
+    if (isCommitNotice(message)) this.#flushLater();
     else {
       this.#urgent.add(to);
       this.#wake();
@@ -333,8 +336,8 @@ export class ReplicaHost {
 
   /** Delays commit-only Appends so that they can share a frame with the next message. Halves frames under load. */
   #flushLater(): void {
-    this.#laterFlush ??= this.#options.clock.after(NEWS_MS, () => {
-      this.#laterFlush = null;
+    this.#flushTimer ??= this.#options.clock.after(COMMIT_NOTICE_DELAY_MS, () => {
+      this.#flushTimer = null;
       if (this.#closed) return;
       for (const to of this.#outgoing.keys()) this.#urgent.add(to);
       this.#flush();
@@ -376,7 +379,7 @@ export class ReplicaHost {
     if (this.#closed) return;
     const dirty = this.#dirty;
     this.#dirty = new Set();
-    this.#passEach(dirty);
+    this.#runReplicas(dirty);
     this.#flush();
     // Reset after the flush, so that the messages just sent do not schedule another turn.
     this.#scheduled = false;
@@ -384,7 +387,7 @@ export class ReplicaHost {
   }
 
   /** The replica that exhausts the read budget goes last in the next turn, so that it cannot starve the others. */
-  #passEach(replicas: ReadonlySet<Replica>): void {
+  #runReplicas(replicas: ReadonlySet<Replica>): void {
     const { readBudget } = this.#shared;
     readBudget.reset();
     let last: Replica | null = null;
@@ -418,7 +421,7 @@ export class ReplicaHost {
   async #close(): Promise<void> {
     this.#closed = true;
     this.#tick?.cancel();
-    this.#laterFlush?.cancel();
+    this.#flushTimer?.cancel();
     const stopped = await Promise.allSettled([...this.#replicas.values()].map((replica) => replica.stop()));
     await this.#doneOrFull(Promise.allSettled(this.#busy.values()));
     const failed = stopped.find((result) => result.status === 'rejected');
@@ -448,8 +451,8 @@ const ENGINE_NAME = /^g(\d+)-(\d+)$/;
 const groupOfEngine = (name: string): GroupId => Number(ENGINE_NAME.exec(name)?.[1] ?? Number.NaN);
 
 /** Keeps every engine of a damaged group, because its log may name an outdated one. */
-function enginesInForce(names: readonly string[], recovered: ReadonlyMap<GroupId, RecoveredGroup>): Set<string> {
-  const inForce = new Set([...recovered.values()].map((group) => group.snapshot.engine));
-  for (const name of names) if (recovered.get(groupOfEngine(name))?.damaged != null) inForce.add(name);
-  return inForce;
+function referencedEngines(names: readonly string[], recovered: ReadonlyMap<GroupId, RecoveredGroup>): Set<string> {
+  const referenced = new Set([...recovered.values()].map((group) => group.snapshot.engine));
+  for (const name of names) if (recovered.get(groupOfEngine(name))?.damaged != null) referenced.add(name);
+  return referenced;
 }

@@ -24,7 +24,7 @@ import {
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
 import { isRuntimeRow } from './apply/applied-state.js';
 import { Applier } from './apply/applier.js';
-import { type OpenState, stateOn } from './apply/open-state.js';
+import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
 import type { RowCache } from './apply/row-cache.js';
 import { asCorruption, asError } from './context/corruption.js';
@@ -40,7 +40,7 @@ import type { PauseDetector } from './read/pause-detector.js';
 import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
 import type { ReadBudget } from './read/read-budget.js';
 import { ReadyLoop } from './ready-loop.js';
-import { resumedCore, resumedMeta } from './resume.js';
+import { recoverCore, recoverMeta } from './resume.js';
 import { LogCompaction } from './snapshot/log-compaction.js';
 import type { LogReserve } from './snapshot/log-reserve.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
@@ -48,7 +48,7 @@ import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
 /** Shorter than the minimum election timeout, so that no other member campaigns in the meantime. */
-const FIRST_CHOICE_TICKS = 8 * TICKS_PER_HEARTBEAT;
+const PREFERRED_LEADER_TICKS = 8 * TICKS_PER_HEARTBEAT;
 
 /** Budgets and clocks that exist once per node. */
 export interface SharedResources {
@@ -68,13 +68,13 @@ interface ReplicaOptions {
 }
 
 /** The host is notified when any of these fields changes. */
-interface Standing {
+interface RoleStatus {
   readonly role: Role;
   readonly term: Term;
   readonly leader: ReplicaId;
   /** The leader has committed an entry of its term. */
   readonly committed: boolean;
-  readonly leads: boolean;
+  readonly readyLeader: boolean;
 }
 
 export class Replica {
@@ -83,7 +83,7 @@ export class Replica {
   readonly #env: ReplicaEnvironment;
   readonly #schedule: () => void;
   readonly #core: RaftCore;
-  readonly #life: ReplicaLifecycle;
+  readonly #lifecycle: ReplicaLifecycle;
   readonly #leaderContact: LeaderContact;
   readonly #peers: GroupPeers;
   readonly #inbox: ProposalInbox;
@@ -93,11 +93,11 @@ export class Replica {
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
   readonly #compaction: LogCompaction;
-  readonly #incoming: SnapshotInstaller;
+  readonly #installer: SnapshotInstaller;
   readonly #readyLoop: ReadyLoop;
-  #firstChoice = 0;
+  #preferredLeaderTicks = 0;
   #stopping: Promise<void> | null = null;
-  #known: Standing | null = null;
+  #reported: RoleStatus | null = null;
 
   private constructor(options: ReplicaOptions, state: OpenState) {
     // Closures must not capture `options`: that would retain the recovered entries.
@@ -108,8 +108,8 @@ export class Replica {
     this.#schedule = () => schedule(this);
     this.#inbox = new ProposalInbox(environment.clock, this.#schedule);
     this.#reads = new PendingReads(shared.readBudget, this.#schedule);
-    this.#core = resumedCore(options.id, recovered, state.rows.written, environment);
-    this.#life = new ReplicaLifecycle({
+    this.#core = recoverCore(options.id, recovered, state.rows.written, environment);
+    this.#lifecycle = new ReplicaLifecycle({
       freeze: () => this.#applier.state.rows.freeze(),
       abandon: () => this.#abandon(),
       changed: () => environment.changed(this.group),
@@ -121,18 +121,18 @@ export class Replica {
       group: this.group,
       id: this.id,
       core: this.#core,
-      life: this.#life,
+      lifecycle: this.#lifecycle,
       schedule: this.#schedule,
       changed: () => environment.changed(this.group),
       event: (level, text) => this.#event(level, text),
     };
     this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
     this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
-    const appends = new LogWriter(context, this.#peers);
+    const logWriter = new LogWriter(context, this.#peers);
     this.#applier = new Applier(context, this.#proposals, state);
     this.#compaction = new LogCompaction(context, this.#applier, shared.logReserve);
-    this.#incoming = new SnapshotInstaller(context, {
-      appends,
+    this.#installer = new SnapshotInstaller(context, {
+      logWriter,
       applier: this.#applier,
       proposals: this.#proposals,
       rowCache: shared.rowCache,
@@ -144,12 +144,12 @@ export class Replica {
       clock: environment.clock,
       send: environment.sendSnapshot,
       leaderTerm: () => (this.isLeader ? this.#core.term : null),
-      fault: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
+      checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : this.#applier.state.machine.checkRow(key, value)),
       started: (to, node, meta) => {
         this.#compaction.catchUps.setSnapshotIndex(to, meta.index);
         this.#event('info', `sending a snapshot at index ${meta.index} to ${node}`);
       },
-      done: (to, node, at, ok, why) => this.#snapshotDone(to, node, at, ok, why),
+      done: (to, node, at, ok, reason) => this.#snapshotDone(to, node, at, ok, reason),
       failed: (engine, error) => this.#applier.engineFailed(engine, error),
     });
     this.#readyLoop = new ReadyLoop(context, {
@@ -157,10 +157,10 @@ export class Replica {
       proposals: this.#proposals,
       reads: this.#reads,
       peers: this.#peers,
-      appends,
+      logWriter,
       applier: this.#applier,
       compaction: this.#compaction,
-      incoming: this.#incoming,
+      installer: this.#installer,
       senders: this.#senders,
     });
   }
@@ -171,13 +171,13 @@ export class Replica {
     const engineName = recovered.snapshot.engine;
     const engine = await environment.engines.open(engineName);
     try {
-      const meta = resumedMeta(engine, recovered);
+      const meta = recoverMeta(engine, recovered);
       // No write can fail before the replica exists.
       let replica: Replica | null = null;
       const failed = (error: Error): void => {
         if (replica !== null) replica.#applier.engineFailed(engine, error);
       };
-      const state = stateOn({ engineName, engine, meta }, environment, shared.rowCache, recovered.group, failed);
+      const state = createState({ engineName, engine, meta }, environment, shared.rowCache, recovered.group, failed);
       await state.machine.open(engine, state.rows);
       replica = new Replica(options, state);
       return replica;
@@ -206,7 +206,7 @@ export class Replica {
   }
 
   get isLeader(): boolean {
-    return this.#core.role === 'leader' && this.#life.active;
+    return this.#core.role === 'leader' && this.#lifecycle.active;
   }
 
   /** True for a leader that has applied an entry of its own term, and thus everything committed earlier. */
@@ -216,7 +216,7 @@ export class Replica {
 
   /** The leader's node. Null if it is unknown, or if this replica is stopped or damaged. */
   get leaderNode(): NodeId | null {
-    if (this.#core.leader === NO_REPLICA || !this.#life.active) return null;
+    if (this.#core.leader === NO_REPLICA || !this.#lifecycle.active) return null;
     return this.nodeOf(this.#core.leader) ?? null;
   }
 
@@ -243,11 +243,11 @@ export class Replica {
   }
 
   get damage(): string | null {
-    return this.#life.damage;
+    return this.#lifecycle.damage;
   }
 
   get snapshotIncoming(): boolean {
-    return this.#incoming.inProgress;
+    return this.#installer.inProgress;
   }
 
   /** Number of appended proposals that have not completed, including those of earlier terms. */
@@ -266,7 +266,7 @@ export class Replica {
    */
   stalenessMs(): number {
     // A joining replica has no state until its first snapshot.
-    if (!this.#life.active || this.#core.conf.voters.length === 0) return Number.POSITIVE_INFINITY;
+    if (!this.#lifecycle.active || this.#core.conf.voters.length === 0) return Number.POSITIVE_INFINITY;
     return this.#leaderContact.stalenessMs();
   }
 
@@ -303,7 +303,7 @@ export class Replica {
 
   /** Reports a failed read of this replica's rows. Corruption stops the replica; an I/O error stops the node. */
   reportReadError(error: Error): void {
-    this.#life.fail(error);
+    this.#lifecycle.fail(error);
   }
 
   /** Resolves when everything applied so far can be read through `engine`. */
@@ -323,12 +323,12 @@ export class Replica {
   }
 
   read(waiter: ReadWaiter): void {
-    if (this.#life.active && this.#reads.add(waiter)) this.#schedule();
+    if (this.#lifecycle.active && this.#reads.add(waiter)) this.#schedule();
     else waiter.rejected();
   }
 
   step(from: NodeId, message: Message): void {
-    if (!this.#life.active || message.to !== this.id || !this.#peers.recognize(message.from, from)) return;
+    if (!this.#lifecycle.active || message.to !== this.id || !this.#peers.acceptSender(message.from, from)) return;
     if (message.type === MessageType.Append || message.type === MessageType.Heartbeat) {
       if (message.term >= this.#core.term) this.#leaderContact.seen();
       // Backpressure: dropping the Append slows the leader down and bounds memory when the engine is slow.
@@ -338,11 +338,11 @@ export class Replica {
     this.#step(entries.length === 0 ? message : { ...message, entries: this.#blocks.keepAll(entries) });
     if (message.term !== this.#core.term) return;
     if (message.type === MessageType.Heartbeat) this.#noteHeartbeat(message);
-    else if (message.type === MessageType.HeartbeatResponse && this.isLeader) this.#peers.answered(message);
+    else if (message.type === MessageType.HeartbeatResponse && this.isLeader) this.#peers.onHeartbeatResponse(message);
   }
 
   #noteHeartbeat(message: Message): void {
-    const asOfMs = this.#peers.answeredBeforeMs(message);
+    const asOfMs = this.#peers.heartbeatSentAfterMs(message);
     if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
   }
 
@@ -351,7 +351,7 @@ export class Replica {
     try {
       this.#core.step(message);
     } catch (error) {
-      this.#life.markDamaged(asError(error));
+      this.#lifecycle.markDamaged(asError(error));
       return;
     }
     // Heartbeat responses are half of an idle group's traffic and rarely need a turn.
@@ -359,19 +359,20 @@ export class Replica {
   }
 
   onSnapshotFrame(from: NodeId, frame: SnapshotFrame): void {
-    if (!this.#life.active) return;
+    if (!this.#lifecycle.active) return;
     if (frame.kind === 'ack' || frame.kind === 'refuse') this.#senders.onFrame(frame);
-    else this.#incoming.onFrame(from, frame);
+    else this.#installer.onFrame(from, frame);
   }
 
   /** See `RaftCore.tick`. */
   tick(beat: boolean): void {
-    if (!this.#life.active) return;
-    if (this.#firstChoice > 0 && --this.#firstChoice % TICKS_PER_HEARTBEAT === 0) this.#campaignIfLeaderless();
+    if (!this.#lifecycle.active) return;
+    if (this.#preferredLeaderTicks > 0 && --this.#preferredLeaderTicks % TICKS_PER_HEARTBEAT === 0)
+      this.#campaignIfLeaderless();
     try {
       this.#core.tick(beat);
     } catch (error) {
-      this.#life.markDamaged(asError(error));
+      this.#lifecycle.markDamaged(asError(error));
       return;
     }
     if (this.isLeader) this.#leaderContact.noteConfirmed();
@@ -383,14 +384,14 @@ export class Replica {
    * a while, because the other members may not exist yet.
    */
   campaignAsPreferredLeader(): void {
-    this.#firstChoice = FIRST_CHOICE_TICKS;
+    this.#preferredLeaderTicks = PREFERRED_LEADER_TICKS;
     this.#campaignIfLeaderless();
   }
 
   #campaignIfLeaderless(): void {
-    if (!this.#life.active) return;
+    if (!this.#lifecycle.active) return;
     if (this.#core.leader !== NO_REPLICA) {
-      this.#firstChoice = 0;
+      this.#preferredLeaderTicks = 0;
       return;
     }
     this.#core.campaign();
@@ -423,49 +424,50 @@ export class Replica {
 
   /** Processes everything queued since the last turn. Called by the host. */
   runTurn(): void {
-    if (!this.#life.active) return;
+    if (!this.#lifecycle.active) return;
     try {
       this.#readyLoop.turn();
-      this.#noticeChange();
+      this.#reportRoleChange();
     } catch (error) {
-      this.#life.fail(asError(error));
+      this.#lifecycle.fail(asError(error));
     }
   }
 
   reportUnreachable(to: ReplicaId): void {
-    if (this.#life.active) this.#core.reportUnreachable(to);
+    if (this.#lifecycle.active) this.#core.reportUnreachable(to);
   }
 
-  #snapshotDone(to: ReplicaId, node: NodeId, at: Index, ok: boolean, why: string): void {
-    if (!this.#life.active) return;
-    this.#event(ok ? 'info' : 'warn', `snapshot to ${node}: ${why}`);
+  #snapshotDone(to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string): void {
+    if (!this.#lifecycle.active) return;
+    this.#event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
     this.#core.reportSnapshot(to, ok, at);
     this.#schedule();
   }
 
   // ---- Role changes and shutdown
 
-  #noticeChange(): void {
+  #reportRoleChange(): void {
     const core = this.#core;
     const { role, term, leader } = core;
-    const known = this.#known;
-    const sameOffice = known !== null && known.role === role && known.term === term && known.leader === leader;
+    const reported = this.#reported;
+    const sameRole =
+      reported !== null && reported.role === role && reported.term === term && reported.leader === leader;
     const committed = role === 'leader' && core.hasCommittedInTerm();
-    const leads = committed && this.isReadyLeader;
-    if (sameOffice && known.committed === committed && known.leads === leads) return;
+    const readyLeader = committed && this.isReadyLeader;
+    if (sameRole && reported.committed === committed && reported.readyLeader === readyLeader) return;
     // The election counts as quorum contact. The first heartbeat can precede the first tick.
-    if (role === 'leader' && !sameOffice) this.#leaderContact.noteConfirmed();
-    this.#known = { role, term, leader, committed, leads };
+    if (role === 'leader' && !sameRole) this.#leaderContact.noteConfirmed();
+    this.#reported = { role, term, leader, committed, readyLeader };
     if (core.role !== 'leader') {
       this.#senders.abortAll();
       this.#compaction.forgetFollowers();
-      this.#inbox.refuseAll('not_leader');
+      this.#inbox.rejectAll('not_leader');
     }
     this.#env.changed(this.group);
   }
 
   #abandon(): void {
-    this.#inbox.refuseAll('not_leader');
+    this.#inbox.rejectAll('not_leader');
     this.#proposals.abandonAll();
     this.#reads.abandonAll();
     this.#senders.abortAll();
@@ -484,10 +486,10 @@ export class Replica {
   }
 
   async #stop(): Promise<void> {
-    this.#life.stop();
-    await this.#incoming.stopReceiving();
-    await this.#incoming.settled();
-    await this.#incoming.close();
+    this.#lifecycle.stop();
+    await this.#installer.stopReceiving();
+    await this.#installer.settled();
+    await this.#installer.close();
     await this.#applier.state.rows.close();
   }
 

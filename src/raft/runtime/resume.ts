@@ -6,7 +6,7 @@ import { ReplicaCorruptError } from './context/corruption.js';
 import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 
 /** Returns the engine's applied position. Throws `ReplicaCorruptError` if the log does not cover it. */
-export function resumedMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
+export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
   const meta = AppliedState.readMeta(engine) ?? { index: index(0), term: term(0), conf: recovered.snapshot.conf };
   const last = recovered.entries.at(-1)?.index ?? recovered.compacted.index;
   if (meta.index > last || meta.index < recovered.compacted.index) {
@@ -17,7 +17,7 @@ export function resumedMeta(engine: StateEngine, recovered: RecoveredGroup): App
   return meta;
 }
 
-export function resumedCore(
+export function recoverCore(
   id: ReplicaId,
   recovered: RecoveredGroup,
   applied: AppliedMeta,

@@ -25,9 +25,9 @@ export class Discovery {
   readonly result: Promise<DiscoveredNode | null>;
   readonly #context: LinkContext;
   readonly #address: string;
-  readonly #asked = new Set<string>();
+  readonly #tried = new Set<string>();
   /** The result if no cluster member responds. */
-  #otherwise: DiscoveredNode | null = null;
+  #fallback: DiscoveredNode | null = null;
   #socket: Socket | null = null;
   #deadline: Timer | null = null;
   #resolve: (found: DiscoveredNode | null) => void = () => {};
@@ -55,7 +55,7 @@ export class Discovery {
       return;
     }
     counters.dials++;
-    const { socket, ready } = dial(to, tls, this.#asked);
+    const { socket, ready } = dial(to, tls, this.#tried);
     const reader = new HandshakeReader();
     this.#socket = socket;
     this.#deadline ??= clock.after(limits.handshakeMs, () => this.#end(null));
@@ -72,8 +72,8 @@ export class Discovery {
   #onData(socket: Socket, reader: HandshakeReader, chunk: Buffer): void {
     if (socket !== this.#socket) return;
     try {
-      const greeting = reader.push(chunk);
-      if (greeting !== null) this.#onAnswer(socket, this.#read(greeting));
+      const handshake = reader.push(chunk);
+      if (handshake !== null) this.#onResponse(socket, this.#read(handshake));
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
       this.#context.counters.malformed++;
@@ -82,33 +82,33 @@ export class Discovery {
     }
   }
 
-  #onAnswer(socket: Socket, found: DiscoveredNode | null): void {
+  #onResponse(socket: Socket, found: DiscoveredNode | null): void {
     const self = this.#context.identity().node;
     const { remoteAddress } = socket;
-    const isSought = found !== null && found.node !== self && found.clusterId !== null;
-    const isAlone = isIP(parseAddress(this.#address)!.host) !== 0 || remoteAddress === undefined;
-    if (found === null || isSought || isAlone || this.#asked.has(remoteAddress)) {
+    const isClusterMember = found !== null && found.node !== self && found.clusterId !== null;
+    const isOnlyAddress = isIP(parseAddress(this.#address)!.host) !== 0 || remoteAddress === undefined;
+    if (found === null || isClusterMember || isOnlyAddress || this.#tried.has(remoteAddress)) {
       this.#end(found);
       return;
     }
-    if (this.#otherwise === null || this.#otherwise.node === self) this.#otherwise = found;
-    this.#asked.add(remoteAddress);
+    if (this.#fallback === null || this.#fallback.node === self) this.#fallback = found;
+    this.#tried.add(remoteAddress);
     socket.destroy();
     this.#dial();
   }
 
   /** Throws `MalformedFrame`. */
-  #read(greeting: HandshakeMessage): DiscoveredNode | null {
-    if (greeting.version !== PROTOCOL_VERSION) {
-      const detail = `${this.#address} speaks protocol version ${greeting.version}, we speak ${PROTOCOL_VERSION}`;
-      return this.#refused(formatRejection({ name: 'unknown_version', detail }), null);
+  #read(handshake: HandshakeMessage): DiscoveredNode | null {
+    if (handshake.version !== PROTOCOL_VERSION) {
+      const detail = `${this.#address} speaks protocol version ${handshake.version}, we speak ${PROTOCOL_VERSION}`;
+      return this.#rejected(formatRejection({ name: 'unknown_version', detail }), null);
     }
-    const { rejection: refusal, node, incarnation, clusterId } = decodeHelloResponse(greeting.body);
-    const why = refusal ?? checkIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);
-    return why === null ? { node, incarnation, clusterId } : this.#refused(formatRejection(why), node);
+    const { rejection, node, incarnation, clusterId } = decodeHelloResponse(handshake.body);
+    const reason = rejection ?? checkIdentity(this.#context.identity(), { node, incarnation, clusterId }, null);
+    return reason === null ? { node, incarnation, clusterId } : this.#rejected(formatRejection(reason), node);
   }
 
-  #refused(reason: string, node: string | null): null {
+  #rejected(reason: string, node: string | null): null {
     this.#context.counters.refusals++;
     this.#report('outbound_refused', reason, node);
     return null;
@@ -119,7 +119,7 @@ export class Discovery {
     const socket = this.#socket;
     this.#socket = null;
     socket?.destroy();
-    this.#resolve(found ?? this.#otherwise);
+    this.#resolve(found ?? this.#fallback);
   }
 
   #report(name: TransportEvent['name'], reason: string, node: string | null = null): void {

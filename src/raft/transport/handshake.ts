@@ -19,8 +19,8 @@ import { MalformedFrame } from './malformed-frame.js';
 export const PROTOCOL_VERSION = 1;
 
 const MAGIC = Buffer.from('QRTM');
-const GREETING_HEAD_BYTES = 12;
-const GREETING_BODY_BYTES_MAX = 4096;
+const HEADER_BYTES = 12;
+const MAX_BODY_BYTES = 4096;
 
 export interface Identity {
   readonly clusterId: string | null;
@@ -41,7 +41,7 @@ export const REJECTIONS = [
   'unknown_version',
   'not_admitted',
 ] as const;
-export type RejectionName = (typeof REJECTIONS)[number];
+type RejectionName = (typeof REJECTIONS)[number];
 
 export interface Rejection {
   readonly name: RejectionName;
@@ -85,7 +85,7 @@ export function checkTarget(self: NodeId, target: NodeId | null): Rejection | nu
 }
 
 /** A null id matches any cluster. */
-export function clusterIdsMatch(a: string | null, b: string | null): boolean {
+function clusterIdsMatch(a: string | null, b: string | null): boolean {
   return a === null || b === null || a === b;
 }
 
@@ -97,7 +97,7 @@ export function clusterIdStillMatches(own: string | null, peer: string | null, n
 // ---- Codec
 
 export function encodeHello(hello: Hello): Buffer {
-  return encodeGreeting([
+  return encodeHandshake([
     text(hello.clusterId ?? ''),
     text(hello.node),
     text(hello.incarnation),
@@ -105,24 +105,24 @@ export function encodeHello(hello: Hello): Buffer {
   ]);
 }
 
-export function encodeHelloResponse(answer: HelloResponse): Buffer {
-  const code = answer.rejection === null ? 0 : 1 + REJECTIONS.indexOf(answer.rejection.name);
+export function encodeHelloResponse(response: HelloResponse): Buffer {
+  const code = response.rejection === null ? 0 : 1 + REJECTIONS.indexOf(response.rejection.name);
   const limit = Buffer.alloc(4);
-  limit.writeUInt32LE(answer.maxFrameBytes);
-  return encodeGreeting([
+  limit.writeUInt32LE(response.maxFrameBytes);
+  return encodeHandshake([
     Buffer.from([code]),
-    text(answer.rejection?.detail ?? ''),
-    text(answer.clusterId ?? ''),
-    text(answer.node),
-    text(answer.incarnation),
+    text(response.rejection?.detail ?? ''),
+    text(response.clusterId ?? ''),
+    text(response.node),
+    text(response.incarnation),
     limit,
   ]);
 }
 
-function encodeGreeting(fields: readonly Buffer[]): Buffer {
+function encodeHandshake(fields: readonly Buffer[]): Buffer {
   const body = Buffer.concat(fields);
-  if (body.length > GREETING_BODY_BYTES_MAX) throw new Error(`invariant: handshake too large: ${body.length} bytes`);
-  const head = Buffer.alloc(GREETING_HEAD_BYTES);
+  if (body.length > MAX_BODY_BYTES) throw new Error(`invariant: handshake too large: ${body.length} bytes`);
+  const head = Buffer.alloc(HEADER_BYTES);
   MAGIC.copy(head);
   head.writeUInt16LE(PROTOCOL_VERSION, 4);
   head.writeUInt16LE(body.length, 6);
@@ -155,12 +155,12 @@ export class HandshakeReader {
     const bytes = this.#bytes;
     const magic = Math.min(MAGIC.length, bytes.length);
     if (bytes.compare(MAGIC, 0, magic, 0, magic) !== 0) throw new MalformedFrame('not the Quorate peer protocol');
-    if (bytes.length < GREETING_HEAD_BYTES) return null;
+    if (bytes.length < HEADER_BYTES) return null;
     const length = bytes.readUInt16LE(6);
-    if (length > GREETING_BODY_BYTES_MAX) throw new MalformedFrame(`handshake too large: ${length} bytes`);
-    const end = GREETING_HEAD_BYTES + length;
+    if (length > MAX_BODY_BYTES) throw new MalformedFrame(`handshake too large: ${length} bytes`);
+    const end = HEADER_BYTES + length;
     if (bytes.length < end) return null;
-    const body = bytes.subarray(GREETING_HEAD_BYTES, end);
+    const body = bytes.subarray(HEADER_BYTES, end);
     if (crc32c(body) !== bytes.readUInt32LE(8)) throw new MalformedFrame('handshake checksum mismatch');
     return { version: bytes.readUInt16LE(4), body, rest: bytes.subarray(end) };
   }
@@ -185,18 +185,18 @@ export function decodeHelloResponse(body: Buffer): HelloResponse {
   const r = new FieldReader(body);
   const code = r.u8();
   const detail = r.text();
-  const answer = {
+  const response = {
     clusterId: r.textOrNull(),
     node: r.text(),
     incarnation: r.text(),
     maxFrameBytes: r.u32(),
   };
   r.end();
-  if (answer.node === '') throw new MalformedFrame('hello response has no node id');
-  if (code === 0) return { ...answer, rejection: null };
+  if (response.node === '') throw new MalformedFrame('hello response has no node id');
+  if (code === 0) return { ...response, rejection: null };
   const name = REJECTIONS[code - 1];
   if (name === undefined) throw new MalformedFrame(`unknown rejection code ${code}`);
-  return { ...answer, rejection: { name, detail } };
+  return { ...response, rejection: { name, detail } };
 }
 
 class FieldReader {

@@ -28,11 +28,11 @@ const ACK_EVERY_BYTES = 128 * 1024;
 /** A rejection can quote peer input and must fit a 4 KiB handshake at three bytes per character. */
 const DETAIL_CHARS_MAX = 1_000;
 /** TCP keep-alive delay, which frees the sockets of dead hosts. */
-const KEEP_ALIVE_ms = 30_000;
+const KEEP_ALIVE_MS = 30_000;
 
 export interface InboundOwner {
   /** Returns the incarnation expected of a peer, or null if unknown. */
-  expected(node: NodeId): string | null;
+  expectedIncarnation(node: NodeId): string | null;
   /** Returns an application-level reason to reject the peer, or null. */
   admit(peer: Identity): string | null;
   accepted(connection: InboundConnection): void;
@@ -50,9 +50,9 @@ export class InboundConnection {
   #own: Identity;
   #peer: Identity | null = null;
   /** `closing`: a rejection or discovery response has been sent. */
-  #phase: 'greeting' | 'open' | 'answered' | 'closed' = 'greeting';
+  #phase: 'handshake' | 'open' | 'closing' | 'closed' = 'handshake';
   #deadline: Timer;
-  #takenBytes = 0;
+  #receivedBytes = 0;
   #ackedBytes = 0;
 
   constructor(context: LinkContext, owner: InboundOwner, socket: Socket) {
@@ -66,7 +66,7 @@ export class InboundConnection {
       owner.deliver(this.#peer!.node, channel, frame);
     });
     this.#deadline = context.clock.after(context.limits.handshakeMs, () => this.close('handshake timed out'));
-    socket.setKeepAlive(true, KEEP_ALIVE_ms);
+    socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on('error', () => {
       // Handled by the 'close' event that follows.
     });
@@ -82,7 +82,7 @@ export class InboundConnection {
   /** Closes the connection and reports `reason`, unless it is null. */
   close(reason: string | null): void {
     if (this.#phase === 'closed') return;
-    if (reason !== null && this.#phase !== 'answered') this.#report('inbound_broken', reason);
+    if (reason !== null && this.#phase !== 'closing') this.#report('inbound_broken', reason);
     this.#phase = 'closed';
     this.#deadline.cancel();
     this.#parser.stop();
@@ -93,8 +93,8 @@ export class InboundConnection {
   /** Closes the connection if the peer would no longer pass the handshake. */
   recheck(): void {
     if (this.#phase !== 'open') return;
-    const refusal = this.#objection(this.#peer!);
-    if (refusal !== null) this.close(formatRejection(refusal));
+    const rejection = this.#checkPeer(this.#peer!);
+    if (rejection !== null) this.close(formatRejection(rejection));
     else this.#checkCluster();
   }
 
@@ -107,9 +107,9 @@ export class InboundConnection {
     try {
       if (this.#phase === 'open') {
         this.#onFrames(chunk);
-      } else if (this.#phase === 'greeting') {
-        const greeting = this.#reader.push(chunk);
-        if (greeting !== null) this.#onHello(greeting);
+      } else if (this.#phase === 'handshake') {
+        const handshake = this.#reader.push(chunk);
+        if (handshake !== null) this.#onHello(handshake);
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
@@ -118,71 +118,71 @@ export class InboundConnection {
     }
   }
 
-  #onHello(greeting: HandshakeMessage): void {
-    if (greeting.version !== PROTOCOL_VERSION) {
-      const detail = `${this.#own.node} speaks protocol version ${PROTOCOL_VERSION}, not ${greeting.version}`;
-      this.#refuse(null, { name: 'unknown_version', detail });
+  #onHello(handshake: HandshakeMessage): void {
+    if (handshake.version !== PROTOCOL_VERSION) {
+      const detail = `${this.#own.node} speaks protocol version ${PROTOCOL_VERSION}, not ${handshake.version}`;
+      this.#reject(null, { name: 'unknown_version', detail });
       return;
     }
-    const hello = decodeHello(greeting.body);
+    const hello = decodeHello(handshake.body);
     this.#own = this.#context.identity();
-    const refusal = checkTarget(this.#own.node, hello.target) ?? this.#objection(hello);
-    if (refusal !== null) {
-      this.#refuse(hello.node, refusal);
+    const rejection = checkTarget(this.#own.node, hello.target) ?? this.#checkPeer(hello);
+    if (rejection !== null) {
+      this.#reject(hello.node, rejection);
       return;
     }
     if (hello.target === null) {
-      this.#hangUp(null);
+      this.#respondAndClose(null);
       return;
     }
     this.#deadline.cancel();
     this.#peer = { clusterId: hello.clusterId, node: hello.node, incarnation: hello.incarnation };
     this.#phase = 'open';
-    this.#socket.write(this.#answer(null));
+    this.#socket.write(this.#encodeResponse(null));
     if (this.#own.clusterId === null && hello.clusterId !== null) {
       this.#context.learnClusterId(hello.clusterId, hello.node);
     }
     this.#owner.accepted(this);
-    if (greeting.rest.length > 0) this.#onFrames(greeting.rest);
+    if (handshake.rest.length > 0) this.#onFrames(handshake.rest);
   }
 
-  #objection(peer: Identity): Rejection | null {
-    const refusal = checkIdentity(this.#own, peer, this.#owner.expected(peer.node));
-    if (refusal !== null) return refusal;
+  #checkPeer(peer: Identity): Rejection | null {
+    const rejection = checkIdentity(this.#own, peer, this.#owner.expectedIncarnation(peer.node));
+    if (rejection !== null) return rejection;
     const detail = this.#owner.admit(peer);
     return detail === null ? null : { name: 'not_admitted', detail };
   }
 
-  #refuse(node: NodeId | null, refusal: Rejection): void {
+  #reject(node: NodeId | null, rejection: Rejection): void {
     this.#context.counters.refusals++;
-    this.#report('inbound_refused', formatRejection(refusal), node);
-    this.#hangUp({ ...refusal, detail: refusal.detail.slice(0, DETAIL_CHARS_MAX) });
+    this.#report('inbound_refused', formatRejection(rejection), node);
+    this.#respondAndClose({ ...rejection, detail: rejection.detail.slice(0, DETAIL_CHARS_MAX) });
   }
 
   /** Responds and half-closes. The handshake deadline closes the socket if the peer does not. */
-  #hangUp(refusal: Rejection | null): void {
-    this.#phase = 'answered';
-    this.#socket.end(this.#answer(refusal));
+  #respondAndClose(rejection: Rejection | null): void {
+    this.#phase = 'closing';
+    this.#socket.end(this.#encodeResponse(rejection));
   }
 
-  #answer(refusal: Rejection | null): Buffer {
-    return encodeHelloResponse({ ...this.#own, rejection: refusal, maxFrameBytes: this.#context.limits.frameBytes });
+  #encodeResponse(rejection: Rejection | null): Buffer {
+    return encodeHelloResponse({ ...this.#own, rejection, maxFrameBytes: this.#context.limits.frameBytes });
   }
 
   #onFrames(chunk: Buffer): void {
     if (this.#phase !== 'open' || !this.#checkCluster()) return;
     this.#context.counters.receivedBytes += chunk.length;
     this.#parser.push(chunk);
-    this.#takenBytes += chunk.length;
-    if (this.#takenBytes - this.#ackedBytes >= ACK_EVERY_BYTES) this.#acknowledge();
+    this.#receivedBytes += chunk.length;
+    if (this.#receivedBytes - this.#ackedBytes >= ACK_EVERY_BYTES) this.#acknowledge();
   }
 
   #acknowledge(): void {
     // Acknowledgements are cumulative, so skip this one if the previous one is still buffered.
-    if (this.#phase !== 'open' || this.#takenBytes === this.#ackedBytes || this.#socket.writableLength > 0) return;
-    this.#ackedBytes = this.#takenBytes;
+    if (this.#phase !== 'open' || this.#receivedBytes === this.#ackedBytes || this.#socket.writableLength > 0) return;
+    this.#ackedBytes = this.#receivedBytes;
     const count = Buffer.allocUnsafe(8);
-    count.writeBigUInt64LE(BigInt(this.#takenBytes));
+    count.writeBigUInt64LE(BigInt(this.#receivedBytes));
     this.#socket.write(count);
   }
 

@@ -8,7 +8,6 @@ export {
   decodeMessages,
   encodeMessages,
   type GroupMessage,
-  MAX_BATCH_FRAME_BYTES,
   messageSize,
 } from './message-codec.js';
 export type { TransportTls } from './tcp-sockets.js';

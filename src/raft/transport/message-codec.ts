@@ -27,10 +27,10 @@ import {
 } from '../core/index.js';
 import { MalformedFrame } from './malformed-frame.js';
 
-export const MESSAGE_FORMAT_VERSION = 1;
+const MESSAGE_FORMAT_VERSION = 1;
 
 /** Batches are split at this size, so that one frame cannot delay other groups for long. */
-export const MAX_BATCH_FRAME_BYTES = 1024 * 1024;
+const MAX_BATCH_FRAME_BYTES = 1024 * 1024;
 
 export interface GroupMessage {
   readonly group: GroupId;

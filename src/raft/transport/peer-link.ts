@@ -28,15 +28,15 @@ import { SendQueue } from './send-queue.js';
 import { dial } from './tcp-sockets.js';
 
 /** A connection that lasted this long is redialled immediately. */
-const STABLE_AFTER_ms = 1000;
+const STABLE_AFTER_MS = 1000;
 /** A dial older than this is restarted when the peer connects to us. */
-const STALE_DIAL_ms = 200;
+const STALE_DIAL_MS = 200;
 const ACK_BYTES = 8;
-export const TICK_ms = 1000;
+export const TICK_MS = 1000;
 
-interface Ending {
+interface CloseCause {
   readonly reason: string;
-  readonly refusal?: Rejection;
+  readonly rejection?: Rejection;
   readonly gone?: boolean;
 }
 
@@ -61,7 +61,7 @@ export class PeerLink {
   #sinceMs = 0;
   #backoffMs: number;
   #own: Identity;
-  #shown: Identity | null = null;
+  #remote: Identity | null = null;
   #maxFrameBytes = 0;
   #sentBytes = 0;
   #ackedBytes = 0;
@@ -72,9 +72,9 @@ export class PeerLink {
   #dueNow = false;
   #dueSoon = false;
   /** Addresses at which a different node responded. A host name can resolve to several nodes. */
-  readonly #others = new Set<string>();
+  readonly #wrongAddresses = new Set<string>();
   /** The last connection failure reported, to suppress repeats. */
-  #told: string | null = null;
+  #lastReported: string | null = null;
 
   constructor(context: LinkContext, peer: NodeId, address: PeerAddress) {
     this.#context = context;
@@ -96,21 +96,21 @@ export class PeerLink {
   /** Updates the peer's address and incarnation, reconnecting if necessary. */
   update(address: PeerAddress): void {
     const moved = address.address !== this.#address.address;
-    const renamed = address.incarnation !== this.#address.incarnation;
+    const incarnationChanged = address.incarnation !== this.#address.incarnation;
     this.#address = address;
     if (moved) {
       this.#end(this.#socket, { reason: `peer moved to ${address.address}` });
-    } else if (renamed && this.#shown !== null) {
-      const refusal = checkIdentity(this.#own, this.#shown, address.incarnation);
-      if (refusal !== null) this.#end(this.#socket, { reason: formatRejection(refusal), refusal });
+    } else if (incarnationChanged && this.#remote !== null) {
+      const rejection = checkIdentity(this.#own, this.#remote, address.incarnation);
+      if (rejection !== null) this.#end(this.#socket, { reason: formatRejection(rejection), rejection });
     }
-    if ((moved || renamed) && this.#phase === 'waiting') this.dial();
+    if ((moved || incarnationChanged) && this.#phase === 'waiting') this.dial();
   }
 
   /** Skips the backoff, because an inbound connection shows that the peer is up. */
   peerDialled(): void {
     this.#backoffMs = this.#context.limits.backoffMinMs;
-    const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_ms;
+    const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_MS;
     if (stale) this.#abandon();
     if (this.#phase === 'waiting') this.dial();
   }
@@ -129,15 +129,15 @@ export class PeerLink {
     const to = parseAddress(this.#address.address);
     if (to === null) {
       const reason = `invalid address: ${this.#address.address}`;
-      if (this.#told !== reason) this.#report('outbound_broken', reason);
-      this.#told = reason;
-      this.#wait();
+      if (this.#lastReported !== reason) this.#report('outbound_broken', reason);
+      this.#lastReported = reason;
+      this.#backOff();
       return;
     }
     counters.dials++;
     this.#phase = 'dialling';
     this.#sinceMs = clock.monotonicMs();
-    const { socket, ready } = dial(to, tls, this.#others);
+    const { socket, ready } = dial(to, tls, this.#wrongAddresses);
     this.#socket = socket;
     this.#timer = clock.after(limits.handshakeMs, () => this.#end(socket, { reason: 'handshake timed out' }));
     let failure: NodeJS.ErrnoException | null = null;
@@ -145,7 +145,7 @@ export class PeerLink {
     socket.on('error', (error) => {
       failure = error;
     });
-    socket.once(ready, () => this.#greet(socket));
+    socket.once(ready, () => this.#sendHello(socket));
     socket.on('data', (chunk) => this.#onData(socket, reader, chunk));
     socket.on('drain', this.#onDrain);
     socket.once('end', () => socket.destroy());
@@ -154,7 +154,7 @@ export class PeerLink {
     });
   }
 
-  #greet(socket: Socket): void {
+  #sendHello(socket: Socket): void {
     if (socket !== this.#socket) return;
     this.#own = this.#context.identity();
     socket.write(encodeHello({ ...this.#own, target: this.#peer }));
@@ -166,8 +166,8 @@ export class PeerLink {
       if (this.#phase === 'up') {
         this.#onAcks(chunk);
       } else {
-        const greeting = reader.push(chunk);
-        if (greeting !== null) this.#onAnswer(socket, greeting);
+        const handshake = reader.push(chunk);
+        if (handshake !== null) this.#onResponse(socket, handshake);
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
@@ -176,29 +176,29 @@ export class PeerLink {
     }
   }
 
-  #onAnswer(socket: Socket, greeting: HandshakeMessage): void {
-    if (greeting.version !== PROTOCOL_VERSION) {
-      const detail = `${this.#peer} speaks protocol version ${greeting.version}, we speak ${PROTOCOL_VERSION}`;
-      this.#refuse(socket, { name: 'unknown_version', detail });
+  #onResponse(socket: Socket, handshake: HandshakeMessage): void {
+    if (handshake.version !== PROTOCOL_VERSION) {
+      const detail = `${this.#peer} speaks protocol version ${handshake.version}, we speak ${PROTOCOL_VERSION}`;
+      this.#reject(socket, { name: 'unknown_version', detail });
       return;
     }
-    const answer = decodeHelloResponse(greeting.body);
-    const meant = answer.node === this.#peer;
-    const refusal =
-      answer.rejection ??
-      (meant ? null : { name: 'wrong_node' as const, detail: `expected ${this.#peer}, reached ${answer.node}` }) ??
-      checkIdentity(this.#own, answer, this.#address.incarnation);
-    if (refusal !== null) {
-      this.#refuse(socket, refusal);
+    const response = decodeHelloResponse(handshake.body);
+    const isTarget = response.node === this.#peer;
+    const rejection =
+      response.rejection ??
+      (isTarget ? null : { name: 'wrong_node' as const, detail: `expected ${this.#peer}, reached ${response.node}` }) ??
+      checkIdentity(this.#own, response, this.#address.incarnation);
+    if (rejection !== null) {
+      this.#reject(socket, rejection);
       return;
     }
-    this.#shown = { clusterId: answer.clusterId, node: answer.node, incarnation: answer.incarnation };
-    this.#maxFrameBytes = Math.min(answer.maxFrameBytes, this.#context.limits.frameBytes);
-    this.#open(greeting.rest);
+    this.#remote = { clusterId: response.clusterId, node: response.node, incarnation: response.incarnation };
+    this.#maxFrameBytes = Math.min(response.maxFrameBytes, this.#context.limits.frameBytes);
+    this.#open(handshake.rest);
   }
 
   #open(rest: Buffer): void {
-    const shown = this.#shown!;
+    const remote = this.#remote!;
     this.#timer?.cancel();
     this.#timer = null;
     this.#phase = 'up';
@@ -209,40 +209,41 @@ export class PeerLink {
     this.#ackedAtTickBytes = 0;
     this.#stalledTicks = 0;
     this.#ackTail = Buffer.alloc(0);
-    this.#told = null;
+    this.#lastReported = null;
     if (rest.length > 0) this.#onAcks(rest);
-    if (this.#own.clusterId === null && shown.clusterId !== null) {
-      this.#context.learnClusterId(shown.clusterId, shown.node);
+    if (this.#own.clusterId === null && remote.clusterId !== null) {
+      this.#context.learnClusterId(remote.clusterId, remote.node);
     }
-    this.#context.emit(this.#peer, { kind: 'up', incarnation: shown.incarnation });
+    this.#context.emit(this.#peer, { kind: 'up', incarnation: remote.incarnation });
   }
 
-  #refuse(socket: Socket, refusal: Rejection): void {
+  #reject(socket: Socket, rejection: Rejection): void {
     this.#context.counters.refusals++;
-    if (refusal.name === 'wrong_node' && socket.remoteAddress !== undefined) this.#others.add(socket.remoteAddress);
-    this.#end(socket, { reason: formatRejection(refusal), refusal });
+    if (rejection.name === 'wrong_node' && socket.remoteAddress !== undefined)
+      this.#wrongAddresses.add(socket.remoteAddress);
+    this.#end(socket, { reason: formatRejection(rejection), rejection });
   }
 
   // ---- Disconnecting
 
-  #end(socket: Socket | null, ending: Ending): void {
+  #end(socket: Socket | null, cause: CloseCause): void {
     if (socket === null || socket !== this.#socket) return;
     const wasUp = this.#phase === 'up';
-    const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_ms;
+    const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_MS;
     this.#abandon();
     // Includes running out of addresses: the name may resolve differently by now.
-    if (ending.refusal === undefined) this.#others.clear();
-    if (wasUp) this.#report('outbound_broken', ending.reason);
+    if (cause.rejection === undefined) this.#wrongAddresses.clear();
+    if (wasUp) this.#report('outbound_broken', cause.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
-    if (ending.refusal !== undefined) {
-      this.#tellOnce(ending.reason, { kind: 'refused', reason: ending.reason });
-    } else if (ending.gone === true) {
-      this.#tellOnce('gone', { kind: 'gone' });
+    if (cause.rejection !== undefined) {
+      this.#emitOnce(cause.reason, { kind: 'refused', reason: cause.reason });
+    } else if (cause.gone === true) {
+      this.#emitOnce('gone', { kind: 'gone' });
     }
     // A listener may have closed or redialled the link.
     if (this.#phase !== 'waiting' || this.#timer !== null) return;
-    if (stable && ending.refusal === undefined) this.dial();
-    else this.#wait();
+    if (stable && cause.rejection === undefined) this.dial();
+    else this.#backOff();
   }
 
   /** Drops the connection without emitting events. */
@@ -251,13 +252,13 @@ export class PeerLink {
     this.#timer = null;
     const socket = this.#socket;
     this.#socket = null;
-    this.#shown = null;
+    this.#remote = null;
     this.#phase = 'waiting';
     this.#queue.clear();
     socket?.destroy();
   }
 
-  #wait(): void {
+  #backOff(): void {
     const { clock, random, limits } = this.#context;
     const delayMs = this.#backoffMs * (0.5 + random.next() / 2);
     this.#backoffMs = Math.min(this.#backoffMs * 2, limits.backoffMaxMs);
@@ -267,9 +268,9 @@ export class PeerLink {
     });
   }
 
-  #tellOnce(what: string, event: PeerEvent): void {
-    if (this.#told === what) return;
-    this.#told = what;
+  #emitOnce(key: string, event: PeerEvent): void {
+    if (this.#lastReported === key) return;
+    this.#lastReported = key;
     if (event.kind === 'refused') this.#report('outbound_refused', event.reason);
     this.#context.emit(this.#peer, event);
   }
@@ -315,10 +316,10 @@ export class PeerLink {
     const { limits, writer, counters } = this.#context;
     const socket = this.#socket!;
     for (;;) {
-      const room = limits.socketBytes - socket.writableLength;
-      if (room <= 0) return;
+      const freeBytes = limits.socketBytes - socket.writableLength;
+      if (freeBytes <= 0) return;
       const credit = limits.snapshotWindowBytes - (this.#sentBytes - this.#ackedBytes);
-      const bytes = this.#queue.fill(writer.buffer, room, credit);
+      const bytes = this.#queue.fill(writer.buffer, freeBytes, credit);
       if (bytes === 0) return;
       this.#sentBytes += bytes;
       counters.sentBytes += bytes;
@@ -329,7 +330,7 @@ export class PeerLink {
 
   #checkCluster(): boolean {
     const now = this.#context.identity().clusterId;
-    if (clusterIdStillMatches(this.#own.clusterId, this.#shown!.clusterId, now)) return true;
+    if (clusterIdStillMatches(this.#own.clusterId, this.#remote!.clusterId, now)) return true;
     this.#end(this.#socket, { reason: 'the cluster id changed since the handshake' });
     return false;
   }
@@ -356,7 +357,7 @@ export class PeerLink {
     const waiting = this.#sentBytes > this.#ackedBytes && this.#ackedBytes === this.#ackedAtTickBytes;
     this.#stalledTicks = waiting ? this.#stalledTicks + 1 : 0;
     this.#ackedAtTickBytes = this.#ackedBytes;
-    if (this.#stalledTicks * TICK_ms < this.#context.limits.stallMs) return;
+    if (this.#stalledTicks * TICK_MS < this.#context.limits.stallMs) return;
     this.#end(this.#socket, { reason: `nothing acknowledged for ${this.#context.limits.stallMs} ms` });
   }
 }

@@ -56,8 +56,8 @@ export class SendQueue {
    * Writes about `maxBytes` of fragments into `target` and returns their size. `credit` is the number of bytes left in
    * the snapshot window.
    */
-  fill(target: Buffer, room: number, credit: number): number {
-    const limit = Math.min(room, target.length);
+  fill(target: Buffer, maxBytes: number, credit: number): number {
+    const limit = Math.min(maxBytes, target.length);
     let at = 0;
     while (at < limit && target.length - at >= FRAGMENT_BYTES) {
       const queue = this.#next(credit - at);
@@ -98,7 +98,7 @@ class ChannelQueue {
   readonly #channel: Channel;
   readonly #limitBytes: number;
   /** Frames without a lane. They wait only for a partly sent frame. */
-  readonly #first = new Lane();
+  readonly #priority = new Lane();
   /** Non-empty lanes in round-robin order. */
   #lanes = new Map<number, Lane>();
   #lanesBytes = 0;
@@ -111,21 +111,21 @@ class ChannelQueue {
   }
 
   get empty(): boolean {
-    return this.#first.empty && this.#lanes.size === 0;
+    return this.#priority.empty && this.#lanes.size === 0;
   }
 
   get bytes(): number {
-    return this.#first.bytes + this.#lanesBytes;
+    return this.#priority.bytes + this.#lanesBytes;
   }
 
-  push(frame: Uint8Array, number: number | null): boolean {
+  push(frame: Uint8Array, laneId: number | null): boolean {
     const bytes = frame.length + FRAME_OVERHEAD_BYTES;
-    const lane = number === null ? this.#first : (this.#lanes.get(number) ?? new Lane());
-    const waitingBytes = number === null ? lane.bytes : this.#lanesBytes;
+    const lane = laneId === null ? this.#priority : (this.#lanes.get(laneId) ?? new Lane());
+    const waitingBytes = laneId === null ? lane.bytes : this.#lanesBytes;
     if (!lane.empty && waitingBytes + bytes > this.#limitBytes) return false;
     lane.push(frame);
-    if (number === null) return true;
-    this.#lanes.set(number, lane);
+    if (laneId === null) return true;
+    this.#lanes.set(laneId, lane);
     this.#lanesBytes += bytes;
     return true;
   }
@@ -133,28 +133,28 @@ class ChannelQueue {
   writeFragment(target: Buffer, at: number): number {
     const turn = this.#lanes.entries().next().value;
     // Frames of one channel must not interleave.
-    if (turn === undefined || !(this.#first.empty || turn[1].begun)) {
-      return this.#first.writeFragment(target, at, this.#channel);
+    if (turn === undefined || !(this.#priority.empty || turn[1].begun)) {
+      return this.#priority.writeFragment(target, at, this.#channel);
     }
-    const [number, lane] = turn;
+    const [laneId, lane] = turn;
     const beforeBytes = lane.bytes;
     const end = lane.writeFragment(target, at, this.#channel);
     this.#lanesBytes -= beforeBytes - lane.bytes;
     this.#turnBytes += end - at;
-    if (lane.empty || (this.#turnBytes >= TURN_BYTES && !lane.begun)) this.#endTurn(number, lane);
+    if (lane.empty || (this.#turnBytes >= TURN_BYTES && !lane.begun)) this.#endTurn(laneId, lane);
     return end;
   }
 
-  #endTurn(number: number, lane: Lane): void {
+  #endTurn(laneId: number, lane: Lane): void {
     this.#turnBytes = 0;
     // Replace the map rather than emptying it (docs/design/raft.md, "Garbage collection").
     if (this.#lanes.size === 1) this.#lanes = new Map();
-    else this.#lanes.delete(number);
-    if (!lane.empty) this.#lanes.set(number, lane);
+    else this.#lanes.delete(laneId);
+    if (!lane.empty) this.#lanes.set(laneId, lane);
   }
 
   clear(): void {
-    this.#first.clear();
+    this.#priority.clear();
     this.#lanes.clear();
     this.#lanesBytes = 0;
     this.#turnBytes = 0;

@@ -13,9 +13,9 @@ export interface TransportTls {
   readonly checkServerIdentity?: (host: string, certificate: PeerCertificate) => Error | undefined;
 }
 
-type LookedUp = Parameters<LookupFunction>[2];
+type LookupCallback = Parameters<LookupFunction>[2];
 /** Callbacks of the DNS lookups in flight, by host. */
-const lookups = new Map<string, LookedUp[]>();
+const lookups = new Map<string, LookupCallback[]>();
 
 /**
  * Shares a DNS lookup between dials. If the first name server is down, a lookup takes longer (5 s by default) than the
@@ -29,9 +29,9 @@ const lookupOnce: LookupFunction = (host, options, done) => {
   }
   const waiting = [done];
   lookups.set(host, waiting);
-  lookUp(host, options, (...answer) => {
+  lookUp(host, options, (...result) => {
     lookups.delete(host);
-    for (const each of waiting) each(...answer);
+    for (const each of waiting) each(...result);
   });
 };
 
@@ -45,7 +45,7 @@ const lookupExcept =
       else done(new Error(`${host} has no other address`), left);
     });
 
-export interface Dialled {
+interface Dialled {
   readonly socket: Socket;
   /** The event that signals that the connection is established. */
   readonly ready: 'connect' | 'secureConnect';

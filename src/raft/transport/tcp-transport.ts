@@ -17,7 +17,7 @@ import {
   type TransportLimits,
   type TransportStats,
 } from './link-context.js';
-import { PeerLink, TICK_ms } from './peer-link.js';
+import { PeerLink, TICK_MS } from './peer-link.js';
 import { type Listener, listen, type TransportTls } from './tcp-sockets.js';
 import { CHANNELS } from './wire-frame.js';
 
@@ -50,7 +50,7 @@ export interface TcpTransport extends Transport {
 export async function openTcpTransport(options: TcpTransportOptions): Promise<TcpTransport> {
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
   if (limits.snapshotWindowBytes < 256 * 1024) throw new Error('invariant: snapshotWindowBytes is below 256 KiB');
-  const hub = new Hub(options, limits);
+  const hub = new TcpTransportImpl(options, limits);
   await hub.open();
   return hub;
 }
@@ -58,7 +58,7 @@ export async function openTcpTransport(options: TcpTransportOptions): Promise<Tc
 type FrameHandler = (from: NodeId, frame: Buffer) => void;
 type PeerListener = (peer: NodeId, event: PeerEvent) => void;
 
-class Hub implements TcpTransport, InboundOwner {
+class TcpTransportImpl implements TcpTransport, InboundOwner {
   readonly self: NodeId;
   readonly #options: TcpTransportOptions;
   readonly #context: LinkContext;
@@ -192,7 +192,7 @@ class Hub implements TcpTransport, InboundOwner {
   }
 
   #armTick(): void {
-    this.#tickTimer = this.#context.clock.after(TICK_ms, () => {
+    this.#tickTimer = this.#context.clock.after(TICK_MS, () => {
       this.#armTick();
       for (const link of [...this.#links.values()]) link.tick();
       for (const inbound of [...this.#inbound.values()]) inbound.tick();
@@ -201,7 +201,7 @@ class Hub implements TcpTransport, InboundOwner {
 
   // ---- InboundOwner
 
-  expected(node: NodeId): string | null {
+  expectedIncarnation(node: NodeId): string | null {
     return this.#peers.get(node)?.incarnation ?? null;
   }
 

@@ -53,7 +53,7 @@ export class FrameParser {
   /** A partly received header. */
   readonly #header = Buffer.alloc(FRAGMENT_HEADER_BYTES);
   /** A partly received fragment including its header, or null until the header is complete. */
-  #cut: Buffer | null = null;
+  #partial: Buffer | null = null;
   /** Bytes received of `#partial`, or else of `#header`. */
   #have = 0;
   readonly #parts: (Buffer[] | null)[] = [null, null, null];
@@ -84,22 +84,22 @@ export class FrameParser {
   /** Continues a partial fragment and returns the number of bytes consumed. */
   #resume(chunk: Buffer): number {
     let at = 0;
-    if (this.#cut === null) {
+    if (this.#partial === null) {
       at = Math.min(FRAGMENT_HEADER_BYTES - this.#have, chunk.length);
       chunk.copy(this.#header, this.#have, 0, at);
       this.#have += at;
       if (this.#have < FRAGMENT_HEADER_BYTES) return at;
-      this.#cut = Buffer.allocUnsafe(FRAGMENT_HEADER_BYTES + payloadLength(this.#header, 0));
-      this.#header.copy(this.#cut);
+      this.#partial = Buffer.allocUnsafe(FRAGMENT_HEADER_BYTES + payloadLength(this.#header, 0));
+      this.#header.copy(this.#partial);
     }
-    const cut = this.#cut;
-    const more = Math.min(cut.length - this.#have, chunk.length - at);
-    chunk.copy(cut, this.#have, at, at + more);
+    const partial = this.#partial;
+    const more = Math.min(partial.length - this.#have, chunk.length - at);
+    chunk.copy(partial, this.#have, at, at + more);
     this.#have += more;
-    if (this.#have === cut.length) {
-      this.#cut = null;
+    if (this.#have === partial.length) {
+      this.#partial = null;
       this.#have = 0;
-      this.#fragment(cut, 0, cut.length);
+      this.#fragment(partial, 0, partial.length);
     }
     return at + more;
   }
@@ -107,8 +107,8 @@ export class FrameParser {
   #keep(chunk: Buffer, at: number): void {
     const left = chunk.length - at;
     if (left >= FRAGMENT_HEADER_BYTES) {
-      this.#cut = Buffer.allocUnsafe(FRAGMENT_HEADER_BYTES + payloadLength(chunk, at));
-      chunk.copy(this.#cut, 0, at);
+      this.#partial = Buffer.allocUnsafe(FRAGMENT_HEADER_BYTES + payloadLength(chunk, at));
+      chunk.copy(this.#partial, 0, at);
     } else {
       chunk.copy(this.#header, 0, at);
     }

@@ -76,7 +76,7 @@ describe('changes of membership', () => {
       transition: 'auto',
     });
     for (const id of [0, -1, 1.5, 2 ** 53]) {
-      expect(nextConf(confOf([1]), adding(id))).toEqual({ ok: false, detail: `${id} is no replica id` });
+      expect(nextConf(confOf([1]), adding(id))).toEqual({ ok: false, detail: `invalid replica id ${id}` });
     }
     expect(nextConf(confOf([]), adding(9))).toEqual({
       ok: false,
@@ -132,14 +132,14 @@ describe('the bytes of a membership change', () => {
       transition: 'auto',
     });
     for (let length = 0; length < bytes.length; length++) {
-      expect(() => decodeConfChange(bytes.subarray(0, length))).toThrow('cut short');
+      expect(() => decodeConfChange(bytes.subarray(0, length))).toThrow('truncated');
     }
-    expect(() => decodeConfChange(new Uint8Array([...bytes, 0]))).toThrow('after its end');
+    expect(() => decodeConfChange(new Uint8Array([...bytes, 0]))).toThrow('trailing bytes');
     const changed = (at: number, to: number): Uint8Array => bytes.map((byte, i) => (i === at ? to : byte));
     expect(() => decodeConfChange(changed(0, 2))).toThrow('format 2');
     expect(() => decodeConfChange(changed(1, 9))).toThrow('unknown transition 9');
     expect(() => decodeConfChange(changed(4, 9))).toThrow('unknown step 9');
-    expect(() => decodeConfChange(changed(12, 0xff))).toThrow('impossible replica id');
+    expect(() => decodeConfChange(changed(12, 0xff))).toThrow('invalid replica id');
     // A name with other letters than were written would be another node.
     expect(() => decodeConfChange(changed(15, 0xff))).toThrow();
   });

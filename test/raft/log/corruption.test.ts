@@ -297,7 +297,7 @@ describe('what corruption means', () => {
       else segment.write([Buffer.alloc(behind, 0xa5)], SEGMENT_HEADER_BYTES);
       const left = segment.read(0, segment.sizeBytes());
       segment.close();
-      for (let i = 0; i < 2; i++) expect(() => found(files)).toThrow(/nothing can be read of 0000000002.wal/);
+      for (let i = 0; i < 2; i++) expect(() => found(files)).toThrow(/0000000002.wal is unreadable/);
       const after = files.open('0000000002.wal');
       expect(after.read(0, after.sizeBytes())).toEqual(left);
       after.close();
@@ -342,7 +342,7 @@ describe('what corruption means', () => {
     const segment = log.segments[0]!;
     const rotten = Buffer.alloc(16 * 1024, 0xa5);
     contents(log, segment).copy(rotten, 0, 0, SEGMENT_HEADER_BYTES);
-    expect(() => reopened(inMemory, log, segment, rotten)).toThrow(/nothing can be read of 0000000001.wal/);
+    expect(() => reopened(inMemory, log, segment, rotten)).toThrow(/0000000001.wal is unreadable/);
   });
 
   it('F34: it takes both copies of an opening to lose an idle group', () => {

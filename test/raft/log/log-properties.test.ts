@@ -90,7 +90,7 @@ function live(
     }
     if (random.chance(0.1)) {
       driven.sync();
-      driven.log.rest();
+      driven.log.writeSyncMarker();
     }
   }
   return scarce;

@@ -116,9 +116,9 @@ describe('AppliedState', () => {
             state.view((snapshot) => taken.push({ at, snapshot: snapshot! }));
             due.push({ at, rows: new Map(model) });
           }
-          expect(state.viewed).toBe(due.at(-1)?.at === at);
+          expect(state.viewRequested).toBe(due.at(-1)?.at === at);
           state.endRound({ index: index(at), term: term(1), conf: CONF });
-          expect(state.viewed).toBe(false);
+          expect(state.viewRequested).toBe(false);
           expectRows(state, model);
           if (random.chance(0.4)) await bench.scheduler.runFor(random.between(0, 8));
         }

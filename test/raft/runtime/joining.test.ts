@@ -94,7 +94,7 @@ describe('a replica that joins', () => {
     n1.engineDelayMs = (operation) => (operation === 'write' ? 400 : 0.2);
     change(asLearner);
     await world.until(() => n4.replica.conf.voters.length === 3);
-    expect(n1.events.some((event) => event.includes('it is of before that replica joined'))).toBe(true);
+    expect(n1.events.some((event) => event.includes('snapshot predates the replica'))).toBe(true);
     expect(n4.replica.conf.learners).toEqual([{ id: NEWCOMER, node: 'n4' }]);
     await world.end();
   });

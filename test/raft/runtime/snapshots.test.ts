@@ -213,7 +213,7 @@ describe('a replica that needs a snapshot', () => {
     // Far sooner than it would be for silence.
     expect(n3.replica.snapshotIncoming).toBe(false);
     expect(await n3.engines.list()).toHaveLength(1);
-    expect(n3.events.some((event) => event.includes('its sender leads no more'))).toBe(true);
+    expect(n3.events.some((event) => event.includes('sender is no longer the leader'))).toBe(true);
     heard = true;
     await world.until(() => n3.chain.count === 201);
     await world.agreed();
@@ -338,7 +338,7 @@ describe('a replica that needs a snapshot', () => {
     };
     await world.run(n3.start());
     await world.agreed();
-    expect(n3.events).toContain("error a received snapshot can't be opened: a row is not what was written");
+    expect(n3.events).toContain('error cannot open received snapshot: a row is not what was written');
     expect(n3.replica.damage).toBeNull();
     await world.scheduler.runFor(1000);
     expect(await n3.engines.list()).toHaveLength(1);
@@ -424,7 +424,7 @@ describe('a replica that needs a snapshot while writes go on', () => {
       await world.scheduler.runFor(10);
       most = Math.max(most, logBytesOf(leader));
     }
-    expect(leader.events.some((event) => event.startsWith('warn no more log is kept'))).toBe(true);
+    expect(leader.events.some((event) => event.startsWith('warn log reserve exhausted'))).toBe(true);
     expect(most).toBeGreaterThan(catchUpLogBytes);
     // And what comes in while rows gather and the engine is flushed.
     expect(most).toBeLessThan(2 * TINY.snapshotLogBytes + catchUpLogBytes + 40_000);

@@ -112,7 +112,7 @@ describe('TCP transport', () => {
     await until(() => frames === garbage.length);
     expect(events).toEqual(['n2 up']);
     expect(b.stats().malformed).toBe(garbage.length);
-    expect(reasons()[0]).toBe('inbound_broken: this is not the protocol of a node');
+    expect(reasons()[0]).toBe('inbound_broken: not the Quorate peer protocol');
   });
 
   it('breaks a connection with a wrong checksum, and delivers nothing of it', async () => {
@@ -148,7 +148,7 @@ describe('TCP transport', () => {
     await until(() => events.length === 1);
     expect(a.send('n2', Channel.Rpc, Buffer.alloc(1001))).toBe(false);
     expect(a.send('n2', Channel.Rpc, Buffer.alloc(1000))).toBe(true);
-    expect(reasons()).toEqual(['frame_too_large: a frame of 1001 bytes, the peer takes 1000']);
+    expect(reasons()).toEqual(['frame_too_large: frame of 1001 bytes exceeds the limit of 1000']);
   });
 
   it('tells a dialler of another protocol version which one it speaks', async () => {
@@ -185,14 +185,14 @@ describe('TCP transport', () => {
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
-    expect(events).toEqual(['raw refused wrong_node: raw was meant, other answered']);
+    expect(events).toEqual(['raw refused wrong_node: expected raw, reached other']);
   });
 
   it('keeps no connection that does not get through the handshake', async () => {
     const b = await open('n2', { handshakeMs: 50 });
     const silent = client(b);
     await silent.ended();
-    expect(reasons()).toEqual(['inbound_broken: no handshake in time']);
+    expect(reasons()).toEqual(['inbound_broken: handshake timed out']);
   });
 
   it('gives a connection up on which the peer confirms nothing, and dials again', async () => {
@@ -382,7 +382,7 @@ describe('TCP transport', () => {
     expect(await a.discover(broken.address)).toBeNull();
     expect(await a.discover(later.address)).toBeNull();
     expect(reasons()).toEqual([
-      'outbound_broken: checksum mismatch in a greeting',
+      'outbound_broken: handshake checksum mismatch',
       `outbound_refused: unknown_version: ${later.address} speaks protocol version 9, we speak 1`,
     ]);
     expect(a.stats()).toMatchObject({ malformed: 1, refusals: 1, dials: 2 });
@@ -446,7 +446,7 @@ describe('TCP transport', () => {
     await open('n2');
     const events = eventsOf(a);
     a.setPeers(new Map([['n2', { address: 'nowhere', incarnation: null }]]));
-    expect(reasons()).toEqual(['outbound_broken: not an address: nowhere']);
+    expect(reasons()).toEqual(['outbound_broken: invalid address: nowhere']);
     a.setPeers(new Map([['n2', { address: world.address('n2'), incarnation: null }]]));
     await until(() => events.length === 1);
     expect(events).toEqual(['n2 up']);

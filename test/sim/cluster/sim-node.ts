@@ -575,14 +575,14 @@ export class SimNode {
     // One that has left is told so.
     if (/not_admitted: .* has left/.test(text)) return true;
     // It has to be removed again (cluster-view.ts).
-    if (/^replica is damaged and does not serve: the state is at index 0,/.test(text))
+    if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
     switch (this.#harm) {
       case 'rotten':
         return /damage|corrupt/.test(text);
       case 'old':
         // That is how it is found out; anything else would be news.
-        return /^replica is damaged and stops: .*the log lost entries$/.test(text);
+        return /^replica is damaged and has stopped: .*the log lost entries$/.test(text);
       case 'wiped':
         return true;
       case 'none':

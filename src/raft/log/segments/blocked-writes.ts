@@ -16,10 +16,10 @@ import {
 
 const COMPACTION_BATCH_BYTES = BATCH_HEADER_BYTES + RECORD_HEADER_BYTES + POSITION_BODY_BYTES;
 
-export class WaitingWrites {
+export class BlockedWrites {
   /** One batch per group, with blank headers. */
   #batches: Buffer[] = [];
-  #endsState = false;
+  #freesEngine = false;
 
   get empty(): boolean {
     return this.#batches.length === 0;
@@ -29,21 +29,21 @@ export class WaitingWrites {
    * True if a blocked write removes a group or installs a snapshot. Either allows an engine to be deleted, but only
    * after the write is acknowledged, which requires all blocked writes to finish.
    */
-  get endsState(): boolean {
-    return this.#endsState && !this.empty;
+  get freesEngine(): boolean {
+    return this.#freesEngine && !this.empty;
   }
 
   /** Queues a copy of `batches`. */
   add(batches: readonly Buffer[], table: GroupTable): void {
     if (batches.length === 0) return;
-    if (this.empty) this.#endsState = false;
+    if (this.empty) this.#freesEngine = false;
     const byGroup = new Map<number, { type: RecordType; bytes: Buffer }[]>();
     for (const batch of [...this.#batches, ...batches]) {
       for (const record of recordsOf(batch)) {
         let records = byGroup.get(record.group) ?? [];
-        if (voids(record.type)) {
-          records = records.filter((earlier) => !makesVoid(record.type, earlier.type));
-          this.#endsState ||= table.groups.has(record.group);
+        if (resetsGroup(record.type)) {
+          records = records.filter((earlier) => !supersedes(record.type, earlier.type));
+          this.#freesEngine ||= table.groups.has(record.group);
         }
         records.push({ type: record.type, bytes: recordBytes(record, batch) });
         byGroup.set(record.group, records);
@@ -82,10 +82,10 @@ export class WaitingWrites {
   }
 }
 
-const voids = (type: RecordType): boolean => type === RecordType.Removed || type === RecordType.Snapshot;
+const resetsGroup = (type: RecordType): boolean => type === RecordType.Removed || type === RecordType.Snapshot;
 
 /** True if `later` makes an earlier record of the same group unnecessary to write. */
-function makesVoid(later: RecordType, earlier: RecordType): boolean {
+function supersedes(later: RecordType, earlier: RecordType): boolean {
   if (later === RecordType.Removed) return true;
   // An earlier snapshot may create the group, and the hard state outlives a snapshot.
   return (
@@ -97,7 +97,7 @@ function makesVoid(later: RecordType, earlier: RecordType): boolean {
 }
 
 /** True if the compaction frees more bytes than its record takes. */
-function isWorthIt(state: GroupState, to: number): boolean {
+function savesSpace(state: GroupState, to: number): boolean {
   let bytes = 0;
   for (const extent of state.extents) if (extent.last <= to) bytes += extent.bytes;
   return bytes > COMPACTION_BATCH_BYTES;
@@ -105,7 +105,7 @@ function isWorthIt(state: GroupState, to: number): boolean {
 
 function freesSpace(batch: Buffer): boolean {
   for (const { type } of recordsOf(batch)) {
-    if (voids(type) || type === RecordType.Truncate) return true;
+    if (resetsGroup(type) || type === RecordType.Truncate) return true;
   }
   return false;
 }
@@ -116,12 +116,12 @@ function latestCompaction(batch: Buffer, table: GroupTable): RecordView | null {
   let kept = Number.POSITIVE_INFINITY;
   for (const record of recordsOf(batch)) {
     const { type } = record;
-    if (voids(type)) break;
+    if (resetsGroup(type)) break;
     if (type === RecordType.Truncate) kept = Math.min(kept, record.body.readDoubleLE(0));
     if (type !== RecordType.Compacted) continue;
     const state = table.groups.get(record.group);
     const to = readPosition(record.body).index;
-    if (state !== undefined && to <= Math.min(state.last, kept) && isWorthIt(state, to)) latest = record;
+    if (state !== undefined && to <= Math.min(state.last, kept) && savesSpace(state, to)) latest = record;
   }
   return latest;
 }

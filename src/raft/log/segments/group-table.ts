@@ -8,7 +8,7 @@
 import { type HardState, index, type Term, term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import { dropThrough, type Extent, placeExtent, truncateAfter } from './extents.js';
-import { type GroupCensus, NO_GROUPS, withGroup, withoutGroup } from './group-digest.js';
+import { type GroupDigest, NO_GROUPS, withGroup, withoutGroup } from './group-digest.js';
 import {
   type GroupStateBody,
   type Position,
@@ -30,7 +30,7 @@ const NO_SNAPSHOT: SnapshotRecord = {
 };
 
 /** The parts of a group's state that were rewritten after it lost records. */
-interface Trust {
+interface Rewritten {
   hardState: boolean;
   base: boolean;
   /** First index of the rewritten entries. */
@@ -47,7 +47,7 @@ export interface GroupState {
   extents: Extent[];
   /** A hole follows the group's latest record, so a newer one may be lost. */
   suspect: boolean;
-  trust: Trust | null;
+  rewritten: Rewritten | null;
   damaged: string | null;
 }
 
@@ -63,13 +63,13 @@ export class GroupTable {
   readonly groups = new Map<number, GroupState>();
   /** Bytes of records with live entries, by segment. */
   readonly liveBytes = new Map<number, number>();
-  #census = NO_GROUPS;
-  #holes: string | null = null;
+  #digest = NO_GROUPS;
+  #lastHole: string | null = null;
   /** Extents, by group, whose bodies still point into the segment being read. */
   readonly #read = new Map<number, Extent[]>();
 
-  get census(): GroupCensus {
-    return this.#census;
+  get digest(): GroupDigest {
+    return this.#digest;
   }
 
   get liveBytesTotal(): number {
@@ -85,7 +85,7 @@ export class GroupTable {
 
   /** Notes that records may have been lost at the current position. */
   hole(reason: string): void {
-    this.#holes = reason;
+    this.#lastHole = reason;
     for (const state of this.groups.values()) state.suspect = true;
   }
 
@@ -99,17 +99,17 @@ export class GroupTable {
       this.#applyFirst(record, place);
       return;
     }
-    if (record.seq !== state.seq + 1) this.#lost(state);
+    if (record.seq !== state.seq + 1) this.#markLoss(state);
     state.suspect = false;
     state.seq = record.seq;
     this.#applyTo(state, record, place);
   }
 
   #applyFirst(record: RecordView, place: RecordPlace): void {
-    const born = record.type === RecordType.Snapshot && record.seq === firstSeq(place);
+    const created = record.type === RecordType.Snapshot && record.seq === firstSeq(place);
     if (record.type === RecordType.Removed) return;
     const state = this.#create(record);
-    if (!born) this.#lost(state);
+    if (!created) this.#markLoss(state);
     this.#applyTo(state, record, place);
   }
 
@@ -123,7 +123,7 @@ export class GroupTable {
         return;
       case RecordType.HardState:
         state.hardState = readHardStateBody(record.body);
-        if (state.trust !== null) state.trust.hardState = true;
+        if (state.rewritten !== null) state.rewritten.hardState = true;
         return;
       case RecordType.Truncate:
         this.#truncate(state, record.body.readDoubleLE(0));
@@ -154,11 +154,11 @@ export class GroupTable {
       last: 0,
       extents: [],
       suspect: false,
-      trust: null,
+      rewritten: null,
       damaged: null,
     };
     this.groups.set(record.group, state);
-    this.#census = withGroup(this.#census, record.group);
+    this.#digest = withGroup(this.#digest, record.group);
     return state;
   }
 
@@ -168,51 +168,51 @@ export class GroupTable {
   }
 
   #drop(state: GroupState): void {
-    for (const extent of state.extents) this.#dead(extent);
+    for (const extent of state.extents) this.#release(extent);
     this.groups.delete(state.group);
-    this.#census = withoutGroup(this.#census, state.group);
+    this.#digest = withoutGroup(this.#digest, state.group);
   }
 
-  #lost(state: GroupState): void {
-    state.trust = { hardState: false, base: false, from: Number.POSITIVE_INFINITY };
+  #markLoss(state: GroupState): void {
+    state.rewritten = { hardState: false, base: false, from: Number.POSITIVE_INFINITY };
   }
 
   #applyState(state: GroupState, record: RecordView): void {
     const body: GroupStateBody = readStateBody(record.body);
-    if (record.seq !== state.seq) this.#lost(state);
+    if (record.seq !== state.seq) this.#markLoss(state);
     state.seq = record.seq;
     state.suspect = false;
     state.hardState = body.hardState;
     state.snapshot = body.snapshot;
     state.damaged = body.damaged ?? state.damaged;
-    if (state.trust !== null) {
-      state.trust.hardState = true;
-      state.trust.base = true;
+    if (state.rewritten !== null) {
+      state.rewritten.hardState = true;
+      state.rewritten.base = true;
     }
     this.#dropThrough(state, body.compacted.index);
     state.compacted = body.compacted;
-    truncateAfter(state.extents, body.last, this.#dead);
+    truncateAfter(state.extents, body.last, this.#release);
     state.last = body.last;
   }
 
   #appendEntries(state: GroupState, record: RecordView, place: RecordPlace): void {
     const { first, last } = readEntriesRange(record.body);
     if (first !== state.last + 1) {
-      if (state.trust === null) this.#inconsistent(state, `entries from ${first} after ${state.last}`);
-      else truncateAfter(state.extents, first - 1, this.#dead);
+      if (state.rewritten === null) this.#inconsistent(state, `entries from ${first} after ${state.last}`);
+      else truncateAfter(state.extents, first - 1, this.#release);
     }
-    if (state.trust !== null) state.trust.from = Math.min(state.trust.from, first);
+    if (state.rewritten !== null) state.rewritten.from = Math.min(state.rewritten.from, first);
     const extent = this.#extent(record, place, first, last);
     if (state.damaged === null) state.extents.push(extent);
-    else this.#dead(extent);
+    else this.#release(extent);
     state.last = last;
   }
 
   #place(state: GroupState, record: RecordView, place: RecordPlace): void {
     const { first, last } = readEntriesRange(record.body);
     const extent = this.#extent(record, place, first, last);
-    if (state.damaged === null) placeExtent(state.extents, extent, this.#dead);
-    else this.#dead(extent);
+    if (state.damaged === null) placeExtent(state.extents, extent, this.#release);
+    else this.#release(extent);
   }
 
   #extent(record: RecordView, place: RecordPlace, first: number, last: number): Extent {
@@ -236,7 +236,7 @@ export class GroupTable {
     return extents;
   }
 
-  readonly #dead = (extent: Extent): void => {
+  readonly #release = (extent: Extent): void => {
     extent.body = null;
     const left = (this.liveBytes.get(extent.segment) ?? 0) - extent.bytes;
     if (left > 0) this.liveBytes.set(extent.segment, left);
@@ -244,33 +244,33 @@ export class GroupTable {
   };
 
   #dropThrough(state: GroupState, through: number): void {
-    dropThrough(state.extents, through, this.#dead);
+    dropThrough(state.extents, through, this.#release);
   }
 
   #truncate(state: GroupState, last: number): void {
     if (last < state.compacted.index || last > state.last) {
-      if (state.trust === null) this.#inconsistent(state, `truncated to ${last} of ${state.last}`);
+      if (state.rewritten === null) this.#inconsistent(state, `truncated to ${last} of ${state.last}`);
     }
-    truncateAfter(state.extents, last, this.#dead);
+    truncateAfter(state.extents, last, this.#release);
     state.last = last;
-    if (state.trust !== null) state.trust.from = Math.min(state.trust.from, last + 1);
+    if (state.rewritten !== null) state.rewritten.from = Math.min(state.rewritten.from, last + 1);
   }
 
   #applySnapshot(state: GroupState, snapshot: SnapshotRecord): void {
-    for (const extent of state.extents) this.#dead(extent);
+    for (const extent of state.extents) this.#release(extent);
     state.extents = [];
     state.snapshot = snapshot;
     state.compacted = { index: snapshot.index, term: snapshot.term };
     state.last = snapshot.index;
-    if (state.trust !== null) {
-      state.trust.base = true;
-      state.trust.from = snapshot.index + 1;
+    if (state.rewritten !== null) {
+      state.rewritten.base = true;
+      state.rewritten.from = snapshot.index + 1;
     }
   }
 
   #compact(state: GroupState, position: Position): void {
     if (position.index <= state.compacted.index) return;
-    if (position.index > state.last && state.trust === null) {
+    if (position.index > state.last && state.rewritten === null) {
       this.#inconsistent(state, `compacted to ${position.index}, beyond ${state.last}`);
     }
     this.#dropThrough(state, position.index);
@@ -282,23 +282,23 @@ export class GroupTable {
   }
 
   /** Decides which groups are damaged. A damaged group keeps its last known state but no entries. */
-  judge(): void {
+  finishRecovery(): void {
     for (const state of this.groups.values()) {
-      state.damaged ??= this.#doubt(state) ?? missingEntries(state);
-      state.trust = null;
+      state.damaged ??= this.#lossReason(state) ?? missingEntries(state);
+      state.rewritten = null;
       state.suspect = false;
       if (state.damaged === null) continue;
-      for (const extent of state.extents) this.#dead(extent);
+      for (const extent of state.extents) this.#release(extent);
       state.extents = [];
     }
   }
 
-  #doubt(state: GroupState): string | null {
-    if (state.suspect) return this.#holes;
-    if (state.trust === null) return null;
-    const { hardState, base, from } = state.trust;
+  #lossReason(state: GroupState): string | null {
+    if (state.suspect) return this.#lastHole;
+    if (state.rewritten === null) return null;
+    const { hardState, base, from } = state.rewritten;
     const covered = state.last <= state.compacted.index || from <= state.compacted.index + 1;
-    return hardState && base && covered ? null : (this.#holes ?? 'records of the group are missing');
+    return hardState && base && covered ? null : (this.#lastHole ?? 'records of the group are missing');
   }
 }
 

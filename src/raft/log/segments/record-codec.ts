@@ -29,11 +29,11 @@
  * marker follows once the preamble is durable.
  */
 import { crc32c } from '@node-rs/crc32';
-import type { GroupCensus } from './group-digest.js';
+import type { GroupDigest } from './group-digest.js';
 import { LogCorruptError } from './log-error.js';
 
-export const FORMAT_VERSION = 1;
-export const SEGMENT_HEADER_COPY_BYTES = 512;
+const FORMAT_VERSION = 1;
+const SEGMENT_HEADER_COPY_BYTES = 512;
 export const SEGMENT_HEADER_BYTES = 2 * SEGMENT_HEADER_COPY_BYTES;
 export const BATCH_HEADER_BYTES = 48;
 export const RECORD_HEADER_BYTES = 24;
@@ -113,12 +113,12 @@ function checkVersion(version: number, name: string): void {
   }
 }
 
-export interface BatchHeader {
+interface BatchHeader {
   readonly salt: Buffer;
   readonly segment: number;
   readonly offset: number;
   readonly synced: number;
-  readonly census: GroupCensus;
+  readonly digest: GroupDigest;
 }
 
 /** Fills in the header at the start of `batch`, whose length must be a multiple of 8. */
@@ -126,14 +126,14 @@ export function sealBatch(batch: Buffer, header: BatchHeader): void {
   batch.writeUInt32LE(BATCH_MAGIC, 0);
   header.salt.copy(batch, 8, 0, 8);
   batch.writeUInt16LE(FORMAT_VERSION, 16);
-  batch.writeUInt16LE(header.census.check, 18);
+  batch.writeUInt16LE(header.digest.check, 18);
   batch.writeUInt32LE(batch.length - BATCH_HEADER_BYTES, 20);
   batch.writeUInt32LE(crc32c(batch.subarray(BATCH_HEADER_BYTES)), 24);
   batch.writeUInt32LE(header.segment, 28);
   batch.writeUInt32LE(header.offset, 32);
   batch.writeUInt32LE(header.synced, 36);
-  batch.writeUInt32LE(header.census.count, 40);
-  batch.writeUInt32LE(header.census.xor, 44);
+  batch.writeUInt32LE(header.digest.count, 40);
+  batch.writeUInt32LE(header.digest.xor, 44);
   batch.writeUInt32LE(crc32c(batch.subarray(8, BATCH_HEADER_BYTES)), 4);
 }
 
@@ -160,7 +160,7 @@ export function readBatchHeader(
     segment,
     offset: at,
     synced: bytes.readUInt32LE(at + 36),
-    census: {
+    digest: {
       count: bytes.readUInt32LE(at + 40),
       xor: bytes.readUInt32LE(at + 44),
       check: bytes.readUInt16LE(at + 18),
@@ -241,6 +241,6 @@ export const recordBytes = (record: RecordView, batch: Buffer): Buffer =>
   batch.subarray(record.at, record.at + RECORD_HEADER_BYTES + record.body.length);
 
 /** Verifies the checksum of a record that was read without its batch. */
-export function recordIsWhole(record: RecordView, bytes: Buffer): boolean {
+export function recordIsIntact(record: RecordView, bytes: Buffer): boolean {
   return bytes.readUInt32LE(record.at + 12) === crc32c(record.body);
 }

@@ -5,7 +5,7 @@
  * deleted. If its predecessor is gone, however, its preamble must have been durable. Recovery then fails if it is
  * unreadable, because an empty log would let groups be recreated without their votes and entries.
  */
-import { missingGroup, sameCensus } from './group-digest.js';
+import { missingGroup, sameDigest } from './group-digest.js';
 import { GroupTable } from './group-table.js';
 import { LogCorruptError } from './log-error.js';
 import type { LogFile, LogFiles } from './log-files.js';
@@ -17,7 +17,7 @@ import {
   segmentName,
   segmentOfName,
 } from './record-codec.js';
-import { encodeOpening } from './segment-preamble.js';
+import { encodePreamble } from './segment-preamble.js';
 import { type ScannedBatch, type SegmentScan, scanSegment } from './segment-scan.js';
 
 export interface OpenSegment {
@@ -36,13 +36,13 @@ export interface Recovery {
   /** Null for a new log. */
   readonly salt: Buffer | null;
   /** New corruption was found. A new segment must record the result before anything else is written. */
-  readonly verdictIsNew: boolean;
+  readonly foundCorruption: boolean;
 }
 
 export const FIRST_SEGMENT = 1;
 
 /** Allows for damage descriptions in the preamble that the replay has not seen. */
-const OPENING_SLACK_BYTES = 4096;
+const PREAMBLE_SLACK_BYTES = 4096;
 
 interface Candidate extends OpenSegment {
   readonly name: string;
@@ -66,16 +66,16 @@ function recoverFrom(files: LogFiles, candidates: Candidate[]): Recovery {
   const salt = saltOf(files, candidates);
   const table = new GroupTable();
   const replay: Replay = { table, salt, last: null, lastHasHole: false };
-  for (let i = 0; i < candidates.length - 1; i++) replayOld(replay, candidates, i);
+  for (let i = 0; i < candidates.length - 1; i++) replaySealed(replay, candidates, i);
   replayLast(files, replay, candidates);
   if (candidates.length > 0 && salt === null) {
     throw new LogCorruptError(`${files.directory}: no segment of the log has a readable header`);
   }
   findLostGroups(files, table, replay.last);
   const known = damagedCount(table);
-  table.judge();
-  const verdictIsNew = replay.lastHasHole || damagedCount(table) > known;
-  return { fresh, table, segments: candidates, salt: candidates.length === 0 ? null : salt, verdictIsNew };
+  table.finishRecovery();
+  const foundCorruption = replay.lastHasHole || damagedCount(table) > known;
+  return { fresh, table, segments: candidates, salt: candidates.length === 0 ? null : salt, foundCorruption };
 }
 
 interface Replay {
@@ -98,7 +98,7 @@ function saltOf(files: LogFiles, candidates: readonly Candidate[]): Buffer | nul
   return salt;
 }
 
-function replayOld(replay: Replay, candidates: readonly Candidate[], i: number): void {
+function replaySealed(replay: Replay, candidates: readonly Candidate[], i: number): void {
   const candidate = candidates[i]!;
   noteMissing(replay.table, candidates, i);
   const bytes = candidate.file.read(0, candidate.file.sizeBytes());
@@ -123,7 +123,7 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
   if (last === undefined) return;
   const bytes = last.file.read(0, last.file.sizeBytes());
   const mayBeUnused = last.segment === FIRST_SEGMENT || candidates.at(-2)?.segment === last.segment - 1;
-  const proven = mayBeUnused ? provenOpening(replay.table, last.segment, bytes.length) : 'opening';
+  const proven = mayBeUnused ? provenPreamble(replay.table, last.segment, bytes.length) : 'preamble';
   const scan = scanSegment(bytes, last.segment, replay.salt, proven, last.name);
   if (scan.synced === 0 && mayBeUnused) {
     candidates.pop();
@@ -132,26 +132,24 @@ function replayLast(files: LogFiles, replay: Replay, candidates: Candidate[]): v
     files.remove(last.name);
     files.syncDirectory();
     const before = candidates.at(-1);
-    if (before !== undefined) cutTail(before, before.file.read(0, before.file.sizeBytes()));
+    if (before !== undefined) truncateTail(before, before.file.read(0, before.file.sizeBytes()));
     return;
   }
   if (scan.items.every((item) => item.kind === 'hole') && (!mayBeUnused || candidates.length === 1)) {
-    throw new LogCorruptError(
-      `${files.directory}: ${last.name} is unreadable and no earlier segment precedes it`,
-    );
+    throw new LogCorruptError(`${files.directory}: ${last.name} is unreadable and no earlier segment precedes it`);
   }
   noteMissing(replay.table, candidates, candidates.length - 1);
   applyScan(replay, last, bytes, scan);
   replay.lastHasHole = scan.items.some((item) => item.kind === 'hole');
-  cutTail(last, bytes);
-  writeAgain(last, bytes, scan.synced);
+  truncateTail(last, bytes);
+  rewriteUnsynced(last, bytes, scan.synced);
 }
 
 /** Returns the preamble's size if the file is so long that the preamble must have been synced, otherwise 0. */
-function provenOpening(table: GroupTable, segment: number, fileBytes: number): number {
+function provenPreamble(table: GroupTable, segment: number, fileBytes: number): number {
   const header = { segment, salt: Buffer.alloc(8), previousSegment: 0, previousLength: 0 };
-  const opening = encodeOpening(table, header).length;
-  return fileBytes > 2 * opening + OPENING_SLACK_BYTES ? opening : 0;
+  const preamble = encodePreamble(table, header).length;
+  return fileBytes > 2 * preamble + PREAMBLE_SLACK_BYTES ? preamble : 0;
 }
 
 function openCandidates(files: LogFiles, candidates: Candidate[]): void {
@@ -197,7 +195,7 @@ function applyScan(replay: Replay, candidate: Candidate, bytes: Buffer, scan: Se
 }
 
 /** Truncates unacknowledged bytes, so that a later recovery cannot mistake them for valid batches. */
-function cutTail(candidate: Candidate, bytes: Buffer): void {
+function truncateTail(candidate: Candidate, bytes: Buffer): void {
   if (isZero(bytes, candidate.lengthBytes)) return;
   candidate.file.truncate(candidate.lengthBytes);
   candidate.file.sync();
@@ -207,7 +205,7 @@ function cutTail(candidate: Candidate, bytes: Buffer): void {
  * Rewrites the bytes not proven to be synced; the caller syncs them next. After a failed fsync the kernel marks pages
  * clean, so they may exist only in the page cache.
  */
-function writeAgain(candidate: Candidate, bytes: Buffer, synced: number): void {
+function rewriteUnsynced(candidate: Candidate, bytes: Buffer, synced: number): void {
   const tail = bytes.subarray(Math.min(synced, candidate.lengthBytes), candidate.lengthBytes);
   if (tail.length > 0) candidate.file.write([tail], candidate.lengthBytes - tail.length);
 }
@@ -223,12 +221,12 @@ function isZero(bytes: Buffer, from: number): boolean {
  */
 function findLostGroups(files: LogFiles, table: GroupTable, last: ScannedBatch | null): void {
   if (last === null) return;
-  const { census } = last.header;
-  if (sameCensus(census, table.census) || missingGroup(table.census, census) !== null) return;
-  const group = missingGroup(census, table.census);
+  const { digest } = last.header;
+  if (sameDigest(digest, table.digest) || missingGroup(table.digest, digest) !== null) return;
+  const group = missingGroup(digest, table.digest);
   if (group === null) {
     throw new LogCorruptError(
-      `${files.directory}: found ${table.groups.size} of ${census.count} groups and cannot identify the lost ones`,
+      `${files.directory}: found ${table.groups.size} of ${digest.count} groups and cannot identify the lost ones`,
     );
   }
   table.createLost(group, `all records of group ${group} are lost`);

@@ -5,7 +5,7 @@ import { findExtent } from './extents.js';
 import type { GroupTable } from './group-table.js';
 import { LogCorruptError } from './log-error.js';
 import { readEntries } from './record-bodies.js';
-import { RecordType, readRecord, recordIsWhole } from './record-codec.js';
+import { RecordType, readRecord, recordIsIntact } from './record-codec.js';
 import type { OpenSegment } from './recovery.js';
 
 interface Job {
@@ -48,7 +48,7 @@ export class SegmentCleaner {
     if (extent === undefined || extent.segment !== segment.segment) return;
     const bytes = segment.file.read(extent.offset, extent.bytes);
     const record = bytes.length === extent.bytes ? readRecord(bytes, 0, bytes.length) : null;
-    if (record === null || record.group !== job.group || !recordIsWhole(record, bytes)) {
+    if (record === null || record.group !== job.group || !recordIsIntact(record, bytes)) {
       throw new LogCorruptError(`segment ${segment.segment} of the log is corrupt at byte ${extent.offset}`);
     }
     const entries: Entry[] = [];

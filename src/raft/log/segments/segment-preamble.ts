@@ -13,10 +13,10 @@ import {
   sealBatch,
 } from './record-codec.js';
 
-const OPENING_BATCH_BYTES = 1024 * 1024;
+const PREAMBLE_BATCH_BYTES = 1024 * 1024;
 const COPIES = 2;
 
-export function encodeOpening(table: GroupTable, header: SegmentHeader): Buffer {
+export function encodePreamble(table: GroupTable, header: SegmentHeader): Buffer {
   const parts: Buffer[] = [encodeSegmentHeader(header)];
   let offset = parts[0]!.length;
   const encoder = new BatchEncoder();
@@ -26,14 +26,14 @@ export function encodeOpening(table: GroupTable, header: SegmentHeader): Buffer 
     const batch = Buffer.from(taken);
     numberStates(batch, table);
     const { salt, segment } = header;
-    sealBatch(batch, { salt, segment, offset, synced: 0, census: table.census });
+    sealBatch(batch, { salt, segment, offset, synced: 0, digest: table.digest });
     parts.push(batch);
     offset += batch.length;
   };
   for (let copy = 0; copy < COPIES; copy++) {
     for (const state of table.groups.values()) {
       encoder.state(state.group, state);
-      if (encoder.bytes >= OPENING_BATCH_BYTES) flush();
+      if (encoder.bytes >= PREAMBLE_BATCH_BYTES) flush();
     }
     flush();
   }

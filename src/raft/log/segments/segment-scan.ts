@@ -22,7 +22,7 @@ export interface ScannedBatch {
 }
 
 /** The range `[from, to)` was synced but is now corrupt. */
-export interface ScannedHole {
+interface ScannedHole {
   readonly kind: 'hole';
   readonly from: number;
   readonly to: number;
@@ -46,11 +46,11 @@ export function scanSegment(
   bytes: Buffer,
   segment: number,
   salt: Buffer | null,
-  syncedAtLeast: number | 'opening',
+  syncedAtLeast: number | 'preamble',
   name: string,
 ): SegmentScan {
   const found: ScannedBatch[] = [];
-  let synced = syncedAtLeast === 'opening' ? 0 : syncedAtLeast;
+  let synced = syncedAtLeast === 'preamble' ? 0 : syncedAtLeast;
   for (let at = SEGMENT_HEADER_BYTES; at >= 0 && at < bytes.length; ) {
     const header = readBatchHeader(bytes, at, segment, salt, name);
     if (header === null) {
@@ -60,24 +60,24 @@ export function scanSegment(
     synced = Math.max(synced, header.synced);
     const end = at + BATCH_HEADER_BYTES + header.payloadLength;
     // Only preamble batches have `synced` = 0.
-    if (syncedAtLeast === 'opening' && header.synced === 0) synced = Math.max(synced, end);
-    if (payloadIsWhole(bytes, header, end)) {
+    if (syncedAtLeast === 'preamble' && header.synced === 0) synced = Math.max(synced, end);
+    if (payloadIsIntact(bytes, header, end)) {
       found.push({ kind: 'batch', header, end });
       at = end;
     } else {
       at = findBatchMagic(bytes, at + 8);
     }
   }
-  return arrange(found, synced);
+  return classifyGaps(found, synced);
 }
 
-function payloadIsWhole(bytes: Buffer, header: ScannedHeader, end: number): boolean {
+function payloadIsIntact(bytes: Buffer, header: ScannedHeader, end: number): boolean {
   if (end > bytes.length || end !== alignUp(end)) return false;
   return crc32c(bytes.subarray(header.offset + BATCH_HEADER_BYTES, end)) === header.payloadCrc;
 }
 
 /** Turns gaps below `synced` into holes, and stops at the first gap above it. */
-function arrange(found: readonly ScannedBatch[], synced: number): SegmentScan {
+function classifyGaps(found: readonly ScannedBatch[], synced: number): SegmentScan {
   const items: (ScannedBatch | ScannedHole)[] = [];
   let tail = SEGMENT_HEADER_BYTES;
   for (const batch of found) {

@@ -4,8 +4,9 @@
  *
  * Each segment starts with the state of every group, so deleting older segments never loses an idle group's vote.
  */
+import type { LogStats } from '../../ports.js';
 import { BatchEncoder } from './batch-encoder.js';
-import { WaitingWrites } from './blocked-writes.js';
+import { BlockedWrites } from './blocked-writes.js';
 import { type GroupTable, type RecordPlace, SEGMENTS_MAX } from './group-table.js';
 import { LogFullError } from './log-error.js';
 import { isDiskFull, type LogFile, type LogFiles } from './log-files.js';
@@ -21,7 +22,7 @@ import {
 } from './record-codec.js';
 import { FIRST_SEGMENT, type OpenSegment, recover } from './recovery.js';
 import { SegmentCleaner } from './segment-cleaner.js';
-import { encodeOpening } from './segment-preamble.js';
+import { encodePreamble } from './segment-preamble.js';
 import { type StoredGroup, takeStoredGroups } from './stored-group.js';
 
 export interface SegmentedLogOptions {
@@ -37,13 +38,6 @@ export const DEFAULT_ZERO_AHEAD_BYTES = 256 * 1024;
 /** Bytes copied out of an old segment per step while the disk is full. */
 const FULL_COPY_BYTES = 1024 * 1024;
 const ZEROS = Buffer.alloc(256 * 1024);
-
-export interface EngineStats {
-  segments: number;
-  bytes: number;
-  syncs: number;
-  records: number;
-}
 
 export interface OpenedLog {
   readonly log: SegmentedLog;
@@ -63,8 +57,9 @@ export class SegmentedLog {
   /** End of the preallocated zeros in the last segment. */
   #allocated = 0;
   #synced = 0;
-  #resting = false;
-  readonly #waiting = new WaitingWrites();
+  #preambleEnd = SEGMENT_HEADER_BYTES;
+  #endsWithMarker = false;
+  readonly #blocked = new BlockedWrites();
   #syncs = 0;
   #records = 0;
 
@@ -73,7 +68,7 @@ export class SegmentedLog {
     const recovery = recover(files);
     const recovered = takeStoredGroups(recovery.table);
     const log = new SegmentedLog(files, options, recovery.table, recovery.segments, recovery.salt ?? options.salt);
-    if ((recovery.segments.length === 0 || recovery.verdictIsNew) && log.#roll(0) === 'full') {
+    if ((recovery.segments.length === 0 || recovery.foundCorruption) && log.#roll(0) === 'full') {
       throw new LogFullError(`the disk is full: cannot open the log in ${files.directory}`);
     }
     return { log, recovered, fresh: recovery.fresh };
@@ -116,36 +111,38 @@ export class SegmentedLog {
    * until one returns 'ok'. Throws on other I/O errors, after which the log must be abandoned.
    */
   append(batches: readonly Buffer[]): 'ok' | 'full' {
-    if (this.#waiting.empty && this.#tryToWrite(batches)) return 'ok';
-    this.#waiting.add(batches, this.#table);
+    if (this.#blocked.empty && this.#tryToWrite(batches)) return 'ok';
+    this.#blocked.add(batches, this.#table);
     return this.retry();
   }
 
   retry(): 'ok' | 'full' {
     // Writing some of the batches may free space for the rest.
-    for (let some = true; some && !this.#waiting.empty; ) {
+    for (let progressed = true; progressed && !this.#blocked.empty; ) {
       this.#writeCompactions();
-      this.#giveBackAll();
-      some = this.#waiting.writeTo((batch, frees) => (frees && this.#squeezeIn(batch)) || this.#tryToWrite([batch]));
+      this.#reclaimAll();
+      progressed = this.#blocked.writeTo(
+        (batch, frees) => (frees && this.#writeToReserve(batch)) || this.#tryToWrite([batch]),
+      );
     }
-    return this.#waiting.empty ? 'ok' : 'full';
+    return this.#blocked.empty ? 'ok' : 'full';
   }
 
   /** Writes compaction records ahead of the blocked writes, since they may free the space that those need. */
   #writeCompactions(): void {
-    const batch = this.#waiting.compactions(this.#table);
-    if (batch !== null) this.#squeezeIn(batch);
+    const batch = this.#blocked.compactions(this.#table);
+    if (batch !== null) this.#writeToReserve(batch);
   }
 
   /** Writes a batch that frees space into the current segment, using the reserve and ignoring the size limit. */
-  #squeezeIn(batch: Buffer): boolean {
-    const fits = this.#hasRoom(batch.length, 0);
+  #writeToReserve(batch: Buffer): boolean {
+    const fits = this.#allocate(batch.length, 0);
     if (fits) this.#put([batch], batch.length);
     return fits;
   }
 
   /** Reclaims space more aggressively than `maintain`. Does not copy the same entries twice. */
-  #giveBackAll(): void {
+  #reclaimAll(): void {
     for (const before = this.#head.segment; ; ) {
       this.sync();
       if (this.#hasDeadSegment()) this.#removeOldest();
@@ -161,7 +158,7 @@ export class SegmentedLog {
   /** Returns false if there is no space for the copies. */
   #copyOldest(): boolean {
     const copies = this.#copiesOfOldest(FULL_COPY_BYTES);
-    return this.#tryToWrite([copies]) || (2 * this.#oldestLive() <= this.#reserve && this.#squeezeIn(copies));
+    return this.#tryToWrite([copies]) || (2 * this.#oldestLive() <= this.#reserve && this.#writeToReserve(copies));
   }
 
   #oldestLive(): number {
@@ -171,11 +168,11 @@ export class SegmentedLog {
   /** Returns false if there is no space. */
   #tryToWrite(batches: readonly Buffer[]): boolean {
     // The space left to the engines may be used for a write that allows an engine to be deleted.
-    if (!this.#waiting.endsState && this.#files.isLowOnSpace?.() === true) return false;
+    if (!this.#blocked.freesEngine && this.#files.isLowOnSpace?.() === true) return false;
     let bytes = 0;
     for (const batch of batches) bytes += batch.length;
     if (this.#mustRoll(bytes) && this.#roll(bytes) === 'full') return false;
-    if (!this.#hasRoom(bytes)) return false;
+    if (!this.#allocate(bytes)) return false;
     this.#put(batches, bytes);
     return true;
   }
@@ -186,7 +183,7 @@ export class SegmentedLog {
     const head = this.#head;
     head.file.write(batches, head.lengthBytes);
     head.lengthBytes += bytes;
-    this.#resting = false;
+    this.#endsWithMarker = false;
   }
 
   /** Makes all writes durable. If it throws, the log must be abandoned. */
@@ -202,13 +199,13 @@ export class SegmentedLog {
    * Writes an empty batch that records the last sync. Call it when idle: without it, corruption in the last batches
    * would look like a torn tail.
    */
-  rest(): void {
+  writeSyncMarker(): void {
     const head = this.#head;
-    if (this.#resting || !this.#waiting.empty || this.#synced !== head.lengthBytes) return;
+    if (this.#endsWithMarker || !this.#blocked.empty || this.#synced !== head.lengthBytes) return;
     const batch = Buffer.alloc(BATCH_HEADER_BYTES);
-    if (!this.#hasRoom(batch.length)) return;
+    if (!this.#allocate(batch.length)) return;
     this.#put([batch], batch.length);
-    this.#resting = true;
+    this.#endsWithMarker = true;
   }
 
   /**
@@ -216,7 +213,7 @@ export class SegmentedLog {
    * do. The caller syncs before and after.
    */
   maintain(budgetBytes: number): boolean {
-    if (!this.#waiting.empty || this.#segments.length < 2 || this.#synced !== this.#head.lengthBytes) return false;
+    if (!this.#blocked.empty || this.#segments.length < 2 || this.#synced !== this.#head.lengthBytes) return false;
     if (this.#hasDeadSegment()) {
       this.#removeOldest();
       return true;
@@ -243,7 +240,7 @@ export class SegmentedLog {
     this.#files.syncDirectory();
   }
 
-  stats(): EngineStats {
+  stats(): LogStats {
     let bytes = 0;
     for (const segment of this.#segments) bytes += segment.lengthBytes;
     return { segments: this.#segments.length, bytes, syncs: this.#syncs, records: this.#records };
@@ -252,9 +249,9 @@ export class SegmentedLog {
   /** Syncs and closes the log. After a failure, call `abandon` instead. */
   close(): void {
     try {
-      if (this.#waiting.empty) {
+      if (this.#blocked.empty) {
         this.sync();
-        this.rest();
+        this.writeSyncMarker();
         this.sync();
       }
     } finally {
@@ -274,10 +271,8 @@ export class SegmentedLog {
 
   #mustRoll(bytes: number): boolean {
     const { lengthBytes } = this.#head;
-    return lengthBytes + bytes > this.#options.segmentBytes && lengthBytes > this.#openingEnd;
+    return lengthBytes + bytes > this.#options.segmentBytes && lengthBytes > this.#preambleEnd;
   }
-
-  #openingEnd = SEGMENT_HEADER_BYTES;
 
   /** Assigns sequence numbers, applies the records to the table and fills in the batch headers. */
   #place(batches: readonly Buffer[]): void {
@@ -298,7 +293,7 @@ export class SegmentedLog {
   }
 
   #seal(batch: Buffer, segment: number, offset: number, synced: number): void {
-    sealBatch(batch, { salt: this.#salt, segment, offset, synced, census: this.#table.census });
+    sealBatch(batch, { salt: this.#salt, segment, offset, synced, digest: this.#table.digest });
   }
 
   /** Preallocated bytes reserved for records that free space, so that they fit on a full disk. */
@@ -309,7 +304,7 @@ export class SegmentedLog {
   /**
    * Preallocates zeros so that writing `bytes` at the tail cannot run out of space. Returns false if the disk is full.
    */
-  #hasRoom(bytes: number, reserve = this.#reserve): boolean {
+  #allocate(bytes: number, reserve = this.#reserve): boolean {
     const head = this.#head;
     const need = head.lengthBytes + bytes + reserve;
     if (need <= this.#allocated) return true;
@@ -333,7 +328,7 @@ export class SegmentedLog {
     const head = this.#segments.at(-1);
     if (head !== undefined) {
       this.sync();
-      this.rest();
+      this.writeSyncMarker();
       head.file.truncate(head.lengthBytes);
       this.#allocated = head.lengthBytes;
       head.file.sync();
@@ -343,14 +338,14 @@ export class SegmentedLog {
     if (segment > SEGMENTS_MAX) throw new Error(`the log in ${this.#files.directory} has used up its segment numbers`);
     const opened = this.#open(segment, head ?? null, bytes);
     if (opened === null) {
-      if (head !== undefined) this.#hasRoom(0);
+      if (head !== undefined) this.#allocate(0);
       return 'full';
     }
     this.#segments.push(opened);
     this.#allocated = opened.lengthBytes + bytes + this.#reserve;
-    this.#openingEnd = opened.lengthBytes;
+    this.#preambleEnd = opened.lengthBytes;
     this.#synced = opened.lengthBytes - BATCH_HEADER_BYTES;
-    this.#resting = true;
+    this.#endsWithMarker = true;
     return 'ok';
   }
 
@@ -361,33 +356,33 @@ export class SegmentedLog {
   #open(segment: number, previous: OpenSegment | null, bytes: number): OpenSegment | null {
     const name = segmentName(segment);
     // Recovery leaves an unused first segment in place.
-    const again = previous === null && this.#files.list().includes(name);
+    const exists = previous === null && this.#files.list().includes(name);
     let file: LogFile | null = null;
     try {
-      file = again ? this.#files.open(name) : this.#files.create(name);
+      file = exists ? this.#files.open(name) : this.#files.create(name);
       file.truncate(0);
-      const opening = encodeOpening(this.#table, {
+      const preamble = encodePreamble(this.#table, {
         segment,
         salt: this.#salt,
         previousSegment: previous?.segment ?? 0,
         previousLength: previous?.lengthBytes ?? 0,
       });
-      file.write([opening], 0);
+      file.write([preamble], 0);
       file.sync();
       this.#files.syncDirectory();
-      const mark = Buffer.alloc(BATCH_HEADER_BYTES);
-      this.#seal(mark, segment, opening.length, opening.length);
-      file.write([mark], opening.length);
+      const marker = Buffer.alloc(BATCH_HEADER_BYTES);
+      this.#seal(marker, segment, preamble.length, preamble.length);
+      file.write([marker], preamble.length);
       // The first preamble has no batches. If the zeros were persisted without the marker, it would look corrupt.
       if (previous === null) file.sync();
-      const lengthBytes = opening.length + mark.length;
+      const lengthBytes = preamble.length + marker.length;
       writeZeros(file, lengthBytes, lengthBytes + bytes + this.#reserve);
       return { segment, file, lengthBytes };
     } catch (error) {
-      if (again) file?.truncate(0);
+      if (exists) file?.truncate(0);
       file?.close();
       if (!isDiskFull(error)) throw error;
-      if (file !== null && !again) this.#files.remove(name);
+      if (file !== null && !exists) this.#files.remove(name);
       this.#files.syncDirectory();
       return null;
     }

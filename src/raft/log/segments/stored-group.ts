@@ -14,7 +14,7 @@ export interface StoredGroup {
   readonly runs: readonly StoredRun[];
 }
 
-export interface StoredRun {
+interface StoredRun {
   readonly first: number;
   readonly last: number;
   /** Body of an Entries record. Its ArrayBuffer holds only such bodies and is safe to transfer. */

@@ -29,12 +29,12 @@ interface Op extends EngineOp {
   value: Uint8Array | null;
 }
 
-type ViewTaker = (snapshot: EngineSnapshot | null) => void;
+type ViewCallback = (snapshot: EngineSnapshot | null) => void;
 
 interface Batch {
   readonly ops: Op[];
   readonly byName: Map<string, Op>;
-  readonly views: ViewTaker[];
+  readonly views: ViewCallback[];
   bytes: number;
   meta: AppliedMeta | null;
 }
@@ -87,7 +87,7 @@ export class AppliedState implements ViewableRows {
   #open = newBatch();
   /** Unwritten batches that end with a view request, oldest first. Usually empty. */
   readonly #sealed: Batch[] = [];
-  #flying: Batch | null = null;
+  #inFlight: Batch | null = null;
   #written: AppliedMeta;
   #settledWaiters: SettledWaiter[] = [];
   #onDrained: (() => void) | null = null;
@@ -132,7 +132,7 @@ export class AppliedState implements ViewableRows {
     const cached = this.#cache.get(name);
     if (cached !== undefined) return cached ?? undefined;
     const value = this.#find(key, name);
-    this.#cache.learn(name, value);
+    this.#cache.fill(name, value);
     return value === null ? undefined : asBuffer(value);
   }
 
@@ -145,7 +145,7 @@ export class AppliedState implements ViewableRows {
   }
 
   #find(key: Uint8Array, name: string): Uint8Array | null {
-    const op = this.#open.byName.get(name) ?? this.#sealedOp(name) ?? this.#flying?.byName.get(name);
+    const op = this.#open.byName.get(name) ?? this.#sealedOp(name) ?? this.#inFlight?.byName.get(name);
     return op === undefined ? this.#read(key) : op.value;
   }
 
@@ -180,7 +180,7 @@ export class AppliedState implements ViewableRows {
     if (first === undefined || first === 0x00 || first === 0xff)
       throw new Error('invariant: a state machine wrote a row outside of its range');
     const name = this.#cache.nameOf(key);
-    this.#cache.change(name, value);
+    this.#cache.update(name, value);
     const open = this.#open;
     const op = open.byName.get(name);
     if (op !== undefined) {
@@ -194,28 +194,28 @@ export class AppliedState implements ViewableRows {
     open.bytes += key.length + (value?.length ?? 0);
   }
 
-  view(taken: ViewTaker): void {
+  view(taken: ViewCallback): void {
     this.#open.views.push(taken);
   }
 
   /** True if the last applied entry requested a view, which must end the round. */
-  get viewed(): boolean {
+  get viewRequested(): boolean {
     return this.#open.views.length > 0;
   }
 
   /** Ends a round. Its rows are written atomically with `meta`, possibly together with other rounds. */
   endRound(meta: AppliedMeta): void {
     this.#open.meta = meta;
-    if (this.viewed) {
+    if (this.viewRequested) {
       this.#sealed.push(this.#open);
       this.#open = newBatch();
     }
-    this.#writeInTime();
+    this.#scheduleWrite();
   }
 
   /** Delays writes to coalesce rounds and repeated updates. This is safe because the log provides durability. */
-  #writeInTime(): void {
-    if (this.#flying !== null || !this.#anyToWrite || this.#closed) return;
+  #scheduleWrite(): void {
+    if (this.#inFlight !== null || !this.#anyToWrite || this.#closed) return;
     if (this.#sealed.length > 0 || this.#settledWaiters.length > 0 || this.#open.bytes >= WRITE_AT_BYTES) {
       this.#write();
     } else if (!this.#pacing) {
@@ -240,19 +240,19 @@ export class AppliedState implements ViewableRows {
   }
 
   #write(): void {
-    if (this.#flying !== null || !this.#anyToWrite || this.#closed) return;
+    if (this.#inFlight !== null || !this.#anyToWrite || this.#closed) return;
     const batch = this.#next();
     const meta = batch.meta!;
-    this.#flying = batch;
+    this.#inFlight = batch;
     batch.ops.push({ key: META_KEY, value: encodeMeta(meta) });
     this.engine.write(batch.ops).then(
       () => {
-        this.#flying = null;
+        this.#inFlight = null;
         this.#written = meta;
         // Take snapshots before the next batch is written.
         for (const taken of batch.views) taken(this.#closed ? null : this.engine.snapshot());
         this.#wakeSettled();
-        this.#writeInTime();
+        this.#scheduleWrite();
         const drained = this.#onDrained;
         if (drained !== null && !this.saturated) {
           this.#onDrained = null;

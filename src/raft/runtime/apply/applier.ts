@@ -51,7 +51,7 @@ export class Applier {
 
   /** Reports an engine failure, unless that engine is not the active one. */
   engineFailed(engine: StateEngine, error: Error): void {
-    if (engine === this.#state.rows.engine) this.#context.life.engineFailed(error);
+    if (engine === this.#state.rows.engine) this.#context.lifecycle.engineFailed(error);
   }
 
   /**
@@ -77,7 +77,7 @@ export class Applier {
     const { rows, machine } = this.#state;
     const results: unknown[] = [];
     let to = from;
-    while (to < entries.length && !rows.viewed) {
+    while (to < entries.length && !rows.viewRequested) {
       const entry = entries[to++]!;
       results.push(entry.kind === EntryKind.Command ? machine.apply(entry) : undefined);
     }

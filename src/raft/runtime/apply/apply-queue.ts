@@ -2,7 +2,7 @@
 import type { Entry } from '../../core/index.js';
 
 /** The array is trimmed when at least this many entries, and more than half, are consumed. */
-const SHED_MIN = 4096;
+const TRIM_THRESHOLD = 4096;
 
 export class ApplyQueue {
   #entries: Entry[] = [];
@@ -40,7 +40,7 @@ export class ApplyQueue {
     if (to === entries.length) {
       this.#entries = [];
       this.#head = 0;
-    } else if (to >= SHED_MIN && to * 2 > entries.length) {
+    } else if (to >= TRIM_THRESHOLD && to * 2 > entries.length) {
       this.#entries = entries.slice(to);
       this.#head = 0;
     }

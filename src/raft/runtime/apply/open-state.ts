@@ -11,7 +11,7 @@ export interface OpenState {
   readonly machine: StateMachine;
 }
 
-export interface StateBase {
+interface StateBase {
   readonly engineName: string;
   readonly engine: StateEngine;
   /** The log position that the engine's rows reflect. */
@@ -19,10 +19,10 @@ export interface StateBase {
 }
 
 /** How long rows are buffered before they are written to the engine. */
-const GATHER_ROWS_MS = 32;
+const WRITE_DELAY_MS = 32;
 
 /** The caller must still call `machine.open`. `failed` is called if an engine write fails. */
-export function stateOn(
+export function createState(
   base: StateBase,
   environment: ReplicaEnvironment,
   rowCache: RowCache,
@@ -31,7 +31,7 @@ export function stateOn(
 ): OpenState {
   const { clock } = environment;
   const pace = (write: () => void): void => {
-    clock.after(GATHER_ROWS_MS, write);
+    clock.after(WRITE_DELAY_MS, write);
   };
   const rows = new AppliedState(base.engine, base.meta, failed, rowCache.scope(), pace);
   return { engineName: base.engineName, rows, machine: environment.newMachine(group) };

@@ -55,7 +55,7 @@ class TermQueue {
     const waiter = this.#waiters[this.#head]!;
     this.#waiters[this.#head] = null;
     this.#head++;
-    if (this.#head === this.#indexes.length || this.#head >= SHIFTED_MAX) {
+    if (this.#head === this.#indexes.length || this.#head >= TRIM_THRESHOLD) {
       this.#indexes.splice(0, this.#head);
       this.#waiters.splice(0, this.#head);
       this.#head = 0;
@@ -65,7 +65,7 @@ class TermQueue {
 }
 
 /** Consumed array slots are reclaimed at this count. */
-const SHIFTED_MAX = 4_096;
+const TRIM_THRESHOLD = 4_096;
 
 export class PendingProposals {
   /** In ascending term order. */

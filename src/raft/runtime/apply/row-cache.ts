@@ -16,12 +16,12 @@ const ROW_OVERHEAD_BYTES = 128;
 const ABSENT = '\u0100';
 
 /** Mutable, so that a write of the same size can skip the LRU update. */
-interface KeptRow {
+interface CachedRow {
   text: string;
 }
 
 export class RowCache {
-  readonly #rows: LRUCache<string, KeptRow> | null;
+  readonly #rows: LRUCache<string, CachedRow> | null;
   #scopes = 0;
 
   /** A size of 0 disables the cache. */
@@ -46,15 +46,15 @@ export class RowCache {
 }
 
 export class RowScope {
-  readonly #rows: LRUCache<string, KeptRow> | null;
+  readonly #rows: LRUCache<string, CachedRow> | null;
   readonly #prefix: string;
   #lastKey: Uint8Array | null = null;
   #lastName = '';
   /** The most recently used row. Updating it after eviction is harmless. */
-  #lastRow: KeptRow | undefined = undefined;
+  #lastRow: CachedRow | undefined = undefined;
   #lastRowName = '';
 
-  constructor(rows: LRUCache<string, KeptRow> | null, prefix: string) {
+  constructor(rows: LRUCache<string, CachedRow> | null, prefix: string) {
     this.#rows = rows;
     this.#prefix = prefix;
   }
@@ -86,11 +86,11 @@ export class RowScope {
   }
 
   /** Caches the result of a read. */
-  learn(name: string, value: Uint8Array | null): void {
-    if (value === null || value.length <= VALUE_BYTES_MAX) this.#keep(name, value === null ? ABSENT : textOf(value));
+  fill(name: string, value: Uint8Array | null): void {
+    if (value === null || value.length <= VALUE_BYTES_MAX) this.#store(name, value === null ? ABSENT : textOf(value));
   }
 
-  #keep(name: string, text: string): void {
+  #store(name: string, text: string): void {
     if (this.#rows === null) return;
     this.#lastRow = { text };
     this.#lastRowName = name;
@@ -98,7 +98,7 @@ export class RowScope {
   }
 
   /** Updates a row if it is cached. Writes alone do not populate the cache. */
-  change(name: string, value: Uint8Array | null): void {
+  update(name: string, value: Uint8Array | null): void {
     const row = name === this.#lastRowName ? this.#lastRow : this.#rows?.peek(name);
     if (row === undefined) return;
     if (value !== null && value.length > VALUE_BYTES_MAX) {
@@ -108,11 +108,11 @@ export class RowScope {
     }
     const text = value === null ? ABSENT : textOf(value);
     if (text.length === row.text.length) row.text = text;
-    else this.#keep(name, text);
+    else this.#store(name, text);
   }
 }
 
-const bytesOf = ({ text }: KeptRow): Buffer | null => (text === ABSENT ? null : Buffer.from(text, 'latin1'));
+const bytesOf = ({ text }: CachedRow): Buffer | null => (text === ABSENT ? null : Buffer.from(text, 'latin1'));
 
 /** Wraps the bytes without copying. */
 export const asBuffer = (bytes: Uint8Array): Buffer =>

@@ -8,7 +8,7 @@ export interface ReplicaContext {
   readonly group: GroupId;
   readonly id: ReplicaId;
   readonly core: RaftCore;
-  readonly life: ReplicaLifecycle;
+  readonly lifecycle: ReplicaLifecycle;
   /** Requests a turn. */
   readonly schedule: () => void;
   /** Reports a change of role, leader or health. */

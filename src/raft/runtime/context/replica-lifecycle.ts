@@ -5,7 +5,7 @@
 import { EngineReadError, isCorruption } from './corruption.js';
 import type { EventSink } from './environment.js';
 
-export interface LifecycleHooks {
+interface LifecycleHooks {
   /** Stops writes to the engine. */
   readonly freeze: () => void;
   /** Completes all pending proposals and reads. */

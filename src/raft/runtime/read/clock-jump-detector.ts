@@ -5,7 +5,7 @@
 import type { Clock } from '../../ports.js';
 
 /** Exceeds normal drift, provided that polls are at most a few seconds apart. */
-const PARTED_MS = 1_000;
+const JUMP_THRESHOLD_MS = 1_000;
 
 /** Wall time minus monotonic time. Grows when the host is suspended or the wall clock is set forward. */
 export const wallClockOffsetMs = (clock: Pick<Clock, 'wallMs' | 'monotonicMs'>): number =>
@@ -14,18 +14,18 @@ export const wallClockOffsetMs = (clock: Pick<Clock, 'wallMs' | 'monotonicMs'>):
 export class ClockJumpDetector {
   readonly #clock: Clock;
   /** The offset at the last poll. */
-  #apartMs: number;
+  #offsetMs: number;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#apartMs = wallClockOffsetMs(clock);
+    this.#offsetMs = wallClockOffsetMs(clock);
   }
 
   /** Returns the absolute size of the jump since the last poll in milliseconds, or 0. */
   poll(monotonicMs: number): number {
-    const apartMs = this.#clock.wallMs() - monotonicMs;
-    const partedMs = Math.abs(apartMs - this.#apartMs);
-    this.#apartMs = apartMs;
-    return partedMs > PARTED_MS ? partedMs : 0;
+    const offsetMs = this.#clock.wallMs() - monotonicMs;
+    const jumpMs = Math.abs(offsetMs - this.#offsetMs);
+    this.#offsetMs = offsetMs;
+    return jumpMs > JUMP_THRESHOLD_MS ? jumpMs : 0;
   }
 }

@@ -6,14 +6,14 @@
 /** Bounds arrive about once per tick. A replica that is further behind is too stale to be useful. */
 const WAITING_MAX = 1024;
 
-interface Word {
+interface CommitBound {
   readonly index: number;
   readonly atMs: number;
 }
 
 export class Freshness {
   /** Bounds not reached yet, ascending by both index and time. */
-  readonly #waiting: Word[] = [];
+  readonly #waiting: CommitBound[] = [];
   #asOfMs = Number.NEGATIVE_INFINITY;
 
   /** Records that nothing past `index` was committed at `atMs`. Also prunes the bounds that `applied` has reached. */

@@ -6,11 +6,11 @@
 import type { Random } from '../../ports.js';
 
 /** Number of tokens whose issue times are remembered. */
-const KEPT = 1024;
+const HISTORY = 1024;
 const FIRST_MAX = 2 ** 48;
 
 export class HeartbeatEchoes {
-  readonly #sentMs = new Float64Array(KEPT);
+  readonly #sentMs = new Float64Array(HISTORY);
   readonly #first: number;
   #next: number;
 
@@ -21,13 +21,13 @@ export class HeartbeatEchoes {
   }
 
   issue(nowMs: number): number {
-    this.#sentMs[this.#next % KEPT] = nowMs;
+    this.#sentMs[this.#next % HISTORY] = nowMs;
     return this.#next++;
   }
 
   /** Returns when the token was issued, or null if it is unknown or too old. */
-  sentAtMs(stamp: number): number | null {
-    const known = stamp >= Math.max(this.#first, this.#next - KEPT) && stamp < this.#next;
-    return known ? this.#sentMs[stamp % KEPT]! : null;
+  sentAtMs(token: number): number | null {
+    const known = token >= Math.max(this.#first, this.#next - HISTORY) && token < this.#next;
+    return known ? this.#sentMs[token % HISTORY]! : null;
   }
 }

@@ -8,19 +8,19 @@ import type { PauseDetector } from './pause-detector.js';
 
 export class LeaderContact {
   readonly #core: RaftCore;
-  readonly #pulse: PauseDetector;
+  readonly #pauseDetector: PauseDetector;
   readonly #freshness = new Freshness();
   /** Last contact with the leader or, on the leader, with a quorum. */
   #seenMs = Number.NEGATIVE_INFINITY;
 
-  constructor(core: RaftCore, pulse: PauseDetector) {
+  constructor(core: RaftCore, pauseDetector: PauseDetector) {
     this.#core = core;
-    this.#pulse = pulse;
+    this.#pauseDetector = pauseDetector;
   }
 
   /** Records a message from the leader. */
   seen(): void {
-    this.#seenMs = this.#pulse.asOfMs();
+    this.#seenMs = this.#pauseDetector.asOfMs();
   }
 
   /** Records a heartbeat of the current term: at `asOfMs`, nothing past `bound` was committed. */
@@ -35,18 +35,18 @@ export class LeaderContact {
    * the candidacy, because they may have been delayed.
    */
   noteConfirmed(): void {
-    const atMs = this.#pulse.asOfMs(this.#core.ticksSinceConfirmed());
+    const atMs = this.#pauseDetector.asOfMs(this.#core.ticksSinceConfirmed());
     this.#seenMs = Math.max(this.#seenMs, atMs);
     this.#freshness.note(this.#core.commitBound, atMs, this.#core.appliedIndex);
   }
 
   /** Time since the last contact, or Infinity. */
   ageMs(): number {
-    return this.#pulse.nowMs() - this.#seenMs;
+    return this.#pauseDetector.nowMs() - this.#seenMs;
   }
 
   /** Upper bound on the age of the applied state, or Infinity. */
   stalenessMs(): number {
-    return this.#pulse.nowMs() - this.#freshness.asOfMs(this.#core.appliedIndex);
+    return this.#pauseDetector.nowMs() - this.#freshness.asOfMs(this.#core.appliedIndex);
   }
 }

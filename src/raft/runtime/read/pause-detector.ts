@@ -22,14 +22,14 @@ export class PauseDetector {
   /** Ring buffer of `asOfMs` values, indexed by tick number. */
   readonly #asOf = new Array<number>(HISTORY).fill(Number.NEGATIVE_INFINITY);
   #count = 0;
-  readonly #parting: ClockJumpDetector;
+  readonly #jumps: ClockJumpDetector;
   /** Sum of all detected clock jumps. */
-  #sleptMs = 0;
+  #jumpedMs = 0;
 
   constructor(clock: Clock, heartbeatMs: number) {
     this.#clock = clock;
     this.#lateMs = heartbeatMs;
-    this.#parting = new ClockJumpDetector(clock);
+    this.#jumps = new ClockJumpDetector(clock);
     this.#ticks = [clock.monotonicMs()];
     this.#asOf[0] = this.#ticks[0]!;
   }
@@ -37,8 +37,8 @@ export class PauseDetector {
   /** Monotonic time that includes suspends. Not comparable with `Clock` times. */
   nowMs(): number {
     const monotonicMs = this.#clock.monotonicMs();
-    this.#sleptMs += this.#parting.poll(monotonicMs);
-    return monotonicMs + this.#sleptMs;
+    this.#jumpedMs += this.#jumps.poll(monotonicMs);
+    return monotonicMs + this.#jumpedMs;
   }
 
   tick(): void {

@@ -16,7 +16,7 @@ export interface ReadWaiter {
   rejected(): void;
 }
 
-interface Asked {
+interface Requested {
   readonly context: number;
   readonly waiters: ReadWaiter[];
 }
@@ -30,52 +30,52 @@ interface Confirmed {
 const WAITING_MAX = 65_536;
 
 export class PendingReads {
-  readonly #time: ReadBudget;
+  readonly #budget: ReadBudget;
   /** Requests another turn. */
   readonly #schedule: () => void;
-  #fresh: ReadWaiter[] = [];
+  #queued: ReadWaiter[] = [];
   /** An array avoids the GC cost of a busy `Map` (docs/design/raft.md, "Garbage collection"). */
-  #asked: Asked[] = [];
+  #requested: Requested[] = [];
   #confirmed: Confirmed[] = [];
   #size = 0;
   #context = 0;
   #abandoned = false;
 
-  constructor(time: ReadBudget, schedule: () => void) {
-    this.#time = time;
+  constructor(budget: ReadBudget, schedule: () => void) {
+    this.#budget = budget;
     this.#schedule = schedule;
   }
 
   /** True if some reads still need a ReadIndex request. */
   get waiting(): boolean {
-    return this.#fresh.length > 0;
+    return this.#queued.length > 0;
   }
 
   /** Returns false if the queue is full. */
   add(waiter: ReadWaiter): boolean {
     if (this.#size >= WAITING_MAX) return false;
     this.#size++;
-    this.#fresh.push(waiter);
+    this.#queued.push(waiter);
     return true;
   }
 
   /** Issues one request for all queued reads. If `request` returns false (no leader), they stay queued. */
-  requestIndex(ask: (context: number) => boolean): void {
-    if (this.#fresh.length === 0) return;
+  requestIndex(request: (context: number) => boolean): void {
+    if (this.#queued.length === 0) return;
     const context = ++this.#context;
-    if (!ask(context)) return;
-    this.#asked.push({ context, waiters: this.#fresh });
-    this.#fresh = [];
+    if (!request(context)) return;
+    this.#requested.push({ context, waiters: this.#queued });
+    this.#queued = [];
   }
 
   onReadStates(states: readonly ReadState[]): void {
     for (const { context, index } of states) {
-      const at = this.#asked.findIndex((asked) => asked.context === context);
+      const at = this.#requested.findIndex((requested) => requested.context === context);
       if (at < 0) continue;
-      const [{ waiters }] = this.#asked.splice(at, 1) as [Asked];
+      const [{ waiters }] = this.#requested.splice(at, 1) as [Requested];
       if (index !== null) this.#confirmed.push({ index, waiters });
-      else if (this.#fresh.length === 0) this.#fresh = waiters;
-      else for (const waiter of waiters) this.#fresh.push(waiter);
+      else if (this.#queued.length === 0) this.#queued = waiters;
+      else for (const waiter of waiters) this.#queued.push(waiter);
     }
   }
 
@@ -83,7 +83,7 @@ export class PendingReads {
     for (;;) {
       const at = this.#confirmed.findIndex((confirmed) => confirmed.index <= index);
       if (at < 0) return;
-      if (this.#time.exhausted) return this.#schedule();
+      if (this.#budget.exhausted) return this.#schedule();
       const [confirmed] = this.#confirmed.splice(at, 1) as [Confirmed];
       this.#serve(confirmed);
     }
@@ -95,12 +95,12 @@ export class PendingReads {
    */
   #serve({ index, waiters }: Confirmed): void {
     let served = 0;
-    this.#time.begin();
+    this.#budget.begin();
     try {
-      while (served < waiters.length && !this.#abandoned && !this.#time.exhausted) {
+      while (served < waiters.length && !this.#abandoned && !this.#budget.exhausted) {
         waiters[served]!.ready();
         served++;
-        this.#time.charge();
+        this.#budget.charge();
       }
     } finally {
       if (this.#abandoned) for (const waiter of waiters.slice(served)) waiter.rejected();
@@ -114,11 +114,11 @@ export class PendingReads {
   /** Rejects all reads. No more may be added. */
   abandonAll(): void {
     this.#abandoned = true;
-    const all = [...this.#fresh];
-    for (const { waiters } of this.#asked) for (const waiter of waiters) all.push(waiter);
+    const all = [...this.#queued];
+    for (const { waiters } of this.#requested) for (const waiter of waiters) all.push(waiter);
     for (const { waiters } of this.#confirmed) for (const waiter of waiters) all.push(waiter);
-    this.#fresh = [];
-    this.#asked = [];
+    this.#queued = [];
+    this.#requested = [];
     this.#confirmed = [];
     this.#size = 0;
     for (const waiter of all) waiter.rejected();

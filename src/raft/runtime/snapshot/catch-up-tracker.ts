@@ -39,7 +39,7 @@ export class CatchUpTracker {
    * Returns the highest index that may be compacted, at most `written`. Ignores inactive followers. If the log is
    * `withinLimit`, stops tracking followers that have finished their round.
    */
-  floor(followers: readonly Progress[], first: Index, written: Index, near: boolean): Index {
+  floor(followers: readonly Progress[], first: Index, written: Index, withinLimit: boolean): Index {
     let floor = written;
     for (const [id, catchUp] of this.#followers) {
       const follower = followers.find((progress) => progress.id === id);
@@ -50,7 +50,7 @@ export class CatchUpTracker {
       }
       if (!follower.recentActive) continue;
       if (follower.match >= catchUp.goal) {
-        if (near) {
+        if (withinLimit) {
           this.#followers.delete(id);
           continue;
         }

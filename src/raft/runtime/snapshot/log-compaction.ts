@@ -25,7 +25,7 @@ export class LogCompaction {
 
   /** Starts a compaction if one is due. */
   run(): void {
-    const { environment, group, life } = this.#context;
+    const { environment, group, lifecycle } = this.#context;
     if (this.#running) return;
     const limit = environment.settings.snapshotLogBytes;
     if (this.#core.logBytes <= 2 * limit) this.#reserve.release(this);
@@ -37,7 +37,7 @@ export class LogCompaction {
     rows.engine.flush().then(
       () => {
         this.#running = false;
-        if (!life.active || rows !== this.#applier.state.rows) return;
+        if (!lifecycle.active || rows !== this.#applier.state.rows) return;
         const targetTerm = this.#core.termAt(target);
         if (targetTerm === null) return;
         environment.log.compact(group, target, targetTerm);
@@ -55,17 +55,17 @@ export class LogCompaction {
    * reserve allows for a follower that is receiving a snapshot.
    */
   #target(written: Index, limit: number): Index {
-    const { life } = this.#context;
-    if (this.#core.role !== 'leader' || !life.active) return written;
+    const { lifecycle } = this.#context;
+    if (this.#core.role !== 'leader' || !lifecycle.active) return written;
     const { progress } = this.#core.status();
-    const over = this.#core.logBytes - 2 * limit;
-    const floorNow = (): Index => this.catchUps.floor(progress, this.#core.firstIndex, written, over <= 0);
+    const excessBytes = this.#core.logBytes - 2 * limit;
+    const floorNow = (): Index => this.catchUps.floor(progress, this.#core.firstIndex, written, excessBytes <= 0);
     const floor = floorNow();
-    if (over > 0 && floor < written && !this.#reserve.take(this, over)) {
-      this.#giveUp(floor);
+    if (excessBytes > 0 && floor < written && !this.#reserve.take(this, excessBytes)) {
+      this.#dropSlowest(floor);
       return floorNow();
     }
-    if (over > 0) return floor;
+    if (excessBytes > 0) return floor;
     let target = floor;
     for (const follower of progress) {
       if (follower.recentActive && follower.match < target) target = follower.match;
@@ -73,7 +73,7 @@ export class LogCompaction {
     return target;
   }
 
-  #giveUp(floor: Index): void {
+  #dropSlowest(floor: Index): void {
     this.catchUps.dropUpTo(floor);
     this.#reserve.release(this);
     this.#context.event(

@@ -5,10 +5,10 @@
  * core accepts it, one log record naming the new engine makes the switch atomic across crashes. A snapshot that is
  * obsolete, or that arrives while another is staged, is dropped.
  */
-import { index, type Message, MessageType, NO_ENTRIES, type NodeId, type Ready, type Term } from '../../core/index.js';
+import { type Message, MessageType, message, type NodeId, type Ready, type Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import type { Applier } from '../apply/applier.js';
-import { type OpenState, stateOn } from '../apply/open-state.js';
+import { createState, type OpenState } from '../apply/open-state.js';
 import type { PendingProposals } from '../apply/pending-proposals.js';
 import type { RowCache } from '../apply/row-cache.js';
 import { asError } from '../context/corruption.js';
@@ -25,7 +25,7 @@ export interface SwitchWriter {
 }
 
 interface SnapshotInstallerParts {
-  readonly appends: SwitchWriter;
+  readonly logWriter: SwitchWriter;
   readonly rowCache: RowCache;
   readonly applier: Applier;
   readonly proposals: PendingProposals;
@@ -52,7 +52,7 @@ export class SnapshotInstaller {
   constructor(context: ReplicaContext, parts: SnapshotInstallerParts) {
     this.#context = context;
     this.#parts = parts;
-    const { environment, group, id, life, event } = context;
+    const { environment, group, id, lifecycle, event } = context;
     this.#receiver = new SnapshotReceiver({
       clock: environment.clock,
       group,
@@ -62,7 +62,7 @@ export class SnapshotInstaller {
       send: environment.sendSnapshot,
       staged: (snapshot) => this.#stage(snapshot),
       event: (text) => event('warn', text),
-      failed: (error) => life.fatal(error),
+      failed: (error) => lifecycle.fatal(error),
     });
   }
 
@@ -80,9 +80,9 @@ export class SnapshotInstaller {
   }
 
   #stage(staged: StagedSnapshot): Promise<void> {
-    const { environment, group, life } = this.#context;
-    if (this.#incoming !== null || !life.active) return this.#inBackground(this.#drop(staged));
-    const state = stateOn(staged, environment, this.#parts.rowCache, group, (error) =>
+    const { environment, group, lifecycle } = this.#context;
+    if (this.#incoming !== null || !lifecycle.active) return this.#inBackground(this.#drop(staged));
+    const state = createState(staged, environment, this.#parts.rowCache, group, (error) =>
       this.#parts.applier.engineFailed(staged.engine, error),
     );
     const incoming = { staged, state, offered: false };
@@ -91,7 +91,7 @@ export class SnapshotInstaller {
       state.machine.open(staged.engine, state.rows).then(
         () => this.#offer(incoming),
         (error: unknown) => {
-          if (life.stopped) return undefined;
+          if (lifecycle.stopped) return undefined;
           this.#context.event('error', `cannot open received snapshot: ${asError(error).message}`);
           this.#incoming = null;
           return this.#drop(staged);
@@ -101,46 +101,39 @@ export class SnapshotInstaller {
   }
 
   #offer(incoming: Incoming): void {
-    const { life, id } = this.#context;
-    if (!life.active) return;
+    const { lifecycle, id } = this.#context;
+    if (!lifecycle.active) return;
     const { meta, from, leaderTerm } = incoming.staged;
     incoming.offered = true;
-    this.#parts.step({
-      type: MessageType.InstallSnapshot,
-      from,
-      to: id,
-      term: leaderTerm,
-      index: meta.index,
-      logTerm: meta.term,
-      commit: index(0),
-      entries: NO_ENTRIES,
-      reject: false,
-      hint: index(0),
-      context: 0,
-      snapshot: meta,
-    });
+    this.#parts.step(
+      message(MessageType.InstallSnapshot, from, id, leaderTerm, {
+        index: meta.index,
+        logTerm: meta.term,
+        snapshot: meta,
+      }),
+    );
   }
 
   /** Drops the staged snapshot if the core ignored it. */
   discardUnused(): void {
     const incoming = this.#incoming;
-    if (incoming === null || !incoming.offered || this.#parts.appends.switching) return;
+    if (incoming === null || !incoming.offered || this.#parts.logWriter.switching) return;
     this.#incoming = null;
     this.#inBackground(this.#drop(incoming.staged));
   }
 
   /** Installs the staged snapshot, which `ready` must carry. */
-  adopt(ready: Ready): void {
+  install(ready: Ready): void {
     const incoming = this.#incoming;
     const meta = ready.snapshot;
     if (meta === null || incoming === null || !incoming.offered || incoming.staged.meta.index !== meta.index) {
       throw new Error('invariant: the core adopts a snapshot that is not staged');
     }
-    const { applier, appends } = this.#parts;
+    const { applier, logWriter } = this.#parts;
     // The snapshot covers all queued entries.
     applier.clear();
     const record = { ...meta, engine: incoming.staged.engineName };
-    appends.writeSwitch(ready, record, () => this.#switchTo(incoming));
+    logWriter.writeSwitch(ready, record, () => this.#switchTo(incoming));
   }
 
   #switchTo({ staged, state }: Incoming): void {
@@ -161,7 +154,7 @@ export class SnapshotInstaller {
 
   /** Tracks local disk work. A failure is fatal for the node. */
   #inBackground(work: Promise<void>): Promise<void> {
-    const done = work.catch((error: unknown) => this.#context.life.fatal(asError(error)));
+    const done = work.catch((error: unknown) => this.#context.lifecycle.fatal(asError(error)));
     this.#background = Promise.all([this.#background, done]);
     return done;
   }

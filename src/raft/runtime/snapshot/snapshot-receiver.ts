@@ -17,9 +17,9 @@ export interface StagedSnapshot {
 }
 
 /** Longer than the sender's timeouts (snapshot-sender.ts). */
-const SILENCE_MS = 20_000;
+const IDLE_TIMEOUT_MS = 20_000;
 
-export interface SnapshotReceiverOptions {
+interface SnapshotReceiverOptions {
   readonly clock: Clock;
   readonly group: GroupId;
   readonly replica: ReplicaId;
@@ -47,7 +47,7 @@ interface Stream {
   readonly early: Map<number, SnapshotFrame>;
   rowCount: number;
   crc: number;
-  heardMs: number;
+  lastFrameMs: number;
   /** The stream is complete and `staged` owns the engine. */
   handedOver: boolean;
 }
@@ -58,7 +58,7 @@ export class SnapshotReceiver {
   /** Highest stream id seen. Ids grow with each attempt and each term. */
   #newest = 0;
   #work: Promise<void> = Promise.resolve();
-  #silence: Timer | null = null;
+  #idleTimer: Timer | null = null;
   #closed = false;
 
   constructor(options: SnapshotReceiverOptions) {
@@ -75,10 +75,10 @@ export class SnapshotReceiver {
     if (frame.kind === 'begin' && frame.stream > this.#newest) this.#begin(fromNode, frame);
     const stream = this.#stream;
     if (stream === null || stream.id !== frame.stream) {
-      this.#refuse(fromNode, frame, 'unknown stream');
+      this.#reject(fromNode, frame, 'unknown stream');
       return;
     }
-    stream.heardMs = this.#options.clock.monotonicMs();
+    stream.lastFrameMs = this.#options.clock.monotonicMs();
     if (frame.seq < stream.next) {
       // Acknowledge duplicates even during a write, to keep the sender from timing out.
       this.#ack(stream, frame);
@@ -86,7 +86,7 @@ export class SnapshotReceiver {
       stream.early.set(frame.seq, frame);
       // Frames arrive in order, so a gap means loss.
       if (!stream.early.has(stream.next)) this.#ack(stream, frame, frame.seq);
-      this.#proceed(stream);
+      this.#processNext(stream);
     }
   }
 
@@ -108,23 +108,23 @@ export class SnapshotReceiver {
       early: new Map(),
       rowCount: 0,
       crc: 0,
-      heardMs: this.#options.clock.monotonicMs(),
+      lastFrameMs: this.#options.clock.monotonicMs(),
       handedOver: false,
     };
-    this.#watchSilence();
+    this.#armIdleTimer();
     if (old !== null) this.#enqueue(() => this.#discard(old));
   }
 
   /** Discards a stream whose sender has stopped, since a partial snapshot can use a lot of disk space. */
-  #watchSilence(waitMs: number = SILENCE_MS): void {
-    this.#silence?.cancel();
-    this.#silence = this.#options.clock.after(waitMs, () => {
-      this.#silence = null;
+  #armIdleTimer(waitMs: number = IDLE_TIMEOUT_MS): void {
+    this.#idleTimer?.cancel();
+    this.#idleTimer = this.#options.clock.after(waitMs, () => {
+      this.#idleTimer = null;
       const stream = this.#stream;
       if (this.#closed || stream === null || stream.handedOver) return;
-      const leftMs = stream.heardMs + SILENCE_MS - this.#options.clock.monotonicMs();
-      if (leftMs > 0) return this.#watchSilence(leftMs);
-      this.#abandon(stream, 'timed out');
+      const leftMs = stream.lastFrameMs + IDLE_TIMEOUT_MS - this.#options.clock.monotonicMs();
+      if (leftMs > 0) return this.#armIdleTimer(leftMs);
+      this.#abort(stream, 'timed out');
     });
   }
 
@@ -132,17 +132,17 @@ export class SnapshotReceiver {
   enterTerm(term: Term): void {
     const stream = this.#stream;
     if (this.#closed || stream === null || stream.handedOver || stream.leaderTerm >= term) return;
-    this.#abandon(stream, 'is no longer the leader');
+    this.#abort(stream, 'is no longer the leader');
   }
 
-  #abandon(stream: Stream, why: string): void {
-    this.#options.event(`snapshot aborted: sender ${why}`);
+  #abort(stream: Stream, reason: string): void {
+    this.#options.event(`snapshot aborted: sender ${reason}`);
     this.#stream = null;
     this.#enqueue(() => this.#discard(stream));
   }
 
   /** Processes the next frame if it has arrived and the previous one is written. */
-  #proceed(stream: Stream): void {
+  #processNext(stream: Stream): void {
     if (stream.next > stream.done) return;
     const frame = stream.early.get(stream.next);
     if (frame === undefined) return;
@@ -150,17 +150,17 @@ export class SnapshotReceiver {
     stream.next++;
     this.#enqueue(async () => {
       if (this.#closed || this.#stream !== stream) return;
-      const fault = await this.#take(stream, frame).catch(
+      const fault = await this.#writeFrame(stream, frame).catch(
         (error: unknown) => `writing the snapshot failed: ${String(error)}`,
       );
       if (this.#closed || this.#stream !== stream) return;
-      if (fault === null) this.#taken(stream, frame);
-      else await this.#giveUp(stream, frame, fault);
+      if (fault === null) this.#onWritten(stream, frame);
+      else await this.#fail(stream, frame, fault);
     });
   }
 
   /** Writes one frame. Returns the reason if it is invalid, otherwise null. */
-  async #take(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
+  async #writeFrame(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
     if (frame.kind === 'begin') return 'unexpected begin frame';
     stream.engine ??= await this.#options.engines.open(stream.engineName);
     if (frame.kind === 'rows') {
@@ -178,7 +178,7 @@ export class SnapshotReceiver {
     return null;
   }
 
-  #taken(stream: Stream, frame: SnapshotFrame): void {
+  #onWritten(stream: Stream, frame: SnapshotFrame): void {
     if (frame.kind === 'end') {
       const { meta, leaderTerm, from, engineName } = stream;
       stream.handedOver = true;
@@ -191,13 +191,13 @@ export class SnapshotReceiver {
     } else {
       stream.done = stream.next;
       this.#ack(stream, frame);
-      this.#proceed(stream);
+      this.#processNext(stream);
     }
   }
 
-  async #giveUp(stream: Stream, frame: SnapshotFrame, fault: string): Promise<void> {
+  async #fail(stream: Stream, frame: SnapshotFrame, fault: string): Promise<void> {
     this.#stream = null;
-    this.#refuse(stream.fromNode, frame, fault);
+    this.#reject(stream.fromNode, frame, fault);
     await this.#discard(stream);
   }
 
@@ -223,7 +223,7 @@ export class SnapshotReceiver {
     });
   }
 
-  #refuse(to: NodeId, frame: SnapshotFrame, reason: string): void {
+  #reject(to: NodeId, frame: SnapshotFrame, reason: string): void {
     this.#options.event(`snapshot rejected: ${reason}`);
     this.#reply(to, frame, { kind: 'refuse', reason, seq: frame.seq });
   }
@@ -240,7 +240,7 @@ export class SnapshotReceiver {
   /** Stops receiving and deletes any partial snapshot. */
   async close(): Promise<void> {
     this.#closed = true;
-    this.#silence?.cancel();
+    this.#idleTimer?.cancel();
     const stream = this.#stream;
     if (stream !== null) this.#enqueue(() => this.#discard(stream));
     await this.#work;

@@ -11,16 +11,22 @@ import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../c
 import type { Clock, EngineRow, EngineSnapshot, Timer } from '../../ports.js';
 import { ROWS_END } from '../apply/applied-state.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
-import { encodeSnapshotFrame, type SnapshotFrame, type SnapshotRow, WINDOW_FRAMES } from './snapshot-codec.js';
+import {
+  encodeSnapshotFrame,
+  type FrameHeader,
+  type SnapshotFrame,
+  type SnapshotRow,
+  WINDOW_FRAMES,
+} from './snapshot-codec.js';
 
 const PAGE_BYTES = 256 * 1024;
 const PAGE_ROWS = 4096;
 const RESEND_MS = 500;
 /** Must stay well below the receiver's idle timeout. */
-const RESEND_MS_MAX = 7_500;
-const GIVE_UP_MS = 15_000;
+const MAX_RESEND_MS = 7_500;
+const IDLE_TIMEOUT_MS = 15_000;
 
-export interface SnapshotSenderOptions {
+interface SnapshotSenderOptions {
   readonly group: GroupId;
   readonly from: ReplicaId;
   readonly to: { readonly node: NodeId; readonly replica: ReplicaId };
@@ -31,20 +37,13 @@ export interface SnapshotSenderOptions {
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
   /** See `StateMachine.checkRow`. */
-  readonly fault: (row: EngineRow) => string | null;
+  readonly checkRow: (row: EngineRow) => string | null;
   /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
-  readonly done: (ok: boolean, why: string) => void;
+  readonly done: (ok: boolean, reason: string) => void;
 }
 
-type Body = SnapshotFrame extends infer F ? (F extends SnapshotFrame ? Omit<F, keyof HeaderOnly> : never) : never;
-interface HeaderOnly {
-  group: unknown;
-  from: unknown;
-  to: unknown;
-  stream: unknown;
-  seq: unknown;
-}
+type Body<F = SnapshotFrame> = F extends unknown ? Omit<F, keyof FrameHeader> : never;
 
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
@@ -58,15 +57,15 @@ export class SnapshotSender {
   #finished = false;
   #timer: Timer;
   #progressAtMs: number;
-  #heardAtMs: number;
-  #repeatedAtMs = Number.NEGATIVE_INFINITY;
+  #ackedAtMs: number;
+  #resentAtMs = Number.NEGATIVE_INFINITY;
   /** Frames below this number were already resent in response to a gap report. */
   #missingTo = 0;
-  #patienceMs = RESEND_MS;
+  #resendTimeoutMs = RESEND_MS;
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
-    this.#progressAtMs = this.#heardAtMs = options.clock.monotonicMs();
+    this.#progressAtMs = this.#ackedAtMs = options.clock.monotonicMs();
     this.#timer = options.clock.after(RESEND_MS, () => this.#tick());
     const { index, term, conf } = options.meta;
     this.#push({ kind: 'begin', index, term, conf, leaderTerm: options.leaderTerm });
@@ -102,7 +101,7 @@ export class SnapshotSender {
       .range({ gte: this.#cursor, lt: ROWS_END, maxBytes: PAGE_BYTES, limit: PAGE_ROWS })
       .then((rows) => {
         this.#reading = false;
-        if (!this.#finished) this.#page(rows);
+        if (!this.#finished) this.#sendPage(rows);
       })
       .catch((error: unknown) => {
         // Finishing closes the snapshot, which can fail a read in flight.
@@ -111,7 +110,7 @@ export class SnapshotSender {
       });
   }
 
-  #page(rows: readonly EngineRow[]): void {
+  #sendPage(rows: readonly EngineRow[]): void {
     const last = rows.at(-1);
     if (last === undefined) {
       this.#readAll = true;
@@ -121,9 +120,8 @@ export class SnapshotSender {
     this.#cursor = Buffer.concat([last.key, Buffer.from([0])]);
     const page: SnapshotRow[] = [];
     for (const row of rows) {
-      const fault = this.#options.fault(row);
-      if (fault !== null)
-        return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
+      const fault = this.#options.checkRow(row);
+      if (fault !== null) return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
       this.#crc = crc32c(row.value, crc32c(row.key, this.#crc));
       page.push([row.key, row.value]);
     }
@@ -140,7 +138,7 @@ export class SnapshotSender {
     }
     if (frame.kind !== 'ack') return;
     const nowMs = this.#options.clock.monotonicMs();
-    this.#heardAtMs = nowMs;
+    this.#ackedAtMs = nowMs;
     let moved = false;
     while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
       this.#unacked.shift();
@@ -148,7 +146,7 @@ export class SnapshotSender {
     }
     if (frame.early !== undefined) this.#sendMissing(frame.early);
     if (!moved) return;
-    this.#patienceMs = Math.min(RESEND_MS_MAX, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
+    this.#resendTimeoutMs = Math.min(MAX_RESEND_MS, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
     this.#progressAtMs = nowMs;
     if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'completed');
     else this.#fill();
@@ -167,26 +165,26 @@ export class SnapshotSender {
   #tick(): void {
     if (this.#finished) return;
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#heardAtMs >= GIVE_UP_MS) {
-      this.#finish(false, `no acknowledgement for ${GIVE_UP_MS} ms`);
+    if (nowMs - this.#ackedAtMs >= IDLE_TIMEOUT_MS) {
+      this.#finish(false, `no acknowledgement for ${IDLE_TIMEOUT_MS} ms`);
       return;
     }
-    if (nowMs - Math.max(this.#progressAtMs, this.#repeatedAtMs) >= this.#patienceMs) this.#repeat(nowMs);
+    if (nowMs - Math.max(this.#progressAtMs, this.#resentAtMs) >= this.#resendTimeoutMs) this.#resend(nowMs);
     this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
   }
 
-  #repeat(nowMs: number): void {
-    const all = this.#patienceMs === RESEND_MS;
+  #resend(nowMs: number): void {
+    const all = this.#resendTimeoutMs === RESEND_MS;
     const last = this.#readAll ? this.#unacked.length - 1 : 0;
     for (const [i, { frame }] of this.#unacked.entries()) if (all || i === 0 || i === last) this.#send(frame);
     // Earlier retransmissions may have been lost too.
     this.#missingTo = 0;
-    this.#repeatedAtMs = nowMs;
-    this.#patienceMs = Math.min(RESEND_MS_MAX, 2 * this.#patienceMs);
+    this.#resentAtMs = nowMs;
+    this.#resendTimeoutMs = Math.min(MAX_RESEND_MS, 2 * this.#resendTimeoutMs);
   }
 
-  #fail(why: string, error: Error): void {
-    this.#finish(false, why);
+  #fail(reason: string, error: Error): void {
+    this.#finish(false, reason);
     this.#options.failed(error);
   }
 
@@ -194,12 +192,12 @@ export class SnapshotSender {
     this.#finish(false, 'aborted');
   }
 
-  #finish(ok: boolean, why: string): void {
+  #finish(ok: boolean, reason: string): void {
     if (this.#finished) return;
     this.#finished = true;
     this.#timer.cancel();
     this.#unacked.length = 0;
     void this.#options.snapshot.close().catch(() => undefined);
-    this.#options.done(ok, why);
+    this.#options.done(ok, reason);
   }
 }

@@ -6,7 +6,7 @@ import { asError } from '../context/corruption.js';
 import type { SnapshotFrame } from './snapshot-codec.js';
 import { SnapshotSender } from './snapshot-sender.js';
 
-export interface SnapshotSendersOptions {
+interface SnapshotSendersOptions {
   readonly group: GroupId;
   readonly from: ReplicaId;
   readonly clock: Clock;
@@ -14,29 +14,29 @@ export interface SnapshotSendersOptions {
   /** Returns null if leadership was lost. */
   readonly leaderTerm: () => Term | null;
   /** See `StateMachine.checkRow`. */
-  readonly fault: (row: EngineRow) => string | null;
+  readonly checkRow: (row: EngineRow) => string | null;
   readonly started: (to: ReplicaId, node: NodeId, meta: AppliedMeta) => void;
   /** `at` is the snapshot's index. */
-  readonly done: (to: ReplicaId, node: NodeId, at: Index, ok: boolean, why: string) => void;
+  readonly done: (to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string) => void;
   /** Called if the engine is corrupt or unreadable. */
   readonly failed: (engine: StateEngine, error: Error) => void;
 }
 
-interface Streamed {
+interface OutgoingSnapshot {
   readonly snapshot: EngineSnapshot;
   readonly meta: AppliedMeta;
   readonly leaderTerm: Term;
 }
 
-interface Lately {
+interface RecentAttempts {
   readonly streams: number;
   readonly lastMs: number;
 }
 
 /** Further attempts back off: a follower that keeps needing snapshots probably cannot store or open them. */
-const AT_ONCE = 2;
-const PAUSE_MS = { first: 250, most: 5_000 };
-const FORGOTTEN_MS = 30_000;
+const IMMEDIATE_ATTEMPTS = 2;
+const BACKOFF_MS = { first: 250, max: 5_000 };
+const BACKOFF_RESET_MS = 30_000;
 
 /** Stream ids grow with the term, so that a receiver can recognize the newest stream. */
 const STREAMS_PER_TERM = 2 ** 20;
@@ -45,7 +45,7 @@ export class SnapshotSenders {
   readonly #options: SnapshotSendersOptions;
   readonly #senders = new Map<ReplicaId, SnapshotSender>();
   readonly #starting = new Set<ReplicaId>();
-  readonly #lately = new Map<ReplicaId, Lately>();
+  readonly #attempts = new Map<ReplicaId, RecentAttempts>();
   #lastStream = 0;
 
   constructor(options: SnapshotSendersOptions) {
@@ -67,7 +67,7 @@ export class SnapshotSenders {
         if (meta === null || leaderTerm === null) return snapshot.close();
         // The engine may lag the change that added `to`, which ignores a snapshot that does not list it.
         if (!isMember(meta.conf, to)) {
-          this.#options.done(to, node, meta.index, false, 'snapshot predates the replica\'s membership; will retry');
+          this.#options.done(to, node, meta.index, false, "snapshot predates the replica's membership; will retry");
           return snapshot.close();
         }
         this.#send(to, node, engine, { snapshot, meta, leaderTerm });
@@ -83,30 +83,33 @@ export class SnapshotSenders {
 
   #mayStart(to: ReplicaId): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    const { streams, lastMs } = this.#lately.get(to) ?? { streams: 0, lastMs: 0 };
-    const passedMs = nowMs - lastMs;
-    const pauseMs = streams < AT_ONCE ? 0 : Math.min(PAUSE_MS.most, PAUSE_MS.first * 2 ** (streams - AT_ONCE));
-    if (passedMs < pauseMs) return false;
-    this.#lately.set(to, { streams: passedMs > FORGOTTEN_MS ? 1 : streams + 1, lastMs: nowMs });
+    const { streams, lastMs } = this.#attempts.get(to) ?? { streams: 0, lastMs: 0 };
+    const elapsedMs = nowMs - lastMs;
+    const backoffMs =
+      streams < IMMEDIATE_ATTEMPTS
+        ? 0
+        : Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** (streams - IMMEDIATE_ATTEMPTS));
+    if (elapsedMs < backoffMs) return false;
+    this.#attempts.set(to, { streams: elapsedMs > BACKOFF_RESET_MS ? 1 : streams + 1, lastMs: nowMs });
     return true;
   }
 
-  #send(to: ReplicaId, node: NodeId, engine: StateEngine, what: Streamed): void {
-    const { group, from, clock, send, fault, failed } = this.#options;
-    this.#options.started(to, node, what.meta);
+  #send(to: ReplicaId, node: NodeId, engine: StateEngine, outgoing: OutgoingSnapshot): void {
+    const { group, from, clock, send, checkRow, failed } = this.#options;
+    this.#options.started(to, node, outgoing.meta);
     const sender = new SnapshotSender({
       group,
       from,
       to: { node, replica: to },
-      stream: this.#nextStream(what.leaderTerm),
-      ...what,
+      stream: this.#nextStream(outgoing.leaderTerm),
+      ...outgoing,
       clock,
       send,
-      fault,
+      checkRow,
       failed: (error) => failed(engine, error),
-      done: (ok, why) => {
+      done: (ok, reason) => {
         this.#senders.delete(to);
-        this.#options.done(to, node, what.meta.index, ok, why);
+        this.#options.done(to, node, outgoing.meta.index, ok, reason);
       },
     });
     this.#senders.set(to, sender);

@@ -17,7 +17,7 @@ export class AnswersHaveAWay {
     return withStandIns(run, [
       standIn(
         GroupPeers.prototype,
-        'recognize',
+        'acceptSender',
         (recognize) =>
           function (this: GroupPeers, id, from) {
             const listens = recognize.call(this, id, from);
