@@ -42,7 +42,7 @@ function apiServer(): Server {
   const quiet = (): void => {};
   return createHttpApi({
     kv: constantKv(),
-    admin: new FakeAdmin(),
+    admin: new FakeAdmin().service,
     config: { valueBytes: 1_048_576, inflightBytes: 64 * 1_048_576, cors: null },
     log: { isLevelEnabled: () => false, debug: quiet, info: quiet, error: quiet },
     metrics: createOtelApiMetrics(metrics.getMeter('bench')),

@@ -163,8 +163,8 @@ function lowerCase(name: string): string {
 }
 
 async function answer(node: ClusterNode, request: HttpRequest, { hostname, path }: Place): Promise<HttpResponse> {
-  if (path === '/v1/cluster') return json(node, await node.admin.cluster(1_000));
-  if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map(null, null, 1_000));
+  if (path === '/v1/cluster') return json(node, await node.admin.cluster({}, 1_000));
+  if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map({}, 1_000));
   const response = await handleApi(node.kv, {
     method: request.method,
     url: path,

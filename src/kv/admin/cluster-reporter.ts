@@ -4,29 +4,19 @@
  */
 
 import * as z from 'zod';
-import type { Clock, GroupId, NodeId, Replica, ReplicaHost } from '../../raft/index.js';
+import type { GroupId, NodeId, Replica } from '../../raft/index.js';
 import { countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
+import { balanceSummary } from '../api/admin/balance.js';
 import type { BalanceLine, ClusterView } from '../api/index.js';
-import { CONTROLLER, type ControllerClient } from '../cluster/controller-client.js';
+import { CONTROLLER } from '../cluster/controller-client.js';
 import type { PlanShards } from '../cluster/controller-methods.js';
-import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
-import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import type { BalanceService } from '../load/balance-service.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
-import type { LoadMeter } from '../load/load-meter.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
 import { kvMachineOf } from '../replica/state-access.js';
-import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
+import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
-
-const balanceSchema: z.ZodType<BalanceLine> = z.object({
-  auto: z.boolean(),
-  state: z.enum(['balanced', 'watching', 'unbalanced', 'stuck', 'unknown']),
-  detail: z.string(),
-});
 
 const replicaSchema = z.object({
   group: z.number(),
@@ -42,7 +32,7 @@ const replicaSchema = z.object({
   reads_per_s: z.number().default(0),
   writes_per_s: z.number().default(0),
   /** Of the controller's leader. */
-  balance: balanceSchema.nullable().default(null),
+  balance: balanceSummary.nullable().default(null),
 });
 type ReplicaReport = z.infer<typeof replicaSchema>;
 const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
@@ -62,36 +52,22 @@ const REST_MS = 10;
 
 const nodeReportMethod = defineMethod(Method.NodeReport, z.object({}), reportSchema);
 
-export interface ClusterReporterOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly controller: Pick<ControllerClient, 'planShards' | 'members'>;
-  readonly hello: NodeLiveness;
-  readonly room: Pick<DiskSpaceGuard, 'isNearlyFull'>;
-  readonly rpc: Rpc;
-  readonly maps: Pick<ShardMapCache, 'shard' | 'map'>;
-  readonly meter: Pick<LoadMeter, 'sum'>;
-  readonly balance: Pick<BalanceService, 'lastStatus'>;
-  readonly controllerNodes: () => readonly NodeId[];
-}
-
 type ShardView = ClusterView['shards'][number];
 type MemberView = ShardView['members'][number];
 
 export class ClusterReporter {
-  readonly #options: ClusterReporterOptions;
+  readonly #context: AdminContext;
   #askedMs = Number.NEGATIVE_INFINITY;
   /** Of the next round of questions, which has not begun: whoever asks meanwhile shares it. */
   #next: Promise<ClusterView> | null = null;
 
-  constructor(options: ClusterReporterOptions) {
-    this.#options = options;
-    options.rpc.serve(nodeReportMethod, () => this.#own());
+  constructor(context: AdminContext) {
+    this.#context = context;
+    context.rpc.serve(nodeReportMethod, () => this.#own());
   }
 
   #own(): NodeReport {
-    const { host } = this.#options;
+    const { host } = this.#context;
     const hosted = host.groups().flatMap((group) => {
       const replica = host.get(group);
       return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
@@ -100,7 +76,7 @@ export class ClusterReporter {
   }
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
-    const { maps, meter, balance } = this.#options;
+    const { maps, meter, balance } = this.#context;
     const standing = group === CONTROLLER && replica.isReadyLeader ? balance.lastStatus : null;
     const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
     return {
@@ -115,21 +91,21 @@ export class ClusterReporter {
    * plan that is twice a second: were all nodes asked for each of them, a thousand clients would leave them no time for anything else.
    */
   report(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const restMs = this.#askedMs + REST_MS * map.nodes.length - this.#options.clock.monotonicMs();
+    const restMs = this.#askedMs + REST_MS * map.nodes.length - this.#context.clock.monotonicMs();
     if (restMs <= 0 || timeoutMs < restMs + ASK_MS + SPARE_MS) return this.#ask(map, timeoutMs);
     this.#next ??= this.#askLater(map, restMs);
     return this.#next;
   }
 
   async #askLater(map: ShardMap, restMs: number): Promise<ClusterView> {
-    const { clock, maps } = this.#options;
+    const { clock, maps } = this.#context;
     await delay(clock, restMs);
     this.#next = null;
     return this.#ask(maps.map ?? map, ASK_MS + SPARE_MS);
   }
 
   async #ask(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const { self, rpc, hello, controller, clock } = this.#options;
+    const { self, rpc, hello, controller, clock } = this.#context;
     this.#askedMs = clock.monotonicMs();
     const askMs = Math.max(1, Math.min(ASK_MS, timeoutMs - SPARE_MS));
     const reports = new Map<NodeId, NodeReport>();
@@ -163,7 +139,7 @@ export class ClusterReporter {
   }
 
   #nodeStates(map: ShardMap): ReadonlyMap<NodeId, string> {
-    const { self, hello, room } = this.#options;
+    const { self, hello, room } = this.#context;
     return new Map(
       map.nodes.map((node) => {
         const { id, state } = nodeView(node, map, hello, self);
@@ -211,7 +187,7 @@ export class ClusterReporter {
       const own = report.find(({ group, role }) => group === CONTROLLER && role === 'leader');
       if (own !== undefined && own.term > (term ?? -1)) [leader, term, balance] = [node, own.term, own.balance];
     }
-    return { leader, term, members: this.#options.controllerNodes(), balance };
+    return { leader, term, members: this.#context.controllerNodes(), balance };
   }
 }
 

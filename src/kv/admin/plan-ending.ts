@@ -14,9 +14,9 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../shardctrl/index.js';
-import type { MoveEndingView, SomeSlotsView } from '../api/index.js';
+import type { MoveEndingView } from '../api/index.js';
 
-const some = (slots: SlotRanges): SomeSlotsView => ({ slots: formatSlots(slots), slot_count: countSlots(slots) });
+const some = (slots: SlotRanges) => ({ slots: formatSlots(slots), slot_count: countSlots(slots) });
 
 /** Also one that was to be ended when it was too late for that. */
 const isEnded = ({ ending, status, reason }: PlanState): boolean =>

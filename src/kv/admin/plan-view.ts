@@ -17,12 +17,10 @@ import {
   shardName,
 } from '../../shardctrl/index.js';
 import type { PlanMoveView, PlanView, ReceiptsView } from '../api/index.js';
-import type { PlanReport } from '../cluster/controller-methods.js';
 import { endingOf } from './plan-ending.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
 
-export function planView(report: PlanReport & { readonly plan: PlanState }, nowMs: number): PlanView {
-  const { plan, batches } = report;
+export function planView(plan: PlanState, batches: readonly Batch[], nowMs: number): PlanView {
   // Also while it is being wound up.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
   return {
@@ -46,7 +44,7 @@ export function planView(report: PlanReport & { readonly plan: PlanState }, nowM
 export interface DraftContext {
   readonly map: ShardMap;
   readonly sizes: SlotSizes;
-  readonly pace: PlanThroughput;
+  readonly throughput: PlanThroughput;
   readonly limits: PlanLimits;
   /** null: it is not known what the slots hold. */
   readonly forecast: PlanForecast | null;
@@ -54,7 +52,10 @@ export interface DraftContext {
 }
 
 /** A dry run: what the plan would be if it were started now. */
-export function draftView(draft: PlanDraft, { map, sizes, pace, limits, forecast, nowMs }: DraftContext): PlanView {
+export function draftView(
+  draft: PlanDraft,
+  { map, sizes, throughput, limits, forecast, nowMs }: DraftContext,
+): PlanView {
   return {
     id: 'dry-run',
     state: 'planned',
@@ -78,7 +79,7 @@ export function draftView(draft: PlanDraft, { map, sizes, pace, limits, forecast
     retired_shards: draft.retiring.map(shardName),
     warnings: draft.warnings,
     ...outlookOf(draft),
-    predicted: predictedView(forecast, pace, limits),
+    predicted: predictedView(forecast, throughput, limits),
   };
 }
 

@@ -26,7 +26,7 @@ export interface CensusOptions {
 }
 
 /** By the owners that `map` names. Slots of shards that do not tell in time are `unknown`. */
-export async function takeCensus(
+export async function collectSlotStats(
   { clock, shards }: CensusOptions,
   map: ShardMap,
   timeoutMs: number,

@@ -1,11 +1,24 @@
 /**
- * What a cluster can have at most, for those who refuse more before anything runs: flags and configuration files. The
- * controller's own numbers (`shardctrl`), written down again because a command would wait half a second for all that comes
- * with them; a test holds the two together.
+ * Limits on requests, flags and configuration. Those that the controller also enforces are copied from `shardctrl`, so
+ * that clients need not load it; a test checks that the copies match.
  */
 export const CLUSTER_SHARDS_MAX = 1024;
 export const CLUSTER_REPLICAS_MAX = 7;
-/** Characters of an address, and of a label's name and value. */
+/** Maximum length of an address, a label name or a label value. */
 export const CLUSTER_TEXT_MAX = 255;
 
+export const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
+
 export const KEY_BYTES_MAX = 1_024;
+/** 100 years, which keeps expiry times far below 2^53. */
+export const DURATION_MS_MAX = 36_500 * 86_400_000;
+
+/** The quantities that a reshard can distribute evenly. */
+export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
+export const WEIGHT_MIN = 0.01;
+export const WEIGHT_MAX = 100;
+
+export const LIMIT_PERCENT_MIN = 10;
+export const LIMIT_PERCENT_MAX = 1_000;
+export const HOLD_S_MAX = 86_400;
+export const REBUILD_AFTER_MIN_MS = 1_000;

@@ -3,9 +3,10 @@
  * know (two fields that exclude each other) by `checkCombinations`. Either way the answer is one line that begins with
  * the name of the field.
  */
+
 import * as z from 'zod';
 import { parseAddress } from '../../raft/transport/address.js';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX } from '../api/cluster-limits.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } from '../api/cluster-limits.js';
 
 export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
@@ -13,8 +14,6 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
 const MAX_VALUE_BYTES = 16 * 1024 * 1024;
 const DEFAULT_REPLICAS = 3;
 const MAX_JOIN_ADDRESSES = 32;
-
-const NODE_ID = /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/;
 
 const shortText = z.string().max(CLUSTER_TEXT_MAX, { error: `must have at most ${CLUSTER_TEXT_MAX} characters` });
 const address = shortText.refine((text) => parseAddress(text) !== null, {

@@ -1,12 +1,14 @@
 /** Which slots and keys are asked for most, out of what the cluster's nodes have told. */
+
 import { type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { HotReport, SlotLoadView } from '../api/index.js';
+import type { HotView, SlotLoadView } from '../api/index.js';
+import { encodedKey } from '../api/key-json.js';
 import { roundedRate, roundedShare } from './balance-view.js';
 import { HALF_LIFE_S } from './load-meter.js';
 import type { ClusterLoad } from './load-service.js';
 
 /** At most `limit` slots, and as many keys. */
-export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotReport {
+export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotView {
   const { reads, writes } = load;
   const owners = ownersOf(map);
   const nameOf = (slot: number): string => owners[slot] ?? '';
@@ -38,7 +40,7 @@ export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotR
     keys: load.keys.slice(0, limit).map(({ key, rate, error }) => {
       const slot = slotOfKey(key);
       return {
-        key,
+        ...encodedKey(key),
         slot,
         shard: nameOf(slot),
         // Slots are counted exactly, keys are not.

@@ -4,7 +4,8 @@
  */
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
-import { AdminServiceImpl } from '../admin/admin-service.js';
+import { createAdminService } from '../admin/admin-service.js';
+import { rejectWhenRemoved } from '../admin/removed-node.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { serveController } from '../cluster/controller-service.js';
 import { MapWatcher } from '../cluster/map-watcher.js';
@@ -12,7 +13,6 @@ import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import { BalanceService } from '../load/balance-service.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import { LoadService } from '../load/load-service.js';
-import { untilDeparted } from '../peers/decommission.js';
 import { PeerManager } from '../peers/peer-manager.js';
 import { installRpcRelay } from '../peers/rpc-relay.js';
 import { ReplicaReconciler } from '../replica/replica-reconciler.js';
@@ -143,7 +143,7 @@ export class ClusterNode {
       event,
       failed,
     });
-    const admin = new AdminServiceImpl({
+    const admin = createAdminService({
       self,
       clock,
       host,
@@ -151,7 +151,6 @@ export class ClusterNode {
       leaders,
       rpc,
       transport,
-      failed,
       nowMs: () => clusterClock.nowMs(),
       controller,
       hello: liveness,
@@ -165,7 +164,7 @@ export class ClusterNode {
       controllerNodes,
       verifier: this.#verifier,
     });
-    ({ kv: this.kv, admin: this.admin } = untilDeparted({ kv: this.#keys.kv, admin }, decommission));
+    ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));
   }
 
   get host(): ReplicaHost {

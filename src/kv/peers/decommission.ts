@@ -7,7 +7,6 @@
  */
 import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
-import type { AdminService, ApiError, KvService, ReadinessView, Result } from '../api/index.js';
 import { delay } from '../rpc/waiting.js';
 
 const GRACE_PERIOD_MS = 2_000;
@@ -40,12 +39,6 @@ export class Decommission {
   /** The error message for requests to this node if it was removed, otherwise null. */
   get reason(): string | null {
     return this.#reason;
-  }
-
-  /** The others say the same of it: whoever waits until it has left may ask nobody but itself. */
-  saysOf(node: NodeId): ApiError | null {
-    if (this.#reason === null || node !== this.#options.self) return null;
-    return { code: 'not_found', detail: `${node} has left the cluster` };
   }
 
   get disconnected(): boolean {
@@ -103,70 +96,3 @@ export class Decommission {
     this.#removedPeers.clear();
   }
 }
-
-export interface Services {
-  readonly kv: KvService;
-  readonly admin: AdminService;
-}
-
-/** The same services, until the node has left: then each call is refused with the reason. */
-export function untilDeparted({ kv, admin }: Services, departure: Decommission): Services {
-  const refusal = (): { readonly ok: false; readonly error: ApiError } | null =>
-    departure.reason === null ? null : { ok: false, error: { code: 'unavailable', detail: departure.reason } };
-  const guard =
-    <A extends readonly unknown[], T>(call: (...request: A) => Promise<Result<T>>) =>
-    (...request: A): Promise<Result<T>> => {
-      const refused = refusal();
-      return refused === null ? call(...request) : Promise.resolve(refused);
-    };
-  const removeNode = guard(admin.removeNode.bind(admin));
-  return {
-    kv: {
-      epoch: () => kv.epoch(),
-      shardOf: (key) => kv.shardOf(key),
-      execute: (request, context, done) => {
-        const refused = refusal();
-        if (refused === null) kv.execute(request, context, done);
-        else done({ kind: 'failed', error: refused.error });
-      },
-      list: (request, context) => {
-        const refused = refusal();
-        return refused === null ? kv.list(request, context) : Promise.resolve({ kind: 'failed', error: refused.error });
-      },
-    },
-    admin: {
-      cluster: guard(admin.cluster.bind(admin)),
-      map: guard(admin.map.bind(admin)),
-      locate: (key) => refusal() ?? admin.locate(key),
-      reshard: guard(admin.reshard.bind(admin)),
-      move: guard(admin.move.bind(admin)),
-      hot: guard(admin.hot.bind(admin)),
-      balance: guard(admin.balance.bind(admin)),
-      startBalance: guard(admin.startBalance.bind(admin)),
-      setBalance: guard(admin.setBalance.bind(admin)),
-      steerPlan: guard(admin.steerPlan.bind(admin)),
-      plan: guard(admin.plan.bind(admin)),
-      receipts: guard(admin.receipts.bind(admin)),
-      addNode: guard(admin.addNode.bind(admin)),
-      removeNode: (id, timeoutMs) => {
-        const error = departure.saysOf(id);
-        return error === null ? removeNode(id, timeoutMs) : Promise.resolve({ ok: false, error });
-      },
-      changeMembers: guard(admin.changeMembers.bind(admin)),
-      members: guard(admin.members.bind(admin)),
-      transferLeader: guard(admin.transferLeader.bind(admin)),
-      settings: guard(admin.settings.bind(admin)),
-      changeSettings: guard(admin.changeSettings.bind(admin)),
-      verify: guard(admin.verify.bind(admin)),
-      verification: guard(admin.verification.bind(admin)),
-      verifications: guard(admin.verifications.bind(admin)),
-      cancelVerification: guard(admin.cancelVerification.bind(admin)),
-      readiness: () => (departure.reason === null ? admin.readiness() : notReady(departure.reason)),
-    },
-  };
-}
-
-const notReady = (detail: string): ReadinessView => ({
-  ready: false,
-  checks: [{ name: 'cluster', ok: false, detail }],
-});

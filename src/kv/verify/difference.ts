@@ -4,7 +4,7 @@ import { formatSlots, type SlotRanges } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 
 export interface DifferenceFields {
-  readonly kind: string;
+  readonly kind: VerifyDifference['kind'];
   readonly nodes: readonly string[];
   readonly slots?: SlotRanges;
   readonly key?: Uint8Array | null;

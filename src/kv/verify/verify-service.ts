@@ -6,9 +6,10 @@
 import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../raft/index.js';
 import { parseShardName, type ShardMap, type ShardPort } from '../../shardctrl/index.js';
-import { noShard } from '../admin/members-admin.js';
-import type { ApiError, Result, VerifyRequest, VerifyRunsView, VerifySummary, VerifyView } from '../api/index.js';
+import type { Result, VerifyRequest, VerifyRunsView, VerifySummary, VerifyView } from '../api/index.js';
+import { fail } from '../api/result.js';
 import type { ControllerClient } from '../cluster/controller-client.js';
+import { noShard } from '../cluster/no-shard.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardClient } from '../replica/shard-client.js';
 import { shardMethods } from '../replica/shard-methods.js';
@@ -52,9 +53,6 @@ export interface VerifyServiceOptions {
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
-
-type Failure = { readonly ok: false; readonly error: ApiError };
-const fail = (code: ApiError['code'], detail: string): Failure => ({ ok: false, error: { code, detail } });
 
 const CONTROLLER_UNAVAILABLE = fail(
   'unavailable',
@@ -249,7 +247,7 @@ function shardsToScan({ shards, plan }: VerifyRequest, map: ShardMap): Result<re
   const ids: GroupId[] = [];
   for (const name of shards) {
     const id = parseShardName(name);
-    if (id === null || !known.includes(id)) return { ok: false, error: noShard(name, map) };
+    if (id === null || !known.includes(id)) return noShard(name, map);
     ids.push(id);
   }
   return { ok: true, value: ids };

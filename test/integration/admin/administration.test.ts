@@ -19,8 +19,8 @@ describe('plans', () => {
       const tooMany = await cluster.settle(admin.reshard({ shards: 4, replicas: 9, dry_run: dry }, 3_000));
       expect(errorOf(tooMany)).toMatchObject({ code: 'plan_impossible' });
     }
-    expect(errorOf(await cluster.settle(admin.plan('999', 1_000))).code).toBe('not_found');
-    expect(errorOf(await cluster.settle(admin.plan(null, 1_000))).code).toBe('not_found');
+    expect(errorOf(await cluster.settle(admin.plan({ id: '999' }, 1_000))).code).toBe('not_found');
+    expect(errorOf(await cluster.settle(admin.latestPlan({}, 1_000))).code).toBe('not_found');
   });
 
   it('take slots in any order, and answer with the plan that was started', async () => {
@@ -29,10 +29,10 @@ describe('plans', () => {
     expect(started.moves).toMatchObject([{ slots: '0-3,7', from: 's1', to: 's2' }]);
     // Where nobody says how long slots may be frozen.
     expect(started.max_pause_ms).toBe(50);
-    const asked = unwrap(await cluster.settle(cluster.node('n2').admin.plan(started.id, 3_000)));
+    const asked = unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id: started.id }, 3_000)));
     expect(asked.id).toBe(started.id);
     await cluster.untilPlanEnds();
-    const done = unwrap(await cluster.settle(cluster.node('n4').admin.plan(null, 3_000)));
+    const done = unwrap(await cluster.settle(cluster.node('n4').admin.latestPlan({}, 3_000)));
     expect(done).toMatchObject({ id: started.id, state: 'done', history: [{ id: started.id, state: 'done' }] });
   });
 
@@ -59,7 +59,9 @@ describe('plans of pairs', () => {
     expect(unwrap(await ask(2, 2, false)).warnings).toContainEqual(warning);
     await cluster.untilPlanEnds();
     // Whoever looks later is told, too; and so are the nodes that host the pair.
-    expect(unwrap(await cluster.settle(cluster.node('n1').admin.plan(null, 3_000))).warnings).toContainEqual(warning);
+    expect(unwrap(await cluster.settle(cluster.node('n1').admin.latestPlan({}, 3_000))).warnings).toContainEqual(
+      warning,
+    );
     const hosts = cluster
       .controller()
       .map()!
@@ -80,7 +82,7 @@ describe('a plan that runs', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 3_000)));
     const steer = (action: PlanAction, by = 'n4') =>
-      cluster.settle(cluster.node(by).admin.steerPlan(id, action, 3_000));
+      cluster.settle(cluster.node(by).admin[`${action}Plan`]({ id }, 3_000));
     return { cluster, id, steer };
   };
 
@@ -104,7 +106,7 @@ describe('a plan that runs', () => {
     await steer('pause');
     expect(unwrap(await steer('cancel')).reason).toBe('cancelled by request');
     await cluster.untilPlanEnds();
-    const ended = unwrap(await cluster.settle(cluster.node('n1').admin.plan(id, 3_000)));
+    const ended = unwrap(await cluster.settle(cluster.node('n1').admin.plan({ id }, 3_000)));
     expect(ended).toMatchObject({ state: 'cancelled', reason: 'cancelled by request' });
     for (const action of ['pause', 'resume', 'cancel'] as const) {
       expect(errorOf(await steer(action))).toMatchObject({
@@ -120,12 +122,12 @@ describe('a plan that runs', () => {
   it('is steered by its id only', async () => {
     const { cluster } = await running();
     const { admin } = cluster.node('n3');
-    expect(errorOf(await cluster.settle(admin.steerPlan('p9', 'cancel', 3_000)))).toEqual({
+    expect(errorOf(await cluster.settle(admin.cancelPlan({ id: 'p9' }, 3_000)))).toEqual({
       code: 'not_found',
       detail: 'there is no plan p9',
     });
     for (const id of ['', 'x'.repeat(300)])
-      expect(errorOf(await cluster.settle(admin.steerPlan(id, 'pause', 3_000))).code).toBe('invalid_argument');
+      expect(errorOf(await cluster.settle(admin.pausePlan({ id }, 3_000))).code).toBe('invalid_argument');
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
@@ -149,9 +151,9 @@ describe('without a majority of the controller', () => {
       );
       expect(errorOf(await within(admin.reshard({ shards: 3, dry_run: true }, 1_000))).code).toBe('unavailable');
       expect(errorOf(await within(admin.move(move('0-9', 's2'), 1_000))).code).toMatch(/^(no_leader|outcome_unknown)$/);
-      expect(errorOf(await within(admin.plan(null, 1_000))).code).toBe('unavailable');
-      expect(errorOf(await within(admin.map(99, null, 1_000))).code).toBe('unavailable');
-      expect(unwrap(await within(admin.map(null, 99, 1_000))).epoch).toBe(1);
+      expect(errorOf(await within(admin.latestPlan({}, 1_000))).code).toBe('unavailable');
+      expect(errorOf(await within(admin.map({ epoch: 99 }, 1_000))).code).toBe('unavailable');
+      expect(unwrap(await within(admin.map({ wait_epoch: 99 }, 1_000))).epoch).toBe(1);
       const list = within(
         cluster.node(id).kv.list(
           {
@@ -181,13 +183,13 @@ describe('without a majority of the controller', () => {
     cluster.kill('n2');
     cluster.kill('n3');
     await cluster.scheduler.runFor(3_000);
-    expect(unwrap(await cluster.settle(cluster.node('n1').admin.map(1, null, 1_000))).epoch).toBe(1);
+    expect(unwrap(await cluster.settle(cluster.node('n1').admin.map({ epoch: 1 }, 1_000))).epoch).toBe(1);
   });
 });
 
 describe('the cluster as it is', () => {
   const view = async (cluster: SimCluster, id: string) =>
-    unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
+    unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000)));
 
   it('speaks of one shard as of one', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
@@ -215,7 +217,7 @@ describe('the cluster as it is', () => {
   it('is asked of all nodes once for a crowd of clients, and is never older than the question', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin } = cluster.node('n2');
-    const ask = () => Array.from({ length: 200 }, () => admin.cluster(8_000));
+    const ask = () => Array.from({ length: 200 }, () => admin.cluster({}, 8_000));
     const early = ask();
     await cluster.put('n1', 'k', 'value');
     const late = ask();

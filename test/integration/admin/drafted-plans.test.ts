@@ -14,7 +14,7 @@ const dryRun = async (cluster: SimCluster, wish: Wish, at?: string): Promise<Pla
 async function carriedOut(cluster: SimCluster, wish: Wish): Promise<PlanView> {
   const { id } = unwrap(await ask(cluster, wish, false));
   await cluster.untilPlanEnds();
-  return unwrap(await cluster.settle(cluster.node('n2').admin.plan(id, 3_000)));
+  return unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id }, 3_000)));
 }
 
 /** Twenty tags, each of a slot of its own, all of them in the first shard's half; the second has next to nothing. */
@@ -143,7 +143,7 @@ describe('a reshard while nodes are down', () => {
   /** Of five nodes two have gone for good, one after the other, and what they held was rebuilt. */
   async function twoLost() {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1, seed: 3 });
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 2_000 }, 8_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: '2s' }, 8_000)));
     const names = ['n1', 'n2', 'n3', 'n4', 'n5'];
     const lost: string[] = [];
     for (let i = 0; i < 2; i++) {
@@ -168,7 +168,7 @@ describe('a reshard while nodes are down', () => {
     for (const { members } of planned.new_shards!) expect([...members].sort()).toEqual(up);
     const { id } = unwrap(await ask(cluster, { shards: 3 }, false, up[1]));
     await cluster.untilPlanEnds();
-    const done = unwrap(await cluster.settle(cluster.node(up[2]!).admin.plan(id, 3_000)));
+    const done = unwrap(await cluster.settle(cluster.node(up[2]!).admin.plan({ id }, 3_000)));
     expect(done.state).toBe('done');
     expect(done.new_shards!.map(({ members }) => members)).toEqual(planned.new_shards!.map(({ members }) => members));
     // Nobody has asked to keep away from them once they are back.
@@ -253,8 +253,8 @@ describe('weights and exclusions', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await carriedOut(cluster, { shards: 2, weights: { s1: 3 } });
     const weights = async (at: string) => {
-      const map = unwrap(await cluster.settle(cluster.node(at).admin.map(null, null, 3_000)));
-      const view = unwrap(await cluster.settle(cluster.node(at).admin.cluster(3_000)));
+      const map = unwrap(await cluster.settle(cluster.node(at).admin.map({}, 3_000)));
+      const view = unwrap(await cluster.settle(cluster.node(at).admin.cluster({}, 3_000)));
       return [map.shards.map(({ weight }) => weight), view.shards.map(({ weight }) => weight)];
     };
     const heard = (at: string) => cluster.until(() => cluster.node(at).maps.map?.shards[0]?.weight === 3, 'the weight');
@@ -294,7 +294,7 @@ describe('weights and exclusions', () => {
     // So long replicas would spread over the nodes.
     await cluster.scheduler.runFor(30_000);
     spread();
-    const map = unwrap(await cluster.settle(cluster.node('n1').admin.map(null, null, 3_000)));
+    const map = unwrap(await cluster.settle(cluster.node('n1').admin.map({}, 3_000)));
     expect(map.shards.map(({ avoids }) => avoids)).toEqual([undefined, undefined, ['n4'], ['n4']]);
   });
 });

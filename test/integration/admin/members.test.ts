@@ -25,7 +25,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await even(cluster, { n1: 3, n2: 3, n3: 3, n4: 3 });
     await expectSettled(cluster);
     await expectAll(cluster, 'n4');
-    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n4', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n4' }, 5_000)));
     await left(cluster, 'n4');
     await expectSettled(cluster);
     await cluster.until(() => cluster.node('n4').host.groups().length === 0, 'n4 to have removed its replicas');
@@ -81,7 +81,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     }
     const founders = membersOf(cluster, 0).filter((id) => id !== sleeper);
     for (const id of founders) {
-      unwrap(await cluster.settle(cluster.node('n9').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n9').admin.removeNode({ id }, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -102,7 +102,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
       await joined(cluster, id);
     }
     for (const id of ['n2', 'n3']) {
-      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode({ id }, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -123,7 +123,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await cluster.start('n3').catch(() => undefined);
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.find((node) => node.id === 'n3')!.incarnation).toBe('i-n3');
-    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n3' }, 5_000)));
     await left(cluster, 'n3');
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.map((node) => node.id)).toEqual(['n1', 'n2']);
@@ -221,7 +221,7 @@ describe('a node that is drained', () => {
     const writer = (async () => {
       for (let i = 0; writing; i++) outcomes.push((await cluster.send(client, writeOf(i))).kind);
     })();
-    unwrap(await cluster.settle(cluster.node(client).admin.removeNode(victim, 5_000)));
+    unwrap(await cluster.settle(cluster.node(client).admin.removeNode({ id: victim }, 5_000)));
     await left(cluster, victim);
     cluster.kill(victim);
     writing = false;
@@ -236,12 +236,12 @@ describe('a node that is drained', () => {
 
   it('is refused where too few would be left, and says how many are missing', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    const refused = await cluster.settle(cluster.node('n1').admin.removeNode('n2', 5_000));
+    const refused = await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n2' }, 5_000));
     expect(errorOf(refused)).toMatchObject({
       code: 'plan_impossible',
       detail: expect.stringMatching(/s1, s2 have 3 replicas, and only 2 nodes would be left: add 1 more node first/),
     });
-    const unknown = await cluster.settle(cluster.node('n1').admin.removeNode('n7', 5_000));
+    const unknown = await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n7' }, 5_000));
     expect(errorOf(unknown).code).toBe('not_found');
   });
 
@@ -254,11 +254,11 @@ describe('a node that is drained', () => {
     // It hosts no replica of the controller, and has not been told of a map.
     const { admin, maps } = cluster.node('n4');
     expect(maps.map).toBeNull();
-    const drained = unwrap(await cluster.settle(admin.removeNode('n3', 8_000)));
+    const drained = unwrap(await cluster.settle(admin.removeNode({ id: 'n3' }, 8_000)));
     expect(drained).toMatchObject({ id: 'n3', state: 'draining' });
     await left(cluster, 'n3');
     await cluster.until(() => maps.epoch === mapOf(cluster).epoch, 'n4 to know that, too');
-    expect(errorOf(await cluster.settle(admin.removeNode('n3', 8_000))).code).toBe('not_found');
+    expect(errorOf(await cluster.settle(admin.removeNode({ id: 'n3' }, 8_000))).code).toBe('not_found');
   });
 
   it('keeps what would leave a group without a majority, until that is better', async () => {
@@ -267,7 +267,7 @@ describe('a node that is drained', () => {
     const [dead, asked] = membersOf(cluster, 1) as [string, string];
     cluster.kill(dead);
     await cluster.scheduler.runFor(15_000);
-    unwrap(await cluster.settle(cluster.node(asked).admin.removeNode(free, 8_000)));
+    unwrap(await cluster.settle(cluster.node(asked).admin.removeNode({ id: free }, 8_000)));
     await cluster.scheduler.runFor(60_000);
     expect(cluster.leaderOf(0)).not.toBeNull();
     expect(membersOf(cluster, 0)).toContain(free);
@@ -282,7 +282,7 @@ describe('a node that is drained', () => {
     const [damaged, other] = membersOf(cluster, 1).filter((id) => id !== leader) as [string, string];
     cluster.replica(damaged, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
-    unwrap(await cluster.settle(cluster.node(other).admin.removeNode(leader, 5_000)));
+    unwrap(await cluster.settle(cluster.node(other).admin.removeNode({ id: leader }, 5_000)));
     await left(cluster, leader);
     for (let i = 0; i < 20; i++) expect((await cluster.put(other, `then-${i}`, 'v')).kind).toBe('stored');
   });
@@ -293,7 +293,7 @@ describe('a node that is drained', () => {
     const [damaged, drained] = ['n1', 'n2', 'n3'].filter((id) => id !== leader) as [string, string];
     cluster.replica(damaged, 0).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
-    unwrap(await cluster.settle(cluster.node(leader).admin.removeNode(drained, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.removeNode({ id: drained }, 5_000)));
     const isOn = (group: number): boolean => membersOf(cluster, group).includes(drained);
     const done = (): boolean => cluster.leaderOf(0) !== null && ![1, 2, 3].some(isOn);
     await cluster.until(done, `shards to leave ${drained}`, 120_000);
@@ -306,7 +306,7 @@ describe('a node that is drained', () => {
     cluster.kill('n3');
     await cluster.join('n4', ['n1', 'n2']);
     await joined(cluster, 'n4');
-    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode('n3', 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n3' }, 5_000)));
     await left(cluster, 'n3');
     await expectSettled(cluster);
     for (const group of [0, 1, 2]) expect(membersOf(cluster, group)).toEqual(['n1', 'n2', 'n4']);
@@ -355,7 +355,7 @@ describe('leaderships', () => {
 describe('the members of a shard', () => {
   const done = async (cluster: SimCluster, shard: string): Promise<MembersView> => {
     const ask = async (): Promise<MembersView> =>
-      unwrap(await cluster.settle(cluster.node('n1').admin.members(shard, 5_000)));
+      unwrap(await cluster.settle(cluster.node('n1').admin.members({ id: shard }, 5_000)));
     for (;;) {
       const view = await ask();
       if (view.waits_for === null) return view;
@@ -369,7 +369,9 @@ describe('the members of a shard', () => {
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     const remove = [cluster.leaderOf(1)!];
-    const begun = unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add, remove }, 5_000)));
+    const begun = unwrap(
+      await cluster.settle(cluster.node('n2').admin.changeMembers({ id: 's1', add, remove }, 5_000)),
+    );
     expect(begun).toMatchObject({ id: 's1', joining: add, leaving: remove });
     const ended = await done(cluster, 's1');
     const after = [...before.filter((id) => !remove.includes(id)), ...add].sort();
@@ -378,7 +380,7 @@ describe('the members of a shard', () => {
     expect(cluster.node(remove[0]!).host.has(1)).toBe(false);
     await expectAll(cluster, remove[0]!);
     // Two are fewer than the shard was made with, but what was asked for.
-    unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers('s1', { add: [], remove: add }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers({ id: 's1', add: [], remove: add }, 5_000)));
     await done(cluster, 's1');
     await cluster.scheduler.runFor(5_000);
     expect(membersOf(cluster, 1)).toHaveLength(2);
@@ -389,10 +391,10 @@ describe('the members of a shard', () => {
     const { admin } = cluster.node('n1');
     const out = membersOf(cluster, 1)[0]!;
     const into = [...cluster.machines.keys()].find((id) => !membersOf(cluster, 1).includes(id))!;
-    unwrap(await cluster.settle(admin.changeMembers('s1', { add: [into], remove: [] }, 5_000)));
+    unwrap(await cluster.settle(admin.changeMembers({ id: 's1', add: [into], remove: [] }, 5_000)));
     let removed = false;
     const remove = async (): Promise<void> => {
-      const answer = await admin.changeMembers('s1', { add: [], remove: [out] }, 5_000);
+      const answer = await admin.changeMembers({ id: 's1', add: [], remove: [out] }, 5_000);
       if (answer.ok) removed = true;
     };
     // Refused until the newcomer is a member.
@@ -401,7 +403,7 @@ describe('the members of a shard', () => {
       return removed && cluster.controller().changes().length === 0;
     }, `${out} to be removed`);
     const drained = membersOf(cluster, 1)[0]!;
-    unwrap(await cluster.settle(admin.removeNode(drained, 5_000)));
+    unwrap(await cluster.settle(admin.removeNode({ id: drained }, 5_000)));
     await cluster.until(() => !membersOf(cluster, 1).includes(drained), `${drained} to be no member`);
     expect(membersOf(cluster, 1)).toHaveLength(3);
   });
@@ -411,7 +413,7 @@ describe('the members of a shard', () => {
     await fill(cluster, 'n1');
     const remove = membersOf(cluster, 1);
     const add = [...cluster.machines.keys()].filter((id) => !remove.includes(id));
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add, remove }, 5_000)));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to end');
     expect(membersOf(cluster, 1)).toEqual(add);
     await expectSettled(cluster);
@@ -421,10 +423,10 @@ describe('the members of a shard', () => {
   it('F24: come back under a new replica id', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: [], remove: ['n3'] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add: [], remove: ['n3'] }, 5_000)));
     await done(cluster, 's1');
     await cluster.until(() => !cluster.node('n3').host.has(1), 'n3 to have removed its replica');
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add: ['n3'], remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add: ['n3'], remove: [] }, 5_000)));
     await done(cluster, 's1');
     await expectSettled(cluster);
     expect(cluster.replica('n3', 1).id).toBeGreaterThan(3);
@@ -437,9 +439,9 @@ describe('the members of a shard', () => {
     [{ add: [], remove: ['n2', 'n3'] }, 'plan_impossible', /s1 would be left with 1 of at least 2 replicas/],
   ])('cannot become what cannot be: %o', async (request, code, detail) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const refused = await cluster.settle(cluster.node('n1').admin.changeMembers('s1', request, 5_000));
+    const refused = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', ...request }, 5_000));
     expect(errorOf(refused)).toMatchObject({ code, detail: expect.stringMatching(detail) });
-    const nowhere = await cluster.settle(cluster.node('n1').admin.changeMembers('s7', request, 5_000));
+    const nowhere = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's7', ...request }, 5_000));
     expect(errorOf(nowhere).code).toBe('not_found');
   });
 
@@ -450,7 +452,7 @@ describe('the members of a shard', () => {
     cluster.kill(second);
     await cluster.scheduler.runFor(15_000);
     const request = { add: [others[0]!], remove: [second] };
-    const refused = await cluster.settle(cluster.node(others[1]!).admin.changeMembers('s1', request, 8_000));
+    const refused = await cluster.settle(cluster.node(others[1]!).admin.changeMembers({ id: 's1', ...request }, 8_000));
     expect(errorOf(refused)).toMatchObject({ code: 'no_leader', detail: expect.stringContaining(`${second} is down`) });
   });
 
@@ -460,8 +462,10 @@ describe('the members of a shard', () => {
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     const asked = before[0]!;
     cluster.kill(add[0]!);
-    unwrap(await cluster.settle(cluster.node(asked).admin.changeMembers('s1', { add, remove: [before[2]!] }, 5_000)));
-    const twice = await cluster.settle(cluster.node(asked).admin.changeMembers('s1', { add, remove: [] }, 5_000));
+    unwrap(
+      await cluster.settle(cluster.node(asked).admin.changeMembers({ id: 's1', add, remove: [before[2]!] }, 5_000)),
+    );
+    const twice = await cluster.settle(cluster.node(asked).admin.changeMembers({ id: 's1', add, remove: [] }, 5_000));
     expect(errorOf(twice).code).toBe('conflict');
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
     expect(membersOf(cluster, 1)).toEqual(before);
@@ -474,7 +478,7 @@ describe('the members of a shard', () => {
     await fill(cluster, 'n1');
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add, remove: [] }, 5_000)));
     await cluster.until(() => cluster.node(add[0]!).host.get(1) !== undefined, 'the replica to be made');
     cluster.replica(add[0]!, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
@@ -483,7 +487,7 @@ describe('the members of a shard', () => {
     await cluster.scheduler.runFor(10_000);
     expect(membersOf(cluster, 1)).toEqual(before);
     // Another attempt is another replica.
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers('s1', { add, remove: [] }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add, remove: [] }, 5_000)));
     await done(cluster, 's1');
     expect(membersOf(cluster, 1)).toEqual([...before, ...add].sort());
   });
@@ -498,7 +502,7 @@ describe('the members of a shard', () => {
     const leader = cluster.leaderOf(shard)!;
     cluster.network.partition(leader, newcomer);
     const request = { add: [newcomer], remove: [] };
-    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers(`s${shard}`, request, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: `s${shard}`, ...request }, 5_000)));
     await cluster.until(() => cluster.controller().changes().length > 0, 'the change');
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 240_000);
     expect(membersOf(cluster, shard)).toEqual(before);
@@ -514,7 +518,7 @@ describe('the members of a shard', () => {
     const leader = cluster.leaderOf(1)!;
     const other = ['n1', 'n2'].find((id) => id !== leader)!;
     const refused = await cluster.settle(
-      cluster.node(leader).admin.changeMembers('s1', { add: [], remove: [other] }, 5_000),
+      cluster.node(leader).admin.changeMembers({ id: 's1', add: [], remove: [other] }, 5_000),
     );
     expect(errorOf(refused)).toMatchObject({ code: 'plan_impossible', detail: expect.stringContaining('n3 is down') });
   });
@@ -527,11 +531,11 @@ describe('the members of a shard', () => {
     cluster.replica(damaged, 1).reportReadError(new Error('this row is not what was written'));
     await cluster.scheduler.runFor(5_000);
     const request = { add: [], remove: [other] };
-    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', request, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: 's1', ...request }, 5_000)));
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up');
     expect(membersOf(cluster, 1)).toEqual(before);
     const instead = { add: [], remove: [damaged] };
-    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers('s1', instead, 5_000)));
+    unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: 's1', ...instead }, 5_000)));
     await done(cluster, 's1');
     expect(membersOf(cluster, 1)).toEqual([leader, other].sort());
   });
@@ -539,11 +543,11 @@ describe('the members of a shard', () => {
   it('give the leadership to whom they are told, for good', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const to = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
-    const view = unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
+    const view = unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to }, 5_000)));
     expect(view).toMatchObject({ id: 's1', leader: to });
     await cluster.scheduler.runFor(60_000);
     expect(cluster.leaderOf(1)).toBe(to);
-    const wrong = await cluster.settle(cluster.node('n1').admin.transferLeader('s1', 'n9', 5_000));
+    const wrong = await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to: 'n9' }, 5_000));
     expect(errorOf(wrong)).toMatchObject({ code: 'not_found', detail: expect.stringMatching(/there is no node n9/) });
   });
 
@@ -552,7 +556,7 @@ describe('the members of a shard', () => {
     const leader = cluster.leaderOf(1)!;
     const to = ['n1', 'n2', 'n3'].find((id) => id !== leader && id !== cluster.leaderOf(0))!;
     cluster.isolate(to);
-    const asked = await cluster.settle(cluster.node(leader).admin.transferLeader('s1', to, 3_000));
+    const asked = await cluster.settle(cluster.node(leader).admin.transferLeader({ id: 's1', to }, 3_000));
     cluster.heal();
     await cluster.until(() => cluster.leaderOf(1) === to, 'it to lead');
     expect(errorOf(asked)).toMatchObject({
@@ -564,7 +568,7 @@ describe('the members of a shard', () => {
   it('give no leadership to a node that is none of them', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const other = ['n1', 'n2', 'n3', 'n4'].find((id) => !membersOf(cluster, 1).includes(id))!;
-    const wrong = await cluster.settle(cluster.node('n1').admin.transferLeader('s1', other, 5_000));
+    const wrong = await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to: other }, 5_000));
     expect(errorOf(wrong)).toMatchObject({
       code: 'invalid_argument',
       detail: `to: ${other} is no voting member of s1`,

@@ -11,14 +11,14 @@ it('is not that it moved nothing and has no receipts', async () => {
     return id;
   };
   const first = await move('s2');
-  const fresh = unwrap(await cluster.settle(admin.plan(first, 5_000)));
+  const fresh = unwrap(await cluster.settle(admin.plan({ id: first }, 5_000)));
   expect([
     fresh.moves.length,
-    unwrap(await cluster.settle(admin.receipts(first, 0, 10, 5_000))).receipts.length,
+    unwrap(await cluster.settle(admin.receipts({ id: first, after: 0, limit: 10 }, 5_000))).receipts.length,
   ]).toEqual([1, 1]);
   for (let i = 0; i < 100; i++) await move(i % 2 === 0 ? 's1' : 's2');
-  const old = unwrap(await cluster.settle(admin.plan(first, 5_000)));
+  const old = unwrap(await cluster.settle(admin.plan({ id: first }, 5_000)));
   expect(old.warnings).toEqual(['it is so old that its moves and receipts are no longer kept']);
-  const receipts = await cluster.settle(admin.receipts(first, 0, 10, 5_000));
+  const receipts = await cluster.settle(admin.receipts({ id: first, after: 0, limit: 10 }, 5_000));
   expect(receipts).toMatchObject({ ok: false, error: { code: 'not_found' } });
 }, 120_000);

@@ -24,7 +24,7 @@ const batches = (cluster: SimCluster, id: string, count: number): Promise<unknow
   cluster.until(() => (cluster.controller().plan(id)?.receipts ?? 0) >= count, `${count} batches`);
 
 const etaAt = async (cluster: SimCluster, node: string, id: string): Promise<number | null> =>
-  unwrap(await cluster.settle(cluster.node(node).admin.plan(id, 5_000))).moves[0]!.eta_ms;
+  unwrap(await cluster.settle(cluster.node(node).admin.plan({ id }, 5_000))).moves[0]!.eta_ms;
 
 it('is told alike by a node whose wall clock is three hours ahead', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
@@ -37,7 +37,7 @@ it('does not count how long the plan was paused', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   const id = await underWay(cluster);
   const control = async (action: 'pause' | 'resume'): Promise<void> => {
-    unwrap(await cluster.settle(cluster.node('n1').admin.steerPlan(id, action, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin[`${action}Plan`]({ id }, 5_000)));
   };
   await control('pause');
   await cluster.scheduler.runFor(600_000);
@@ -49,7 +49,7 @@ it('does not count how long the plan was paused', async () => {
 it('tells pauses in whole milliseconds, as the API describes them', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   const id = await underWay(cluster);
-  const { pause_ms: pauseMs } = unwrap(await cluster.settle(cluster.node('n1').admin.plan(id, 5_000))).moves[0]!;
+  const { pause_ms: pauseMs } = unwrap(await cluster.settle(cluster.node('n1').admin.plan({ id }, 5_000))).moves[0]!;
   expect(pauseMs).toBeGreaterThan(0);
   expect(pauseMs).toBe(Math.round(pauseMs!));
 });
@@ -65,8 +65,7 @@ it('is told of no slots that a cancelled plan will not move', async () => {
     if (started.kind !== 'batch_started') throw new Error(JSON.stringify(started));
     if (atMs === 10_000) controller.apply({ kind: 'publish', move: started.move, receipt: receiptOf() }, 11_000);
   }
-  const etaMs = () =>
-    planView({ plan: controller.latest, batches: controller.machine.batches(), history: [] }, 12_000).moves[0]!.eta_ms;
+  const etaMs = () => planView(controller.latest, controller.machine.batches(), 12_000).moves[0]!.eta_ms;
   expect(etaMs()).toBe(18_000);
   controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, 12_000);
   expect(etaMs()).toBeNull();

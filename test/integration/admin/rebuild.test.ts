@@ -10,13 +10,17 @@ const DOWN_MS = 12_000;
 
 const allow = async (cluster: SimCluster, by: string, rebuildAfterMs: number | null): Promise<void> => {
   const view = unwrap(
-    await cluster.settle(cluster.node(by).admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, 8_000)),
+    await cluster.settle(
+      cluster
+        .node(by)
+        .admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, 8_000),
+    ),
   );
   expect(view.rebuild_after === null).toBe(rebuildAfterMs === null);
 };
 
 const missing = async (cluster: SimCluster, by: string): Promise<readonly MissingReplicaView[]> =>
-  unwrap(await cluster.settle(cluster.node(by).admin.cluster(2_000))).missing_replicas;
+  unwrap(await cluster.settle(cluster.node(by).admin.cluster({}, 2_000))).missing_replicas;
 
 const isNamed = (cluster: SimCluster, node: string): boolean =>
   cluster.leaderOf(0) !== null &&
@@ -116,7 +120,7 @@ describe('a node that stays away', () => {
     }
     await replaced(cluster, 'n1');
     for (const id of ['n2', 'n3']) {
-      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode(id, 8_000)));
+      unwrap(await cluster.settle(cluster.node('n4').admin.removeNode({ id }, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
@@ -215,9 +219,9 @@ describe('a node that stays away', () => {
 describe('settings of the cluster', () => {
   it('are the same at every node, and outlive leaders and a restart of all', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
-    const shown = async (id: string) => unwrap(await cluster.settle(cluster.node(id).admin.settings(8_000)));
+    const shown = async (id: string) => unwrap(await cluster.settle(cluster.node(id).admin.settings({}, 8_000)));
     expect(await shown('n4')).toEqual({ rebuild_after: null });
-    const set = await cluster.settle(cluster.node('n4').admin.changeSettings({ rebuildAfter_ms: 90_000 }, 8_000));
+    const set = await cluster.settle(cluster.node('n4').admin.changeSettings({ rebuild_after: '90s' }, 8_000));
     expect(unwrap(set)).toEqual({ rebuild_after: '90s' });
     const leader = cluster.leaderOf(0)!;
     cluster.kill(leader);
@@ -228,22 +232,22 @@ describe('settings of the cluster', () => {
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
     await cluster.untilHealthy();
     expect(await shown('n2')).toEqual({ rebuild_after: '90s' });
-    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuildAfter_ms: 3_600_000 }, 8_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: '3600s' }, 8_000)));
     expect(await shown('n3')).toEqual({ rebuild_after: '1h' });
   });
 
   it('cannot be what cannot be, and wait for the controller in vain where it is away', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const { admin } = cluster.node('n1');
-    expect(errorOf(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 5 }, 3_000))).code).toBe(
+    expect(errorOf(await cluster.settle(admin.changeSettings({ rebuild_after: '5ms' }, 3_000))).code).toBe(
       'invalid_argument',
     );
     cluster.kill('n2');
     cluster.kill('n3');
     await cluster.scheduler.runFor(5_000);
     const fromMs = cluster.scheduler.nowMs;
-    expect(errorOf(await cluster.settle(admin.settings(1_000))).code).toBe('unavailable');
-    expect(errorOf(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: null }, 1_000))).code).toMatch(
+    expect(errorOf(await cluster.settle(admin.settings({}, 1_000))).code).toBe('unavailable');
+    expect(errorOf(await cluster.settle(admin.changeSettings({ rebuild_after: null }, 1_000))).code).toMatch(
       /^(no_leader|outcome_unknown)$/,
     );
     expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(2_300);

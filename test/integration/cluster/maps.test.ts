@@ -20,7 +20,7 @@ describe('shard maps on a node without a replica of the controller', () => {
   it('are put together once for all who wait for the next one', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin, maps } = cluster.node('n1');
-    const waiting = Array.from({ length: 100 }, () => admin.map(null, maps.epoch + 1, 10_000));
+    const waiting = Array.from({ length: 100 }, () => admin.map({ wait_epoch: maps.epoch + 1 }, 10_000));
     unwrap(await cluster.settle(admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
     const views = (await cluster.settle(Promise.all(waiting))).map(unwrap);
     expect(new Set(views).size).toBe(1);
@@ -33,13 +33,13 @@ describe('shard maps on a node without a replica of the controller', () => {
     const newest = cluster.controller().map()!.epoch;
     for (const id of cluster.machines.keys()) {
       for (let epoch = 1; epoch <= newest; epoch++) {
-        const view = unwrap(await cluster.settle(cluster.node(id).admin.map(epoch, null, 2_000)));
+        const view = unwrap(await cluster.settle(cluster.node(id).admin.map({ epoch }, 2_000)));
         expect([id, view.epoch]).toEqual([id, epoch]);
       }
-      const none = await cluster.settle(cluster.node(id).admin.map(newest + 1, null, 2_000));
+      const none = await cluster.settle(cluster.node(id).admin.map({ epoch: newest + 1 }, 2_000));
       expect(none).toMatchObject({ ok: false, error: { code: 'not_found' } });
     }
-    const first = unwrap(await cluster.settle(cluster.node('n4').admin.map(1, null, 2_000)));
+    const first = unwrap(await cluster.settle(cluster.node('n4').admin.map({ epoch: 1 }, 2_000)));
     expect(first.shards.map(({ slots }) => slots)).toEqual(['0-8191', '8192-16383']);
   });
 });

@@ -1,6 +1,8 @@
 /** What shards carry can be asked for while slots are on the move, too: then most of all somebody looks. */
+
 import { expect, it } from 'vitest';
-import { PlanDrafts } from '../../../src/kv/admin/plan-drafts.js';
+import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
+import { dryRunBalance } from '../../../src/kv/admin/dry-run.js';
 import { mapOf } from '../../shardctrl/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { unwrap } from '../../support/sim-cluster.js';
@@ -16,16 +18,15 @@ it('the balance is shown without slots that a plan has moved since it was found'
       { ...s2!, slots: [[0, 19]] as const },
     ],
   };
-  const drafts = new PlanDrafts({
+  const context = {
     clock: new SimClock(new SimScheduler()),
     shards: { slotStats: async () => [] },
-    controller: { pace: async () => null },
-    map: async () => ({ ok: true, value: { map: moved, retired: [] } }),
-    down: () => [],
-  });
+    controller: { pace: async () => null, map: async () => ({ map: moved, retired: [] }) },
+    maps: { map: null },
+  } as unknown as AdminContext;
   const limits = { max_pause_ms: null, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>
-    unwrap(await drafts.balance([{ from: 1, to: 2, slots: [slots] }], [], limits, 1_000)).moves;
+    unwrap(await dryRunBalance(context, [{ from: 1, to: 2, slots: [slots] }], limits, 1_000)).moves;
   expect(await shown([10, 29])).toMatchObject([{ from: 's1', to: 's2', slots: '20-29' }]);
   expect(await shown([10, 19])).toEqual([]);
 });

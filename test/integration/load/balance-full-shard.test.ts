@@ -36,7 +36,7 @@ it('nothing is balanced by itself into a shard whose disks are full', async () =
     await cluster.scheduler.runFor(5);
   }
   const history = cluster.controller().history();
-  const { plan } = unwrap(await cluster.settle(cluster.node(at).admin.balance(3_000)));
+  const { plan } = unwrap(await cluster.settle(cluster.node(at).admin.balance({}, 3_000)));
   expect(plan.moves.map(({ to }) => to)).toEqual([`s${full.id}`, `s${full.id}`]);
   expect(history).toEqual([]);
 });

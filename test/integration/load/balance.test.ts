@@ -28,11 +28,11 @@ async function press(cluster: SimCluster, keys: readonly string[], perSecond: nu
 }
 
 const hot = async (cluster: SimCluster, id: string, limit = 10) =>
-  unwrap(await cluster.settle(cluster.node(id).admin.hot(limit, 3_000)));
+  unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit }, 3_000)));
 const balance = async (cluster: SimCluster, id: string) =>
-  unwrap(await cluster.settle(cluster.node(id).admin.balance(3_000)));
+  unwrap(await cluster.settle(cluster.node(id).admin.balance({}, 3_000)));
 const line = async (cluster: SimCluster, id: string) =>
-  unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000))).balance;
+  unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000))).balance;
 
 describe('what is asked for most', () => {
   it('is the same whoever is asked, and adds up to what clients do, through whichever nodes', async () => {
@@ -53,13 +53,13 @@ describe('what is asked for most', () => {
       expect(loads).toEqual([1, 0]);
       expect(seen.keys.map(({ key }) => String(key)).sort()).toEqual([`${first}a`, `${first}b`, `${second}c`]);
       for (const key of seen.keys) {
-        expect(key.slot).toBe(slotOfKey(key.key));
+        expect(key.slot).toBe(slotOfKey(Buffer.from(key.key, key.key_encoding)));
         expect(Math.abs(key.requests_per_s - 10)).toBeLessThan(key.error_per_s + 1);
       }
       expect([seen.silent_nodes, seen.silent_shards]).toEqual([[], []]);
       expect((await hot(cluster, id, 1)).slots).toHaveLength(1);
     }
-    const { shards } = unwrap(await cluster.settle(cluster.node('n4').admin.cluster(2_000)));
+    const { shards } = unwrap(await cluster.settle(cluster.node('n4').admin.cluster({}, 2_000)));
     expect(shards[0]!.writes_per_s).toBeCloseTo(10, -1);
     expect(shards[1]).toMatchObject({ reads_per_s: 0, writes_per_s: 0 });
   });
@@ -149,7 +149,7 @@ describe('the balance of shards', () => {
     for (const id of ['n1', 'n4']) {
       const { admin } = cluster.node(id);
       const fromMs = cluster.scheduler.nowMs;
-      expect(errorOf(await cluster.settle(admin.balance(1_000))).code).toBe('unavailable');
+      expect(errorOf(await cluster.settle(admin.balance({}, 1_000))).code).toBe('unavailable');
       expect(errorOf(await cluster.settle(admin.startBalance({ dry_run: false }, 1_000))).code).toBe('unavailable');
       const set = await cluster.settle(admin.setBalance({ auto: true }, 1_000));
       expect(errorOf(set).code).toMatch(/^(no_leader|outcome_unknown)$/);

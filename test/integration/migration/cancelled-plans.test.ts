@@ -42,7 +42,7 @@ async function moving(): Promise<World> {
     ['s1', elsewhere],
     ['s2', 'n4'],
   ] as const) {
-    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader(shard, node, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: shard, to: node }, 5_000)));
   }
   cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
   // Steps take far more than 50 ms on such lines.
@@ -61,7 +61,7 @@ async function moving(): Promise<World> {
 
 async function cancel({ cluster, id }: World): Promise<PlanView> {
   const at = cluster.leaderOf(0)!;
-  return unwrap(await cluster.settle(cluster.node(at).admin.steerPlan(id, 'cancel', 5_000)));
+  return unwrap(await cluster.settle(cluster.node(at).admin.cancelPlan({ id }, 5_000)));
 }
 
 const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView) => ({
@@ -77,7 +77,7 @@ async function ended({ cluster, id }: World) {
   await cluster.untilPlanEnds();
   cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   await cluster.scheduler.runFor(1_000);
-  const view = unwrap(await cluster.settle(cluster.node('n4').admin.plan(id, 5_000)));
+  const view = unwrap(await cluster.settle(cluster.node('n4').admin.plan({ id }, 5_000)));
   const ending = view.moves[0]!.ending!;
   expect(ending.undoing.slot_count).toBe(0);
   const there = parseSlots(ending.forward.slots);
@@ -114,7 +114,7 @@ describe('a plan that is cancelled', () => {
   it('while it is paused, stays where it is', async () => {
     const world = await moving();
     const at = world.cluster.leaderOf(0)!;
-    unwrap(await world.cluster.settle(world.cluster.node(at).admin.steerPlan(world.id, 'pause', 5_000)));
+    unwrap(await world.cluster.settle(world.cluster.node(at).admin.pausePlan({ id: world.id }, 5_000)));
     await world.cluster.scheduler.runFor(3_000);
     expect(world.batch()).toBeUndefined();
     await cancel(world);
@@ -175,7 +175,7 @@ describe('a plan that is cancelled', () => {
   it('says nothing of an ending where there is none', async () => {
     const world = await moving();
     await world.cluster.untilPlanEnds();
-    const view = unwrap(await world.cluster.settle(world.cluster.node('n4').admin.plan(world.id, 5_000)));
+    const view = unwrap(await world.cluster.settle(world.cluster.node('n4').admin.plan({ id: world.id }, 5_000)));
     expect([view.state, view.moves[0]!.ending, view.reason]).toEqual(['done', undefined, undefined]);
   });
 });
@@ -186,9 +186,9 @@ describe('a plan of many batches that is cancelled midway', () => {
     const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 5_000)));
     const plan = () => cluster.controller().latestPlan()!;
     await cluster.until(() => plan().moves.some(({ moved }) => moved.length > 0), 'some slots to arrive');
-    await cluster.settle(cluster.node('n4').admin.steerPlan(id, 'cancel', 5_000));
+    await cluster.settle(cluster.node('n4').admin.cancelPlan({ id }, 5_000));
     await cluster.untilPlanEnds();
-    const view = unwrap(await cluster.settle(cluster.node('n2').admin.plan(id, 5_000)));
+    const view = unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id }, 5_000)));
     expect(view.state).toBe('cancelled');
     const map = cluster.controller().map()!;
     for (const move of view.moves) {

@@ -183,7 +183,7 @@ describe('a copy under a low rate', () => {
       .node('n1')
       .maps.membersOf(from)
       .find((id) => id !== cluster.leaderOf(from))!;
-    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader(`s${from}`, next, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: `s${from}`, to: next }, 5_000)));
     await cluster.until(() => cluster.leaderOf(from) === next, 'another leader');
     expect(await cluster.untilPlanEnds()).toBeLessThan(70_000);
     expect(cluster.controller().plan('p1')).toMatchObject({ status: 'done' });
@@ -242,7 +242,7 @@ describe('receipts of a plan', () => {
     await moveAll(cluster);
     await cluster.until(() => cluster.controller().runningPlan() === null, 'the plan to end');
     const page = async (at: string, after: number, limit: number) =>
-      unwrap(await cluster.settle(cluster.node(at).admin.receipts('p1', after, limit, 5_000)));
+      unwrap(await cluster.settle(cluster.node(at).admin.receipts({ id: 'p1', after, limit }, 5_000)));
     const all = await page('n4', 0, 1_000);
     expect(all.receipts.length).toBeGreaterThan(2);
     expect(all.next).toBeUndefined();
@@ -254,7 +254,7 @@ describe('receipts of a plan', () => {
     const first = await page('n1', 0, 2);
     expect([first.receipts, first.next]).toEqual([all.receipts.slice(0, 2), 2]);
     expect((await page('n2', 2, 1_000)).receipts).toEqual(all.receipts.slice(2));
-    const unknown = await cluster.settle(cluster.node('n1').admin.receipts('p9', 0, 1, 5_000));
+    const unknown = await cluster.settle(cluster.node('n1').admin.receipts({ id: 'p9', after: 0, limit: 1 }, 5_000));
     expect(unknown).toMatchObject({ ok: false, error: { code: 'not_found' } });
   });
 });

@@ -19,7 +19,7 @@ async function damagedAtStart() {
 it('a replica that was damaged when its node started is shown as damaged, not as down', async () => {
   const cluster = await damagedAtStart();
   for (const asked of ['n1', 'n3']) {
-    const { shards } = unwrap(await cluster.settle(cluster.node(asked).admin.cluster(5_000)));
+    const { shards } = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
     const members = shards.map(({ members }) => members.find(({ node }) => node === 'n3'));
     expect(members).toMatchObject([{ state: 'damaged', applied: null, lag: null }, { state: 'ok' }]);
   }

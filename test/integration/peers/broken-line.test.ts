@@ -66,7 +66,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
   it('takes commands for the controller', async () => {
     const { cluster, asked } = await broken(0);
     const { admin } = cluster.node(asked);
-    const changed = await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 600_000 }, 5_000));
+    const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));
     expect(unwrap(changed)).toEqual({ rebuild_after: '10m' });
   }, 60_000);
 
@@ -84,7 +84,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
 
   it('says that all is served', async () => {
     const { cluster, leader, asked } = await broken(0);
-    const view = unwrap(await cluster.settle(cluster.node(asked).admin.cluster(5_000)));
+    const view = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
     expect(view.health).toBe(`${leader} is out of reach for ${asked}, not for others`);
     expect([view.controller.leader, view.missing_replicas]).toEqual([leader, []]);
     expect(view.shards.map(({ state }) => state)).toEqual(['ok', 'ok', 'ok']);
@@ -96,14 +96,14 @@ it('a node that only the leader of the controller does not reach keeps its repli
   await cluster.scheduler.runFor(15_000);
   const leader = cluster.leaderOf(0)!;
   const { admin, maps } = cluster.node(leader);
-  unwrap(await cluster.settle(admin.changeSettings({ rebuildAfter_ms: 300_000 }, 5_000)));
+  unwrap(await cluster.settle(admin.changeSettings({ rebuild_after: '300s' }, 5_000)));
   const members = () => maps.map!.shards.map((shard) => shard.members);
   const before = members();
   const other = [...cluster.machines.keys()].find((id) => id !== leader)!;
   cluster.network.partition(leader, other);
   await cluster.scheduler.runFor(600_000);
   expect(members()).toEqual(before);
-  unwrap(await cluster.settle(admin.removeNode(other, 5_000)));
+  unwrap(await cluster.settle(admin.removeNode({ id: other }, 5_000)));
   await cluster.until(() => maps.map!.gone.includes(other), 'the node to leave', 300_000);
   expect(cluster.node(other).host.groups()).toEqual([]);
 }, 120_000);

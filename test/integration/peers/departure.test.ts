@@ -7,7 +7,7 @@ import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster
 const LEFT = /has left this cluster for good and serves nothing any more/;
 
 const drain = async (cluster: SimCluster, by: string, id: string): Promise<void> => {
-  unwrap(await cluster.settle(cluster.node(by).admin.removeNode(id, 8_000)));
+  unwrap(await cluster.settle(cluster.node(by).admin.removeNode({ id }, 8_000)));
   await left(cluster, id);
 };
 
@@ -46,17 +46,17 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
     error: refused,
   });
   const answers: Promise<Result<unknown>>[] = [
-    admin.cluster(8_000),
-    admin.map(null, 99, 8_000),
-    admin.plan(null, 8_000),
+    admin.cluster({}, 8_000),
+    admin.map({ wait_epoch: 99 }, 8_000),
+    admin.latestPlan({}, 8_000),
     admin.reshard({ shards: 3, dry_run: false }, 8_000),
-    admin.members('s1', 8_000),
-    admin.removeNode('n1', 8_000),
-    admin.settings(8_000),
-    admin.changeSettings({ rebuildAfter_ms: null }, 8_000),
+    admin.members({ id: 's1' }, 8_000),
+    admin.removeNode({ id: 'n1' }, 8_000),
+    admin.settings({}, 8_000),
+    admin.changeSettings({ rebuild_after: null }, 8_000),
   ];
   for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(refused);
-  expect(errorOf(admin.locate(Buffer.from('key-1')))).toEqual(refused);
+  expect(errorOf(await admin.locate({ key: Buffer.from('key-1') }, 1_000))).toEqual(refused);
   // At once: nobody is asked, and nothing waited for.
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(100);
 }
@@ -138,7 +138,7 @@ describe('a node that was there when it was drained', () => {
     await drain(cluster, 'n4', 'n4');
     await learned(cluster, 'n4');
     for (const id of ['n1', 'n4']) {
-      const again = await cluster.settle(cluster.node(id).admin.removeNode('n4', 8_000));
+      const again = await cluster.settle(cluster.node(id).admin.removeNode({ id: 'n4' }, 8_000));
       expect(errorOf(again)).toEqual({ code: 'not_found', detail: 'n4 has left the cluster' });
     }
   });

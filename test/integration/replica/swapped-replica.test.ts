@@ -15,7 +15,7 @@ it('a replica that is moved by hand does not lower how many the shard is to have
       .map()!
       .shards.find((shard) => shard.id === id)!;
   expect(shardOf(4)).toMatchObject({ replicas: 3, members: [{}, {}] });
-  const swapped = cluster.node('n2').admin.changeMembers('s4', { add: ['n3'], remove: ['n1'] }, 5_000);
+  const swapped = cluster.node('n2').admin.changeMembers({ id: 's4', add: ['n3'], remove: ['n1'] }, 5_000);
   unwrap(await cluster.settle(swapped));
   await cluster.until(() => shardOf(1).members.length === 3 && shardOf(3).members.length === 3, 'the others', 120_000);
   await cluster.scheduler.runFor(60_000);

@@ -25,7 +25,7 @@ it('F36: where most disks are nearly full a shard takes no data, but deletions, 
     const error = { code: 'unavailable', shard: 's1', detail };
     expect(await cluster.execute(id, put('c', 'v'), { timeoutMs: 500 })).toMatchObject({ kind: 'failed', error });
   }
-  const { health } = unwrap(await cluster.settle(cluster.node('n3').admin.cluster(1_000)));
+  const { health } = unwrap(await cluster.settle(cluster.node('n3').admin.cluster({}, 1_000)));
   expect(health).toBe('n1 is short of disk space; n2 is short of disk space');
   expect((await cluster.execute('n1', remove('a'))).kind).toBe('deleted');
   const leader = cluster.leaderOf(1)!;

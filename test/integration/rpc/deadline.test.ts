@@ -1,6 +1,8 @@
 /** One deadline for all steps of a request about members. */
+
 import { describe, expect, it } from 'vitest';
-import { MembersAdmin, type MembersAdminOptions } from '../../../src/kv/admin/members-admin.js';
+import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
+import { memberHandlers } from '../../../src/kv/admin/member-handlers.js';
 import type { ControllerClient, ControllerOutcome } from '../../../src/kv/cluster/controller-client.js';
 import type { MembersResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
@@ -52,7 +54,8 @@ function world(takesMs: readonly number[]) {
   };
   const maps = new ShardMapCache();
   maps.offer(map, []);
-  const admin = new MembersAdmin({
+  const admin = memberHandlers({
+    controllerNodes: () => ['n1'],
     self: 'n1',
     clock,
     maps,
@@ -67,7 +70,7 @@ function world(takesMs: readonly number[]) {
         (await after<ControllerOutcome>('propose', timeoutMs, begun)) ?? { kind: 'unknown' },
     } as unknown as ControllerClient,
     hello: { state: () => 'healthy', isThere: () => true, away: () => '' } as unknown as NodeLiveness,
-  } as Partial<MembersAdminOptions> as MembersAdminOptions);
+  } as Partial<Omit<AdminContext, 'shards'>> & { shards: Partial<AdminContext['shards']> } as AdminContext);
   /** What it came to, and when. */
   const run = async <T>(answer: Promise<T>): Promise<{ readonly value: T; readonly atMs: number }> => {
     let done: { readonly value: T; readonly atMs: number } | null = null;
@@ -85,7 +88,7 @@ const CHANGE = { add: ['n4'], remove: ['n3'] };
 describe('a request of several steps', () => {
   it('gives each what those before it have left', async () => {
     const { admin, asked, run } = world([300, 200, 250, 10]);
-    const { value, atMs } = await run(admin.changeMembers('s1', CHANGE, 1_000));
+    const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(value.ok).toBe(true);
     expect(asked).toEqual(['members 1000', 'membership 700', 'propose 500', 'members 250']);
     expect(atMs).toBe(760);
@@ -93,29 +96,29 @@ describe('a request of several steps', () => {
 
   it('has begun, even if there is no time left to look', async () => {
     const { admin, run } = world([300, 300, 300, 5_000]);
-    const { value, atMs } = await run(admin.changeMembers('s1', CHANGE, 1_000));
+    const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(value).toMatchObject({ ok: true, value: { joining: ['n4'], leaving: ['n3'] } });
     expect(atMs).toBe(1_000);
   });
 
   it('changes nothing where time is over before it could begin', async () => {
     const { admin, asked, run } = world([600, 400]);
-    const { value, atMs } = await run(admin.changeMembers('s1', CHANGE, 1_000));
-    expect(errorOf(value)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('nothing has begun') });
+    const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
+    expect(errorOf(value)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('nothing changed') });
     expect(asked).toEqual(['members 1000', 'membership 400']);
     expect(atMs).toBe(1_000);
   });
 
   it('is in doubt only where it was sent', async () => {
     const { admin, run } = world([100, 100, 5_000]);
-    const { value, atMs } = await run(admin.changeMembers('s1', CHANGE, 1_000));
+    const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(errorOf(value).code).toBe('outcome_unknown');
     expect(atMs).toBe(1_000);
   });
 
   it('ends in time also where a leadership does not come about', async () => {
     const { admin, run } = world([100, 100]);
-    const { value, atMs } = await run(admin.transferLeader('s1', 'n2', 1_500));
+    const { value, atMs } = await run(admin.transferLeader({ id: 's1', to: 'n2' }, 1_500));
     expect(errorOf(value)).toMatchObject({ code: 'outcome_unknown', detail: expect.stringContaining('n2') });
     expect(atMs).toBeLessThanOrEqual(1_500);
   });

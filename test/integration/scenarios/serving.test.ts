@@ -284,7 +284,7 @@ describe('counts', () => {
     for (const shards of [2, 4]) {
       if (shards === 4) await reshard(cluster, 4);
       for (const id of idsOf(cluster)) {
-        const view = unwrap(await cluster.settle(cluster.node(id).admin.cluster(2_000)));
+        const view = unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000)));
         const counts = view.shards.map((shard) => shard.keys ?? Number.NaN);
         expect(counts).toHaveLength(shards);
         expect(counts.reduce((sum, count) => sum + count, 0)).toBe(600);

@@ -105,7 +105,7 @@ async function answersOf(cluster: SimCluster, epochs: number): Promise<ReadonlyM
   for (const id of idsOf(cluster)) {
     if (cluster.machine(id).node === null) continue;
     const { admin } = cluster.node(id);
-    const maps = Array.from({ length: epochs }, (_, i) => admin.map(i + 1, null, 10_000));
+    const maps = Array.from({ length: epochs }, (_, i) => admin.map({ epoch: i + 1 }, 10_000));
     answers.set(id, JSON.stringify((await cluster.settle(Promise.all(maps))).map(unwrap)));
   }
   return answers;

@@ -21,7 +21,7 @@ it('the second one waits for the first, and is clean as well', async () => {
   const begin = async (at: string, shard: string): Promise<string> =>
     unwrap(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, shards: [shard] }, 5_000))).id;
   const look = async (id: string): Promise<VerifyView> =>
-    unwrap(await cluster.settle(cluster.node('n1').admin.verification(id, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.verification({ id }, 5_000)));
   const first = await begin('n1', 's1');
   await cluster.scheduler.runFor(1_000);
   const second = await begin('n2', 's2');

@@ -12,7 +12,7 @@ it('a verification of a plan is clean though somebody asked for what is there al
   const request = { shards: ['s2'], plan, mib_per_s: 1, give_up_ms: 3_600_000 };
   const { id } = unwrap(await cluster.settle(admin.verify(request, 5_000)));
   expect(unwrap(await cluster.settle(admin.move(move, 5_000)))).toMatchObject({ id: 'p2', state: 'done', moves: [] });
-  const look = async () => unwrap(await cluster.settle(admin.verification(id, 5_000)));
+  const look = async () => unwrap(await cluster.settle(admin.verification({ id }, 5_000)));
   while ((await look()).state === 'running') await cluster.scheduler.runFor(100);
   const view = await look();
   expect([view.result, view.plan!.unchecked]).toEqual(['clean', []]);

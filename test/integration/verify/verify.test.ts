@@ -25,7 +25,7 @@ async function begin(cluster: SimCluster, at = 'n1', request: Partial<VerifyRequ
 }
 
 const look = async (cluster: SimCluster, id: string, at = 'n1'): Promise<VerifyView> =>
-  unwrap(await cluster.settle(cluster.node(at).admin.verification(id, 5_000)));
+  unwrap(await cluster.settle(cluster.node(at).admin.verification({ id }, 5_000)));
 
 async function ended(cluster: SimCluster, id: string, at = 'n1', limitMs = 300_000): Promise<VerifyView> {
   const untilMs = cluster.scheduler.nowMs + limitMs;
@@ -112,7 +112,7 @@ describe('a verification of sound replicas', () => {
     expect((await look(cluster, begun.id)).shards[0]!.state).toBe('reading');
     const before = cluster.leaderOf(1)!;
     const to = followerOf(cluster, 1);
-    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader('s1', to, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to }, 5_000)));
     expect(cluster.leaderOf(1)).not.toBe(before);
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
   });
@@ -141,7 +141,7 @@ describe('a verification of sound replicas', () => {
     expect(openSnapshots(cluster)).toBe(0);
     expect(await verified(cluster, 'n2')).toMatchObject({ result: 'clean' });
     // What its node remembered is gone with it.
-    const lost = await cluster.settle(cluster.node('n3').admin.verification(first.id, 5_000));
+    const lost = await cluster.settle(cluster.node('n3').admin.verification({ id: first.id }, 5_000));
     expect(errorOf(lost)).toMatchObject({ code: 'not_found', detail: expect.stringContaining('started again') });
   });
 });
@@ -298,7 +298,7 @@ describe('what a verification holds', () => {
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(1_500);
     expect(openSnapshots(cluster)).toBe(3);
-    const answer = await cluster.settle(cluster.node('n3').admin.cancelVerification(begun.id, 5_000));
+    const answer = await cluster.settle(cluster.node('n3').admin.cancelVerification({ id: begun.id }, 5_000));
     expect(unwrap(answer)).toMatchObject({ state: 'cancelled', result: 'incomplete' });
     await cluster.until(() => openSnapshots(cluster) === 0, 'all views to be closed', 10_000);
     // And the next one may begin.
@@ -314,7 +314,7 @@ describe('what a verification holds', () => {
     expect(openSnapshots(cluster)).toBe(2);
     await cluster.until(() => openSnapshots(cluster) === 0, 'all views to be closed', 40_000);
     const other = [...cluster.machines.keys()].find((id) => id !== asked)!;
-    const lost = await cluster.settle(cluster.node(other).admin.verification(begun.id, 3_000));
+    const lost = await cluster.settle(cluster.node(other).admin.verification({ id: begun.id }, 3_000));
     expect(errorOf(lost)).toMatchObject({
       code: 'unavailable',
       detail: expect.stringContaining(`${asked}, which carries on`),
@@ -358,7 +358,7 @@ describe('what a verification holds', () => {
     const other = await begin(cluster, 'n2');
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
     expect(await ended(cluster, other.id, 'n2')).toMatchObject({ result: 'clean' });
-    const all = unwrap(await cluster.settle(cluster.node('n3').admin.verifications(5_000)));
+    const all = unwrap(await cluster.settle(cluster.node('n3').admin.verifications({}, 5_000)));
     expect([all.runs.map(({ id, result }) => [id, result]), all.silent]).toEqual([
       [
         [other.id, 'clean'],
@@ -371,7 +371,7 @@ describe('what a verification holds', () => {
   it('is not known under names that nobody gave', async () => {
     const cluster = await filled({ shards: 1 });
     for (const id of ['x', 'n1-00000000', 'n9-00000000', '']) {
-      const answer = await cluster.settle(cluster.node('n2').admin.verification(id, 3_000));
+      const answer = await cluster.settle(cluster.node('n2').admin.verification({ id }, 3_000));
       expect(errorOf(answer).code).toBe('not_found');
     }
   });

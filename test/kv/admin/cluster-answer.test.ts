@@ -4,7 +4,8 @@
  */
 
 import { expect, it } from 'vitest';
-import { ClusterReporter, type ClusterReporterOptions } from '../../../src/kv/admin/cluster-reporter.js';
+import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
+import { ClusterReporter } from '../../../src/kv/admin/cluster-reporter.js';
 import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/cluster/controller-client.js';
 import { serveController } from '../../../src/kv/cluster/controller-service.js';
 import type { Handler } from '../../../src/kv/rpc/rpc.js';
@@ -55,7 +56,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     hello: { state: () => 'healthy', sinceMs: () => 0, waysTo: () => [] },
     room: { isNearlyFull: () => false },
     controllerNodes: () => ['n1'],
-  } as unknown as ClusterReporterOptions);
+  } as unknown as AdminContext);
   const view = await reporter.report(controller.map, 1_000);
   expect(view.shards).toHaveLength(controller.map.shards.length);
   return bytes;

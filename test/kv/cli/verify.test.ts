@@ -150,7 +150,7 @@ s1     records    120  n3    read     10  2.0 KiB  100 %  -
       keys: 1_000,
       bytes: 1_048_576,
       differences: [
-        { ...ROTTEN, kind: 'receipt', nodes: [], key: null, key_encoding: null, detail: 'receipt 3 of m1: …' },
+        { ...ROTTEN, kind: 'receipt' as const, nodes: [], key: null, key_encoding: null, detail: 'receipt 3 of m1: …' },
       ],
       unchecked: ['who owns the slots now: p6 is no longer kept'],
     };

@@ -3,7 +3,6 @@
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
-import { expect } from 'vitest';
 import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../src/kv/http/http-api.js';
 import { FakeAdmin, FakeKv } from './fake-services.js';
 
@@ -43,7 +42,7 @@ export class ApiFixture {
       };
     this.api = createHttpApi({
       kv: this.kv,
-      admin: this.admin,
+      admin: this.admin.service,
       config: { valueBytes: VALUE_BYTES, inflightBytes: 64 * VALUE_BYTES, cors: null, ...config },
       log: { isLevelEnabled: () => this.debug, debug: line('debug'), info: line('info'), error: line('error') },
       metrics: {
@@ -164,12 +163,4 @@ export class RawSocket {
   untilClosed(): Promise<string> {
     return this.until(() => false);
   }
-}
-
-/** A request that is to be refused, and how it is: as a problem of RFC 9457. */
-export async function refusalOf(api: ApiFixture, method: string, path: string, body?: string) {
-  const reply = await api.call(method, path, body === undefined ? {} : { body });
-  const { code, detail } = reply.json();
-  expect(reply.headers['content-type']).toBe('application/problem+json');
-  return { status: reply.status, code, detail: String(detail) };
 }

@@ -61,7 +61,7 @@ const isDismissed = ({ cluster }: Run, shard: number, node: string): boolean =>
 /** Until the node knows of it. */
 export async function dismiss(run: Run, shard: number, node: string): Promise<void> {
   const begun = await ask(run, (admin) => [
-    admin.changeMembers(shardName(shard), { add: [], remove: [node] }, TIMEOUT_MS),
+    admin.changeMembers({ id: shardName(shard), add: [], remove: [node] }, TIMEOUT_MS),
   ]);
   if (begun && !(await run.until(() => isDismissed(run, shard, node), CALM_LIMIT_MS)))
     run.fail(`${node} stays a member of ${shardName(shard)}`);
@@ -73,7 +73,7 @@ async function drainTwo(run: Run, { nodes, shards }: ShardMap): Promise<void> {
   const load = (id: string): number => shards.filter(({ members }) => members.some(({ node }) => node === id)).length;
   const ids = nodes.map(({ id }) => id).sort((a, b) => load(a) - load(b));
   const leaving = [ids.at(-1)!, ids[0]!];
-  if (!(await ask(run, (admin) => leaving.map((id) => admin.removeNode(id, TIMEOUT_MS))))) return;
+  if (!(await ask(run, (admin) => leaving.map((id) => admin.removeNode({ id }, TIMEOUT_MS))))) return;
   const left = (id: string): boolean => cluster.gone().includes(id) && cluster.node(id).engines.length === 0;
   if (!(await until(() => leaving.every(left), CALM_LIMIT_MS)))
     fail(`${leaving} have not both left, with nothing on their disks: ${cluster.describe()}`);

@@ -40,7 +40,7 @@ export class FinalVerification {
     const shards = (this.#options.shards ?? this.#map.shards.map(({ id }) => id)).map(shardName);
     const clock = node.clock!;
     const look = (id: string): void => {
-      void admin.verification(id, TIMEOUT_MS).then((answer) => {
+      void admin.verification({ id }, TIMEOUT_MS).then((answer) => {
         if (!answer.ok) this.#refusal = answer.error.detail;
         else if (answer.value.state !== 'running') this.#view = answer.value;
         else clock.after(EVERY_MS, () => look(id));

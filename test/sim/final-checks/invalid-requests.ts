@@ -23,10 +23,10 @@ function impossibleOrders({ nodes, shards }: ShardMap): Orders {
   const grow = { shards: shards.length + 1, dry_run: false };
   const allButOne = nodes.slice(1).map(({ id }) => id);
   return {
-    'a shard of one replica': (admin) => admin.changeMembers(shard, { add: [], remove: others }, TIMEOUT_MS),
-    'a second replica on a node': (admin) => admin.changeMembers(shard, { add: [first!], remove: [] }, TIMEOUT_MS),
-    'a replica on a stranger': (admin) => admin.changeMembers(shard, { add: ['stranger'], remove: [] }, TIMEOUT_MS),
-    'a stranger as a leader': (admin) => admin.transferLeader(shard, 'stranger', TIMEOUT_MS),
+    'a shard of one replica': (admin) => admin.changeMembers({ id: shard, add: [], remove: others }, TIMEOUT_MS),
+    'a second replica on a node': (admin) => admin.changeMembers({ id: shard, add: [first!], remove: [] }, TIMEOUT_MS),
+    'a replica on a stranger': (admin) => admin.changeMembers({ id: shard, add: ['stranger'], remove: [] }, TIMEOUT_MS),
+    'a stranger as a leader': (admin) => admin.transferLeader({ id: shard, to: 'stranger' }, TIMEOUT_MS),
     'no shards': (admin) => admin.reshard({ shards: 0, dry_run: false }, TIMEOUT_MS),
     'a new shard of one replica': (admin) => admin.reshard({ ...grow, replicas: 1 }, TIMEOUT_MS),
     'more replicas than nodes': (admin) => admin.reshard({ ...grow, replicas: nodes.length + 1 }, TIMEOUT_MS),

@@ -13,14 +13,13 @@ import express, {
 import type { AdminService, KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
 import { fail } from '../../api/result.js';
-import type { AdminRoute } from '../admin-route.js';
-import { ADMIN_ROUTES } from '../admin-routes.js';
 import { noSuchPath } from '../keys/exchange.js';
 import { BodyBudget, declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
 import { type HttpResponse, methodNotAllowed, problemResponse, rejectionResponse } from '../server/response.js';
+import { createEndpoints, type Endpoint } from './endpoints.js';
 
 export interface ExpressAppOptions {
   readonly kv: KvService;
@@ -31,7 +30,6 @@ export interface ExpressAppOptions {
 
 /** Plans are small; anything near this is a mistake. */
 const JSON_BYTES_MAX = 65_536;
-const METRICS_PATH = '/metrics';
 
 export function createExpressApp(options: ExpressAppOptions): Express {
   const { kv, responder } = options;
@@ -44,26 +42,19 @@ export function createExpressApp(options: ExpressAppOptions): Express {
   // Queries are parsed here, strictly, from the raw target.
   app.set('query parser', false);
   app.use(beginCall(options));
-  const byPath = groupByPath();
-  for (const [path, routes] of byPath) mount(app, path, routes, options);
+  const endpoints = createEndpoints(options.admin, () => kv.epoch());
+  for (const path of new Set(endpoints.map((endpoint) => endpoint.path))) {
+    const atPath = endpoints.filter((endpoint) => endpoint.path === path);
+    mount(app, path, atPath, options);
+  }
   if (options.prometheus !== undefined) mountMetrics(app, options.prometheus, options);
   app.use((req, res) => responder.send(callOf(res, req), noSuchPath(kv, req.originalUrl)));
   app.use(errorHandler(options));
   return app;
 }
 
-function groupByPath(): Map<string, AdminRoute[]> {
-  const byPath = new Map<string, AdminRoute[]>();
-  for (const route of ADMIN_ROUTES) {
-    const routes = byPath.get(route.path);
-    if (routes === undefined) byPath.set(route.path, [route]);
-    else routes.push(route);
-  }
-  return byPath;
-}
-
 interface Locals {
-  began_ms?: number;
+  startMs?: number;
   requestId?: string;
 }
 
@@ -71,28 +62,28 @@ interface Locals {
 function beginCall({ kv, responder }: ExpressAppOptions): RequestHandler {
   return (req, res, next) => {
     const locals: Locals = res.locals;
-    locals.began_ms = performance.now();
+    locals.startMs = performance.now();
     locals.requestId = requestIdOf(req.headers);
     try {
       decodeURIComponent(req.originalUrl.slice(0, pathEnd(req.originalUrl)));
     } catch {
-      const refusal = fail('invalid_argument', 'the path has a malformed percent-escape');
-      responder.send(callOf(res, req), rejectionResponse(refusal, kv.epoch()));
+      const rejection = fail('invalid_argument', 'the path has a malformed percent-escape');
+      responder.send(callOf(res, req), rejectionResponse(rejection, kv.epoch()));
       return;
     }
     next();
   };
 }
 
-function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid', waits = false): Call {
+function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid', longPoll = false): Call {
   const locals: Locals = res.locals;
   return {
     req,
     res,
     operation,
     requestId: locals.requestId ?? requestIdOf(req.headers),
-    startMs: locals.began_ms ?? performance.now(),
-    longPoll: waits,
+    startMs: locals.startMs ?? performance.now(),
+    longPoll,
   };
 }
 
@@ -104,8 +95,8 @@ const JSON_LIMITS = { valueBytes: JSON_BYTES_MAX, budget: new BodyBudget(Number.
  * charset, and calls a body too large only after it has read all of it.
  */
 function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
-  const refusal = (detail: string): HttpResponse => rejectionResponse(fail('invalid_body', detail), kv.epoch());
-  const tooLarge = (): HttpResponse => refusal(`the body is larger than ${JSON_BYTES_MAX} bytes`);
+  const rejection = (detail: string): HttpResponse => rejectionResponse(fail('invalid_body', detail), kv.epoch());
+  const tooLarge = (): HttpResponse => rejection(`the body is larger than ${JSON_BYTES_MAX} bytes`);
   return (req, res, next) => {
     const declaredBytes = declaredLength(req);
     if (declaredBytes !== null && declaredBytes > JSON_BYTES_MAX) {
@@ -118,7 +109,7 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
         JSON_LIMITS.budget.release(result.body.length, null);
         const parsed = parseJson(result.body);
         if (parsed === null) {
-          responder.send(callOf(res, req), refusal('the body is not JSON'));
+          responder.send(callOf(res, req), rejection('the body is not JSON'));
           return;
         }
         req.body = parsed.value;
@@ -141,60 +132,46 @@ function parseJson(body: Buffer): { readonly value: unknown } | null {
   }
 }
 
-const METHODS = { POST: 'post', PUT: 'put', DELETE: 'delete' } as const;
+const METHODS = { GET: 'get', POST: 'post', PUT: 'put', DELETE: 'delete' } as const;
 
-function mount(app: Express, path: string, routes: readonly AdminRoute[], options: ExpressAppOptions): void {
-  const { kv, responder } = options;
-  const json = readJson(options);
-  const route = app.route(path);
-  for (const entry of routes) {
-    const run = runRoute(entry, options);
-    if (entry.method === 'GET') route.get(run).head(run);
-    else if (entry.ignoresBody) route[METHODS[entry.method]](run);
-    else if (entry.method === 'POST') route.post(json, run);
-    else if (entry.method === 'PUT') route.put(json, run);
-    // A body has no meaning here. It is read all the same: one that asks for something must not be passed over.
-    else route.delete(json, run);
+/** Mounts the endpoints of one path. Express serves HEAD with the GET handler. */
+function mount(app: Express, path: string, endpoints: readonly Endpoint[], options: ExpressAppOptions): void {
+  const route = app.route(path.replace(/\{(\w+)\}/g, ':$1'));
+  for (const endpoint of endpoints) {
+    route[METHODS[endpoint.method]](endpoint.readsBody ? [readJson(options)] : [], serve(endpoint, options));
   }
-  const allow = routes.map((entry) => (entry.method === 'GET' ? 'GET, HEAD' : entry.method)).join(', ');
-  route.all((req, res) => {
-    responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, allow), kv.epoch()));
-  });
+  const allow = endpoints.map(({ method }) => (method === 'GET' ? 'GET, HEAD' : method)).join(', ');
+  route.all(rejectMethod(allow, options));
 }
 
-function runRoute(entry: AdminRoute, options: ExpressAppOptions): RequestHandler {
-  const known = entry.parameters === null ? null : new Set(entry.parameters);
-  const operation: ApiOperation = entry.path.startsWith('/v1/') ? 'admin' : 'probe';
+function rejectMethod(allow: string, { kv, responder }: ExpressAppOptions): RequestHandler {
+  return (req, res) =>
+    responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, allow), kv.epoch()));
+}
+
+function serve(endpoint: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
+  const operation = endpoint.path.startsWith('/v1/') ? 'admin' : 'probe';
   return async (req, res) => {
-    const call = callOf(res, req, operation, entry.waits);
-    const query = parseQuery(req.originalUrl, pathEnd(req.originalUrl), known);
-    let response: HttpResponse;
-    if (query.ok) {
-      const id = req.params['id'];
-      const request = { query: query.value, id: typeof id === 'string' ? id : '', body: req.body as unknown };
-      response = await entry.handle(options, request);
-    } else {
-      response = rejectionResponse(query, options.kv.epoch());
-    }
-    options.responder.send(call, response);
+    const query = parseQuery(req.originalUrl, pathEnd(req.originalUrl), endpoint.queryNames ?? null);
+    const response = query.ok
+      ? await endpoint.handle({ params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} })
+      : rejectionResponse(query, kv.epoch());
+    responder.send(callOf(res, req, operation, endpoint.longPoll), response);
   };
 }
 
 function mountMetrics(
   app: Express,
   prometheus: (req: IncomingMessage, res: ServerResponse) => void,
-  { kv, responder }: ExpressAppOptions,
+  options: ExpressAppOptions,
 ): void {
+  const { kv, responder } = options;
   const handle: RequestHandler = (req, res) => {
     responder.prepare(callOf(res, req, 'probe'));
     res.setHeader('X-Quorate-Epoch', String(kv.epoch()));
     prometheus(req, res);
   };
-  const route = app.route(METRICS_PATH);
-  route.get(handle).head(handle);
-  route.all((req, res) => {
-    responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, 'GET, HEAD'), kv.epoch()));
-  });
+  app.route('/metrics').get(handle).all(rejectMethod('GET, HEAD', options));
 }
 
 /** What comes here is a defect. */

@@ -80,12 +80,15 @@ export function timeoutParameter(query: Query): Parsed<number> {
   return timeout.ok ? { ok: true, value: timeout.value ?? TIMEOUT_MS_DEFAULT } : timeout;
 }
 
+/** Parses a decimal integer without sign or leading zeros. Returns NaN for anything else. */
+export const parseInteger = (text: string): number => (/^(0|[1-9][0-9]*)$/.test(text) ? Number(text) : Number.NaN);
+
 /** A whole number between the bounds, or null where it is not given. */
 export function integerParameter(query: Query, name: string, min: number, max: number): Parsed<number | null> {
   const text = textParameter(query, name);
   if (!text.ok) return text;
   if (text.value === null) return NOT_GIVEN;
-  const number = /^(0|[1-9][0-9]*)$/.test(text.value) ? Number(text.value) : Number.NaN;
+  const number = parseInteger(text.value);
   if (!(number >= min && number <= max))
     return fail('invalid_argument', `${name} is a whole number from ${min} to ${max}`);
   return { ok: true, value: number };

@@ -58,7 +58,7 @@ export class AutoBalance {
     const dice = random.next();
     if (!this.#isSet || dice < 0.1) this.#set();
     else if (dice < 0.35) this.#allowRebuilds();
-    else if (dice < 0.5) this.#ask('tell of the balance', (admin) => admin.balance(TIMEOUT_MS));
+    else if (dice < 0.5) this.#ask('tell of the balance', (admin) => admin.balance({}, TIMEOUT_MS));
     else if (dice < 0.7 || !this.#byHand) this.#show();
     else this.#ask('balance', (admin) => admin.startBalance({ dry_run: false }, TIMEOUT_MS));
   }
@@ -82,7 +82,7 @@ export class AutoBalance {
   #allowRebuilds(): void {
     const rebuildAfterMs = this.#random.pick(REBUILD_AFTER_MS);
     this.#ask(`rebuild after ${rebuildAfterMs} ms`, (admin) =>
-      admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS),
+      admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
     );
   }
 

@@ -75,7 +75,7 @@ export class Auditor {
       if (life === null) this.#run = null;
       else
         this.#ask(node, (admin) =>
-          admin.verification(id, TIMEOUT_MS).then((answer) => {
+          admin.verification({ id }, TIMEOUT_MS).then((answer) => {
             if (answer.ok && answer.value.state === 'running') return;
             this.#run = null;
             if (answer.ok) this.#judge(answer.value);
@@ -105,6 +105,6 @@ export class Auditor {
   }
 
   #cancel({ node, id }: Run): void {
-    this.#ask(node, (admin) => admin.cancelVerification(id, TIMEOUT_MS).then(() => undefined));
+    this.#ask(node, (admin) => admin.cancelVerification({ id }, TIMEOUT_MS).then(() => undefined));
   }
 }

@@ -55,7 +55,7 @@ export class SwitchOff {
     const askedMs = scheduler.nowMs;
     const ask = async (): Promise<void> => {
       const balance = await admin.setBalance({ auto: false }, TIMEOUT_MS);
-      const rebuilds = await admin.changeSettings({ rebuildAfter_ms: null }, TIMEOUT_MS);
+      const rebuilds = await admin.changeSettings({ rebuild_after: null }, TIMEOUT_MS);
       if (!balance.ok || !rebuilds.ok || askedMs < this.#begunMs + PATIENCE_MS || this.#over) return;
       this.#over = true;
       trace.add('nemesis', 'nothing begins by itself any more');

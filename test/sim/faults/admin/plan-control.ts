@@ -39,7 +39,7 @@ export class Operator {
     const admin = node.node?.admin;
     if (admin === undefined) return;
     node.clock?.run(() => {
-      void admin.plan(null, TIMEOUT_MS).then((found) => {
+      void admin.latestPlan({}, TIMEOUT_MS).then((found) => {
         if (!found.ok || !['running', 'paused'].includes(found.value.state)) return undefined;
         const { id } = found.value;
         trace.add('nemesis', `asks ${node.id} to ${action} plan ${id}`);
@@ -55,7 +55,7 @@ export class Operator {
   }
 
   async #ask(admin: AdminService, id: string, action: PlanAction): Promise<void> {
-    const answer = await admin.steerPlan(id, action, TIMEOUT_MS);
+    const answer = await admin[`${action}Plan`]({ id }, TIMEOUT_MS);
     if (answer.ok) this.#options.trace.add('nemesis', `plan ${id} is ${answer.value.state}`);
     else if (!EXPECTED.has(answer.error.code))
       this.#options.failed(`to ${action} plan ${id} was refused with ${answer.error.code}: ${answer.error.detail}`);

@@ -110,7 +110,13 @@ export class RosterNemesis {
       const done = (): void => {
         this.#rebuildAfterMs = rebuildAfterMs;
       };
-      this.#ask(what, (admin) => admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS), done, random);
+      this.#ask(
+        what,
+        (admin) =>
+          admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
+        done,
+        random,
+      );
     }
     if (scheduler.nowMs < this.#awayUntilMs || !random.chance(0.6)) return;
     const shards = newestMap(this.#options.nodes)?.shards ?? [];
@@ -181,7 +187,7 @@ export class RosterNemesis {
       const others = newestMap(this.#options.nodes)?.nodes.filter((node) => node.id !== id) ?? [];
       if (others.length > 0) this.#drainNode(this.#pairs.pick(others).id);
     };
-    this.#ask(`drain ${id}`, (admin) => admin.removeNode(id, TIMEOUT_MS), done);
+    this.#ask(`drain ${id}`, (admin) => admin.removeNode({ id }, TIMEOUT_MS), done);
   }
 
   /** This shard has removed records. One that has given away its last slot is retired soon after, whatever happens to its members then. */
@@ -209,7 +215,7 @@ export class RosterNemesis {
 
   #askForChange(shard: ShardEntry, add: string[], remove: string[], random: SimRandom): void {
     const what = `change s${shard.id} by +${add} -${remove}`;
-    this.#ask(what, (admin) => admin.changeMembers(`s${shard.id}`, { add, remove }, TIMEOUT_MS), undefined, random);
+    this.#ask(what, (admin) => admin.changeMembers({ id: `s${shard.id}`, add, remove }, TIMEOUT_MS), undefined, random);
   }
 
   /**

@@ -73,7 +73,9 @@ async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: Sim
   const controller = leaderOf(stage.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
   if (controller === undefined) return;
   const { rebuildAfter_ms: rebuildAfterMs } = controller.settings();
-  await ask(stage, (admin) => [admin.changeSettings({ rebuildAfter_ms: rebuildAfterMs }, TIMEOUT_MS)]);
+  await ask(stage, (admin) => [
+    admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
+  ]);
   for (const node of members) {
     node.logTap = (bytes, offset) => {
       if (!isBatchAt(bytes, offset) || copiesOf(id, bytes) !== 1) return;

@@ -24,7 +24,7 @@ export function canSpareANode(run: Run): boolean {
 /** `watch` is called again and again meanwhile. */
 export async function drain(run: Run, id: NodeId, random: SimRandom, watch = (): void => {}): Promise<void> {
   const { cluster, fail, network, until } = run;
-  if ((await order(run, (admin) => admin.removeNode(id, TIMEOUT_MS))) === null) return;
+  if ((await order(run, (admin) => admin.removeNode({ id }, TIMEOUT_MS))) === null) return;
   const forget = random.chance(LEARNS_LATE) ? holdUpLastWord(run, id) : () => {};
   const hasLeft = await until(() => {
     watch();

@@ -34,7 +34,7 @@ export async function order<T>(run: Run, call: (admin: AdminService) => Promise<
 
 /** True: it has begun. */
 export const beginChange = async (run: Run, shard: GroupId, add: NodeId[], remove: NodeId[]): Promise<boolean> =>
-  (await order(run, (admin) => admin.changeMembers(shardName(shard), { add, remove }, TIMEOUT_MS))) !== null;
+  (await order(run, (admin) => admin.changeMembers({ id: shardName(shard), add, remove }, TIMEOUT_MS))) !== null;
 
 /** `after`: in words, what has to be over. */
 export async function awaitOrder({ cluster, fail, until }: Run, after: string): Promise<boolean> {

@@ -14,7 +14,7 @@ export const neededNode: Epilogue = {
     const map = mapOf(stage);
     if (!isAllWell(stage) || map.draining.length > 0 || !needsAll(map)) return;
     const { id } = random.pick(map.nodes);
-    const taken = await order(stage, (admin) => admin.removeNode(id, TIMEOUT_MS));
+    const taken = await order(stage, (admin) => admin.removeNode({ id }, TIMEOUT_MS));
     // Another one may have joined just now.
     if (taken !== null && needsAll(mapOf(stage))) stage.fail(`${id} is drained, although a shard needs every node`);
   },

@@ -26,7 +26,7 @@ async function nameAmid(
   const [, ...others] = membersOf(stage, shard).filter((node) => !remove.includes(node));
   const named = random.pick(others);
   if (!(await beginChange(stage, shard, add, remove))) return false;
-  const led = await order(stage, (admin) => admin.transferLeader(shardName(shard), named, TIMEOUT_MS));
+  const led = await order(stage, (admin) => admin.transferLeader({ id: shardName(shard), to: named }, TIMEOUT_MS));
   if (!(await awaitOrder(stage, `${named} was to lead ${shardName(shard)} amid a change`))) return false;
   const { members, pinned } = groupOf(mapOf(stage), shard)!;
   const place = members.findIndex(({ node }) => node === named);

@@ -40,5 +40,5 @@ export const cancelledSlowCopy: Epilogue = {
 
 async function cancel(stage: Stage): Promise<void> {
   const plan = controllerOf(stage)?.runningPlan() ?? null;
-  if (plan !== null) await ask(stage, (admin) => [admin.steerPlan(plan.id, 'cancel', TIMEOUT_MS)]);
+  if (plan !== null) await ask(stage, (admin) => [admin.cancelPlan({ id: plan.id }, TIMEOUT_MS)]);
 }

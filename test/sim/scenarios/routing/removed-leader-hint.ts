@@ -23,7 +23,8 @@ export const dismissedLeader: Epilogue = {
     const leader = newestLeaderOf(cluster.replicas(), shard.id)?.node;
     if (leader === undefined) return;
     const name = shardName(shard.id);
-    if (!(await ask(stage, (admin) => [admin.changeMembers(name, { add: [], remove: [leader] }, TIMEOUT_MS)]))) return;
+    if (!(await ask(stage, (admin) => [admin.changeMembers({ id: name, add: [], remove: [leader] }, TIMEOUT_MS)])))
+      return;
     if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
       return fail(`${leader} is not dismissed from ${name}: ${cluster.describe()}`);
     await askOnce(stage, node, 'PUT', keys, `after ${leader} has left it`);

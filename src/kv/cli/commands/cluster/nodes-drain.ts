@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
+import type { ClusterView, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
@@ -109,7 +109,7 @@ export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 nodes drain n3', 'before the machine of n3 is switched off'),
     async (args) => {
       const { id, wait } = args;
-      const node = await withClient(args, async (client): Promise<NodeView> => {
+      const node = await withClient(args, async (client) => {
         const draining = await withHints(HINTS, () => client.removeNode(id));
         if (wait) await waitUntilRemoved(client, id);
         return wait ? { ...draining, state: 'gone' } : draining;

@@ -1,5 +1,5 @@
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../../api/index.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../../api/cluster-limits.js';
 import {
   booleanOption,
   type GlobalOptions,

@@ -1,0 +1,101 @@
+/** The parts of a node that admin handlers use, and helpers that several handlers share. */
+import type { Clock, NodeId, ReplicaHost, Transport } from '../../raft/index.js';
+import { type ControllerCommand, type ControllerResult, type ShardPort, shardName } from '../../shardctrl/index.js';
+import { type Failure, fail, ok, type Result } from '../api/result.js';
+import type { ControllerClient, ControllerOutcome } from '../cluster/controller-client.js';
+import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
+import type { LeaderCache } from '../cluster/leader-cache.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
+import type { BalanceService } from '../load/balance-service.js';
+import type { LoadMeter } from '../load/load-meter.js';
+import type { LoadService } from '../load/load-service.js';
+import type { AddressBook } from '../peers/address-book.js';
+import type { JoinRegistrar } from '../peers/join-registrar.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { VerifyService } from '../verify/verify-service.js';
+
+export interface AdminContext {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  /** Cluster time, which plan timestamps use. This node's wall clock may be far off. */
+  readonly nowMs: () => number;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly leaders: LeaderCache;
+  readonly controller: ControllerClient;
+  readonly hello: NodeLiveness;
+  readonly room: DiskSpaceGuard;
+  readonly rpc: Rpc;
+  readonly transport: Transport;
+  readonly shards: ShardPort;
+  readonly book: AddressBook;
+  readonly joiner: JoinRegistrar;
+  readonly meter: LoadMeter;
+  readonly loads: LoadService;
+  readonly balance: BalanceService;
+  readonly controllerNodes: () => readonly NodeId[];
+  readonly verifier: VerifyService;
+}
+
+/** Returns the nodes known to be down. A node that has only just joined is not among them. */
+export function downNodes({ self, maps, hello }: AdminContext): NodeId[] {
+  const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
+  return nodes.filter((id) => id !== self && (hello.downForMs(id) ?? 0) > 0);
+}
+
+export function noMap({ hello, controllerNodes }: AdminContext): Failure {
+  const unreachable = hello.describeUnhealthy(controllerNodes());
+  const detail = 'this node has no shard map yet: the cluster is bootstrapping or the controller is unreachable';
+  return fail('unavailable', unreachable === '' ? detail : `${detail} (${unreachable})`);
+}
+
+export function controllerTimeout(context: AdminContext, code: 'no_leader' | 'unavailable'): Failure {
+  const members = context.controllerNodes().join(', ');
+  return fail(code, `the controller (${members}) did not respond in time: a majority of its members may be down`);
+}
+
+/** @param statusPath the path that shows whether the command took effect */
+export const unconfirmed = (statusPath: string): Failure =>
+  fail('outcome_unknown', `the controller did not confirm the command: check GET ${statusPath} before retrying`);
+
+/**
+ * Proposes a command to the controller. Succeeds if the command was applied, even if its result is a rejection.
+ * @param statusPath the path that shows whether the command took effect, for the `outcome_unknown` error
+ */
+export async function propose(
+  context: AdminContext,
+  command: ControllerCommand,
+  timeoutMs: number,
+  statusPath: string,
+): Promise<Result<Extract<ControllerOutcome, { kind: 'result' }>>> {
+  const outcome = await context.controller.propose(command, timeoutMs);
+  if (outcome.kind === 'unavailable') return controllerTimeout(context, 'no_leader');
+  return outcome.kind === 'unknown' ? unconfirmed(statusPath) : ok(outcome);
+}
+
+export const noPlan = (id: string): Failure => fail('not_found', `there is no plan ${id}`);
+
+/** Converts the controller's rejection of a command to an API error. */
+export function rejectedCommand(context: AdminContext, result: ControllerResult): Failure {
+  switch (result.kind) {
+    case 'conflict':
+    case 'change_conflict':
+    case 'nothing':
+      return fail('conflict', result.detail);
+    case 'plan_impossible':
+      return fail('plan_impossible', result.missing);
+    case 'unknown_plan':
+      return noPlan(result.plan);
+    case 'unknown_node':
+      return fail('not_found', `there is no node ${result.node} in the cluster`);
+    case 'unknown_group':
+      return fail('not_found', `there is no shard ${shardName(result.group)}`);
+    case 'malformed':
+      return fail('invalid_argument', result.detail);
+    case 'not_initialised':
+      return noMap(context);
+    default:
+      return fail('internal', `unexpected controller result: ${result.kind}`);
+  }
+}

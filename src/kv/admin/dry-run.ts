@@ -1,0 +1,138 @@
+/** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
+import {
+  DRIVER_DEFAULTS,
+  type DraftResult,
+  draftBalance,
+  draftMove,
+  draftReshard,
+  forecastOf,
+  intersectSlots,
+  type PlanLimits,
+  type ReshardSpec,
+  type ShardMap,
+  type ShareBy,
+  type SlotMove,
+  type SlotRanges,
+  SlotSizes,
+  type SlotStatsSnapshot,
+  shardName,
+  THROUGHPUT_DEFAULT,
+} from '../../shardctrl/index.js';
+import type { PlanView } from '../api/index.js';
+import { fail, ok, type Result } from '../api/result.js';
+import type { MapResponse } from '../cluster/controller-methods.js';
+import { noShard } from '../cluster/no-shard.js';
+import { Deadline } from '../rpc/deadline.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap } from './admin-context.js';
+import { draftView } from './plan-view.js';
+import { collectSlotStats } from './slot-stats-collector.js';
+
+/** Timeout for data that only improves the estimates. */
+const OPTIONAL_DATA_MS = 2_000;
+
+export async function dryRunReshard(
+  context: AdminContext,
+  spec: ReshardSpec,
+  limits: PlanLimits,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  if (!latest.ok) return latest;
+  const { map, retired } = latest.value;
+  const stats = await requiredStats(context, map, spec, deadline);
+  if (!stats.ok) return stats;
+  const nextShard = Math.max(0, ...retired, ...map.shards.map((shard) => shard.id)) + 1;
+  const draft = draftReshard(map, nextShard, { ...spec, downNodes: downNodes(context), figures: stats.value });
+  return withForecast(context, draft, { map, stats: stats.value, limits }, deadline);
+}
+
+export async function dryRunMove(
+  context: AdminContext,
+  slots: SlotRanges,
+  to: number,
+  limits: PlanLimits,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  if (!latest.ok) return latest;
+  const { map } = latest.value;
+  if (!map.shards.some((shard) => shard.id === to)) return noShard(shardName(to), map);
+  const stats = await collectStats(context, map, 'slots', deadline);
+  return withForecast(context, draftMove(map, slots, to, downNodes(context), stats), { map, stats, limits }, deadline);
+}
+
+/** Previews the moves proposed by the balancer, except for slots that have changed owner since. */
+export async function dryRunBalance(
+  context: AdminContext,
+  moves: readonly SlotMove[],
+  limits: PlanLimits,
+  timeoutMs: number,
+): Promise<Result<PlanView>> {
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  if (!latest.ok) return latest;
+  const { map } = latest.value;
+  const stats = await collectStats(context, map, 'slots', deadline);
+  const owned = new Map(map.shards.map(({ id, slots }) => [id, slots]));
+  const valid = moves
+    .map((move) => ({ ...move, slots: intersectSlots(move.slots, owned.get(move.from) ?? []) }))
+    .filter(({ to, slots }) => owned.has(to) && slots.length > 0);
+  return withForecast(context, draftBalance(map, valid, downNodes(context), stats), { map, stats, limits }, deadline);
+}
+
+/** Collects the statistics that a reshard command must carry. A reshard by slot count needs none (null). */
+export async function statsForReshard(
+  context: AdminContext,
+  spec: ReshardSpec,
+  timeoutMs: number,
+): Promise<Result<SlotStatsSnapshot | null>> {
+  if ((spec.by ?? 'slots') === 'slots') return ok(null);
+  const deadline = new Deadline(context.clock, timeoutMs);
+  const latest = await latestMap(context, timeoutMs);
+  return latest.ok ? requiredStats(context, latest.value.map, spec, deadline) : latest;
+}
+
+async function latestMap(context: AdminContext, timeoutMs: number): Promise<Result<MapResponse>> {
+  const response = await context.controller.map(null, timeoutMs);
+  if (response === 'missing') return noMap(context);
+  return response === null ? controllerTimeout(context, 'unavailable') : ok(response);
+}
+
+/** Uses at most half of the remaining time, leaving the rest for later steps. */
+function collectStats(context: AdminContext, map: ShardMap, by: ShareBy, deadline: Deadline) {
+  const halfMs = Math.max(1, deadline.remainingMs) / 2;
+  return collectSlotStats(context, map, by === 'slots' ? Math.min(halfMs, OPTIONAL_DATA_MS) : halfMs);
+}
+
+/** Like `collectStats`, but fails if the reshard depends on a shard that did not report. */
+async function requiredStats(
+  context: AdminContext,
+  map: ShardMap,
+  { by = 'slots', excludeShards = [] }: ReshardSpec,
+  deadline: Deadline,
+): Promise<Result<SlotStatsSnapshot>> {
+  const stats = await collectStats(context, map, by, deadline);
+  const missing = map.shards
+    .filter(({ id, slots }) => !excludeShards.includes(id) && intersectSlots(slots, stats.unknown).length > 0)
+    .map(({ id }) => shardName(id));
+  if (by === 'slots' || missing[0] === undefined) return ok(stats);
+  const advice = `retry, exclude ${missing.length === 1 ? 'it' : 'them'}, or reshard by slots`;
+  const detail = `${missing.join(', ')} did not report ${by} per slot in time: ${advice}`;
+  return { ok: false, error: { code: 'unavailable', detail, shard: missing[0] } };
+}
+
+async function withForecast(
+  { controller, clock }: AdminContext,
+  result: DraftResult,
+  { map, stats, limits }: { map: ShardMap; stats: SlotStatsSnapshot; limits: PlanLimits },
+  deadline: Deadline,
+): Promise<Result<PlanView>> {
+  if (!result.ok) return fail('plan_impossible', result.missing);
+  const sizes = new SlotSizes(stats);
+  const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
+  const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
+  const forecast = forecastOf(result.draft.moves, sizes, throughput, DRIVER_DEFAULTS, limits);
+  return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clock.wallMs() }));
+}

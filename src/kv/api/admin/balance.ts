@@ -1,0 +1,110 @@
+/** Routes that report hot slots and keys, and rebalance overloaded shards. */
+import * as z from 'zod';
+import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN } from '../cluster-limits.js';
+import { plan, planRequest, startsPlan } from './plans.js';
+import type { Routes } from './route.js';
+import { component, type Infer, integerIn, keyEncoding, strings } from './schemas.js';
+
+const auto = z.boolean().describe('Whether the controller rebalances automatically');
+
+export const balanceSummary = z.object({
+  auto,
+  state: z
+    .enum(['balanced', 'watching', 'unbalanced', 'stuck', 'unknown'])
+    .describe('watching: overloaded for less than hold_s; stuck: no move would help; unknown: a shard did not report'),
+  detail: z.string(),
+});
+
+const settings = component('BalanceSettings', {
+  auto,
+  limit_percent: z
+    .int()
+    .min(LIMIT_PERCENT_MIN)
+    .max(LIMIT_PERCENT_MAX)
+    .describe('A shard is overloaded if it exceeds its fair share by this much'),
+  hold_s: z.int().min(1).max(HOLD_S_MAX).describe('How long an overload must last before it counts'),
+});
+
+const shardLoad = z.object({
+  id: z.string(),
+  requests_per_s: z.number(),
+  load_share: z.number(),
+  bytes: z.int(),
+  bytes_share: z.number(),
+  fair_share: z.number(),
+});
+
+const balance = component('ShardLoads', {
+  ...balanceSummary.shape,
+  ...settings.shape,
+  overloaded_s: z.int().nullable().describe('Duration of the current overload; null if there is none'),
+  shards: z.array(shardLoad).describe('Shares are fractions of 1. Empty if a shard did not report'),
+  silent_shards: strings,
+  plan: plan.describe('A dry run of the plan that would rebalance the cluster now'),
+});
+
+const rates = {
+  reads_per_s: z.number(),
+  writes_per_s: z.number(),
+  share: z.number().describe("Fraction of the cluster's requests"),
+};
+
+const slotLoad = z.object({ slot: z.int(), shard: z.string(), ...rates });
+
+const keyLoad = z.object({
+  key: z.string(),
+  key_encoding: keyEncoding,
+  slot: z.int(),
+  shard: z.string(),
+  requests_per_s: z.number(),
+  error_per_s: z.number().describe('Probable error bound of requests_per_s'),
+});
+
+const hot = component('Hot', {
+  half_life_s: z.number().describe('Half-life of the exponentially decayed rates'),
+  shards: z.array(z.object({ id: z.string(), ...rates })),
+  slots: z.array(slotLoad),
+  keys: z.array(keyLoad),
+  silent_shards: strings.describe('Shards whose leader did not report'),
+  silent_nodes: strings,
+});
+
+export const balanceRoutes = {
+  hot: {
+    method: 'GET',
+    path: '/v1/cluster/hot',
+    summary: 'List the most requested slots and keys, hottest first',
+    query: z.object({ limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys') }),
+    response: hot,
+  },
+  balance: {
+    method: 'GET',
+    path: '/v1/admin/balance',
+    summary: 'Get the load of each shard and the proposed rebalancing plan',
+    response: balance,
+  },
+  startBalance: {
+    method: 'POST',
+    path: '/v1/admin/balance',
+    summary: 'Start a plan that moves slots off overloaded shards, if there are any',
+    body: planRequest,
+    ...startsPlan,
+  },
+  setBalance: {
+    method: 'PUT',
+    path: '/v1/admin/balance',
+    summary: 'Change the rebalancing settings; omitted fields keep their value',
+    body: z
+      .strictObject(settings.shape)
+      .partial()
+      .refine((body) => Object.keys(body).length > 0, 'auto, limit_percent, hold_s: name at least one'),
+    response: settings,
+  },
+} as const satisfies Routes;
+
+export type BalanceLine = Infer<typeof balanceSummary>;
+export type BalanceState = BalanceLine['state'];
+export type BalanceSettingsView = Infer<typeof settings>;
+export type BalanceView = Infer<typeof balance>;
+export type SlotLoadView = Infer<typeof slotLoad>;
+export type HotView = Infer<typeof hot>;

@@ -1,0 +1,124 @@
+/** Routes that read the cluster status and the shard map, and locate a key. */
+import * as z from 'zod';
+import { balanceSummary } from './balance.js';
+import type { Routes } from './route.js';
+import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
+
+const nodeFields = { id: z.string(), http: z.string(), peer: z.string(), labels: z.record(z.string(), z.string()) };
+
+export const node = component('Node', {
+  ...nodeFields,
+  state: z.enum(['healthy', 'suspect', 'down', 'draining']),
+  since: timestamp,
+});
+
+const member = z.object({
+  node: z.string(),
+  role: z.string().describe('leader, follower, candidate, learner or unknown'),
+  applied: z.int().nullable(),
+  lag: z.int().nullable().describe("Entries behind the end of the leader's log"),
+  state: z.string().describe('ok, down, damaged or snapshot'),
+});
+
+const shard = z.object({
+  id: z.string(),
+  state: z.string().describe('ok, degraded, no_leader, creating or retiring'),
+  slots: slotRanges,
+  slot_count: z.int(),
+  members: z.array(member),
+  leader: z.string().nullable(),
+  term: z.int().nullable(),
+  keys: z.int().nullable(),
+  bytes: z.int().nullable(),
+  weight: z.number().optional(),
+  reads_per_s: z.number().nullable(),
+  writes_per_s: z.number().nullable(),
+});
+
+const missingReplica = z.object({
+  group: z.string().describe('A shard id, or "controller"'),
+  node: z.string(),
+  since: timestamp,
+  state: z.enum(['rebuilding', 'waiting', 'blocked']),
+  reason: z.string(),
+});
+
+const cluster = component('Cluster', {
+  cluster_id: z.string(),
+  epoch: z.int(),
+  health: z.string().describe('A one-line summary'),
+  nodes: z.array(node),
+  shards: z.array(shard),
+  controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
+  balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
+  missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),
+});
+
+const map = component('Map', {
+  cluster_id: z.string(),
+  epoch: z.int(),
+  shards: z.array(
+    z.object({
+      id: z.string(),
+      slots: slotRanges,
+      members: strings,
+      weight: z.number().optional(),
+      avoids: strings.optional().describe('Nodes excluded from automatic replica placement'),
+    }),
+  ),
+  nodes: z.array(z.object(nodeFields)),
+});
+
+const location = component('Location', {
+  key: z.string(),
+  key_encoding: keyEncoding,
+  slot: z.int(),
+  shard: z.string(),
+  leader: z.string().nullable(),
+  members: strings,
+  epoch: z.int(),
+});
+
+export const clusterRoutes = {
+  cluster: {
+    method: 'GET',
+    path: '/v1/cluster',
+    summary: 'Get the status of the nodes, shards and controller',
+    response: cluster,
+  },
+  map: {
+    method: 'GET',
+    path: '/v1/cluster/map',
+    summary: 'Get the shard map',
+    query: z
+      .object({
+        epoch: integerIn(0).optional().describe('Return the map of this epoch'),
+        wait_epoch: integerIn(0).optional().describe('Wait for this epoch; on timeout, return the current map'),
+      })
+      .refine(
+        (query) => query.epoch === undefined || query.wait_epoch === undefined,
+        'epoch and wait_epoch are mutually exclusive',
+      ),
+    response: map,
+    longPoll: true,
+  },
+  locate: {
+    method: 'GET',
+    path: '/v1/cluster/locate',
+    summary: 'Find the slot, shard and leader of a key',
+    query: z.object({ key: keyBytes }),
+    response: location,
+  },
+} as const satisfies Routes;
+
+export type NodeView = Infer<typeof node>;
+export type MissingReplicaView = Infer<typeof missingReplica>;
+export type ClusterView = Infer<typeof cluster>;
+export type MapView = Infer<typeof map>;
+export type LocateView = Infer<typeof location>;
+
+/** The body of `/readyz?verbose`. */
+export interface ReadinessView {
+  readonly ready: boolean;
+  readonly checks: readonly { readonly name: string; readonly ok: boolean; readonly detail: string }[];
+}

@@ -1,0 +1,82 @@
+/** Routes that add and remove nodes, change a shard's members and transfer its leadership. */
+import * as z from 'zod';
+import { parseAddress } from '../../../raft/transport/address.js';
+import { node } from './cluster.js';
+import type { Routes } from './route.js';
+import { component, type Infer, nodeId, nodeIds, shardId, strings } from './schemas.js';
+
+const members = component('Members', {
+  id: z.string(),
+  members: strings,
+  joining: strings.describe('Learners, which become members once they have caught up'),
+  leaving: strings.describe('Members that are removed when the change completes'),
+  waits_for: z.string().nullable().describe('What the change is waiting for; null if none is in progress'),
+});
+
+const leader = component('Leader', { id: z.string(), leader: z.string(), term: z.int() });
+
+const membersRequest = z
+  .strictObject({ add: nodeIds.default([]), remove: nodeIds.default([]) })
+  .superRefine((request, context) => {
+    const seen = new Set<string>();
+    for (const field of ['add', 'remove'] as const) {
+      for (const [index, id] of request[field].entries()) {
+        if (seen.has(id)) context.addIssue({ code: 'custom', path: [field, index], message: `${id} is named twice` });
+        seen.add(id);
+      }
+    }
+    if (seen.size === 0) context.addIssue({ code: 'custom', message: 'add, remove: name at least one node' });
+  });
+
+const peerAddress = z
+  .string()
+  .max(300)
+  .refine((text) => parseAddress(text) !== null, "must be host:port, the node's peer address");
+
+export const memberRoutes = {
+  addNode: {
+    method: 'POST',
+    path: '/v1/admin/nodes',
+    summary: 'Add a running node to the cluster (idempotent)',
+    body: z.strictObject({ peer: peerAddress }),
+    response: node,
+  },
+  removeNode: {
+    method: 'DELETE',
+    path: '/v1/admin/nodes/{id}',
+    summary: 'Drain a node, then remove it permanently (idempotent)',
+    params: z.object({ id: nodeId }),
+    response: node,
+    status: 202,
+    errors: { 404: 'The node does not exist or has already been removed' },
+  },
+  members: {
+    method: 'GET',
+    path: '/v1/admin/shards/{id}/members',
+    summary: "Get a shard's members and the progress of a membership change",
+    params: z.object({ id: shardId }),
+    response: members,
+  },
+  changeMembers: {
+    method: 'POST',
+    path: '/v1/admin/shards/{id}/members',
+    summary: "Start changing a shard's members",
+    params: z.object({ id: shardId }),
+    body: membersRequest,
+    response: members,
+    status: 202,
+    location: ({ id }: MembersView) => `/v1/admin/shards/${id}/members`,
+  },
+  transferLeader: {
+    method: 'POST',
+    path: '/v1/admin/shards/{id}/transfer-leader',
+    summary: "Transfer a shard's leadership to another member (idempotent)",
+    params: z.object({ id: shardId }),
+    body: z.strictObject({ to: nodeId }),
+    response: leader,
+  },
+} as const satisfies Routes;
+
+export type MembersRequest = Infer<typeof membersRequest>;
+export type MembersView = Infer<typeof members>;
+export type LeaderView = Infer<typeof leader>;

@@ -1,0 +1,231 @@
+/** Routes that start, inspect and control plans. A plan is a set of slot moves between shards. */
+import * as z from 'zod';
+import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
+import { CLUSTER_SHARDS_MAX, SHARE_BY, WEIGHT_MAX, WEIGHT_MIN } from '../cluster-limits.js';
+import type { Routes } from './route.js';
+import { component, type Infer, integerIn, nodeIds, shardId, slotRanges, strings, timestamp } from './schemas.js';
+
+const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; default: slots');
+
+export const planRequest = z.strictObject({
+  dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
+  max_pause_ms: z.int().min(1).max(3_600_000).optional().describe('The longest time a slot may be frozen'),
+  max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second'),
+});
+
+const reshardRequest = z.strictObject({
+  shards: z.int().min(1).max(SLOT_COUNT),
+  replicas: z.int().min(1).max(99).optional(),
+  ...planRequest.shape,
+  by: shareBy.optional(),
+  weights: z
+    .record(shardId, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX))
+    .optional()
+    .describe('Relative shard sizes, kept until changed'),
+  exclude_shards: z.array(shardId).max(CLUSTER_SHARDS_MAX).optional().describe('Shards whose slots do not change'),
+  exclude_nodes: nodeIds.optional().describe('Nodes that receive no replica of a new shard'),
+});
+
+const moveRequest = z.strictObject({
+  slots: z.string().regex(/^\d{1,5}(-\d{1,5})?(,\d{1,5}(-\d{1,5})?)*$/, 'must be slot ranges such as "0-99,200"'),
+  to: shardId,
+  ...planRequest.shape,
+});
+
+const slotSet = component('SomeSlots', { slots: slotRanges, slot_count: z.int() });
+
+const moveEnding = component('Ending', {
+  outcome: z
+    .enum(['undone', 'undoing', 'forward'])
+    .describe('undoing: rolling back; forward: some slots stay at the destination; undone: all are at the source'),
+  forward: slotSet,
+  undoing: slotSet,
+  undone: slotSet,
+  not_begun: slotSet,
+  why: z.string(),
+});
+
+const move = component('Move', {
+  id: z.string(),
+  ...slotSet.shape,
+  from: z.string(),
+  to: z.string(),
+  phase: z.string(),
+  keys: z.int().nullable(),
+  bytes: z.int().nullable(),
+  rate: z.number().nullable().describe('Keys per second, while running'),
+  eta_ms: z.int().nullable(),
+  pause_ms: z.int().nullable().describe('The longest freeze of any of its slots so far'),
+  checksum: z.string().nullable(),
+  ending: moveEnding.optional().describe('Where its slots end up, if the plan was cancelled or failed'),
+});
+
+const placement = component('Place', {
+  node: z.string(),
+  zone: z.string().nullable(),
+  host: z.string().nullable(),
+  leads: z.boolean(),
+});
+
+const newShard = z.object({
+  id: z.string(),
+  members: strings,
+  placement: z.array(placement).optional().describe('Dry runs only'),
+});
+
+/** Keys and bytes are as of planning, or null if unknown. */
+const shardBalance = component('Balance', {
+  shard: z.string(),
+  weight: z.number(),
+  excluded: z.boolean(),
+  slots_before: z.int(),
+  slots_after: z.int(),
+  keys_before: z.int().nullable(),
+  keys_after: z.int().nullable(),
+  bytes_before: z.int().nullable(),
+  bytes_after: z.int().nullable(),
+});
+
+/** The numbers are null if slot statistics are unavailable. */
+const predicted = component('Predicted', {
+  time_ms: z.int().nullable(),
+  pause_ms: z.int().nullable().describe('The typical freeze of a slot'),
+  pause_ms_max: z.int().nullable(),
+  batches: z.int().nullable(),
+  basis: z.enum(['measured', 'defaults']).describe('measured: based on the receipts of an earlier plan'),
+  from: z.string().describe('The assumptions behind the estimate'),
+});
+
+export const plan = component('Plan', {
+  id: z.string(),
+  state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
+  reason: z.string().optional(),
+  cause: z.string().optional().describe('Why a rebalancing plan was started'),
+  created: timestamp,
+  max_pause_ms: z.int().optional(),
+  max_rate_bytes: z.int().optional(),
+  moves: z.array(move),
+  shares: z.record(z.string(), z.number()).optional().describe('The resulting slot count of each shard'),
+  new_shards: z.array(newShard).optional(),
+  retired_shards: strings.optional(),
+  warnings: strings.optional(),
+  history: z
+    .array(z.object({ id: z.string(), state: z.string(), created: timestamp }))
+    .optional()
+    .describe('All plans, newest first; only in GET /v1/admin/reshard'),
+  by: shareBy.optional(),
+  excluded_shards: strings.optional(),
+  excluded_nodes: strings.optional(),
+  balance: z.array(shardBalance).optional(),
+  predicted: predicted.optional().describe('Dry runs only'),
+});
+
+/** Records that source and destination held the same data when a batch of slots changed owner. */
+const receipt = component('Receipt', {
+  number: z.int().describe('Position within the plan, from 1'),
+  move: z.string(),
+  from: z.string(),
+  to: z.string(),
+  ...slotSet.shape,
+  keys: z.int(),
+  bytes: z.int(),
+  idempotency_records: z.int(),
+  source_checksum: z.string(),
+  destination_checksum: z.string(),
+  freeze_index: z.int().describe("Index in the source's log"),
+  install_index: z.int().describe("Index in the destination's log"),
+  revision: z.string().describe("The source's revision at the freeze"),
+  epoch: z.int().describe('The first epoch in which the destination owns the slots'),
+  pause_ms: z.number().nullable(),
+});
+
+const receipts = component('Receipts', {
+  id: z.string(),
+  receipts: z.array(receipt),
+  next: z.int().optional().describe('The value of `after` for the next page, if there is one'),
+});
+
+/** The response of every route that starts a plan. */
+export const startsPlan = {
+  response: plan,
+  status: 202,
+  location: ({ id }: PlanView) => `/v1/admin/reshard/${encodeURIComponent(id)}`,
+  isPreview: ({ state }: PlanView) => state === 'planned',
+} as const;
+
+const params = z.object({ id: z.string() });
+
+export const planRoutes = {
+  reshard: {
+    method: 'POST',
+    path: '/v1/admin/reshard',
+    summary: 'Plan and start a reshard',
+    body: reshardRequest,
+    ...startsPlan,
+  },
+  move: {
+    method: 'POST',
+    path: '/v1/admin/move',
+    summary: 'Move slots to a shard',
+    body: moveRequest,
+    ...startsPlan,
+  },
+  latestPlan: {
+    method: 'GET',
+    path: '/v1/admin/reshard',
+    summary: 'Get the latest plan and the plan history',
+    response: plan,
+  },
+  plan: {
+    method: 'GET',
+    path: '/v1/admin/reshard/{id}',
+    summary: 'Get a plan',
+    params,
+    response: plan,
+  },
+  receipts: {
+    method: 'GET',
+    path: '/v1/admin/reshard/{id}/receipts',
+    summary: "List the receipts of a plan's completed batches, oldest first",
+    params,
+    query: z.object({
+      after: integerIn(0).default(0).describe('The number of receipts to skip'),
+      limit: integerIn(1, 1_000).default(1_000),
+    }),
+    response: receipts,
+  },
+  pausePlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/{id}/pause',
+    summary: 'Pause a plan; batches in flight finish',
+    params,
+    response: plan,
+  },
+  resumePlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/{id}/resume',
+    summary: 'Resume a paused plan',
+    params,
+    response: plan,
+  },
+  cancelPlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/{id}/cancel',
+    summary: 'Cancel a plan; installed slots stay at their destination and the rest are rolled back',
+    params,
+    response: plan,
+  },
+} as const satisfies Routes;
+
+export type PlanAction = 'pause' | 'resume' | 'cancel';
+export type PlanRequest = Infer<typeof planRequest>;
+export type ReshardRequest = Infer<typeof reshardRequest>;
+export type MoveRequest = Infer<typeof moveRequest>;
+export type PlanView = Infer<typeof plan>;
+export type PlanMoveView = Infer<typeof move>;
+export type MoveEndingView = Infer<typeof moveEnding>;
+export type NewShardView = Infer<typeof newShard>;
+export type ShardBalanceView = Infer<typeof shardBalance>;
+export type PredictedView = Infer<typeof predicted>;
+export type ReceiptView = Infer<typeof receipt>;
+export type ReceiptsView = Infer<typeof receipts>;

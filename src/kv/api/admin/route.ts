@@ -1,0 +1,51 @@
+/** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
+import type * as z from 'zod';
+import type { Result } from '../result.js';
+import type { Infer } from './schemas.js';
+
+/**
+ * An admin route. The handler receives the fields of `params`, `query` and `body` as one object, so their names must
+ * differ. Every route also accepts `?timeout=`.
+ */
+export interface Route {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
+  /** Path parameters are written `{name}`. */
+  readonly path: string;
+  readonly summary: string;
+  readonly params?: z.ZodObject;
+  /** For GET only. Fields may be strings, integers, booleans or `keyBytes`. */
+  readonly query?: z.ZodObject;
+  /** Use `z.strictObject`: a misspelled `dry_run` must not start a plan. If omitted, the body must be empty. */
+  readonly body?: z.ZodObject;
+  /** A schema made with `component`. */
+  readonly response: z.ZodObject;
+  /** 202 if the work continues after the response. Default: 200. */
+  readonly status?: 202;
+  /** Returns the `Location` header of a 202 response. */
+  location?(response: unknown): string;
+  /** Returns true if no work was started; the status is then 200 instead of 202. */
+  isPreview?(response: unknown): boolean;
+  /** Error statuses that need an explanation in the OpenAPI document. */
+  readonly errors?: Readonly<Record<number, string>>;
+  /** The route may wait by design, so it is never logged as slow. */
+  readonly longPoll?: true;
+}
+
+export type Routes = Readonly<Record<string, Route>>;
+
+type Part<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Infer<Schema> : object;
+type RawPart<R, Name extends keyof Route> = R extends Record<Name, infer Schema> ? Fields<z.input<Schema>> : object;
+type Fields<T> = { readonly [K in keyof T]: Readonly<T[K]> };
+
+/** What a client sends. Fields with a default are optional. */
+export type RequestOf<R> = RawPart<R, 'params'> & RawPart<R, 'query'> & RawPart<R, 'body'>;
+
+/** What the handler receives: the validated request, with defaults applied. */
+export type InputOf<R> = Part<R, 'params'> & Part<R, 'query'> & Part<R, 'body'>;
+
+export type ResponseOf<R> = Part<R, 'response'>;
+
+/** One handler per route. A handler must not modify a response after returning it: its JSON is cached. */
+export type Handlers<T extends Routes> = {
+  readonly [Name in keyof T]: (input: InputOf<T[Name]>, timeoutMs: number) => Promise<Result<ResponseOf<T[Name]>>>;
+};

@@ -1,0 +1,35 @@
+/**
+ * The table of all admin routes. Express routing, validation, the OpenAPI document, the handler types and the types of
+ * `QuorateClient.request` are derived from it.
+ */
+import { balanceRoutes } from './balance.js';
+import { clusterRoutes, type ReadinessView } from './cluster.js';
+import { memberRoutes } from './members.js';
+import { planRoutes } from './plans.js';
+import type { Handlers } from './route.js';
+import { settingsRoutes } from './settings.js';
+import { verificationRoutes } from './verification.js';
+
+export const ADMIN_ROUTES = {
+  ...clusterRoutes,
+  ...planRoutes,
+  ...balanceRoutes,
+  ...memberRoutes,
+  ...settingsRoutes,
+  ...verificationRoutes,
+};
+
+export type AdminRoutes = typeof ADMIN_ROUTES;
+export type AdminRouteName = keyof AdminRoutes;
+
+export const ADMIN_ROUTE_NAMES = Object.keys(ADMIN_ROUTES) as readonly AdminRouteName[];
+
+/** The routes by method and path, such as `GET /v1/cluster`. */
+export type AdminOperations = { [R in AdminRoutes[AdminRouteName] as `${R['method']} ${R['path']}`]: R };
+
+export type AdminHandlers = Handlers<AdminRoutes>;
+
+/** A node's admin API, independent of HTTP. */
+export interface AdminService extends AdminHandlers {
+  readiness(): ReadinessView;
+}

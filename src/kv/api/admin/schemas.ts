@@ -1,0 +1,33 @@
+/** Schemas and schema helpers shared by the route declarations. */
+import * as z from 'zod';
+import { NODE_ID } from '../cluster-limits.js';
+
+/** The type that a schema parses to, made deeply read-only. */
+export type Infer<Schema> = Immutable<z.output<Schema>>;
+
+type Immutable<T> = T extends Uint8Array ? T : { readonly [K in keyof T]: Immutable<Exclude<T[K], undefined>> };
+
+/** The named schemas of the OpenAPI document. */
+export const components = z.registry<{ id: string }>();
+
+/** Declares an object schema that appears in the OpenAPI document under `id`. */
+export function component<Shape extends z.ZodRawShape>(id: string, shape: Shape): z.ZodObject<Shape> {
+  const schema = z.object(shape);
+  components.add(schema, { id });
+  return schema as z.ZodObject<Shape>;
+}
+
+export const nodeId = z.string().regex(NODE_ID, 'must be a node id such as "n1"');
+export const nodeIds = z.array(nodeId).max(64);
+export const shardId = z.string().regex(/^s[1-9][0-9]{0,8}$/, 'must be a shard id such as "s1"');
+export const strings = z.array(z.string());
+export const timestamp = z.string().meta({ format: 'date-time' });
+export const slotRanges = z.string().describe('Slot ranges, such as "0-99,200"');
+export const keyEncoding = z.enum(['utf8', 'base64']);
+
+/** A required key in a query: percent-encoded, or base64url if the request has `enc=b64url`. */
+export const keyBytes = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', description: 'The key' });
+
+/** An integer within inclusive bounds, with one error message for every kind of invalid value. */
+export const integerIn = (min: number, max = Number.MAX_SAFE_INTEGER) =>
+  z.int(`must be an integer from ${min} to ${max}`).min(min).max(max);

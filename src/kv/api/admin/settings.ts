@@ -1,0 +1,37 @@
+/** Routes that read and change the cluster-wide settings. */
+import * as z from 'zod';
+import { DURATION_MS_MAX, REBUILD_AFTER_MIN_MS } from '../cluster-limits.js';
+import { parseDuration } from '../duration.js';
+import type { Routes } from './route.js';
+import { component, type Infer } from './schemas.js';
+
+function isRebuildDelay(text: string): boolean {
+  const durationMs = parseDuration(text);
+  return durationMs !== null && durationMs >= REBUILD_AFTER_MIN_MS && durationMs <= DURATION_MS_MAX;
+}
+
+const settings = component('Settings', {
+  rebuild_after: z
+    .string()
+    .refine(isRebuildDelay, 'must be null, or a duration like "10m", from 1s to 36500d')
+    .nullable()
+    .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
+});
+
+export const settingsRoutes = {
+  settings: {
+    method: 'GET',
+    path: '/v1/admin/settings',
+    summary: 'Get the cluster settings',
+    response: settings,
+  },
+  changeSettings: {
+    method: 'PUT',
+    path: '/v1/admin/settings',
+    summary: 'Change the cluster settings',
+    body: z.strictObject(settings.shape),
+    response: settings,
+  },
+} as const satisfies Routes;
+
+export type SettingsView = Infer<typeof settings>;

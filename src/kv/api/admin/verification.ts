@@ -1,0 +1,137 @@
+/** Routes for verifications: background runs that compare replicas and check the receipts of a plan. */
+import * as z from 'zod';
+import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
+import type { Routes } from './route.js';
+import { component, type Infer, keyEncoding, shardId, strings, timestamp } from './schemas.js';
+
+const request = z.strictObject({
+  shards: z
+    .array(shardId)
+    .min(1)
+    .max(SLOT_COUNT)
+    .refine((shards) => new Set(shards).size === shards.length, 'a shard is named twice')
+    .optional()
+    .transform((shards) => shards ?? [])
+    .describe('Shards whose records are read; default: all, or none if `plan` is given'),
+  plan: z
+    .string()
+    .min(1)
+    .max(64)
+    .optional()
+    .transform((plan) => plan ?? null)
+    .describe('A plan whose receipts are checked'),
+  mib_per_s: z.int().min(1).max(1_024).default(8).describe('Read rate limit of each node'),
+  give_up_ms: z.int().min(1_000).max(86_400_000).default(21_600_000).describe('Time limit for scanning a replica'),
+});
+
+const WITHIN_REPLICA = ['rotten', 'records', 'index', 'state', 'remains', 'unreadable'] as const;
+const BETWEEN_REPLICAS = ['replicas', 'record'] as const;
+
+const difference = component('Difference', {
+  kind: z
+    .enum([...WITHIN_REPLICA, ...BETWEEN_REPLICAS, 'owner', 'receipt', 'more'])
+    .describe('owner: a shard disagrees with the map; more: further differences were omitted'),
+  nodes: strings,
+  slots: z.string().nullable(),
+  key: z.string().nullable(),
+  key_encoding: keyEncoding.nullable(),
+  detail: z.string(),
+});
+
+const replica = z.object({
+  node: z.string(),
+  state: z.enum(['waiting', 'reading', 'read', 'unanswered', 'failed']),
+  detail: z.string().nullable().describe('Why the replica has not been read'),
+  index: z.int().nullable(),
+  state_hash: z.string().nullable(),
+  keys: z.int().nullable(),
+  bytes: z.int().nullable(),
+  read_bytes: z.int(),
+});
+
+const shard = component('VerifiedShard', {
+  id: z.string(),
+  scope: z.enum(['records', 'slots']).describe('slots: only the slot counters and digests are compared'),
+  state: z.enum(['waiting', 'preparing', 'reading', 'comparing', 'done']),
+  index: z.int().nullable().describe('The log index at which the replicas are compared'),
+  replicas: z.array(replica),
+  differences: z.array(difference),
+});
+
+const plan = component('VerifiedPlan', {
+  id: z.string(),
+  state: z.string(),
+  receipts: z.int(),
+  checked: z.int().describe('Receipts checked so far'),
+  keys: z.int(),
+  bytes: z.int(),
+  differences: z.array(difference),
+  unchecked: strings.describe('Checks that could not be made'),
+});
+
+const summary = z.object({
+  id: z.string(),
+  state: z.enum(['running', 'done', 'cancelled', 'failed']),
+  result: z
+    .enum(['clean', 'differences', 'incomplete'])
+    .nullable()
+    .describe('incomplete: no differences, but not everything was compared; null: not known yet'),
+  started: timestamp,
+});
+
+const verification = component('Verification', {
+  ...summary.shape,
+  reason: z.string().optional(),
+  ended: timestamp.nullable(),
+  mib_per_s: z.int(),
+  shards: z.array(shard),
+  plan: plan.nullable(),
+});
+
+const verifications = component('Verifications', {
+  runs: z.array(summary),
+  silent: strings.describe('Nodes that did not respond'),
+});
+
+const params = z.object({ id: z.string() });
+
+export const verificationRoutes = {
+  verify: {
+    method: 'POST',
+    path: '/v1/admin/verify',
+    summary: 'Start a verification',
+    body: request,
+    response: verification,
+    status: 202,
+    location: ({ id }: VerifyView) => `/v1/admin/verify/${encodeURIComponent(id)}`,
+  },
+  verifications: {
+    method: 'GET',
+    path: '/v1/admin/verify',
+    summary: 'List recent verifications, newest first',
+    response: verifications,
+  },
+  verification: {
+    method: 'GET',
+    path: '/v1/admin/verify/{id}',
+    summary: 'Get the progress and findings of a verification',
+    params,
+    response: verification,
+  },
+  cancelVerification: {
+    method: 'POST',
+    path: '/v1/admin/verify/{id}/cancel',
+    summary: 'Cancel a verification (idempotent)',
+    params,
+    response: verification,
+  },
+} as const satisfies Routes;
+
+export type VerifyRequest = Infer<typeof request>;
+export type VerifyDifference = Infer<typeof difference>;
+export type VerifyReplicaView = Infer<typeof replica>;
+export type VerifyShardView = Infer<typeof shard>;
+export type VerifyPlanView = Infer<typeof plan>;
+export type VerifySummary = Infer<typeof summary>;
+export type VerifyView = Infer<typeof verification>;
+export type VerifyRunsView = Infer<typeof verifications>;

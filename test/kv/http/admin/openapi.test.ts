@@ -1,0 +1,50 @@
+/** Tests the generated OpenAPI document. */
+import { expect, it } from 'vitest';
+import { ADMIN_ROUTES } from '../../../../src/kv/api/admin/routes.js';
+import { openApiDocument } from '../../../../src/kv/http/admin/openapi.js';
+
+const text = JSON.stringify(openApiDocument());
+const { paths, components } = JSON.parse(text);
+
+it('describes every route, with its path parameters', () => {
+  expect(Object.keys(paths)).toEqual(expect.arrayContaining(['/v1/kv/{key}', '/v1/kv', '/readyz']));
+  for (const { method, path } of Object.values(ADMIN_ROUTES)) {
+    const parameters: { name: string; in: string }[] = paths[path][method.toLowerCase()].parameters;
+    const inPath = parameters.filter((parameter) => parameter.in === 'path').map(({ name }) => `{${name}}`);
+    expect(inPath, path).toEqual(path.match(/\{\w+\}/g) ?? []);
+  }
+});
+
+it('refers only to components that exist', () => {
+  const known = Object.keys(components.schemas).map((id) => `#/components/schemas/${id}`);
+  for (const [, ref] of text.matchAll(/"\$ref":"([^"]*)"/g)) expect(known).toContain(ref);
+  expect(components.schemas.Cluster.properties.nodes.items).toEqual({ $ref: '#/components/schemas/Node' });
+  expect(components.schemas.Cluster.required).toContain('missing_replicas');
+});
+
+it.each([
+  ['post', '/v1/admin/nodes', ['200']],
+  ['delete', '/v1/admin/nodes/{id}', ['202', '404']],
+  ['post', '/v1/admin/shards/{id}/members', ['202']],
+  ['post', '/v1/admin/reshard', ['200', '202']],
+])('lists the statuses of %s %s', (method, path, statuses) => {
+  expect(Object.keys(paths[path][method].responses)).toEqual([...statuses, 'default']);
+});
+
+it.each([
+  ['/v1/admin/verify', false, ['shards', 'plan', 'mib_per_s', 'give_up_ms']],
+  ['/v1/admin/nodes', true, ['peer']],
+  ['/v1/admin/shards/{id}/members', true, ['add', 'remove']],
+])('describes the body of POST %s', (path, required, fields) => {
+  const { requestBody } = paths[path].post;
+  expect(requestBody.required).toBe(required);
+  expect(Object.keys(requestBody.content['application/json'].schema.properties)).toEqual(fields);
+});
+
+it('describes a key in a query as a string, with enc', () => {
+  expect(paths['/v1/cluster/locate'].get.parameters).toMatchObject([
+    { name: 'key', required: true, schema: { type: 'string' } },
+    { name: 'enc', required: false },
+    { name: 'timeout', required: false },
+  ]);
+});
