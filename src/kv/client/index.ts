@@ -25,6 +25,7 @@ export type {
   VerifySummary,
   VerifyView,
 } from '../api/index.js';
+export type { AdminOperation, AdminRequest, AdminResponse } from './admin-request.js';
 export { type AxiosSend, createAxiosSend } from './axios-send.js';
 export { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './http-send.js';

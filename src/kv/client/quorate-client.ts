@@ -2,6 +2,7 @@
  * The client without the map: keys and cluster calls as methods. It knows how requests look; when and where they are sent
  * (again) is the caller's business (`retrying-caller.ts`), who leads what the directory's (`leader-directory.ts`).
  */
+
 import type {
   BalanceSettingsView,
   BalanceView,
@@ -19,6 +20,7 @@ import type {
   VerifyRunsView,
   VerifyView,
 } from '../api/index.js';
+import { type AdminOperation, type AdminRequest, type AdminResponse, encodeAdminRequest } from './admin-request.js';
 import { type AxiosSend, createAxiosSend } from './axios-send.js';
 import { QuorateError } from './errors.js';
 import { checkHeaderValues } from './header-values.js';
@@ -51,7 +53,15 @@ import type {
 const TIMEOUT_MS_DEFAULT = 10_000;
 const TIMEOUT_MS_MAX = 300_000;
 
-export type PlanHistory = readonly { readonly id: string; readonly state: string; readonly created: string }[];
+export type PlanHistory = NonNullable<PlanView['history']>;
+
+/** Marks a POST as safe to retry. */
+const IDEMPOTENT = { safety: 'repeatable' } as const;
+
+function nullIfNotFound(error: unknown): null {
+  if (error instanceof QuorateError && error.code === 'not_found') return null;
+  throw error;
+}
 
 function checkEndpoint(endpoint: string): string {
   if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {
@@ -166,23 +176,25 @@ export class QuorateClient {
   }
 
   async cluster(options: CallOptions = {}): Promise<ClusterView> {
-    const view = readView<ClusterView>(await this.#read('/v1/cluster', [], options, null), 'shards');
+    const view = await this.#admin('GET /v1/cluster', {}, options, 'shards');
     this.#directory.learn(view);
     return view;
   }
 
   /** `epoch`: an earlier map. `waitEpoch`: once the map has reached it, or after at most 10 s the map as it is. */
   async map(options: CallOptions & { readonly epoch?: number; readonly waitEpoch?: number } = {}): Promise<MapView> {
-    const query = [
-      ...(options.epoch === undefined ? [] : [`epoch=${options.epoch}`]),
-      ...(options.waitEpoch === undefined ? [] : [`wait_epoch=${options.waitEpoch}`]),
-    ];
-    return readView<MapView>(await this.#read('/v1/cluster/map', query, options, null), 'shards');
+    return this.#admin(
+      'GET /v1/cluster/map',
+      { epoch: options.epoch, wait_epoch: options.waitEpoch },
+      options,
+      'shards',
+    );
   }
 
   async locate(key: KeyInput, options: CallOptions = {}): Promise<LocateView> {
-    const query = [`key=${encodeBytes(keyBytes(key))}`];
-    return readView<LocateView>(await this.#read('/v1/cluster/locate', query, options, null, false), 'slot');
+    return this.#admin('GET /v1/cluster/locate', { key: Buffer.from(keyBytes(key)) }, options, 'slot', {
+      waits: false,
+    });
   }
 
   /** Plans, and unless `dryRun` starts. Never sent twice: after `OutcomeUnknown` ask `planStatus()`. */
@@ -192,39 +204,32 @@ export class QuorateClient {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     const parts = { by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
-    return this.#plan('/v1/admin/reshard', body, options, dryRun);
+    return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
   }
 
   async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, ...options }: MoveOptions): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
-    return this.#plan('/v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, dryRun);
+    return this.#admin('POST /v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, 'moves');
   }
 
   async planAction(id: string, action: PlanAction, options: CallOptions = {}): Promise<PlanView> {
-    return this.#plan(`/v1/admin/reshard/${encodeURIComponent(id)}/${action}`, {}, options);
+    return this.#admin(`POST /v1/admin/reshard/{id}/${action}`, { id }, options, 'moves');
   }
 
   /** Without an id: the latest plan, and the history. null: there has never been one, or none of that id. */
-  async planStatus(
-    id?: string,
-    options: CallOptions = {},
-  ): Promise<(PlanView & { readonly history?: PlanHistory }) | null> {
-    const path = id === undefined ? '/v1/admin/reshard' : `/v1/admin/reshard/${encodeURIComponent(id)}`;
-    try {
-      return readView<PlanView>(await this.#read(path, [], options, null), 'moves');
-    } catch (error) {
-      if (error instanceof QuorateError && error.code === 'not_found') return null;
-      throw error;
-    }
+  async planStatus(id?: string, options: CallOptions = {}): Promise<PlanView | null> {
+    if (id === undefined) return this.#admin('GET /v1/admin/reshard', {}, options, 'moves').catch(nullIfNotFound);
+    return this.#admin('GET /v1/admin/reshard/{id}', { id }, options, 'moves').catch(nullIfNotFound);
   }
 
   /** What the batches of a plan have proved so far, oldest first. */
   async planReceipts(id: string, options: CallOptions = {}): Promise<readonly ReceiptView[]> {
-    const path = `/v1/admin/reshard/${encodeURIComponent(id)}/receipts`;
     const receipts: ReceiptView[] = [];
     for (let after: number | undefined = 0; after !== undefined; ) {
-      const page: ReceiptsView = readView<ReceiptsView>(
-        await this.#read(path, [`after=${after}`], options, null),
+      const page: ReceiptsView = await this.#admin(
+        'GET /v1/admin/reshard/{id}/receipts',
+        { id, after },
+        options,
         'receipts',
       );
       receipts.push(...page.receipts);
@@ -235,13 +240,12 @@ export class QuorateClient {
 
   /** The slots and keys that are asked for most: `limit` of each at most, 10 by default. */
   async hot({ limit, ...options }: CallOptions & { readonly limit?: number } = {}): Promise<HotView> {
-    const query = limit === undefined ? [] : [`limit=${limit}`];
-    return readView<HotView>(await this.#read('/v1/cluster/hot', query, options, null), 'slots');
+    return this.#admin('GET /v1/cluster/hot', { limit }, options, 'slots');
   }
 
   /** What shards carry, and what would be done about it. */
   async balanceStatus(options: CallOptions = {}): Promise<BalanceView> {
-    return readView<BalanceView>(await this.#read('/v1/admin/balance', [], options, null), 'plan');
+    return this.#admin('GET /v1/admin/balance', {}, options, 'plan');
   }
 
   /**
@@ -250,7 +254,7 @@ export class QuorateClient {
    */
   async balance({ dryRun, maxPauseMs, maxRateBytes, ...options }: BalanceOptions = {}): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
-    return this.#plan('/v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, dryRun);
+    return this.#admin('POST /v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, 'moves');
   }
 
   /** What is left out stays as it is. */
@@ -261,13 +265,12 @@ export class QuorateClient {
     ...options
   }: BalanceSettingsOptions): Promise<BalanceSettingsView> {
     const body = { auto, limit_percent: limitPercent, hold_s: holdSeconds };
-    const response = await this.#command('PUT', '/v1/admin/balance', body, 'repeatable', options);
-    return readView<BalanceSettingsView>(response, 'auto');
+    return this.#admin('PUT /v1/admin/balance', body, options, 'auto');
   }
 
   /** `peer`: `host:port` of a node that runs and belongs to no cluster yet. The node as the cluster knows it then. */
   async addNode(peer: string, options: CallOptions = {}): Promise<NodeView> {
-    return readView<NodeView>(await this.#command('POST', '/v1/admin/nodes', { peer }, 'repeatable', options), 'state');
+    return this.#admin('POST /v1/admin/nodes', { peer }, options, 'state', IDEMPOTENT);
   }
 
   /**
@@ -275,66 +278,66 @@ export class QuorateClient {
    * @throws QuorateError `not_found` also for a node that has left already
    */
   async removeNode(id: string, options: CallOptions = {}): Promise<NodeView> {
-    const path = `/v1/admin/nodes/${encodeURIComponent(id)}`;
-    return readView<NodeView>(await this.#command('DELETE', path, null, 'repeatable', options), 'state');
+    return this.#admin('DELETE /v1/admin/nodes/{id}', { id }, options, 'state');
   }
 
   /** The members of a shard, and where a change of them is. */
   async members(shard: string, options: CallOptions = {}): Promise<MembersView> {
-    const path = `/v1/admin/shards/${encodeURIComponent(shard)}/members`;
-    return readView<MembersView>(await this.#read(path, [], options, null), 'members');
+    return this.#admin('GET /v1/admin/shards/{id}/members', { id: shard }, options, 'members');
   }
 
   /** Begins the change; `members()` tells how far it is. Never sent twice: after `OutcomeUnknown` look there first. */
   async changeMembers(shard: string, { add, remove, ...options }: ChangeMembersOptions): Promise<MembersView> {
-    const path = `/v1/admin/shards/${encodeURIComponent(shard)}/members`;
-    return readView<MembersView>(await this.#command('POST', path, { add, remove }, 'once', options), 'members');
+    return this.#admin('POST /v1/admin/shards/{id}/members', { id: shard, add, remove }, options, 'members');
   }
 
   /** Resolves once `to`, a member, leads the shard. */
   async transferLeader(shard: string, to: string, options: CallOptions = {}): Promise<LeaderView> {
-    const path = `/v1/admin/shards/${encodeURIComponent(shard)}/transfer-leader`;
-    return readView<LeaderView>(await this.#command('POST', path, { to }, 'repeatable', options), 'leader');
+    return this.#admin('POST /v1/admin/shards/{id}/transfer-leader', { id: shard, to }, options, 'leader', IDEMPOTENT);
   }
 
   /** What is set for the whole cluster. */
   async settings(options: CallOptions = {}): Promise<SettingsView> {
-    return readView<SettingsView>(await this.#read('/v1/admin/settings', [], options, null), 'rebuild_after');
+    return this.#admin('GET /v1/admin/settings', {}, options, 'rebuild_after');
   }
 
   /** In force once it resolves. */
   async changeSettings({ rebuildAfter, ...options }: SettingsOptions): Promise<SettingsView> {
-    const body = { rebuild_after: rebuildAfter };
-    const response = await this.#command('PUT', '/v1/admin/settings', body, 'repeatable', options);
-    return readView<SettingsView>(response, 'rebuild_after');
+    return this.#admin('PUT /v1/admin/settings', { rebuild_after: rebuildAfter }, options, 'rebuild_after');
   }
 
   /** Begins a verification; `verification()` tells how far it is. Never sent twice: after `OutcomeUnknown` see `verifications()`. */
   async verify({ shards, plan, mibPerS, giveUpMs, ...options }: VerifyOptions = {}): Promise<VerifyView> {
     const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs };
-    return readView<VerifyView>(await this.#command('POST', '/v1/admin/verify', body, 'once', options), 'state');
+    return this.#admin('POST /v1/admin/verify', body, options, 'state');
   }
 
   /** null: no node knows it, or the one that did has started again since. */
   async verification(id: string, options: CallOptions = {}): Promise<VerifyView | null> {
-    try {
-      const path = `/v1/admin/verify/${encodeURIComponent(id)}`;
-      return readView<VerifyView>(await this.#read(path, [], options, null), 'state');
-    } catch (error) {
-      if (error instanceof QuorateError && error.code === 'not_found') return null;
-      throw error;
-    }
+    return this.#admin('GET /v1/admin/verify/{id}', { id }, options, 'state').catch(nullIfNotFound);
   }
 
   /** Those that nodes remember, newest first. */
   async verifications(options: CallOptions = {}): Promise<VerifyRunsView> {
-    return readView<VerifyRunsView>(await this.#read('/v1/admin/verify', [], options, null), 'runs');
+    return this.#admin('GET /v1/admin/verify', {}, options, 'runs');
   }
 
   /** What it has found so far stays; again, or too late: no effect. */
   async cancelVerification(id: string, options: CallOptions = {}): Promise<VerifyView> {
-    const path = `/v1/admin/verify/${encodeURIComponent(id)}/cancel`;
-    return readView<VerifyView>(await this.#command('POST', path, {}, 'repeatable', options), 'state');
+    return this.#admin('POST /v1/admin/verify/{id}/cancel', { id }, options, 'state', IDEMPOTENT);
+  }
+
+  /**
+   * Calls any admin route, with the field names of the HTTP API. Input and response are typed by the route. A POST that
+   * may have taken effect is not retried.
+   * @example await client.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p1', limit: 10 });
+   */
+  request<Op extends AdminOperation>(
+    operation: Op,
+    input: AdminRequest<Op>,
+    options: CallOptions = {},
+  ): Promise<AdminResponse<Op>> {
+    return this.#admin(operation, input, options);
   }
 
   /** Ends idle connections. Calls in progress end as they may. */
@@ -360,7 +363,7 @@ export class QuorateClient {
     return timeoutMs;
   }
 
-  #read(path: string, query: readonly string[], options: CallOptions, slot: number | null, waits = true) {
+  #read(path: string, query: readonly string[], options: CallOptions, slot: number | null) {
     const timeoutMs = this.#timeoutOf(options);
     return this.#caller.call({
       method: 'GET',
@@ -371,7 +374,7 @@ export class QuorateClient {
       safety: 'read',
       idempotencyKey: null,
       timeoutMs,
-      waits,
+      waits: true,
     });
   }
 
@@ -407,26 +410,22 @@ export class QuorateClient {
     return this.#caller.call(call);
   }
 
-  /** What only plans has no outcome to be unsure of: it is a read, and asked again. */
-  async #plan(path: string, body: object, options: CallOptions, dryRun = false): Promise<PlanView> {
-    const safety = dryRun ? 'read' : 'once';
-    return readView<PlanView>(await this.#command('POST', path, body, safety, options), 'moves');
-  }
-
-  #command(method: 'PUT' | 'POST' | 'DELETE', path: string, body: object | null, safety: Safety, options: CallOptions) {
-    return this.#caller.call({
-      method,
-      path,
-      query: [],
-      headers: body === null ? {} : { 'Content-Type': 'application/json' },
-      ...(body === null ? {} : { body: Buffer.from(JSON.stringify(body)) }),
+  /** @param requiredField a field that the response must have, to detect an endpoint that is not a Quorate node */
+  async #admin<Op extends AdminOperation>(
+    operation: Op,
+    input: AdminRequest<Op>,
+    options: CallOptions,
+    requiredField?: keyof AdminResponse<Op> & string,
+    overrides: Partial<Call> = {},
+  ): Promise<AdminResponse<Op>> {
+    const response = await this.#caller.call({
+      ...encodeAdminRequest(operation, input),
       slot: null,
-      safety,
       idempotencyKey: null,
       timeoutMs: this.#timeoutOf(options),
       waits: true,
-      // Of these only plans that are to be shown: for them all shards are asked what their slots hold.
-      takesLong: safety === 'read',
+      ...overrides,
     });
+    return readView<AdminResponse<Op>>(response, requiredField);
   }
 }

@@ -96,8 +96,8 @@ export function readPage(response: HttpResponse): ListedPage {
 }
 
 /** Views of the cluster are read as the contract's types; the one field that all of them need is checked. */
-export function readView<T>(response: HttpResponse, field: keyof T & string): T {
+export function readView<T>(response: HttpResponse, field?: keyof T & string): T {
   const body = readJson(response);
-  if (body[field] === undefined) throw malformed(`no ${field}`);
+  if (field !== undefined && body[field] === undefined) throw malformed(`no ${field}`);
   return body as T;
 }

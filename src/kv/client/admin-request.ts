@@ -1,0 +1,44 @@
+/**
+ * Encodes calls of admin routes. A route is identified by its method and path, which the compiler checks against the
+ * route table. Only the table's types are imported, so the client does not load the schemas.
+ */
+import type { AdminOperations, RequestOf, ResponseOf } from '../api/index.js';
+import { encodeBytes } from './key-path.js';
+import type { Call } from './retrying-caller.js';
+
+/** The method and path of an admin route, such as `GET /v1/admin/reshard/{id}`. */
+export type AdminOperation = keyof AdminOperations;
+export type AdminRequest<Op extends AdminOperation> = RequestOf<AdminOperations[Op]>;
+export type AdminResponse<Op extends AdminOperation> = ResponseOf<AdminOperations[Op]>;
+
+type EncodedRequest = Pick<Call, 'method' | 'path' | 'query' | 'headers' | 'body' | 'safety' | 'takesLong'>;
+
+const encode = (value: unknown): string =>
+  value instanceof Uint8Array ? encodeBytes(value) : encodeURIComponent(String(value));
+
+/** Fields named in the path go there. The others form the query of a GET, or else the JSON body. */
+export function encodeAdminRequest(operation: AdminOperation, input: object): EncodedRequest {
+  const [method, template] = operation.split(' ') as [Call['method'], string];
+  const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
+  const path = template.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = fields.get(name);
+    fields.delete(name);
+    return encode(value);
+  });
+  if (method === 'GET') {
+    const query = [...fields].map(([name, value]) => `${name}=${encode(value)}`);
+    return { method, path, query, headers: {}, safety: 'read' };
+  }
+  if (method === 'DELETE' && fields.size === 0) return { method, path, query: [], headers: {}, safety: 'repeatable' };
+  // A dry run changes nothing, but it queries every shard.
+  const dryRun = fields.get('dry_run') === true;
+  return {
+    method,
+    path,
+    query: [],
+    headers: { 'Content-Type': 'application/json' },
+    body: Buffer.from(JSON.stringify(Object.fromEntries(fields))),
+    safety: dryRun ? 'read' : method === 'POST' ? 'once' : 'repeatable',
+    takesLong: dryRun,
+  };
+}
