@@ -9,7 +9,7 @@
 
 export type OperationKind = 'put' | 'get' | 'delete' | 'append' | 'add';
 
-/** Of put and delete; same shape as in src/kv/store/format/commands.ts. */
+/** Of put and delete; same shape as in src/kv/store/format/types.ts. */
 export type Condition =
   | { readonly kind: 'none' }
   | { readonly kind: 'exists' }

@@ -1,63 +1,111 @@
-/** Reading, writing and listing keys. */
-import type { DeleteCommand, ListItem, PutCommand } from '../store/index.js';
+/** The key-value service: requests that read, write and list keys, and their outcomes. */
 import type { ApiError } from './result.js';
+
+/** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
+export type Condition =
+  | { readonly kind: 'none' }
+  | { readonly kind: 'exists' }
+  | { readonly kind: 'absent' }
+  | { readonly kind: 'revision'; readonly revision: number };
+
+export interface Idempotency {
+  /** 1 to 128 visible ASCII characters. */
+  readonly key: string;
+  /** A 16-byte hash of the request. Detects reuse of the key for a different request. */
+  readonly fingerprint: Uint8Array;
+}
+
+/** The fields that every write has. */
+export interface KeyWrite {
+  readonly key: Uint8Array;
+  readonly condition: Condition;
+  readonly idempotency: Idempotency | null;
+}
+
+export interface PutCommand extends KeyWrite {
+  readonly kind: 'put';
+  readonly value: Uint8Array;
+  readonly contentType: string;
+  /** 0 if the key never expires. */
+  readonly ttlMs: number;
+}
+
+export interface DeleteCommand extends KeyWrite {
+  readonly kind: 'delete';
+}
+
+/** A write to one key. Each kind is defined by a module in `store/commands/`. */
+export type WriteCommand = PutCommand | DeleteCommand;
+
+/** The result of an applied write. Must survive JSON serialization: it is forwarded and recorded for retries. */
+export type WriteResult =
+  | { readonly kind: 'stored'; readonly created: boolean; readonly revision: number; readonly version: number }
+  | { readonly kind: 'deleted'; readonly revision: number }
+  | { readonly kind: 'missing' }
+  /** `revision` is null if the key does not exist. */
+  | { readonly kind: 'precondition_failed'; readonly revision: number | null };
 
 export type Consistency = 'linearizable' | 'stale';
 
-export interface GetRequest {
-  readonly kind: 'get';
-  readonly key: Buffer;
+export interface ReadMode {
   readonly consistency: Consistency;
-  /** Only with `stale`: how old the answer may be; null: the default of 10 s. */
+  /** The maximum staleness of a stale read, or null for the default of 10 s. */
   readonly maxStalenessMs: number | null;
 }
 
-export interface ListRangeRequest {
+export interface GetRequest extends ReadMode {
+  readonly kind: 'get';
+  readonly key: Buffer;
+}
+
+export interface ListRangeRequest extends ReadMode {
   readonly kind: 'list';
+  /** Inclusive. */
   readonly start: Buffer;
+  /** Exclusive, or null for no upper bound. */
   readonly end: Buffer | null;
   readonly limit: number;
   readonly keysOnly: boolean;
-  readonly consistency: Consistency;
-  readonly maxStalenessMs: number | null;
 }
 
-/** Common to all requests on keys. */
 export interface RequestContext {
-  /** From now; the request is answered by then, with 503 or 504 if need be. */
+  /** The request completes within this time, with 503 or 504 if necessary. */
   readonly timeoutMs: number;
-  /** `X-Quorate-No-Forward: 1`: a node that does not lead the key's shard answers `wrong_shard`, but to reads that may be stale. */
+  /** Set by `X-Quorate-No-Forward: 1`: fail with `wrong_shard` instead of forwarding to another node. */
   readonly noForward: boolean;
   readonly requestId: string;
 }
 
-export type KvRequest =
-  | (PutCommand & { readonly key: Buffer })
-  | (DeleteCommand & { readonly key: Buffer })
-  | GetRequest;
+export type KvRequest = (WriteCommand & { readonly key: Buffer }) | GetRequest;
 
-export type KvOutcome =
-  | {
-      readonly kind: 'stored';
-      readonly created: boolean;
-      readonly revision: number;
-      readonly version: number;
-      readonly shard: string;
-    }
-  | { readonly kind: 'deleted'; readonly revision: number; readonly shard: string }
-  | {
-      readonly kind: 'found';
-      readonly value: Buffer;
-      readonly contentType: string;
-      readonly revision: number;
-      readonly version: number;
-      /** null: never. */
-      readonly expiresInMs: number | null;
-      readonly shard: string;
-    }
-  | { readonly kind: 'missing'; readonly shard: string }
-  | { readonly kind: 'precondition_failed'; readonly revision: number | null; readonly shard: string }
-  | { readonly kind: 'failed'; readonly error: ApiError };
+/** A stored value with its metadata. */
+export interface KvRecord {
+  readonly value: Buffer;
+  readonly contentType: string;
+  /** The shard's revision at the last write to this key. */
+  readonly revision: number;
+  /** The number of writes since the key was created. */
+  readonly version: number;
+  /** Unix time on the shard's replicated clock, or 0 for no expiry. The list RPC serializes this name. */
+  readonly expires_ms: number;
+}
+
+interface Found extends Omit<KvRecord, 'expires_ms'> {
+  readonly kind: 'found';
+  /** Null if the key never expires. */
+  readonly expiresInMs: number | null;
+}
+
+interface Failed {
+  readonly kind: 'failed';
+  readonly error: ApiError;
+}
+
+export type KvOutcome = ((WriteResult | Found) & { readonly shard: string }) | Failed;
+
+export interface ListItem extends KvRecord {
+  readonly key: Buffer;
+}
 
 export interface ListedItem extends ListItem {
   readonly expiresInMs: number | null;
@@ -67,17 +115,17 @@ export type ListOutcome =
   | {
       readonly kind: 'page';
       readonly items: readonly ListedItem[];
-      /** First key of the next page (inclusive), or null at the end. */
+      /** The first key of the next page, or null on the last page. */
       readonly next: Buffer | null;
     }
-  | { readonly kind: 'failed'; readonly error: ApiError };
+  | Failed;
 
 export interface KvService {
-  /** The epoch of the newest map this node knows; on every answer as `X-Quorate-Epoch`. */
+  /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
-  /** To tell writes apart that wait for different shards, before their values are here. null: there are no several. */
+  /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
-  /** Calls `done` exactly once, perhaps before it returns. A callback, not a promise: this is the hot path. */
+  /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;
 }

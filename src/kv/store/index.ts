@@ -1,21 +1,18 @@
+/** Public interface of the shard state machine. See docs/design/storage.md. */
+export type { Condition, DeleteCommand, Idempotency, KvRecord, ListItem, PutCommand, WriteCommand, WriteResult } from '../api/keys.js';
+export { addsData, decodeCommand, encodeCommand, hasIdempotencyKey, hasTtl, stampCommand, writeTarget } from './command-codec.js';
+export type { ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
-export {
-  addsData,
-  COMMAND_HEAD_BYTES,
-  decodeCommand,
-  encodeCommand,
-  hasIdempotencyKey,
-  hasTtl,
-  isWrite,
-  stampCommand,
-  writeTarget,
-} from './format/command-codec.js';
-export { KEY_MAX_BYTES } from './format/command-format.js';
-export * from './format/commands.js';
+export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';
-export { FINGERPRINT_BYTES, isIdempotencyKey } from './format/idempotency-codec.js';
-export { decodeLookup, decodeResult, encodeLookup, encodeResult, type Undecodable } from './format/result-codec.js';
-export { type CheckpointCallback, KvStateMachine } from './kv-state-machine.js';
+export type { ListPage, ListRequest, LookupResult, NotServing, PageRecord } from './format/types.js';
+export { KvStateMachine } from './kv-state-machine.js';
+export type { ForgetCommand } from './migration/forget-command.js';
+export type { PageCommand } from './migration/page-command.js';
+export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
+export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
+export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
+export type { KeyChange } from './state/store-state.js';
 export type { ExportCursor, ExportPage } from './migration/export-scan.js';
 export { PURGE_RECORDS } from './state/export-cache.js';
 export type { JournalSize } from './state/totals-table.js';

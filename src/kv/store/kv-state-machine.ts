@@ -17,35 +17,27 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../shardctrl/index.js';
-import { applyExpire, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import { decodeHeader, stampOf } from './command-codec.js';
+import { type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { listPage } from './commands/list.js';
-import { applyWrite } from './commands/writes.js';
-import { decodeCommand, isWrite } from './format/command-codec.js';
-import type {
-  ExpireCommand,
-  ForgetCommand,
-  KvCommand,
-  KvResult,
-  ListPage,
-  ListRequest,
-  LookupResult,
-  MarkCommand,
-} from './format/commands.js';
-import { CorruptStateError } from './format/corrupt-state-error.js';
+import { asBuffer } from './format/byte-reader.js';
+import { malformed } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
-import { decodeRecord, expiresOf, recordFault } from './format/record-codec.js';
+import { decodeCheckedRecord } from './format/record-codec.js';
+import type { ListPage, ListRequest, LookupResult } from './format/types.js';
 import { type ExportCursor, type ExportPage, exportRecords } from './migration/export-scan.js';
-import { applyForget, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
-import { applyPage } from './migration/page-command.js';
-import { applyPurge } from './migration/purge-command.js';
+import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { PurgeScan } from './migration/purge-scan.js';
-import { applyInit, applySlotCommand } from './migration/slot-commands.js';
+import type { AnyDefinition, KvCommand, KvResult } from './registry.js';
 import { rowFault } from './row-faults.js';
+import { isDue } from './state/record-table.js';
 import { slotsWhere } from './state/slot-sets.js';
-import { StoreState } from './state/store-state.js';
+import { type KeyChangeListener, StoreState } from './state/store-state.js';
 import type { JournalSize } from './state/totals-table.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
+
+type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
 const MISSING: LookupResult = { kind: 'missing' };
 
@@ -54,20 +46,22 @@ export class KvStateMachine implements StateMachine {
   /** What `servedSlots` last said, and the slots' states then: they change rarely, and to compare is quicker than to look. */
   #served: SlotRanges = NO_SLOTS;
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
-  #rows: ViewableRows | null = null;
   /** Who waits for which mark. Of this process: a mark that nobody waits for does nothing. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #journal: JournalSize | undefined;
+  readonly #onKeyChange: KeyChangeListener | undefined;
 
   /** `journal`: of changed sums. The longer, the more is read at open, and the less often what all slots hold is written. */
-  constructor(journal?: JournalSize) {
+  constructor(journal?: JournalSize, onKeyChange?: KeyChangeListener) {
+ this.#onKeyChange = onKeyChange;
     this.#journal = journal;
   }
 
   /** Rejects with `DamagedState`, or with a clear error for a layout that this build does not know. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
-    this.#rows = rows;
     this.#state = await StoreState.open(engine, rows, this.#journal);
+ this.#state.onKeyChange = this.#onKeyChange;
+ this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
   get #opened(): StoreState {
@@ -77,25 +71,27 @@ export class KvStateMachine implements StateMachine {
 
   /** Throws only `DamagedState`: a row of this replica is not what was written. Any bytes give a result. */
   apply(entry: Entry): KvResult {
-    const decoded = decodeCommand(entry.data);
-    if (!('command' in decoded)) return decoded;
-    if (decoded.command.kind === 'mark') return this.#mark(decoded.command, entry.index);
+    const bytes = asBuffer(entry.data);
+    let definition: AnyDefinition;
+    let command: KvCommand;
+    try {
+      definition = decodeHeader(bytes);
+      command = definition.decode(bytes);
+    } catch (error) {
+      return malformed(error);
+    }
     const state = this.#opened;
-    // A build that does not know `forget` has no such notes, and is to have the same time.
-    const tellsTime = decoded.command.kind !== 'forget';
-    if (tellsTime && decoded.stampMs > state.clockMs) state.clockMs = decoded.stampMs;
-    return applyCommand(state, decoded.command, entry.index);
+    if (!definition.ignoresStamp) state.clockMs = Math.max(state.clockMs, stampOf(bytes));
+    return definition.apply(state, command, entry.index);
   }
 
-  /** The first mark of a token counts: it is the same entry on every replica that waited for it. */
-  #mark({ token }: MarkCommand, index: number): KvResult {
+  /** Only the first `mark` with a token counts, so all replicas that expect it use the same index. */
+  #takeCheckpoint(rows: ViewableRows, token: string, index: number): void {
     const callback = this.#checkpointCallbacks.get(token);
-    if (callback !== undefined) {
-      this.#checkpointCallbacks.delete(token);
-      const memory = copyMemoryState(this.#opened, index);
-      this.#rows?.view((snapshot) => callback(snapshot === null ? null : new Checkpoint(snapshot, memory)));
-    }
-    return { kind: 'marked', index };
+    if (callback === undefined) return;
+    this.#checkpointCallbacks.delete(token);
+    const memory = copyMemoryState(this.#opened, index);
+    rows.view((snapshot) => callback(snapshot === null ? null : new Checkpoint(snapshot, memory)));
   }
 
   /**
@@ -133,11 +129,8 @@ export class KvStateMachine implements StateMachine {
     if (!state.slots.control.serves(slot)) return state.notServing(slot);
     const row = state.rows.get(recordKey(key));
     if (row === undefined) return MISSING;
-    const fault = recordFault(key, row);
-    if (fault !== null) throw new CorruptStateError(fault);
-    const expiresMs = expiresOf(row);
-    if (expiresMs !== 0 && expiresMs <= state.clockMs) return MISSING;
-    return { kind: 'found', record: decodeRecord(row) };
+    const record = decodeCheckedRecord(key, row);
+    return isDue(state, row) ? MISSING : { kind: 'found', record };
   }
 
   /** The replicated clock: the largest stamp applied, milliseconds since 1970. */
@@ -287,26 +280,5 @@ export class KvStateMachine implements StateMachine {
   /** See expiry.ts. */
   nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
     return nextExpireCommand(this.#opened, nowMs, limit);
-  }
-}
-
-export type CheckpointCallback = (view: Checkpoint | null) => void;
-
-function applyCommand(state: StoreState, command: Exclude<KvCommand, MarkCommand>, index: number): KvResult {
-  if (isWrite(command)) return applyWrite(state, command);
-  switch (command.kind) {
-    case 'expire':
-      return { kind: 'expired', keys: applyExpire(state, command) };
-    case 'page':
-      return applyPage(state, command);
-    case 'purge':
-      return { kind: 'purged', left: applyPurge(state, command) };
-    case 'forget':
-      applyForget(state, command);
-      return { kind: 'ok' };
-    case 'init':
-      return applyInit(state, command.slots);
-    default:
-      return applySlotCommand(state, command, index);
   }
 }

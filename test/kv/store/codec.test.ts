@@ -48,13 +48,13 @@ const kind = <K extends string>(name: K) => fc.constant(name);
 const words = fc.uint32Array({ minLength: 4, maxLength: 4 });
 const sums = fc.record({ keys: count, bytes: count, idempotency: count, digest: words });
 const part = fc
-  .record({ key, expires_ms: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: sums })
-  .map(({ key, expires_ms: expiresMs, tokens, digest, left }) => ({
+  .record({ key, expiresMs: count, tokens: fc.array(idempotencyKey, { maxLength: 2 }), digest: words, left: sums })
+  .map(({ key, expiresMs, tokens, digest, left }) => ({
     slot: slotOfKey(key),
     digest,
     remaining: left,
-    keys: [{ key, expires_ms: expiresMs }],
-    idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expires_ms: expiresMs })),
+    keys: [{ key, expiresMs }],
+    idempotency: tokens.map((idempotencyKey) => ({ key, idempotencyKey, expiresMs })),
   }));
 const parts = fc
   .uniqueArray(part, { minLength: 1, maxLength: 3, selector: ({ slot }) => slot })

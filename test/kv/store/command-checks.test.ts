@@ -46,7 +46,7 @@ it.each<[string, KvCommand, string]>([
   ['a purge of no slot', purge(), 'no ordered set'],
   ['a purge of one slot twice', purge(part(5), part(5)), 'no ordered set'],
   ['a purge beyond the last slot', purge(part(SLOT_COUNT)), 'no ordered set'],
-  ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expires_ms: 0 }])), 'not of slot 5'],
+  ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expiresMs: 0 }])), 'not of slot 5'],
   [
     'a note beyond the last slot',
     { kind: 'forget', rows: [Buffer.of(Table.DirtyKey, SLOT_COUNT >> 8, 0, 0)] },

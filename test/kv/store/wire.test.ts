@@ -3,7 +3,7 @@
  * next one, the same on every replica; whatever does not stand in the grammar is refused by what is wrong with it.
  */
 import { describe, expect, it } from 'vitest';
-import { hasTtl, writeTarget } from '../../../src/kv/store/format/command-codec.js';
+import { hasTtl, writeTarget } from '../../../src/kv/store/command-codec.js';
 import { contentTypeCode, contentTypeOfCode } from '../../../src/kv/store/format/content-type.js';
 import { encodeIdempotency } from '../../../src/kv/store/format/idempotency-codec.js';
 import { idempotencyId } from '../../../src/kv/store/format/key-layout.js';
@@ -101,8 +101,8 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
           slot: slotOfKey(Buffer.from('k')),
           digest: Uint32Array.of(1, 2, 3, 4),
           remaining: { keys: 1, bytes: 2, idempotency: 3, digest: Uint32Array.of(5, 6, 7, 8) },
-          keys: [{ key: Buffer.from('k'), expires_ms: 5 }],
-          idempotency: [{ key: Buffer.from('k'), idempotencyKey: 't', expires_ms: 1 }],
+          keys: [{ key: Buffer.from('k'), expiresMs: 5 }],
+          idempotency: [{ key: Buffer.from('k'), idempotencyKey: 't', expiresMs: 1 }],
         },
       ],
     },

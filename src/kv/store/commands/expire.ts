@@ -3,7 +3,7 @@
  * the same and still due. Frozen and importing slots are left alone: their keys go where they are served.
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
-import type { ExpireCommand } from '../format/commands.js';
+import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import {
   decodeKeyExpiry,
@@ -11,38 +11,51 @@ import {
   keyAfter,
   keyExpiryKey,
   parseIdempotencyId,
-  recordKey,
   subjectOfExpiry,
   tableStart,
   timeOfExpiry,
 } from '../format/key-layout.js';
-import { revisionOf } from '../format/record-codec.js';
 import type { DueHint } from '../state/due-hint.js';
-import { isDue, readRecord } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
-import { expireIdempotency } from './idempotency.js';
-import { removeKey } from './writes.js';
+import { defineCommand } from './definition.js';
+import { IdempotencyHandle } from './idempotency.js';
+import { KeyHandle } from './key-handle.js';
 
 const SCAN_ROWS = 1_000;
 
-/** Returns how many keys and idempotency records went. */
-export function applyExpire(state: StoreState, command: ExpireCommand): number {
-  let gone = 0;
-  for (const { key, revision } of command.keys) {
-    const slot = slotOfKey(key);
-    if (!state.slots.control.serves(slot)) continue;
-    const rowKey = recordKey(key);
-    const row = readRecord(state, key, rowKey);
-    if (row === undefined || revisionOf(row) !== revision || !isDue(state, row)) continue;
-    removeKey(state, slot, key, rowKey, row);
-    gone++;
-  }
-  for (const { key, idempotencyKey } of command.idempotency) {
-    const slot = slotOfKey(key);
-    if (state.slots.control.serves(slot) && expireIdempotency(state, slot, key, idempotencyKey)) gone++;
-  }
-  return gone;
+export interface ExpireCommand {
+  readonly kind: 'expire';
+  readonly keys: readonly { readonly key: Uint8Array; readonly revision: number }[];
+  readonly idempotency: readonly { readonly key: Uint8Array; readonly idempotencyKey: string }[];
 }
+
+/** The result's `keys` counts the keys and idempotency records that were removed. */
+export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; readonly keys: number }>({
+  kind: 'expire',
+  tag: 3,
+  results: ['expired'],
+  write(writer, { keys, idempotency }) {
+    writeList(writer, keys, ({ key, revision }) => writer.bytes16(key).f64(revision));
+    writeList(writer, idempotency, ({ key, idempotencyKey }) => writeToken(writer.bytes16(key), idempotencyKey));
+  },
+  read: (reader) => ({
+    keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
+    idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readToken(reader) })),
+  }),
+  apply(state, { keys, idempotency }) {
+    const { control } = state.slots;
+    let removed = 0;
+    for (const { key, revision } of keys) {
+      const slot = slotOfKey(key);
+      if (control.serves(slot) && new KeyHandle(state, slot, key).removeIfExpired(revision)) removed++;
+    }
+    for (const { key, idempotencyKey } of idempotency) {
+      const slot = slotOfKey(key);
+      if (control.serves(slot) && new IdempotencyHandle(state, slot, key, idempotencyKey).removeIfExpired()) removed++;
+    }
+    return { kind: 'expired', keys: removed };
+  },
+});
 
 /** False: `dueKeys` would find nothing. */
 export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
@@ -64,14 +77,14 @@ export async function nextExpireCommand(
   await scanDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new CorruptStateError('an expiry row is not what was written');
-    if (!state.slots.control.serves(entry.slot)) return 'passed';
+    if (!state.slots.control.serves(entry.slot)) return 'skipped';
     keys.push({ key: subjectOfExpiry(row), revision: entry.revision });
     return hasCapacity() ? 'taken' : 'last';
   });
   if (hasCapacity()) {
     await scanDue(state, state.due.idempotency, idempotencyExpiryKey, nowMs, (row) => {
       const { slot, key, token } = parseIdempotencyId(subjectOfExpiry(row));
-      if (!state.slots.control.serves(slot)) return 'passed';
+      if (!state.slots.control.serves(slot)) return 'skipped';
       idempotency.push({ key, idempotencyKey: token });
       return hasCapacity() ? 'taken' : 'last';
     });
@@ -80,7 +93,7 @@ export async function nextExpireCommand(
 }
 
 /** `passed`: its slot is not served. `last`: taken, and there is no room for more. */
-type ScanAction = 'taken' | 'passed' | 'last';
+type ScanAction = 'taken' | 'skipped' | 'last';
 
 /** Shows `take` what is due of one table, the earliest first. `startOf`: where the rows of a time begin. */
 async function scanDue(
@@ -98,7 +111,7 @@ async function scanDue(
     let takenMs = Number.POSITIVE_INFINITY;
     await scan(state, startOf(fromMs), startOf(nowMs + 1), (row, value) => {
       const action = take(row, value);
-      if (action === 'passed') hint.rowSkipped(timeOfExpiry(row));
+      if (action === 'skipped') hint.rowSkipped(timeOfExpiry(row));
       else takenMs = Math.min(takenMs, timeOfExpiry(row));
       return action !== 'last';
     });

@@ -1,64 +1,66 @@
 /**
- * A retry has one effect (F50): the answer to a write that came with an idempotency key is remembered with the key's
- * slot, for ten minutes of the replicated clock, and travels with the slot.
+ * Makes a retried write take effect once. The result of a write with an idempotency key is recorded in the key's slot,
+ * so it survives leader changes and migrates with the slot.
  */
-import type { Idempotency, WriteResult } from '../format/commands.js';
-import {
-  encodeIdempotency,
-  idempotencyExpires,
-  type RecordedResult,
-  recordedResult,
-  sameFingerprint,
-} from '../format/idempotency-codec.js';
+import type { WriteResult } from '../../api/keys.js';
+import { encodeIdempotency, idempotencyExpires, recordedResult, sameFingerprint } from '../format/idempotency-codec.js';
 import { idempotencyId } from '../format/key-layout.js';
-import { SubjectKind } from '../state/change-table.js';
+import { idempotencySubject } from '../state/change-table.js';
 import { putIdempotency, readIdempotency, removeIdempotency } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 
-/** How long a retry gets the first answer (http-api.md). */
+/** How long a result is recorded, on the replicated clock. */
 export const IDEMPOTENCY_TTL_MS = 600_000;
 
-export interface Memory {
-  readonly place: Buffer;
-  /** The record of an earlier use of the key whose time has passed, or none. */
-  readonly old: Buffer | undefined;
+/** The idempotency key was already used for a different request. */
+export interface Conflict {
+  readonly kind: 'conflict';
 }
 
-/** Either what to answer without doing anything, or where to remember the answer. */
-export type Recalled = { readonly answer: WriteResult } | { readonly answer: null; readonly memory: Memory };
+/** Access to the record of one idempotency key in a served slot. Valid for one change. */
+export class IdempotencyHandle {
+  readonly #state: StoreState;
+  readonly #slot: number;
+  readonly #key: Uint8Array;
+  readonly #token: string;
+  readonly #id: Buffer;
+  readonly #row: Buffer | undefined;
 
-export function recall(state: StoreState, slot: number, key: Uint8Array, request: Idempotency): Recalled {
-  const place = idempotencyId(slot, key, request.key);
-  const old = readIdempotency(state, place);
-  if (old === undefined || idempotencyExpires(old) <= state.clockMs) return { answer: null, memory: { place, old } };
-  return { answer: sameFingerprint(old, request.fingerprint) ? recordedResult(old) : { kind: 'conflict' } };
-}
+  constructor(state: StoreState, slot: number, key: Uint8Array, token: string) {
+    this.#state = state;
+    this.#slot = slot;
+    this.#key = key;
+    this.#token = token;
+    this.#id = idempotencyId(slot, key, token);
+    this.#row = readIdempotency(state, this.#id);
+  }
 
-export function remember(
-  state: StoreState,
-  slot: number,
-  key: Uint8Array,
-  request: Idempotency,
-  memory: Memory,
-  result: RecordedResult,
-): void {
-  const expiresMs = Math.min(state.clockMs + IDEMPOTENCY_TTL_MS, Number.MAX_SAFE_INTEGER);
-  const row = encodeIdempotency(memory.place, slot, request.fingerprint, expiresMs, result);
-  putIdempotency(state, slot, memory.place, memory.old, row);
-  note(state, slot, key, request.key, expiresMs);
-}
+  /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
+  replay(fingerprint: Uint8Array): WriteResult | Conflict | null {
+    const row = this.#row;
+    if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
+    return sameFingerprint(row, fingerprint) ? recordedResult(row) : { kind: 'conflict' };
+  }
 
-/** Removes a record whose time has come; true if it did. The slot is served. */
-export function expireIdempotency(state: StoreState, slot: number, key: Uint8Array, token: string): boolean {
-  const place = idempotencyId(slot, key, token);
-  const old = readIdempotency(state, place);
-  if (old === undefined || idempotencyExpires(old) > state.clockMs) return false;
-  removeIdempotency(state, slot, place, old);
-  note(state, slot, key, token, idempotencyExpires(old));
-  return true;
-}
+  save(fingerprint: Uint8Array, result: WriteResult): void {
+    const expiresMs = this.#state.timeAfter(IDEMPOTENCY_TTL_MS);
+    const row = encodeIdempotency(this.#id, this.#slot, fingerprint, expiresMs, result);
+    putIdempotency(this.#state, this.#slot, this.#id, this.#row, row);
+    this.#markDirty(expiresMs);
+  }
 
-function note(state: StoreState, slot: number, key: Uint8Array, token: string, expiresMs: number): void {
-  if (!state.exporting(slot)) return;
-  state.dirtyKeys.record(state.rows, slot, { kind: SubjectKind.Idempotency, key, token }, expiresMs);
+  /** Returns true if the record was removed. */
+  removeIfExpired(): boolean {
+    const row = this.#row;
+    if (row === undefined || idempotencyExpires(row) > this.#state.clockMs) return false;
+    removeIdempotency(this.#state, this.#slot, this.#id, row);
+    this.#markDirty(idempotencyExpires(row));
+    return true;
+  }
+
+  #markDirty(expiresMs: number): void {
+    const state = this.#state;
+    if (!state.exporting(this.#slot)) return;
+    state.dirtyKeys.record(state.rows, this.#slot, idempotencySubject(this.#key, this.#token), expiresMs);
+  }
 }

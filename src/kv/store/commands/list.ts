@@ -4,10 +4,11 @@
  */
 import type { EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
-import type { ListItem, ListPage, ListRequest } from '../format/commands.js';
+import type { ListItem } from '../../api/keys.js';
+import type { ListPage, ListRequest } from '../format/types.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
-import { decodeRecord, expiresOf, headFault, recordFault, slotOf } from '../format/record-codec.js';
+import { decodeRecord, expiresOf, headFault, decodeCheckedRecord, slotOf } from '../format/record-codec.js';
 import { servedInBlock } from '../state/slot-control.js';
 import { decodeMeta, type StoreState } from '../state/store-state.js';
 
@@ -105,7 +106,5 @@ function isVisible(view: View, key: Buffer, row: Buffer): boolean {
 
 function listItem(key: Buffer, row: Buffer, keysOnly: boolean): ListItem {
   if (keysOnly) return { key, ...decodeRecord(row), value: NO_VALUE };
-  const fault = recordFault(key, row);
-  if (fault !== null) throw new CorruptStateError(fault);
-  return { key, ...decodeRecord(row) };
+  return { key, ...decodeCheckedRecord(key, row) };
 }

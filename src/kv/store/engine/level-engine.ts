@@ -10,7 +10,7 @@
 import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClassicLevel } from 'classic-level';
+import { Level } from 'level';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../raft/index.js';
 import { compactAndYield } from './compaction-backlog.js';
 import { compactionBoundaries } from './compaction-ranges.js';
@@ -93,12 +93,12 @@ export class LevelEngine implements StateEngine {
     queues: LevelEngineQueues,
     onClosed: () => void,
   ): Promise<LevelEngine> {
-    const db: Db = new ClassicLevel<Uint8Array, Buffer>(directory, {
+    const db = new Level<Uint8Array, Buffer>(directory, {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',
       cacheSize: options.cacheBytes,
       writeBufferSize: options.writeBufferBytes,
-    });
+    }) as Db;
     await db.open();
     return new LevelEngine(name, directory, db, queues, onClosed);
   }

@@ -7,7 +7,7 @@
  * Of two records in one place the one that expires later is the newer: a place is used again only after it has expired.
  */
 import { crc32cOf } from './checksum.js';
-import type { WriteResult } from './commands.js';
+import type { WriteResult } from '../../api/keys.js';
 import { hashPair } from './digest.js';
 
 export const FINGERPRINT_BYTES = 16;
@@ -23,8 +23,8 @@ const IDEMPOTENCY_SEED = 0x2f6e8c17;
 
 const Outcome = { Created: 1, Replaced: 2, Deleted: 3, Missing: 4, FailedOnRevision: 5, FailedOnAbsence: 6 } as const;
 
-/** The answers that are recorded (http-api.md: 2xx, 404, 412). */
-export type RecordedResult = Exclude<WriteResult, { kind: 'conflict' }>;
+/** The outcome of a result that has no fixed layout. The result follows the row as JSON. */
+const JSON_OUTCOME = 255;
 
 /** 1 to 128 visible ASCII characters. */
 export function isIdempotencyKey(key: string): boolean {
@@ -36,7 +36,7 @@ export function isIdempotencyKey(key: string): boolean {
   return true;
 }
 
-function outcomeOf(result: RecordedResult): number {
+function outcomeOf(result: WriteResult): number {
   switch (result.kind) {
     case 'stored':
       return result.created ? Outcome.Created : Outcome.Replaced;
@@ -46,6 +46,8 @@ function outcomeOf(result: RecordedResult): number {
       return Outcome.Missing;
     case 'precondition_failed':
       return result.revision === null ? Outcome.FailedOnAbsence : Outcome.FailedOnRevision;
+    default:
+      return JSON_OUTCOME;
   }
 }
 
@@ -54,11 +56,14 @@ export function encodeIdempotency(
   slot: number,
   fingerprint: Uint8Array,
   expiresMs: number,
-  result: RecordedResult,
+  result: WriteResult,
 ): Buffer {
-  const row = Buffer.allocUnsafe(IDEMPOTENCY_ROW_BYTES);
+  const outcome = outcomeOf(result);
+  const json = outcome === JSON_OUTCOME ? Buffer.from(JSON.stringify(result)) : null;
+  const row = Buffer.allocUnsafe(IDEMPOTENCY_ROW_BYTES + (json?.length ?? 0));
+  json?.copy(row, IDEMPOTENCY_ROW_BYTES);
   row[0] = FORMAT;
-  row[1] = outcomeOf(result);
+  row[1] = outcome;
   row.writeUInt16LE(slot, 2);
   row.set(fingerprint, FINGERPRINT_AT);
   row.writeDoubleLE(expiresMs, EXPIRES_AT);
@@ -75,9 +80,10 @@ function checksum(id: Uint8Array, row: Buffer): number {
 /** What is wrong with the row (format, length, checksum, place), or null. */
 export function idempotencyFault(id: Uint8Array, row: Buffer): string | null {
   if (row.length > 0 && row[0] !== FORMAT) return `idempotency record format ${row[0]}, this build knows ${FORMAT}`;
-  if (row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record of a wrong length';
+  const hasJson = row[1] === JSON_OUTCOME && row.length > IDEMPOTENCY_ROW_BYTES;
+  if (!hasJson && row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record of a wrong length';
   if (row.readUInt32LE(CRC_AT) !== checksum(id, row)) return 'checksum of the idempotency record does not match';
-  if (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence) return `unknown recorded outcome ${row[1]}`;
+  if (!hasJson && (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence)) return `unknown recorded outcome ${row[1]}`;
   if (!Number.isSafeInteger(row.readDoubleLE(EXPIRES_AT))) return 'idempotency record with a broken time';
   return null;
 }
@@ -94,7 +100,7 @@ export function sameFingerprint(row: Buffer, fingerprint: Uint8Array): boolean {
 }
 
 /** The first answer, again. Of a row without fault. */
-export function recordedResult(row: Buffer): RecordedResult {
+export function recordedResult(row: Buffer): WriteResult {
   const revision = row.readDoubleLE(REVISION_AT);
   switch (row[1]) {
     case Outcome.Created:
@@ -102,6 +108,8 @@ export function recordedResult(row: Buffer): RecordedResult {
       return { kind: 'stored', created: row[1] === Outcome.Created, revision, version: row.readDoubleLE(VERSION_AT) };
     case Outcome.Deleted:
       return { kind: 'deleted', revision };
+    case JSON_OUTCOME:
+      return JSON.parse(row.toString('utf8', IDEMPOTENCY_ROW_BYTES)) as WriteResult;
     case Outcome.Missing:
       return { kind: 'missing' };
     default:

@@ -11,8 +11,8 @@
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
-import { KEY_MAX_BYTES } from './command-format.js';
-import type { PageRecord } from './commands.js';
+import { checkKeyLength } from './command-fields.js';
+import type { PageRecord } from './types.js';
 import { idempotencyFault, idempotencySlot, isIdempotencyKey } from './idempotency-codec.js';
 import { idempotencyId } from './key-layout.js';
 import { contentFault, recordFault, slotOf } from './record-codec.js';
@@ -69,7 +69,7 @@ export function decodePageRecord(bytes: Uint8Array): PageItem {
   const kind = reader.u8('page record');
   const keyLength = reader.u16('page record');
   const tokenLength = reader.u8('page record');
-  if (keyLength < 1 || keyLength > KEY_MAX_BYTES) throw new DecodeError(`has a key of ${keyLength} bytes`);
+  checkKeyLength(keyLength);
   const key = reader.raw(keyLength, 'key');
   const token = reader.raw(tokenLength, 'idempotency key').toString('latin1');
   const wantsToken = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;

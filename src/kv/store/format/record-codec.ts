@@ -9,7 +9,8 @@
  * value is. The digest of a slot takes in key and head (see digest.ts).
  */
 import { crc32cOf } from './checksum.js';
-import type { KvRecord } from './commands.js';
+import type { KvRecord } from '../../api/keys.js';
+import { CorruptStateError } from './corrupt-state-error.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
 import { hashPair } from './digest.js';
 
@@ -139,4 +140,11 @@ export function decodeRecord(row: Buffer): KvRecord {
  */
 export function hashRecord(key: Uint8Array, row: Buffer): void {
   hashPair(RECORD_SEED ^ row[1]!, key, row, VALUE_CRC_AT, valueStart(row));
+}
+
+/** Verifies both checksums and decodes the row. Throws `CorruptStateError`. */
+export function decodeCheckedRecord(key: Uint8Array, row: Buffer): KvRecord {
+  const fault = recordFault(key, row);
+  if (fault !== null) throw new CorruptStateError(fault);
+  return decodeRecord(row);
 }

@@ -3,7 +3,7 @@
  * The rows of all applied entries must be in the engine.
  */
 import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
-import type { PageRecord } from '../format/commands.js';
+import type { PageRecord } from '../format/types.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
 import {

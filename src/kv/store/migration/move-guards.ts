@@ -9,20 +9,7 @@
  */
 import { MoveOutcome, SlotState } from '../../../shardctrl/index.js';
 import type { SlotControl } from '../state/slot-control.js';
-
-/** `do`: the step is taken. Else the answer, and nothing changes. */
-export type Verdict =
-  | 'do'
-  | 'ok'
-  | 'frozen'
-  | 'installed'
-  | 'aborted'
-  | 'undone'
-  | 'thawed'
-  | 'ended'
-  | 'stale'
-  | 'round_over'
-  | 'busy';
+import type { Verdict } from './slot-transitions.js';
 
 const { None, Own, Exporting, Frozen, Purging, Importing } = SlotState;
 

@@ -1,64 +1,71 @@
 /**
- * The destination's half of a copy: pages go in as ordinary entries. A record wins only by a higher revision, so pages may
- * come late, twice and in any order and still make the same slot; a removal is remembered until Install.
+ * The `page` command: imports a batch of records on the destination of a move. The first page starts the import.
+ *
+ * The higher revision wins, and a removal leaves a tombstone until the move ends. Pages can therefore arrive late,
+ * twice or out of order and still produce the same slot.
+ *
+ *   body := move:f64 slots list(length:u32 page_record)    -- see ../format/page-codec.ts
  */
-import { containsSlot, MoveOutcome, type SlotRanges, type SlotResponse, SlotState } from '../../../shardctrl/index.js';
+import { containsSlot, type MoveId, type SlotResponse, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import { defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
-import type { Malformed, PageCommand } from '../format/commands.js';
+import { malformed, readList, readSlots, writeList, writeSlots } from '../format/command-fields.js';
 import { idempotencyExpires } from '../format/idempotency-codec.js';
 import { idempotencyId, recordKey } from '../format/key-layout.js';
 import { decodePageRecord, type PageItem } from '../format/page-codec.js';
 import { revisionOf } from '../format/record-codec.js';
-import { type Subject, SubjectKind } from '../state/change-table.js';
-import {
-  peekRecord,
-  putIdempotency,
-  putRecord,
-  readIdempotency,
-  removeIdempotency,
-  removeRecord,
-} from '../state/record-table.js';
+import type { Malformed, PageRecord } from '../format/types.js';
+import { idempotencySubject, keySubject } from '../state/change-table.js';
+import { peekRecord, putIdempotency, putRecord, readIdempotency, removeIdempotency, removeRecord } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { checkPage } from './move-guards.js';
-import { answerOf, judgeAll, stepSlot } from './slot-commands.js';
+import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot } from './slot-transitions.js';
 
-export function applyPage(state: StoreState, command: PageCommand): SlotResponse | Malformed {
-  const items = decodeItems(command);
-  if (!Array.isArray(items)) return items;
-  const { move, slots } = command;
-  const verdict = judgeAll(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
-  if (verdict !== 'do') return answerOf(state, command, verdict);
-  openImport(state, move, slots);
-  for (const item of items) merge(state, item);
-  return { kind: 'ok' };
+export interface PageCommand {
+  readonly kind: 'page';
+  readonly move: MoveId;
+  /** All slots of the move, including those without a record in this page. */
+  readonly slots: SlotRanges;
+  readonly records: readonly PageRecord[];
 }
 
-/** All records are read before anything is changed. */
-function decodeItems(command: PageCommand): PageItem[] | Malformed {
-  const items: PageItem[] = [];
-  for (const record of command.records) {
-    try {
+export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
+  kind: 'page',
+  tag: 4,
+  results: SLOT_RESULTS,
+  addsData: true,
+  write(writer, { move, slots, records }) {
+    writeSlots(writer.f64(move), slots);
+    writeList(writer, records, (record) => writer.bytes32(record));
+  },
+  read: (reader) => ({ move: reader.count('move'), slots: readSlots(reader), records: readList(reader, () => reader.bytes32('record')) }),
+  apply(state, command) {
+    const items = decodeItems(command);
+    if (!Array.isArray(items)) return items;
+    const { move, slots } = command;
+    const verdict = checkSlots(slots, (slot) => checkPage(state.slots.control, slot, move, state.slots.isEmpty(slot)));
+    if (verdict !== 'do') return resultOf(state, move, verdict);
+    openImport(state, move, slots);
+    for (const item of items) merge(state, item);
+    return { kind: 'ok' };
+  },
+});
+
+/** Validates all records up front, so that a malformed page imports nothing. */
+function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {
+  try {
+    return records.map((record) => {
       const item = decodePageRecord(record);
-      if (!containsSlot(command.slots, item.slot))
-        throw new DecodeError('has a page record of a slot that is not in the move');
-      items.push(item);
-    } catch (error) {
-      if (error instanceof DecodeError) return { kind: 'malformed', detail: `command ${error.message}` };
-      throw error;
-    }
+      if (!containsSlot(slots, item.slot)) throw new DecodeError('has a page record of a slot that is not in the move');
+      return item;
+    });
+  } catch (error) {
+    return malformed(error);
   }
-  return items;
 }
 
-function openImport(state: StoreState, move: number, slots: SlotRanges): void {
-  const step = {
-    state: SlotState.Importing,
-    outcome: MoveOutcome.Open,
-    move,
-    highestMove: move,
-    freezeRound: 0,
-    fencedRound: 0,
-  };
+function openImport(state: StoreState, move: MoveId, slots: SlotRanges): void {
+  const step = startMove(SlotState.Importing, move);
   for (const [first, last] of slots) {
     for (let slot = first; slot <= last; slot++) {
       if (state.slots.control.state[slot] !== SlotState.None) continue;
@@ -78,9 +85,6 @@ function merge(state: StoreState, item: PageItem): void {
       return mergeRemoval(state, item);
   }
 }
-
-const keySubject = (key: Uint8Array): Subject => ({ kind: SubjectKind.Key, key, token: '' });
-const idempotencySubject = (key: Uint8Array, token: string): Subject => ({ kind: SubjectKind.Idempotency, key, token });
 
 function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): void {
   const { slot, key, row } = item;

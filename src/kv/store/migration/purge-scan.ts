@@ -10,7 +10,7 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../../shardctrl/index.js';
-import type { PurgeCommand, SlotPurge } from '../format/commands.js';
+import type { PurgeCommand, SlotPurge } from './purge-command.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { subtractSum } from '../format/digest.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';

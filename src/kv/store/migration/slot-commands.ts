@@ -1,227 +1,206 @@
 /**
- * The steps of a move (resharding.md). Every slot of a command is judged first; the command is carried out on all of them
- * or on none.
+ * The commands that change slot ownership (see docs/design/migration.md). Each checks its guard on all of its slots
+ * first, then applies to all of them or to none.
+ *
+ *   begin_export, abort_import, unfreeze, delete := move:f64 slots
+ *   freeze, bar, thaw := move:f64 round:f64 slots
+ *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64
+ *   init              := slots
  */
-import {
-  eachSlot,
-  type MoveId,
-  MoveOutcome,
-  type SlotCommand,
-  type SlotRanges,
-  type SlotResponse,
-  SlotState,
-} from '../../../shardctrl/index.js';
+import { eachSlot, type MoveId, MoveOutcome, type SlotResponse, type SlotCommand, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
+import { DecodeError } from '../format/byte-reader.js';
+import { readSlots, writeSlots } from '../format/command-fields.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotControl } from '../state/slot-control.js';
-import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { clearChanges } from './forget-command.js';
-import {
-  checkAbortImport,
-  checkBar,
-  checkBeginExport,
-  checkDelete,
-  checkFreeze,
-  checkInstall,
-  checkThaw,
-  checkUnfreeze,
-  type Verdict,
-} from './move-guards.js';
+import * as guards from './move-guards.js';
+import { checkSlots, endPurge, frozenResult, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.js';
 
-/** `index`: of the entry that is applied. */
-export function applySlotCommand(state: StoreState, command: SlotCommand, index: number): SlotResponse {
-  const { move, slots } = command;
-  const verdict = judgeAll(slots, (slot) => judge(state.slots.control, slot, command));
-  if (verdict !== 'do') return answerOf(state, command, verdict);
-  switch (command.kind) {
-    case 'begin_export':
-      return take(state, command, beginExport, {
-        state: SlotState.Exporting,
-        outcome: MoveOutcome.Open,
-        move,
-        highestMove: move,
-        freezeRound: 0,
-        fencedRound: 0,
-      });
-    case 'freeze':
-      return freeze(state, command, index);
-    case 'install':
-      return install(state, command, index);
-    case 'bar':
-      return take(state, command, nothing, { fencedRound: command.round });
-    case 'thaw':
-      take(state, command, nothing, { state: SlotState.Exporting });
-      return { kind: 'thawed' };
-    case 'abort_import':
-      take(state, command, endImport, {
-        state: SlotState.None,
-        outcome: MoveOutcome.Aborted,
-        move: 0,
-        highestMove: move,
-      });
-      return { kind: 'aborted' };
-    case 'unfreeze':
-      return take(state, command, endExport, {
-        state: SlotState.Own,
-        outcome: MoveOutcome.Undone,
-        move: 0,
-        highestMove: move,
-      });
-    case 'delete':
-      return give(state, command);
-  }
+type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
+
+interface StepSpec<Command extends SlotCommand>
+  extends Pick<CommandDefinition<Command, SlotResponse>, 'kind' | 'tag' | 'apply'> {
+  readonly codec: BodyCodec<Command>;
+  guard(control: SlotControl, slot: number, move: MoveId, round: number): Verdict;
 }
 
-function judge(control: SlotControl, slot: number, command: SlotCommand): Verdict {
-  const { move } = command;
-  switch (command.kind) {
-    case 'begin_export':
-      return checkBeginExport(control, slot, move);
-    case 'freeze':
-      return checkFreeze(control, slot, move, command.round);
-    case 'install':
-      return checkInstall(control, slot, move, command.round);
-    case 'bar':
-      return checkBar(control, slot, move, command.round);
-    case 'thaw':
-      return checkThaw(control, slot, move, command.round);
-    case 'abort_import':
-      return checkAbortImport(control, slot, move);
-    case 'unfreeze':
-      return checkUnfreeze(control, slot, move);
-    case 'delete':
-      return checkDelete(control, slot, move);
-  }
+/** Defines a migration step whose `apply` runs only if `guard` allows it on every slot. */
+function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): CommandDefinition<Command, SlotResponse> {
+  return defineCommand<Command, SlotResponse>({
+    kind: spec.kind,
+    tag: spec.tag,
+    results: SLOT_RESULTS,
+    ...spec.codec,
+    apply(state, command, index) {
+      const round = 'round' in command ? command.round : 0;
+      const verdict = checkSlots(command.slots, (slot) => spec.guard(state.slots.control, slot, command.move, round));
+      return verdict === 'do' ? spec.apply(state, command, index) : resultOf(state, command.move, verdict);
+    },
+  });
 }
 
-/**
- * The common verdict. All slots of a move are in step, because every command of a move names the same slots; where they
- * are not, a refusal goes before an answer that a repetition would get, and nothing is done.
- */
-export function judgeAll(slots: SlotRanges, judgeOne: (slot: number) => Verdict): Verdict {
-  let common: Verdict | null = null;
-  for (const [first, last] of slots) {
-    for (let slot = first; slot <= last; slot++) {
-      const verdict = judgeOne(slot);
-      if (common === null || verdict === common) common = verdict;
-      else common = worse(common, verdict);
-    }
-  }
-  return common ?? 'stale';
-}
+const MOVE_CODEC: BodyCodec<{ move: MoveId; slots: SlotRanges }> = {
+  write: (writer, { move, slots }) => writeSlots(writer.f64(move), slots),
+  read: (reader) => ({ move: reader.count('move'), slots: readSlots(reader) }),
+};
 
-/** Of two different verdicts the one that binds more; slots out of step are never half served. */
-function worse(a: Verdict, b: Verdict): Verdict {
-  for (const verdict of REFUSALS) if (a === verdict || b === verdict) return verdict;
-  return 'stale';
-}
+const ROUND_CODEC: BodyCodec<{ move: MoveId; round: number; slots: SlotRanges }> = {
+  write: (writer, { move, round, slots }) => writeSlots(writer.f64(move).f64(round), slots),
+  read: (reader) => ({ move: reader.count('move'), round: reader.count('round'), slots: readSlots(reader) }),
+};
 
-const REFUSALS: readonly Verdict[] = ['stale', 'busy', 'round_over'];
+/** Half the safe integer range, so that an installed revision cannot exhaust the counter. */
+const REVISION_MAX = 2 ** 52;
 
-/** The answer that goes with a verdict other than `do`. */
-export function answerOf(
-  state: StoreState,
-  command: { readonly move: number },
-  verdict: Exclude<Verdict, 'do'>,
-): SlotResponse {
-  if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
-  const receipt = state.receipts.get(command.move);
-  if (receipt === null) throw new Error(`invariant: no receipt of move ${command.move}`);
-  return verdict === 'frozen' ? frozen(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
-}
-
-const frozen = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
-  kind: 'frozen',
-  receipt: { ...sums, revision, clock_ms: clockMs, index },
+/** Source: keeps serving the slots and starts tracking their changes. */
+export const beginExport = defineStep<Step<'begin_export'>>({
+  kind: 'begin_export',
+  tag: 10,
+  codec: MOVE_CODEC,
+  guard: guards.checkBeginExport,
+  apply(state, { move, slots }) {
+    clearChanges(state, state.dirtyKeys, slots);
+    state.dirtyKeys.begin(slots);
+    stepSlots(state, slots, startMove(SlotState.Exporting, move));
+    return { kind: 'ok' };
+  },
 });
 
-type Cleanup = (state: StoreState, slots: SlotRanges) => void;
+/** Source: stops serving the slots and returns a receipt with their digest. */
+export const freeze = defineStep<Step<'freeze'>>({
+  kind: 'freeze',
+  tag: 11,
+  codec: ROUND_CODEC,
+  guard: guards.checkFreeze,
+  apply(state, { move, round, slots }, index) {
+    stepSlots(state, slots, { state: SlotState.Frozen, freezeRound: round });
+    const { revision, clockMs } = state;
+    const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
+    state.receipts.put(state.rows, move, receipt);
+    return frozenResult(receipt);
+  },
+});
 
-const nothing: Cleanup = () => {};
-const endExport: Cleanup = (state, slots) => clearChanges(state, state.dirtyKeys, slots);
-const beginExport: Cleanup = (state, slots) => {
-  endExport(state, slots);
-  state.dirtyKeys.begin(slots);
-};
-const endImport: Cleanup = (state, slots) => {
+/** Destination: takes ownership if its digest equals the source's. */
+export const install = defineStep<Step<'install'>>({
+  kind: 'install',
+  tag: 12,
+  codec: {
+    write(writer, command) {
+      ROUND_CODEC.write(writer, command);
+      const digest = Buffer.from(command.digest, 'hex');
+      if (digest.length !== 16) throw new Error('invariant: a digest must have 32 hexadecimal digits');
+      writer.raw(digest).f64(command.revision).f64(command.clock_ms);
+    },
+    read(reader) {
+      const common = ROUND_CODEC.read(reader);
+      const digest = reader.raw(16, 'digest').toString('hex');
+      const revision = reader.count('revision');
+      if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
+      return { ...common, digest, revision, clock_ms: reader.count('clock') };
+    },
+  },
+  guard: guards.checkInstall,
+  apply(state, command, index) {
+    const { move, round, slots } = command;
+    const sums = state.slots.rangeTotals(slots);
+    if (sums.digest !== command.digest) return { kind: 'mismatch', sums };
+    endImport(state, slots);
+    stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
+    // Revisions and time must not go backwards for the moved keys.
+    state.revision = Math.max(state.revision, command.revision);
+    state.clockMs = Math.max(state.clockMs, command.clock_ms);
+    const { revision, clockMs } = state;
+    state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
+    return { kind: 'installed', index, sums };
+  },
+});
+
+/** Destination: fences a cutover round, so that a delayed `install` of that round fails. */
+export const bar = defineStep<Step<'bar'>>({
+  kind: 'bar',
+  tag: 13,
+  codec: ROUND_CODEC,
+  guard: guards.checkBar,
+  apply(state, { round, slots }) {
+    stepSlots(state, slots, { fencedRound: round });
+    return { kind: 'ok' };
+  },
+});
+
+/** Source: resumes serving after the destination has fenced the round. The export continues. */
+export const thaw = defineStep<Step<'thaw'>>({
+  kind: 'thaw',
+  tag: 14,
+  codec: ROUND_CODEC,
+  guard: guards.checkThaw,
+  apply(state, { slots }) {
+    stepSlots(state, slots, { state: SlotState.Exporting });
+    return { kind: 'thawed' };
+  },
+});
+
+/** Destination: aborts the move. Records already imported stay until they are purged. */
+export const abortImport = defineStep<Step<'abort_import'>>({
+  kind: 'abort_import',
+  tag: 15,
+  codec: MOVE_CODEC,
+  guard: guards.checkAbortImport,
+  apply(state, { move, slots }) {
+    endImport(state, slots);
+    stepSlots(state, slots, { state: SlotState.None, outcome: MoveOutcome.Aborted, move: 0, highestMove: move });
+    return { kind: 'aborted' };
+  },
+});
+
+/** Source: aborts the export and keeps the slots. */
+export const unfreeze = defineStep<Step<'unfreeze'>>({
+  kind: 'unfreeze',
+  tag: 16,
+  codec: MOVE_CODEC,
+  guard: guards.checkUnfreeze,
+  apply(state, { move, slots }) {
+    clearChanges(state, state.dirtyKeys, slots);
+    stepSlots(state, slots, { state: SlotState.Own, outcome: MoveOutcome.Undone, move: 0, highestMove: move });
+    return { kind: 'ok' };
+  },
+});
+
+/** Source: releases slots that the destination has installed, which allows their records to be purged. */
+export const deleteSlots = defineStep<Step<'delete'>>({
+  kind: 'delete',
+  tag: 17,
+  codec: MOVE_CODEC,
+  guard: guards.checkDelete,
+  apply(state, { move, slots }) {
+    clearChanges(state, state.dirtyKeys, slots);
+    stepSlots(state, slots, { state: SlotState.Purging, outcome: MoveOutcome.Given });
+    endPurge(state, move, slots);
+    return { kind: 'ok' };
+  },
+});
+
+/** Assigns a new cluster's slots to their first owner. Idempotent, and rejected once a move has touched a slot. */
+export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotRanges }, SlotResponse>({
+  kind: 'init',
+  tag: 6,
+  results: ['ok', 'stale'],
+  write: (writer, { slots }) => writeSlots(writer, slots),
+  read: (reader) => ({ slots: readSlots(reader) }),
+  apply(state, { slots }) {
+    const { control } = state.slots;
+    const verdict = checkSlots(slots, (slot) => {
+      if (control.highestMove[slot] !== 0) return 'stale';
+      return control.state[slot] === SlotState.None ? 'do' : 'ok';
+    });
+    if (verdict === 'do') stepSlots(state, slots, { state: SlotState.Own });
+    return { kind: verdict === 'stale' ? 'stale' : 'ok' };
+  },
+});
+
+function endImport(state: StoreState, slots: SlotRanges): void {
   clearChanges(state, state.tombstones, slots);
   for (const slot of eachSlot(slots)) state.importMarks.close(slot);
-};
-
-function take(
-  state: StoreState,
-  command: { readonly slots: SlotRanges },
-  cleanup: Cleanup,
-  step: SlotStep,
-): SlotResponse {
-  cleanup(state, command.slots);
-  for (const slot of eachSlot(command.slots)) stepSlot(state, slot, step);
-  return { kind: 'ok' };
-}
-
-export function stepSlot(state: StoreState, slot: number, step: SlotStep): void {
-  const { control } = state.slots;
-  const served = control.serves(slot);
-  const over = state.slots.step(slot, step);
-  if (!served && control.serves(slot)) {
-    state.due.keys.slotServed();
-    state.due.idempotency.slotServed();
-  }
-  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.evict(slot);
-  if (over !== 0) state.receipts.drop(state.rows, over);
-}
-
-function freeze(state: StoreState, command: Extract<SlotCommand, { kind: 'freeze' }>, index: number): SlotResponse {
-  const { move, round, slots } = command;
-  take(state, command, nothing, { state: SlotState.Frozen, freezeRound: round });
-  const { revision, clockMs } = state;
-  const receipt: Receipt = { kind: 'freeze', round, index, revision, clockMs, sums: state.slots.rangeTotals(slots) };
-  state.receipts.put(state.rows, move, receipt);
-  return frozen(receipt);
-}
-
-function install(state: StoreState, command: Extract<SlotCommand, { kind: 'install' }>, index: number): SlotResponse {
-  const { move, round, slots, digest } = command;
-  const sums = state.slots.rangeTotals(slots);
-  if (sums.digest !== digest) return { kind: 'mismatch', sums };
-  take(state, command, endImport, { state: SlotState.Own, outcome: MoveOutcome.Installed, move: 0 });
-  state.revision = Math.max(state.revision, command.revision);
-  state.clockMs = Math.max(state.clockMs, command.clock_ms);
-  const { revision, clockMs } = state;
-  state.receipts.put(state.rows, move, { kind: 'install', round, index, revision, clockMs, sums });
-  return { kind: 'installed', index, sums };
-}
-
-/** Delete: the slots are given away. What holds no records has nothing to purge. */
-function give(state: StoreState, command: Extract<SlotCommand, { kind: 'delete' }>): SlotResponse {
-  take(state, command, endExport, { state: SlotState.Purging, outcome: MoveOutcome.Given });
-  endPurge(state, command.move, command.slots);
-  return { kind: 'ok' };
-}
-
-/** Slots that move `move` gave away and that hold nothing any more are at NONE. */
-export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): void {
-  const { control } = state.slots;
-  for (const [first, last] of slots) {
-    for (let slot = first; slot <= last; slot++) {
-      const over =
-        control.state[slot] === SlotState.Purging && control.move[slot] === move && state.slots.isEmpty(slot);
-      if (over) stepSlot(state, slot, { state: SlotState.None, move: 0 });
-    }
-  }
-}
-
-/**
- * The first owner of slots of a new cluster, whatever else the shard has been given meanwhile: what no move has touched was never
- * anybody else's. A repetition is `ok`.
- */
-export function applyInit(state: StoreState, slots: SlotRanges): SlotResponse {
-  const { control } = state.slots;
-  const verdict = judgeAll(slots, (slot) => {
-    if (control.highestMove[slot] !== 0) return 'stale';
-    return control.state[slot] === SlotState.None ? 'do' : 'ok';
-  });
-  if (verdict !== 'do') return { kind: verdict === 'ok' ? 'ok' : 'stale' };
-  take(state, { slots }, nothing, { state: SlotState.Own });
-  return { kind: 'ok' };
 }

@@ -39,6 +39,9 @@ interface ChangeRow extends TrackedChange {
   sequence: number;
 }
 
+export const keySubject = (key: Uint8Array): Subject => ({ kind: SubjectKind.Key, key, token: '' });
+export const idempotencySubject = (key: Uint8Array, token: string): Subject => ({ kind: SubjectKind.Idempotency, key, token });
+
 const HASH_SEED = 0x0d15ea5e;
 const HEAD_BYTES = 6;
 const ROWS_PER_READ = 1_000;

@@ -1,14 +1,22 @@
 /** Records of one slot as a purge names them: what it takes to find their rows, and what they come to. */
-import type { SlotPurge } from '../format/commands.js';
 import { addHash, addSum } from '../format/digest.js';
 import { hashIdempotency, idempotencyExpires } from '../format/idempotency-codec.js';
 import type { IdempotencyId } from '../format/key-layout.js';
 import { expiresOf, hashRecord } from '../format/record-codec.js';
 import type { RecordTotals } from '../format/slot-totals.js';
 
+export interface PurgedKey {
+  readonly key: Uint8Array;
+  readonly expiresMs: number;
+}
+
+export interface PurgedIdempotency extends PurgedKey {
+  readonly idempotencyKey: string;
+}
+
 export interface PurgeBatch {
-  readonly keys: SlotPurge['keys'][number][];
-  readonly idempotency: SlotPurge['idempotency'][number][];
+  readonly keys: PurgedKey[];
+  readonly idempotency: PurgedIdempotency[];
   readonly totals: { keys: number; bytes: number; idempotency: number; readonly digest: Uint32Array };
 }
 
@@ -23,7 +31,7 @@ export const emptyBatch = (): PurgeBatch => ({ keys: [], idempotency: [], totals
 
 /** Of a row without fault. `key` is kept, the row is not. */
 export function addKey({ keys, totals }: PurgeBatch, key: Buffer, row: Buffer): void {
-  keys.push({ key, expires_ms: expiresOf(row) });
+  keys.push({ key, expiresMs: expiresOf(row) });
   hashRecord(key, row);
   addHash(totals.digest, 0);
   totals.keys++;
@@ -37,7 +45,7 @@ export function addIdempotency(
   { key, token }: IdempotencyId,
   row: Buffer,
 ): void {
-  idempotency.push({ key, idempotencyKey: token, expires_ms: idempotencyExpires(row) });
+  idempotency.push({ key, idempotencyKey: token, expiresMs: idempotencyExpires(row) });
   hashIdempotency(id, row);
   addHash(totals.digest, 0);
   totals.idempotency++;

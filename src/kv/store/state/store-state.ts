@@ -6,8 +6,9 @@
  */
 import type { StateEngine, StateRows } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
+import type { KvRecord } from '../../api/keys.js';
 import { crc32cOf } from '../format/checksum.js';
-import type { NotServing } from '../format/commands.js';
+import type { NotServing } from '../format/types.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
 import { LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
@@ -20,6 +21,23 @@ import { SlotTable } from './slot-table.js';
 import type { JournalSize } from './totals-table.js';
 
 const FORMAT = 1;
+
+/** A change to a key. Migration emits none: importing and purging move records without changing them. */
+export interface KeyChange {
+  /** A put that overwrites an expired key is a single `put` with version 1. */
+  readonly kind: 'put' | 'delete' | 'expire';
+  readonly slot: number;
+  readonly key: Uint8Array;
+  readonly revision: number;
+  /** The new record, or null after a removal. */
+  readonly record: KvRecord | null;
+}
+
+/**
+ * Called during apply, in revision order, on every replica and again when the log is replayed. Changes that arrive in a
+ * snapshot are not reported. Must not throw, and must copy any bytes it keeps.
+ */
+export type KeyChangeListener = (change: KeyChange) => void;
 
 export class StoreState {
   readonly engine: StateEngine;
@@ -40,6 +58,8 @@ export class StoreState {
   clockMs = 0;
   /** Of keys, and of idempotency records. */
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
+  onKeyChange: KeyChangeListener | undefined;
+  onMark: ((token: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
 
@@ -89,6 +109,11 @@ export class StoreState {
     if (this.revision >= Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is used up');
     this.revision++;
     return this.revision;
+  }
+
+  /** Returns the replicated clock plus `durationMs`, capped to the range that rows can store. */
+  timeAfter(durationMs: number): number {
+    return Math.min(this.clockMs + durationMs, Number.MAX_SAFE_INTEGER);
   }
 
   exporting(slot: number): boolean {

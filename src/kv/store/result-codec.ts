@@ -9,12 +9,13 @@
  *   found               := type:u8 revision:f64 version:f64 expires_ms:f64 [length:u16 utf8] value
  *   malformed           := utf8
  *   missing, conflict   :=
- *   answer              := JSON of any other result
+ *   result              := JSON of any other result
  */
-import { SlotState } from '../../../shardctrl/index.js';
-import { ByteReader, DecodeError } from './byte-reader.js';
-import type { KvResult, LookupResult, NotServing } from './commands.js';
-import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
+import { SlotState } from '../../shardctrl/index.js';
+import { ByteReader, DecodeError } from './format/byte-reader.js';
+import { type KvResult, RESULT_KINDS } from './registry.js';
+import type { LookupResult, NotServing } from './format/types.js';
+import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './format/content-type.js';
 
 const FORMAT = 1;
 /** Never reused: 9 said that a record was not what was written. */
@@ -27,28 +28,13 @@ const Kind = {
   NotServing: 6,
   Malformed: 7,
   Found: 8,
-  Answer: 10,
+  Json: 10,
 } as const;
 
-/** Results without a layout of their own. */
-const ANSWERS: ReadonlySet<unknown> = new Set<KvResult['kind']>([
-  'ok',
-  'frozen',
-  'installed',
-  'aborted',
-  'undone',
-  'thawed',
-  'ended',
-  'stale',
-  'round_over',
-  'mismatch',
-  'busy',
-  'expired',
-  'purged',
-  'marked',
-]);
+const BINARY_KINDS: readonly unknown[] = ['stored', 'deleted', 'missing', 'precondition_failed', 'conflict', 'not_serving'];
+const JSON_KINDS = new Set([...RESULT_KINDS].filter((kind) => !BINARY_KINDS.includes(kind)));
 
-function head(bytes: number, kind: number): Buffer {
+function allocate(bytes: number, kind: number): Buffer {
   const result = Buffer.allocUnsafe(2 + bytes);
   result[0] = FORMAT;
   result[1] = kind;
@@ -57,13 +43,13 @@ function head(bytes: number, kind: number): Buffer {
 
 function withText(kind: number, text: string): Buffer {
   const body = Buffer.from(text);
-  const result = head(body.length, kind);
+  const result = allocate(body.length, kind);
   result.set(body, 2);
   return result;
 }
 
 function withRevision(kind: number, revision: number): Buffer {
-  const result = head(8, kind);
+  const result = allocate(8, kind);
   result.writeDoubleLE(revision, 2);
   return result;
 }
@@ -71,7 +57,7 @@ function withRevision(kind: number, revision: number): Buffer {
 export function encodeResult(result: KvResult): Buffer {
   switch (result.kind) {
     case 'stored': {
-      const bytes = head(17, Kind.Stored);
+      const bytes = allocate(17, Kind.Stored);
       bytes[2] = result.created ? 1 : 0;
       bytes.writeDoubleLE(result.revision, 3);
       bytes.writeDoubleLE(result.version, 11);
@@ -80,22 +66,22 @@ export function encodeResult(result: KvResult): Buffer {
     case 'deleted':
       return withRevision(Kind.Deleted, result.revision);
     case 'missing':
-      return head(0, Kind.Missing);
+      return allocate(0, Kind.Missing);
     case 'precondition_failed':
       return withRevision(Kind.PreconditionFailed, result.revision ?? 0);
     case 'conflict':
-      return head(0, Kind.Conflict);
+      return allocate(0, Kind.Conflict);
     case 'not_serving':
       return encodeNotServing(result);
     case 'malformed':
       return withText(Kind.Malformed, result.detail);
     default:
-      return withText(Kind.Answer, JSON.stringify(result));
+      return withText(Kind.Json, JSON.stringify(result));
   }
 }
 
 function encodeNotServing({ slot, state, move }: NotServing): Buffer {
-  const bytes = head(11, Kind.NotServing);
+  const bytes = allocate(11, Kind.NotServing);
   bytes.writeUInt16LE(slot, 2);
   bytes[4] = state;
   bytes.writeDoubleLE(move, 5);
@@ -105,14 +91,14 @@ function encodeNotServing({ slot, state, move }: NotServing): Buffer {
 export function encodeLookup(result: LookupResult): Buffer {
   switch (result.kind) {
     case 'missing':
-      return head(0, Kind.Missing);
+      return allocate(0, Kind.Missing);
     case 'not_serving':
       return encodeNotServing(result);
     case 'found': {
       const { contentType, revision, version, expires_ms: expiresMs, value } = result.record;
       const type = contentTypeCode(contentType);
       const text = type === EXPLICIT_TYPE ? Buffer.from(contentType) : null;
-      const bytes = head(25 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
+      const bytes = allocate(25 + (text === null ? 0 : 2 + text.length) + value.length, Kind.Found);
       bytes[2] = type;
       bytes.writeDoubleLE(revision, 3);
       bytes.writeDoubleLE(version, 11);
@@ -132,7 +118,7 @@ export type Undecodable = { readonly kind: 'undecodable'; readonly detail: strin
 
 /** Never throws. */
 export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
-  return guarded(bytes, (kind, reader) => {
+  return tryDecode(bytes, (kind, reader) => {
     switch (kind) {
       case Kind.Stored: {
         const created = reader.u8('result') === 1;
@@ -152,8 +138,8 @@ export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
         return readNotServing(reader);
       case Kind.Malformed:
         return { kind: 'malformed', detail: readText(reader) };
-      case Kind.Answer:
-        return readAnswer(readText(reader));
+      case Kind.Json:
+        return readJson(readText(reader));
       default:
         throw new DecodeError(`has the unknown kind ${kind}`);
     }
@@ -162,7 +148,7 @@ export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
 
 /** Never throws. The value is a view of `bytes`. */
 export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
-  return guarded(bytes, (kind, reader) => {
+  return tryDecode(bytes, (kind, reader) => {
     switch (kind) {
       case Kind.Missing:
         return { kind: 'missing' };
@@ -176,7 +162,7 @@ export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
   });
 }
 
-function guarded<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader) => T): T | Undecodable {
+function tryDecode<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader) => T): T | Undecodable {
   try {
     const reader = new ByteReader(bytes);
     const format = reader.u8('head');
@@ -211,15 +197,15 @@ function readFound(reader: ByteReader): LookupResult {
 
 const readText = (reader: ByteReader): string => reader.raw(reader.remaining, 'text').toString('utf8');
 
-function readAnswer(text: string): KvResult {
-  let answer: unknown;
+function readJson(text: string): KvResult {
+  let result: unknown;
   try {
-    answer = JSON.parse(text);
+    result = JSON.parse(text);
   } catch {
     throw new DecodeError('is no JSON');
   }
-  if (typeof answer !== 'object' || answer === null || !('kind' in answer) || !ANSWERS.has(answer.kind)) {
-    throw new DecodeError('is no answer of a shard');
+  if (typeof result !== 'object' || result === null || !('kind' in result) || !JSON_KINDS.has(result.kind)) {
+    throw new DecodeError('has an unknown JSON kind');
   }
-  return answer as KvResult;
+  return result as KvResult;
 }

@@ -1,0 +1,74 @@
+/** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
+import { eachSlot, type MoveId, MoveOutcome, type SlotResponse, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import type { Receipt } from '../state/receipts.js';
+import type { SlotStep } from '../state/slot-table.js';
+import type { StoreState } from '../state/store-state.js';
+
+export const SLOT_RESULTS: readonly SlotResponse['kind'][] = ['ok', 'frozen', 'installed', 'aborted', 'undone', 'thawed', 'ended', 'stale', 'round_over', 'mismatch', 'busy'];
+
+/** `do` means apply the step. Any other verdict is the command's result, and nothing changes. */
+export type Verdict = 'do' | Exclude<SlotResponse['kind'], 'mismatch'>;
+
+/** In order of precedence. */
+const REJECTIONS: readonly Verdict[] = ['stale', 'busy', 'round_over'];
+
+/**
+ * Returns the verdict for a set of slots. They normally agree, because all commands of a move name the same slots. If
+ * they disagree, the verdict is a rejection.
+ */
+export function checkSlots(slots: SlotRanges, guard: (slot: number) => Verdict): Verdict {
+  let common: Verdict | null = null;
+  for (const [first, last] of slots) {
+    for (let slot = first; slot <= last; slot++) {
+      const verdict = guard(slot);
+      common = common === null || verdict === common ? verdict : rejectionFor(common, verdict);
+    }
+  }
+  return common ?? 'stale';
+}
+
+const rejectionFor = (a: Verdict, b: Verdict): Verdict => REJECTIONS.find((kind) => kind === a || kind === b) ?? 'stale';
+
+/** Returns the result of a command that was rejected or had already been applied. */
+export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdict, 'do'>): SlotResponse {
+  if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
+  const receipt = state.receipts.get(move);
+  if (receipt === null) throw new Error(`invariant: no receipt of move ${move}`);
+  return verdict === 'frozen' ? frozenResult(receipt) : { kind: 'installed', index: receipt.index, sums: receipt.sums };
+}
+
+export const frozenResult = ({ sums, revision, clockMs, index }: Receipt): SlotResponse => ({
+  kind: 'frozen',
+  receipt: { ...sums, revision, clock_ms: clockMs, index },
+});
+
+/** Returns the step that starts an export or an import. */
+export function startMove(state: SlotState, move: MoveId): SlotStep {
+  return { state, outcome: MoveOutcome.Open, move, highestMove: move, freezeRound: 0, fencedRound: 0 };
+}
+
+export function stepSlots(state: StoreState, slots: SlotRanges, step: SlotStep): void {
+  for (const slot of eachSlot(slots)) stepSlot(state, slot, step);
+}
+
+/** Changes a slot's state and updates what depends on it: expiry hints, the export cache and receipts. */
+export function stepSlot(state: StoreState, slot: number, step: SlotStep): void {
+  const { control } = state.slots;
+  const wasServed = control.serves(slot);
+  const obsoleteMove = state.slots.step(slot, step);
+  if (!wasServed && control.serves(slot)) {
+    state.due.keys.slotServed();
+    state.due.idempotency.slotServed();
+  }
+  if (step.state === SlotState.Own || step.state === SlotState.None) state.exported.evict(slot);
+  if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
+}
+
+/** Sets the slots that `move` released to `None` once they are empty. */
+export function endPurge(state: StoreState, move: MoveId, slots: SlotRanges): void {
+  const { control } = state.slots;
+  for (const slot of eachSlot(slots)) {
+    const purging = control.state[slot] === SlotState.Purging && control.move[slot] === move;
+    if (purging && state.slots.isEmpty(slot)) stepSlot(state, slot, { state: SlotState.None, move: 0 });
+  }
+}
