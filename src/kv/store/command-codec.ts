@@ -31,11 +31,11 @@ export const stampOf = (command: Buffer): number => wholeNumber(command.readDoub
 
 /** Validates the header of an encoded command and returns its definition. Throws `DecodeError`. */
 export function decodeHeader(bytes: Buffer): AnyDefinition {
-  if (bytes.length < COMMAND_HEAD_BYTES) throw new DecodeError('ends inside its head');
-  if (bytes[0] !== COMMAND_VERSION) throw new DecodeError(`has format ${bytes[0]}, this build knows ${COMMAND_VERSION}`);
+  if (bytes.length < COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in its header');
+  if (bytes[0] !== COMMAND_VERSION) throw new DecodeError(`has format ${bytes[0]}, expected ${COMMAND_VERSION}`);
   stampOf(bytes);
   const definition = traitsOf(bytes);
-  if (definition === undefined) throw new DecodeError(`has the unknown kind ${bytes[TAG_AT]}`);
+  if (definition === undefined) throw new DecodeError(`has unknown kind ${bytes[TAG_AT]}`);
   return definition;
 }
 

@@ -1,9 +1,6 @@
 /**
- * A shard's replicated state: which slots it serves, their records, what is remembered of writes. Deterministic: time comes
- * with the entries (the leader's stamps), the rest from rows.
- *
- * This file joins the parts: writes.ts, idempotency.ts, expiry.ts, moves.ts (guards in move-guards.ts), pages.ts change the
- * state; lists.ts, exports.ts and the queries here only read it.
+ * The replicated state machine of a shard. Applies the commands in registry.ts and serves queries on the result. It is
+ * deterministic: its only inputs are stored rows and log entries, which carry the leader's timestamp.
  */
 import type { Entry, StateEngine, StateMachine, ViewableRows } from '../../raft/index.js';
 import {
@@ -43,21 +40,21 @@ const MISSING: LookupResult = { kind: 'missing' };
 
 export class KvStateMachine implements StateMachine {
   #state: StoreState | null = null;
-  /** What `servedSlots` last said, and the slots' states then: they change rarely, and to compare is quicker than to look. */
+  /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
   #served: SlotRanges = NO_SLOTS;
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
-  /** Who waits for which mark. Of this process: a mark that nobody waits for does nothing. */
+  /** By checkpoint token. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #journal: JournalSize | undefined;
   readonly #onKeyChange: KeyChangeListener | undefined;
 
-  /** `journal`: of changed sums. The longer, the more is read at open, and the less often what all slots hold is written. */
+  /** A longer totals `journal` rewrites the totals blocks less often but takes longer to read at open. */
   constructor(journal?: JournalSize, onKeyChange?: KeyChangeListener) {
  this.#onKeyChange = onKeyChange;
     this.#journal = journal;
   }
 
-  /** Rejects with `DamagedState`, or with a clear error for a layout that this build does not know. */
+  /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
  this.#state.onKeyChange = this.#onKeyChange;
@@ -69,7 +66,7 @@ export class KvStateMachine implements StateMachine {
     return this.#state;
   }
 
-  /** Throws only `DamagedState`: a row of this replica is not what was written. Any bytes give a result. */
+  /** Applies a committed entry. Undecodable bytes yield `malformed`. Throws only `CorruptStateError`. */
   apply(entry: Entry): KvResult {
     const bytes = asBuffer(entry.data);
     let definition: AnyDefinition;
@@ -95,15 +92,15 @@ export class KvStateMachine implements StateMachine {
   }
 
   /**
-   * From now on the mark of this token fixes a view of the rows as they are then, which `taken` closes; null: it never will, for
-   * this state has come to its end. Returns how to stop waiting.
+   * Requests a checkpoint at the next `mark` command with this token, and returns a function that cancels the request.
+   * `callback` must close the checkpoint. It receives null if the state is closed first.
    */
   expectCheckpoint(token: string, callback: CheckpointCallback): () => void {
     this.#checkpointCallbacks.set(token, callback);
     return () => this.#checkpointCallbacks.delete(token);
   }
 
-  /** The mark of this token has not come yet. Once it has, its view is there as soon as the engine has its round. */
+  /** True until the `mark` command with this token is applied. */
   expectsCheckpoint(token: string): boolean {
     return this.#checkpointCallbacks.has(token);
   }
@@ -120,9 +117,9 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.stateHash();
   }
 
-  // ------------------------------------------------------------------------- queries on the applied state, synchronous
+  // Synchronous queries on the applied state.
 
-  /** Judges ownership and expiry as of the applied state. Throws `DamagedState` for a record that is not what was written (F38). */
+  /** Reads a key, checking ownership and expiry against the applied state. Throws `CorruptStateError`. */
   lookup(key: Uint8Array): LookupResult {
     const state = this.#opened;
     const slot = slotOfKey(key);
@@ -133,12 +130,12 @@ export class KvStateMachine implements StateMachine {
     return isDue(state, row) ? MISSING : { kind: 'found', record };
   }
 
-  /** The replicated clock: the largest stamp applied, milliseconds since 1970. */
+  /** The replicated clock: the highest timestamp applied, in Unix time. */
   get clockMs(): number {
     return this.#opened.clockMs;
   }
 
-  /** The revision of the newest write. */
+  /** The revision of the latest change to any key. */
   get revision(): number {
     return this.#opened.revision;
   }
@@ -160,22 +157,22 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.slots.control.state[slot] as SlotState;
   }
 
-  /** The move that the slot is in, or 0. */
+  /** Returns the slot's current move, or 0. */
   moveOf(slot: number): MoveId {
     return this.#opened.slots.control.move[slot]!;
   }
 
-  /** Of the latest freeze in the move that the slot is in. */
+  /** Returns the round of the latest freeze in the slot's current move. */
   freezeRoundOf(slot: number): number {
     return this.#opened.slots.control.freezeRound[slot]!;
   }
 
-  /** The highest move that the slot has seen here, or 0. */
+  /** Returns the highest move id seen for the slot, or 0. */
   highestMoveOf(slot: number): MoveId {
     return this.#opened.slots.control.highestMove[slot]!;
   }
 
-  /** How many slots are in this state: cheap, unlike saying which. */
+  /** Counts the slots in a state, in constant time. */
   countIn(state: SlotState): number {
     return this.#opened.slots.countIn(state);
   }
@@ -186,13 +183,13 @@ export class KvStateMachine implements StateMachine {
     return slotsWhere(slots.control.state, (state) => state === wanted);
   }
 
-  /** Slots that have records although they are at NONE (an import was aborted): to be purged. */
+  /** Returns the unowned slots that still hold records from an aborted import. */
   slotsWithLeftovers(): SlotRanges {
     const { leftovers } = this.#opened.slots;
     return leftovers.size === 0 ? NO_SLOTS : slotsOf(leftovers);
   }
 
-  /** Keys and bytes of slots that have any. Ascending. */
+  /** Returns the key and byte counts of the non-empty slots, in ascending order. */
   slotStats(ranges: SlotRanges): SlotStats[] {
     const { slots } = this.#opened;
     const stats: SlotStats[] = [];
@@ -208,7 +205,7 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.slots.rangeTotals(ranges);
   }
 
-  /** True if nothing of the slots is left: state NONE, no records, no notes. */
+  /** True if the slots are unowned and have no records, dirty keys or tombstones. */
   purged(ranges: SlotRanges): boolean {
     const state = this.#opened;
     const { slots } = state;
@@ -221,7 +218,6 @@ export class KvStateMachine implements StateMachine {
     return true;
   }
 
-  /** Of all slots that are served. */
   servedTotals(): { readonly keys: number; readonly bytes: number } {
     const { slots } = this.#opened;
     let keys = 0;
@@ -235,14 +231,13 @@ export class KvStateMachine implements StateMachine {
     return { keys, bytes };
   }
 
-  // ------------------------------- queries through the engine: the rows of all applied entries must have reached it
+  // Background queries. Those that scan the engine see only rows written to it, so callers first wait for the applied
+  // index to settle.
 
-  /** See lists.ts. */
   listPage(request: ListRequest): Promise<ListPage> {
     return listPage(this.#opened, request);
   }
 
-  /** See exports.ts. */
   exportRecords(
     slots: SlotRanges,
     since: number | null,
@@ -252,32 +247,29 @@ export class KvStateMachine implements StateMachine {
     return exportRecords(this.#opened, slots, since, cursor, maxBytes);
   }
 
-  /** Number of the latest change that was noted while its slot was exported; counted by this process. */
+  /** The sequence number of the latest change to an exporting slot. Local to this process. */
   get changeSequence(): number {
     return this.#opened.dirtyKeys.sequence;
   }
 
-  /** How many keys and idempotency records of these slots have changed since the note of this number. */
+  /** Counts the keys and idempotency records in `slots` that changed after `sequence`. */
   changesAfter(slots: SlotRanges, sequence: number): number {
     return this.#opened.dirtyKeys.countAfter(slots, sequence);
   }
 
-  /** See notes.ts. */
   nextForgetCommand(limit: number): ForgetCommand | null {
     return nextForgetCommand(this.#opened, limit);
   }
 
-  /** See purge-pass.ts. */
   scanForPurge(move: MoveId, slots: SlotRanges): PurgeScan {
     return new PurgeScan(this.#opened, move, slots);
   }
 
-  /** Without a look at the engine: false where `dueKeys` would find nothing. */
+  /** False if `nextExpireCommand` would find nothing. Does not read the engine. */
   mayBeDue(nowMs: number): boolean {
     return mayBeDue(this.#opened, nowMs);
   }
 
-  /** See expiry.ts. */
   nextExpireCommand(nowMs: number, limit: number): Promise<ExpireCommand | null> {
     return nextExpireCommand(this.#opened, nowMs, limit);
   }

@@ -1,5 +1,6 @@
 /**
- * Results on their way between nodes. Numbers are little-endian, `f64` a whole number kept in a double.
+ * Encodes the results of forwarded requests. Frequent results have a binary layout; all others travel as JSON, so a new
+ * command needs no change here. Numbers are little-endian, and `f64` is an integer stored as a double.
  *
  *   result := version:u8=1 kind:u8 body
  *   stored              := created:u8 revision:f64 version:f64
@@ -9,7 +10,7 @@
  *   found               := type:u8 revision:f64 version:f64 expires_ms:f64 [length:u16 utf8] value
  *   malformed           := utf8
  *   missing, conflict   :=
- *   result              := JSON of any other result
+ *   json                := JSON of any other result
  */
 import { SlotState } from '../../shardctrl/index.js';
 import { ByteReader, DecodeError } from './format/byte-reader.js';
@@ -18,7 +19,7 @@ import type { LookupResult, NotServing } from './format/types.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './format/content-type.js';
 
 const FORMAT = 1;
-/** Never reused: 9 said that a record was not what was written. */
+/** Tag 9 is retired. */
 const Kind = {
   Stored: 1,
   Deleted: 2,
@@ -113,10 +114,9 @@ export function encodeLookup(result: LookupResult): Buffer {
   }
 }
 
-/** A result that the other side could not have sent, by what is wrong with it. */
 export type Undecodable = { readonly kind: 'undecodable'; readonly detail: string };
 
-/** Never throws. */
+/** Decodes a command's result without throwing. */
 export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
   return tryDecode(bytes, (kind, reader) => {
     switch (kind) {
@@ -141,12 +141,12 @@ export function decodeResult(bytes: Uint8Array): KvResult | Undecodable {
       case Kind.Json:
         return readJson(readText(reader));
       default:
-        throw new DecodeError(`has the unknown kind ${kind}`);
+        throw new DecodeError(`has unknown kind ${kind}`);
     }
   });
 }
 
-/** Never throws. The value is a view of `bytes`. */
+/** Decodes a read's result without throwing. The value is a view into `bytes`. */
 export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
   return tryDecode(bytes, (kind, reader) => {
     switch (kind) {
@@ -157,7 +157,7 @@ export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
       case Kind.Found:
         return readFound(reader);
       default:
-        throw new DecodeError(`has the unknown kind ${kind}`);
+        throw new DecodeError(`has unknown kind ${kind}`);
     }
   });
 }
@@ -166,7 +166,7 @@ function tryDecode<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader
   try {
     const reader = new ByteReader(bytes);
     const format = reader.u8('head');
-    if (format !== FORMAT) throw new DecodeError(`has format ${format}, this build knows ${FORMAT}`);
+    if (format !== FORMAT) throw new DecodeError(`has format ${format}, expected ${FORMAT}`);
     const result = read(reader.u8('head'), reader);
     reader.end();
     return result;
@@ -179,7 +179,7 @@ function tryDecode<T>(bytes: Uint8Array, read: (kind: number, reader: ByteReader
 function readNotServing(reader: ByteReader): NotServing {
   const slot = reader.u16('slot');
   const state = reader.u8('state');
-  if (state > SlotState.Importing) throw new DecodeError(`has the unknown slot state ${state}`);
+  if (state > SlotState.Importing) throw new DecodeError(`has unknown slot state ${state}`);
   return { kind: 'not_serving', slot, state: state as SlotState, move: reader.count('move') };
 }
 
@@ -190,7 +190,7 @@ function readFound(reader: ByteReader): LookupResult {
   const expiresMs = reader.count('expiry');
   const contentType =
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
-  if (contentType === undefined) throw new DecodeError(`has the unknown content type ${type}`);
+  if (contentType === undefined) throw new DecodeError(`has unknown content type ${type}`);
   const value = reader.raw(reader.remaining, 'value');
   return { kind: 'found', record: { value, contentType, revision, version, expires_ms: expiresMs } };
 }
@@ -202,7 +202,7 @@ function readJson(text: string): KvResult {
   try {
     result = JSON.parse(text);
   } catch {
-    throw new DecodeError('is no JSON');
+    throw new DecodeError('is not valid JSON');
   }
   if (typeof result !== 'object' || result === null || !('kind' in result) || !JSON_KINDS.has(result.kind)) {
     throw new DecodeError('has an unknown JSON kind');

@@ -1,7 +1,6 @@
 /**
- * Every row that carries a checksum, asked whether it is what was written (F38): rot is found where rows are streamed to
- * another replica, by the one that has it. Rows of indexes (slots, times of expiry) have none: what they say is compared
- * with the record when it is used.
+ * Verifies the checksum of any row, so that a snapshot's sender detects corruption instead of spreading it. Index rows
+ * have no checksum; they are compared with their record when used.
  */
 import { CorruptStateError } from './format/corrupt-state-error.js';
 
@@ -14,7 +13,7 @@ import { servedInBlock } from './state/slot-control.js';
 import { decodeMeta } from './state/store-state.js';
 import { totalsFault } from './state/totals-table.js';
 
-/** Why the row is not what was written, or null. */
+/** Describes the corruption in a row, or returns null if it is intact. */
 export function rowFault(key: Buffer, value: Buffer): string | null {
   switch (key[0]) {
     case Table.Meta:

@@ -145,10 +145,10 @@ describe('commands', () => {
   it('of another format or kind are refused by name', () => {
     const encoded = encodeCommand(put('k', 'v'), 1);
     encoded[0] = 9;
-    expect(decodeCommand(encoded)).toEqual({ kind: 'malformed', detail: 'command has format 9, this build knows 1' });
+    expect(decodeCommand(encoded)).toEqual({ kind: 'malformed', detail: 'command has format 9, expected 1' });
     encoded[0] = 1;
     encoded[1] = 99;
-    expect(decodeCommand(encoded)).toEqual({ kind: 'malformed', detail: 'command has the unknown kind 99' });
+    expect(decodeCommand(encoded)).toEqual({ kind: 'malformed', detail: 'command has unknown kind 99' });
     expect(decodeCommand(Buffer.alloc(0))).toMatchObject({ kind: 'malformed' });
   });
 
@@ -213,7 +213,7 @@ describe('results between nodes', () => {
     );
     expect(decodeResult(Buffer.from([2, 3]))).toEqual({
       kind: 'undecodable',
-      detail: 'result has format 2, this build knows 1',
+      detail: 'result has format 2, expected 1',
     });
   });
 });

@@ -113,9 +113,9 @@ describe('a row of slots in their moves', () => {
       copy[at] = value;
       return copy;
     };
-    expect(problem(changed(0, 2))).toBe('slot state format 2, this build knows 1');
-    expect(problem(row.subarray(0, 4))).toBe('slot state of a wrong length');
-    expect(problem(row.subarray(0, row.length - 1))).toBe('slot state of a wrong length');
+    expect(problem(changed(0, 2))).toBe('slot state format 2, expected 1');
+    expect(problem(row.subarray(0, 4))).toBe('slot state has the wrong length');
+    expect(problem(row.subarray(0, row.length - 1))).toBe('slot state has the wrong length');
     expect(problem(changed(6, 0xff))).toBe('checksum of the slot state does not match');
     expect(problem(row, BLOCK + 1)).toBe('checksum of the slot state does not match');
     expect(problem(signed(changed(7, SlotState.Importing)))).toBeNull();
@@ -123,8 +123,8 @@ describe('a row of slots in their moves', () => {
     expect(problem(signed(changed(8, MoveOutcome.Given)))).toBeNull();
     expect(problem(signed(changed(8, MoveOutcome.Given + 1)))).toBe('slot state is not valid');
     expect(problem(signed(changed(5, 0x33)))).toBe('slot state is not valid');
-    expect(problem(signed(changed(5, 0x31)))).toBe('slot state does not name all slots');
-    expect(problem(signed(Buffer.from(row.subarray(0, 5 + 36))))).toBe('slot state does not name all slots');
+    expect(problem(signed(changed(5, 0x31)))).toBe('slot state does not cover all slots');
+    expect(problem(signed(Buffer.from(row.subarray(0, 5 + 36))))).toBe('slot state does not cover all slots');
   });
 });
 
@@ -189,11 +189,11 @@ describe('a receipt', () => {
       bytes.writeUInt32LE(crc32c(bytes.subarray(5), crc32c(key)), 1);
       return bytes;
     };
-    expect(() => decodeReceipt(key, Buffer.of(2))).toThrow('a receipt has format 2, this build knows 1');
+    expect(() => decodeReceipt(key, Buffer.of(2))).toThrow('a receipt has format 2, expected 1');
     expect(() => decodeReceipt(key, row.subarray(0, 4))).toThrow('checksum of a receipt does not match');
     expect(() => decodeReceipt(receiptKey(8), row)).toThrow('checksum of a receipt does not match');
-    expect(() => decodeReceipt(key, signed(Buffer.from(row.subarray(0, 20))))).toThrow('a receipt ends inside index');
-    expect(() => decodeReceipt(key, signed(Buffer.concat([row, Buffer.of(0)])))).toThrow('a receipt 1 bytes too many');
+    expect(() => decodeReceipt(key, signed(Buffer.from(row.subarray(0, 20))))).toThrow('a receipt is truncated in index');
+    expect(() => decodeReceipt(key, signed(Buffer.concat([row, Buffer.of(0)])))).toThrow('a receipt 1 trailing bytes');
   });
 });
 
@@ -208,12 +208,12 @@ describe('the meta row', () => {
     const never = Buffer.from(row);
     never[6] = 0;
     expect(decodeMeta(signed(never))).toEqual(decodeMeta(row));
-    expect(() => decodeMeta(Buffer.of(2))).toThrow('the meta row has format 2, this build knows 1');
+    expect(() => decodeMeta(Buffer.of(2))).toThrow('the meta row has format 2, expected 1');
     expect(() => decodeMeta(row.subarray(0, 6))).toThrow('checksum of the meta row does not match');
     expect(() => decodeMeta(never.fill(0, 1, 5))).toThrow('checksum of the meta row does not match');
     const old = Buffer.from(row);
     old[5] = 1;
-    expect(() => decodeMeta(signed(old))).toThrow("the shard's data has layout 1, this build knows 2");
+    expect(() => decodeMeta(signed(old))).toThrow("the shard's data has layout 1, expected 2");
   });
 });
 

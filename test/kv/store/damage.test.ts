@@ -116,7 +116,7 @@ describe('opening', () => {
     row.writeUInt32LE(crc32c(row.subarray(5)), 1);
     await shard.engine.write([{ key: Buffer.from([0x01]), value: row }]);
     await expect(new KvStateMachine().open(shard.engine, NOT_ROWS)).rejects.toThrow(
-      "the shard's data has layout 3, this build knows 2",
+      "the shard's data has layout 3, expected 2",
     );
     await shard.engine.write([{ key: Buffer.from([0x01]), value: null }]);
     await expect(new KvStateMachine().open(shard.engine, NOT_ROWS)).rejects.toThrow('no meta row');

@@ -168,7 +168,7 @@ describe('a record', () => {
   });
 
   it('says what is wrong with it: format, lengths, head, value, key', () => {
-    expect(headFault(AB, Buffer.of(2))).toBe('record format 2, this build knows 1');
+    expect(headFault(AB, Buffer.of(2))).toBe('record format 2, expected 1');
     for (const length of [0, 1, 39, 40, 41, row.length - 1]) {
       expect(headFault(AB, row.subarray(0, length))).toBe('record lengths do not add up');
     }
@@ -182,7 +182,7 @@ describe('a record', () => {
   it('from elsewhere has whole numbers and a content type that is known here', () => {
     const broken = (more: Partial<typeof fields>): string | null =>
       contentFault(encodeRecord(AB, { ...fields, ...more }, AB));
-    const numbers = 'record numbers are no whole numbers';
+    const numbers = 'record has an invalid revision, version or expiry';
     expect([broken({}), broken({ version: 0 }), broken({ expiresMs: 0 })]).toEqual([null, null, null]);
     expect([broken({ revision: 0 }), broken({ revision: 1.5 }), broken({ revision: -1 })]).toEqual([
       numbers,
@@ -236,9 +236,9 @@ describe('an idempotency record', () => {
 
   it('says what is wrong with it: format, length, place, checksum, outcome, time', () => {
     const row = encodeIdempotency(place, 0x1234, fingerprint, 1_000_000, results[0]);
-    expect(idempotencyFault(place, Buffer.of(2))).toBe('idempotency record format 2, this build knows 1');
+    expect(idempotencyFault(place, Buffer.of(2))).toBe('idempotency record format 2, expected 1');
     for (const length of [0, 1, 47]) {
-      expect(idempotencyFault(place, row.subarray(0, length))).toBe('idempotency record of a wrong length');
+      expect(idempotencyFault(place, row.subarray(0, length))).toBe('idempotency record has the wrong length');
     }
     expect(idempotencyFault(idempotencyId(0x1234, AB, 'tik'), row)).toBe(
       'checksum of the idempotency record does not match',
@@ -255,7 +255,7 @@ describe('an idempotency record', () => {
       expect(idempotencyFault(place, unknown)).toBe(`unknown recorded outcome ${outcome}`);
     }
     const late = encodeIdempotency(place, 0x1234, fingerprint, 0.5, results[0]);
-    expect(idempotencyFault(place, late)).toBe('idempotency record with a broken time');
+    expect(idempotencyFault(place, late)).toBe('idempotency record has an invalid expiry');
   });
 
   it('has a key of 1 to 128 visible ASCII characters', () => {

@@ -77,7 +77,7 @@ describe('the slots of a shard', () => {
       expect(each.step(2, { highestMove: 6 })).toBe(5);
       expect(each.step(9, { highestMove: 1 })).toBe(0);
       expect(each.step(2, { highestMove: 7 })).toBe(0);
-      expect(() => each.step(2, { highestMove: 6 })).toThrow('the floor of slot 2 fell from 7 to 6');
+      expect(() => each.step(2, { highestMove: 6 })).toThrow('the highest move of slot 2 fell from 7 to 6');
     }
   });
 

@@ -51,7 +51,7 @@ describe('F38: a view names', () => {
     const fields = { slot: 5, contentType: 'text/plain', revision: 1, version: 1, expiresMs: 0 };
     await shard.engine.write([{ key: recordKey(KEY), value: encodeRecord(KEY, fields, NOTHING) }]);
     const { findings } = await reported(shard);
-    expect(findings[0]).toMatchObject({ kind: 'rotten', slots: A, detail: 'the record says that its slot is 5' });
+    expect(findings[0]).toMatchObject({ kind: 'rotten', slots: A, detail: 'record header has the wrong slot 5' });
   });
 
   it('an index that has another key in the place of the right one', async () => {
@@ -61,7 +61,7 @@ describe('F38: a view names', () => {
       { key: slotIndexKey(SLOT, Buffer.from('{a}2')), value: NOTHING },
     ]);
     expect(await reported(shard)).toMatchObject({
-      findings: [{ kind: 'index', detail: 'rows of its index are those of other keys' }],
+      findings: [{ kind: 'index', detail: 'index rows do not match the records' }],
       odd: A,
     });
   });

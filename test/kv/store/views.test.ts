@@ -207,8 +207,8 @@ describe('a view of rows that are not what was written (F38) names', () => {
     await tamper(shard, { key: row('b'), value: null });
     const { findings, odd } = await reported(shard);
     expect(findings.map(told)).toEqual([
-      `records ${slotOf('b')} -: 1 key missing (0 on disk, 1 by the sums)`,
-      `index ${slotOf('b')} -: 1 row of the index of keys too many`,
+      `records ${slotOf('b')} -: 1 key missing (0 on disk, 1 expected)`,
+      `index ${slotOf('b')} -: 1 row of the slot index too many`,
     ]);
     expect(odd).toEqual(slotsOfKeys('b'));
     const { records } = await listed(shard, odd);
@@ -220,8 +220,8 @@ describe('a view of rows that are not what was written (F38) names', () => {
     await tamper(shard, { key: row('b'), value: null }, { key: row('c'), value: null });
     const both = formatSlots(slotsOfKeys('b', 'c'));
     expect((await reported(shard)).findings.map(told)).toEqual([
-      `records ${both} -: 1 key missing (0 on disk, 1 by the sums)`,
-      `index ${both} -: 1 row of the index of keys too many`,
+      `records ${both} -: 1 key missing (0 on disk, 1 expected)`,
+      `index ${both} -: 1 row of the slot index too many`,
     ]);
   });
 
@@ -231,8 +231,8 @@ describe('a view of rows that are not what was written (F38) names', () => {
     await tamper(shard, { key: row('ghost'), value: encodeRecord(Buffer.from('ghost'), fields, Buffer.from('boo')) });
     const { findings, odd } = await reported(shard);
     expect(findings.map(told)).toEqual([
-      `records ${slotOf('ghost')} -: 1 key too many (1 on disk, 0 by the sums)`,
-      `index ${slotOf('ghost')} -: 1 row of the index of keys missing`,
+      `records ${slotOf('ghost')} -: 1 key too many (1 on disk, 0 expected)`,
+      `index ${slotOf('ghost')} -: 1 row of the slot index missing`,
     ]);
     expect((await listed(shard, odd)).records).toMatchObject([
       { key: Buffer.from('ghost'), state: 'unlisted', revision: 3 },
@@ -245,7 +245,7 @@ describe('a view of rows that are not what was written (F38) names', () => {
     await shard.run(put('a', 'value of A'));
     await tamper(shard, { key: row('a'), value: old });
     const { findings } = await reported(shard);
-    expect(findings.map(told)).toEqual([`records ${slotOf('a')} -: as many records as the sums say, but not the same`]);
+    expect(findings.map(told)).toEqual([`records ${slotOf('a')} -: record counts match but the digest differs`]);
   });
 
   it('an idempotency record, a row of the index and a time of expiry that are missing', async () => {
@@ -261,10 +261,10 @@ describe('a view of rows that are not what was written (F38) names', () => {
     const { findings } = await reported(shard);
     expect(findings.map(told).sort()).toEqual(
       [
-        `records ${slotOf('a')} -: 1 idempotency record missing (0 on disk, 1 by the sums)`,
-        `index ${slotOf('a')} -: 1 row of idempotency records that expire too many`,
-        `index ${slotOf('b')} -: 1 row of the index of keys missing`,
-        `index ${slotOf('e')} -: 1 row of keys that expire missing`,
+        `records ${slotOf('a')} -: 1 idempotency record missing (0 on disk, 1 expected)`,
+        `index ${slotOf('a')} -: 1 row of the idempotency expiry index too many`,
+        `index ${slotOf('b')} -: 1 row of the slot index missing`,
+        `index ${slotOf('e')} -: 1 row of the key expiry index missing`,
       ].sort(),
     );
   });
@@ -273,11 +273,11 @@ describe('a view of rows that are not what was written (F38) names', () => {
     const shard = await filled();
     await tamper(shard, ...(await sumsWith(shard, slotOf('c'))));
     expect((await reported(shard)).findings.map(told)).toEqual([
-      `state ${slotOf('c')} -: the stored sums say 2 keys, ${bytesOf(shard, 'c')} bytes, those in memory 1 key, ${bytesOf(shard, 'c')} bytes`,
+      `state ${slotOf('c')} -: stored totals are 2 keys, ${bytesOf(shard, 'c')} bytes, those in memory 1 key, ${bytesOf(shard, 'c')} bytes`,
     ]);
     await shard.reopen();
     expect((await reported(shard)).findings.map(told)).toEqual([
-      `records ${slotOf('c')} -: 1 key missing (1 on disk, 2 by the sums)`,
+      `records ${slotOf('c')} -: 1 key missing (1 on disk, 2 expected)`,
     ]);
   });
 
@@ -289,7 +289,7 @@ describe('a view of rows that are not what was written (F38) names', () => {
     await tamper(shard, ...rows);
     const { findings } = await reported(shard);
     expect(findings.map(told)).toEqual([
-      'state 300-310 -: where it stands in its moves is not stored as it is in memory',
+      'state 300-310 -: stored migration state differs from memory',
       `state  -: revision ${shard.machine.revision - 1} and clock 1000000 are stored, ${shard.machine.revision} and 1000000 are in memory`,
     ]);
   });
@@ -318,7 +318,7 @@ describe('a view of rows that are not what was written (F38) names', () => {
     expect(report!.blocks).toBeNull();
     expect(report!.findings.map(told)).toEqual([
       'rotten  -: there is no meta row',
-      'unreadable  -: Corruption: bad block: what comes after it was not read',
+      'unreadable  -: Corruption: bad block; scan stopped',
     ]);
     await view.close();
   });
@@ -399,7 +399,7 @@ describe('slots that have left', () => {
     await tamper(from, { key: slotIndexKey(slot, Buffer.from(uncounted)), value: Buffer.alloc(0) });
     const { findings } = await reported(from, { records: false, gone: SLOTS });
     expect(findings.map(told)).toContain(
-      `remains ${slot} -: records on disk: 3, the sums count 1 key, the sums count 1 idempotency record`,
+      `remains ${slot} -: records on disk: 3, the totals count 1 key, the totals count 1 idempotency record`,
     );
   });
 
@@ -423,7 +423,7 @@ describe('slots that have left', () => {
     const shard = await filled();
     const { findings } = await reported(shard, { records: false, gone: slotsOfKeys('a') });
     expect(findings.map(told)).toEqual([
-      `remains ${slotOf('a')} -: records on disk: 2, it is in state own, the sums count 1 key, the sums count 1 idempotency record`,
+      `remains ${slotOf('a')} -: records on disk: 2, slot is in state own, the totals count 1 key, the totals count 1 idempotency record`,
     ]);
   });
 });

@@ -156,8 +156,8 @@ describe('a command', () => {
 
   it('is refused by what is wrong with it', () => {
     const head = bytesOf('0101', STAMP);
-    expect(problem('0101', STAMP.slice(2))).toBe('command ends inside its head');
-    expect(problem(head, '0000', '0100', ZERO)).toBe('command ends inside its head');
+    expect(problem('0101', STAMP.slice(2))).toBe('command is truncated in its header');
+    expect(problem(head, '0000', '0100', ZERO)).toBe('command is truncated in its header');
     expect(problem('0101', '000000000000e03f', '0000', '0100', ZERO, ZERO, text('k'))).toContain(
       'stamp is not a whole',
     );
@@ -165,10 +165,10 @@ describe('a command', () => {
     expect(problem(head, '0000', '0000', ZERO, ZERO, text('k'))).toBe('command has a key of 0 bytes');
     expect(problem(head, '0000', '0104', ZERO, ZERO, 'aa'.repeat(1_025))).toBe('command has a key of 1025 bytes');
     expect(problem(head, '0000', '0004', ZERO, ZERO, 'aa'.repeat(1_024))).toBe('none');
-    expect(problem(head, '0000', '0200', ZERO, ZERO, text('k'))).toBe('command ends inside its key');
-    expect(problem(head, '00ff', '0100', ZERO, ZERO, text('k'), '00')).toBe('command ends inside its content type');
+    expect(problem(head, '0000', '0200', ZERO, ZERO, text('k'))).toBe('command is truncated in its key');
+    expect(problem(head, '00ff', '0100', ZERO, ZERO, text('k'), '00')).toBe('command is truncated in its content type');
     expect(problem(head, '00ff', '0100', ZERO, ZERO, text('k'), '0200', '61')).toBe(
-      'command ends inside its content type',
+      'command is truncated in its content type',
     );
     expect(problem(head, '00ff', '0100', ZERO, ZERO, text('k'), '0104', '61'.repeat(1_025))).toBe(
       'command has a content type of 1025 bytes',
@@ -180,19 +180,19 @@ describe('a command', () => {
     expect(problem(head, '0400', '0100', ZERO, ZERO, text('k'), '01', text(' '), FINGERPRINT)).toContain(
       'idempotency key',
     );
-    expect(problem('0102', STAMP, '0000', '0100', ZERO, ZERO, text('k'), '00')).toBe('command has 1 bytes too many');
+    expect(problem('0102', STAMP, '0000', '0100', ZERO, ZERO, text('k'), '00')).toBe('command has 1 trailing bytes');
     for (const mark of [text(''), text('a b'), '7f', 'c3'])
       expect(problem('0107', STAMP, hex(Buffer.of(mark.length / 2, 0)), mark)).toBe('command has an invalid mark');
     expect(problem('0107', STAMP, 'c900', '61'.repeat(201))).toBe('command has an invalid mark');
     expect(problem('0107', STAMP, 'c800', '61'.repeat(200))).toBe('none');
     for (const row of ['1500', '10000000', '154000'])
-      expect(problem('0109', STAMP, '01000000', `0${row.length / 2}00`, row)).toContain('no note of a move');
+      expect(problem('0109', STAMP, '01000000', `0${row.length / 2}00`, row)).toContain('not a dirty key or tombstone');
     for (const kind of ['00', '05', '12', 'ff'])
       expect(problem('01', kind, STAMP, TWO, SLOTS_BYTES)).toContain('unknown kind');
   });
 
   it('names slots in order, at least one, and keys and idempotency keys that could be', () => {
-    const disorder = 'has slots that are no ordered set';
+    const disorder = 'has an invalid slot set';
     expect(problem('0106', STAMP, '0000')).toContain(disorder);
     expect(problem('0106', STAMP, '0100', '02000100')).toContain(disorder);
     expect(problem('0106', STAMP, '0100', '00000040')).toContain(disorder);
@@ -210,7 +210,7 @@ describe('a command', () => {
     };
     expect([install(2 ** 52), install(2 ** 52 + 1)]).toEqual([
       'none',
-      'command has a revision beyond all that can be drawn',
+      'command has a revision out of range',
     ]);
   });
 
@@ -221,8 +221,8 @@ describe('a command', () => {
     expect(encoded(put('k', 'v', { contentType: 'x'.repeat(1_030) }))).toThrow('overlong content type');
     expect(encoded(put('k', 'v', { idempotency: token('', 1) }))).toThrow('invalid idempotency key');
     const short = { key: 't', fingerprint: Buffer.alloc(15) };
-    expect(encoded(put('k', 'v', { idempotency: short }))).toThrow('a fingerprint has 16 bytes');
-    expect(encoded({ kind: 'init', slots: [] })).toThrow('names at least one slot');
+    expect(encoded(put('k', 'v', { idempotency: short }))).toThrow('a fingerprint must have 16 bytes');
+    expect(encoded({ kind: 'init', slots: [] })).toThrow('slots must be non-empty');
     for (const mark of ['', 'a b', 'ü', 'm'.repeat(201)]) {
       expect(encoded({ kind: 'mark', token: mark })).toThrow('invalid mark');
     }
@@ -313,19 +313,19 @@ describe('a result', () => {
     const result = (...parts: readonly string[]) => decodeResult(fromHex(...parts));
     const lookup = (...parts: readonly string[]) => decodeLookup(fromHex(...parts));
     const wrong = (detail: string) => ({ kind: 'undecodable', detail });
-    expect(result('01')).toEqual(wrong('result ends inside head'));
-    expect(result('010b')).toEqual(wrong('result has the unknown kind 11'));
-    expect(result('0108')).toEqual(wrong('result has the unknown kind 8'));
-    expect(lookup('0101')).toEqual(wrong('result has the unknown kind 1'));
-    expect(result('0103', '00')).toEqual(wrong('result 1 bytes too many'));
-    expect(result('0106', '3412', '06', TWO)).toEqual(wrong('result has the unknown slot state 6'));
+    expect(result('01')).toEqual(wrong('result is truncated in head'));
+    expect(result('010b')).toEqual(wrong('result has unknown kind 11'));
+    expect(result('0108')).toEqual(wrong('result has unknown kind 8'));
+    expect(lookup('0101')).toEqual(wrong('result has unknown kind 1'));
+    expect(result('0103', '00')).toEqual(wrong('result 1 trailing bytes'));
+    expect(result('0106', '3412', '06', TWO)).toEqual(wrong('result has unknown slot state 6'));
     expect(result('0106', '3412', '05', TWO)).toMatchObject({ kind: 'not_serving', state: 5 });
-    expect(result('010a', text('{'))).toEqual(wrong('result is no JSON'));
+    expect(result('010a', text('{'))).toEqual(wrong('result is not valid JSON'));
     for (const answer of ['null', '1', '{}', '{"kind":"found"}']) {
-      expect(result('010a', text(answer)), answer).toEqual(wrong('result is no answer of a shard'));
+      expect(result('010a', text(answer)), answer).toEqual(wrong('result has an unknown JSON kind'));
     }
-    expect(lookup('0108', '08', TWO, THREE, FIVE)).toEqual(wrong('result has the unknown content type 8'));
-    expect(lookup('0108', '00', TWO, THREE)).toEqual(wrong('result ends inside expiry'));
+    expect(lookup('0108', '08', TWO, THREE, FIVE)).toEqual(wrong('result has unknown content type 8'));
+    expect(lookup('0108', '00', TWO, THREE)).toEqual(wrong('result is truncated in expiry'));
   });
 
   it('without a layout of its own is an answer to a command of a move', () => {
@@ -387,10 +387,10 @@ describe('a record on its way to another shard', () => {
     expect(problemOf(fromHex('0103', '0000', '00', TWO))).toThrow('a key of 0 bytes');
     expect(problemOf(fromHex('0103', '0104', '00', 'aa'.repeat(1_025), TWO))).toThrow('a key of 1025 bytes');
     expect(problemOf(fromHex('0103', '0004', '00', 'aa'.repeat(1_024), TWO))).not.toThrow();
-    expect(problemOf(fromHex('0103', '0200', '00', text('k')))).toThrow('ends inside key');
+    expect(problemOf(fromHex('0103', '0200', '00', text('k')))).toThrow('is truncated in key');
     expect(problemOf(fromHex('0103', '0100', '01', text('kt'), TWO))).toThrow('invalid idempotency key');
     expect(problemOf(fromHex('0104', '0100', '00', text('k'), TWO))).toThrow('invalid idempotency key');
-    expect(problemOf(fromHex('0103', '0100', '00', text('k'), TWO, '00'))).toThrow('1 bytes too many');
+    expect(problemOf(fromHex('0103', '0100', '00', text('k'), TWO, '00'))).toThrow('1 trailing bytes');
     expect(problemOf(encodePageRecord(PageKind.Key, Buffer.from('l'), '', row))).toThrow('checksum of the record head');
     const elsewhere = encodeRecord(key, { ...fields, slot: slot ^ 1 }, Buffer.from('v'));
     expect(problemOf(encodePageRecord(PageKind.Key, key, '', elsewhere))).toThrow('of another slot');

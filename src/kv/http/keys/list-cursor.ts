@@ -1,6 +1,6 @@
 /**
- * The cursor of a list: where the next page begins, and a digest of the bounds it was made for, so that one used with other
- * bounds is refused instead of answering a page of something else. Opaque to clients; base64url of
+ * Encodes list cursors: the first key of the next page, plus a digest of the list's bounds so that a cursor used with
+ * other bounds is rejected. Clients see it as opaque base64url.
  *
  *   cursor = version(1 byte: 1) digest(8 bytes) key(the rest)
  *   digest = first 8 bytes of SHA-256 over u32be(length of start), start, 0 | 1, end
@@ -12,9 +12,9 @@ const VERSION = 1;
 const DIGEST_BYTES = 8;
 
 export interface Bounds {
-  /** Inclusive; empty: from the beginning. */
+  /** Inclusive. */
   readonly start: Buffer;
-  /** Exclusive; null: to the end. */
+  /** Exclusive, or null for no upper bound. */
   readonly end: Buffer | null;
 }
 
@@ -38,9 +38,9 @@ export type CursorDecoding =
 export function decodeCursor(text: string, bounds: Bounds): CursorDecoding {
   const bytes = decodeBase64url(text);
   if (bytes === null || bytes.length < 1 + DIGEST_BYTES)
-    return { ok: false, detail: 'cursor is none that a list gave' };
+    return { ok: false, detail: 'cursor is malformed' };
   if (bytes[0] !== VERSION)
-    return { ok: false, detail: `cursor is of version ${bytes[0]}, this node knows ${VERSION}` };
+    return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
   if (!digestOf(bounds).equals(bytes.subarray(1, 1 + DIGEST_BYTES))) {
     return { ok: false, detail: 'cursor belongs to a list with other bounds (prefix, start, end)' };
   }

@@ -1,6 +1,4 @@
-/**
- * `GET /v1/kv?prefix=&start=&end=&limit=&cursor=&keys_only=`: prefix, start and end are one range of bytes, their intersection.
- */
+/** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
 import type { ListRangeRequest, RequestContext } from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import {
@@ -23,7 +21,7 @@ import { parseContext, parseReadMode } from './request.js';
 export const LIST_ALLOW = 'GET, HEAD';
 const LIMIT_DEFAULT = 100;
 const LIMIT_MAX = 1_000;
-/** `?prefix=&start=&end=&limit=&cursor=&keys_only=`: left empty is not given, so that a client's loop needs no special case. */
+/** An empty value counts as absent, so that a client's paging loop needs no special first request. */
 const MAY_BE_EMPTY: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'limit', 'cursor', 'keys_only']);
 const PARAMETERS: ReadonlySet<string> = new Set([...MAY_BE_EMPTY, 'enc', 'timeout', 'consistency', 'max_staleness']);
 const NOTHING = Buffer.alloc(0);
@@ -31,7 +29,7 @@ const NOTHING = Buffer.alloc(0);
 export interface ListHead {
   readonly ok: true;
   readonly bounds: Bounds;
-  /** Null: the bounds hold no key, and no shard need be asked. */
+  /** Null if the range is empty. */
   readonly request: ListRangeRequest | null;
   readonly context: RequestContext;
 }
@@ -102,7 +100,7 @@ function smaller(a: Buffer, b: Buffer): Buffer {
   return a.compare(b) <= 0 ? a : b;
 }
 
-/** The smallest byte string above all that begin with `prefix`; null where there is none (all 0xff). */
+/** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
 export function prefixSuccessor(prefix: Buffer): Buffer | null {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;

@@ -1,6 +1,4 @@
-/**
- * A page of a list as JSON. The page ends early at 4 MiB of keys and values; only a missing `cursor` means the end.
- */
+/** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
 import type { ListedItem, ListOutcome } from '../../api/index.js';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers, valueMembers } from './key-text.js';
@@ -17,7 +15,7 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
   const items: string[] = [];
   for (const item of outcome.items) {
     bytes += item.key.length + (keysOnly ? 0 : item.value.length);
-    // The first item always goes, or a list would never get past it.
+    // Always include the first item, so that paging makes progress.
     if (bytes > PAGE_BYTES_MAX && items.length > 0) {
       next = item.key;
       break;

@@ -1,6 +1,8 @@
 /**
- * Expiry is a replicated decision: the leader finds what is due, proposes it, and each key goes only if by then it is still
- * the same and still due. Frozen and importing slots are left alone: their keys go where they are served.
+ * The `expire` command, and the scan with which the leader builds it. A key is removed only if, at apply time, it has
+ * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again.
+ *
+ *   body := list(key revision:f64) list(key token)
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
@@ -57,14 +59,13 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
   },
 });
 
-/** False: `dueKeys` would find nothing. */
+/** False if `nextExpireCommand` would find nothing. */
 export const mayBeDue = ({ due }: StoreState, nowMs: number): boolean =>
   due.keys.mayBeDue(nowMs) || due.idempotency.mayBeDue(nowMs);
 
 /**
- * What is due at `nowMs` in slots that are served, at most `limit` keys and records together; null if there is nothing,
- * or while an earlier call is still at work on it. Reads nothing while nothing can be due. The rows of all applied entries
- * should be in the engine; what is not there yet is found by the next call.
+ * Collects up to `limit` keys and idempotency records of served slots that are due at `nowMs`. Returns null if there
+ * are none or an earlier call is still scanning. Rows that have not reached the engine yet are found by the next call.
  */
 export async function nextExpireCommand(
   state: StoreState,
@@ -76,7 +77,7 @@ export async function nextExpireCommand(
   const hasCapacity = (): boolean => keys.length + idempotency.length < limit;
   await scanDue(state, state.due.keys, keyExpiryKey, nowMs, (row, value) => {
     const entry = decodeKeyExpiry(value);
-    if (entry === null) throw new CorruptStateError('an expiry row is not what was written');
+    if (entry === null) throw new CorruptStateError('corrupt expiry index row');
     if (!state.slots.control.serves(entry.slot)) return 'skipped';
     keys.push({ key: subjectOfExpiry(row), revision: entry.revision });
     return hasCapacity() ? 'taken' : 'last';
@@ -92,10 +93,10 @@ export async function nextExpireCommand(
   return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
 }
 
-/** `passed`: its slot is not served. `last`: taken, and there is no room for more. */
+/** `skipped`: the row's slot is not served. `last`: the row was taken and the command is full. */
 type ScanAction = 'taken' | 'skipped' | 'last';
 
-/** Shows `take` what is due of one table, the earliest first. `startOf`: where the rows of a time begin. */
+/** Passes the due rows of one expiry index to `take`, earliest first. `startOf` maps a time to its first row key. */
 async function scanDue(
   state: StoreState,
   hint: DueHint,
@@ -115,7 +116,7 @@ async function scanDue(
       else takenMs = Math.min(takenMs, timeOfExpiry(row));
       return action !== 'last';
     });
-    // What was taken is there until it is removed, which may come to nothing.
+    // The proposal may fail, so the next scan starts at the first row taken.
     const earliestMs = takenMs <= nowMs ? takenMs : await firstFrom(state, startOf(nowMs + 1));
     nextMs = Math.min(recentMs, earliestMs);
   } finally {
@@ -123,7 +124,7 @@ async function scanDue(
   }
 }
 
-/** When the next row of the table is due; Infinity: there is none. */
+/** Returns the expiry time of the first row from `gte` on, or Infinity. */
 async function firstFrom(state: StoreState, gte: Buffer): Promise<number> {
   const [first] = await state.engine.range({ gte, lt: tableStart(gte[0]! + 1), limit: 1 });
   return first === undefined ? Number.POSITIVE_INFINITY : timeOfExpiry(first.key);

@@ -1,6 +1,6 @@
 /**
- * One shard's page of a list. Rows, slot states and clock are all read from one snapshot of the engine, so that a page
- * speaks for exactly the slots whose keys it shows, whatever happens to them while it is read (F65).
+ * Reads one shard's page of a list. Records, slot states and the clock come from one engine snapshot, so the page
+ * covers exactly the slots it reports even if they migrate during the read.
  */
 import type { EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
@@ -15,9 +15,8 @@ import { decodeMeta, type StoreState } from '../state/store-state.js';
 const ROWS_PER_READ = 256;
 const BYTES_PER_READ = 1024 * 1024;
 /**
- * So much is read for one page and not shown, in bytes: a few tenths of a second on a busy machine. One slot that comes or goes may hold
- * millions of keys, for as long as it takes to copy and to purge them (each counts for a kilobyte more than its value); and a thousand
- * keys may have a gigabyte of values behind them, which the engine reads along.
+ * Bounds the data that one page reads without returning it, to a few tenths of a second of work. A migrating slot can
+ * hide millions of keys, and a keys-only list still reads the values.
  */
 const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
@@ -25,14 +24,14 @@ const NO_VALUE = Buffer.alloc(0);
 
 interface View {
   readonly served: SlotRanges;
-  /** The same, 1 for each slot. */
+  /** 1 for each slot in `served`. */
   readonly serves: Uint8Array;
   readonly clockMs: number;
 }
 
 /**
- * Ends early at `maxBytes` of keys and values, or where too much was read that is not shown, with `next`. The rows of all applied entries must be in the engine for the
- * list to see them. Rejects with `DamagedState` for a record that is not what was written (F38).
+ * Reads a page. It ends early, with `next` set, after `maxBytes` of keys and values or too much skipped data. Rejects
+ * with `CorruptStateError`.
  */
 export async function listPage(state: StoreState, request: ListRequest): Promise<ListPage> {
   const snapshot = state.engine.snapshot();
@@ -70,7 +69,7 @@ async function collect(
   const items: ListItem[] = [];
   const lt = request.end === null ? tableStart(Table.Record + 1) : recordKey(request.end);
   let bytes = 0;
-  // Where nothing is shown of what was read (expired, or of a slot that comes or goes), there may be a million more of it.
+  // After a read in which every row was skipped, expect more of the same and read in large batches.
   let allSkipped = false;
   let skippedBytes = 0;
   for (let gte = recordKey(request.start); Buffer.compare(gte, lt) < 0; ) {

@@ -1,25 +1,26 @@
 /**
- * LevelDB has one thread to merge tables, and does what a caller asks for before what its writes need. While it is asked for one range after
- * the other, tables gather on the upper levels, each further range costs more for them, and at 12 new ones writes stand still.
+ * Lets LevelDB's automatic compaction catch up between manual compactions. LevelDB has one compaction thread and
+ * prefers manual requests, so a series of them lets level 0 grow until writes stall at 12 tables.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Db } from './level-range.js';
 
-/** LevelDB begins to merge new tables when there are so many. */
+/** LevelDB's compaction trigger for level 0. */
 const LEVEL0_TABLES = 4;
-/** Of the first level, which is to have five: under a steady load some wait. */
+/** Level 1 targets five tables, but some backlog is normal under load. */
 const LEVEL1_TABLES = 16;
 const POLL_MS = 50;
-/** At least. */
 const POLLS_MIN = 20;
-/** Where more is written than LevelDB can merge it never catches up: it has so many times as long as it was kept from it. */
+/**
+ * An overloaded LevelDB never catches up, so the wait is limited to this multiple of the manual compaction's duration.
+ */
 const WAIT_FACTOR = 3;
 
 const tablesAt = (db: Db, level: number): number => Number(db.getProperty(`leveldb.num-files-at-level${level}`));
 
 const isBehind = (db: Db): boolean => tablesAt(db, 0) >= LEVEL0_TABLES || tablesAt(db, 1) > LEVEL1_TABLES;
 
-/** Has LevelDB do what is asked for, and then what its writes need. */
+/** Runs a manual compaction, then waits for the backlog to clear. */
 export async function compactAndYield(db: Db, work: () => Promise<void>): Promise<void> {
   const startMs = performance.now();
   await work();

@@ -1,4 +1,4 @@
-/** The door of the room: engines for applied state on LevelDB. */
+/** Public interface of the LevelDB storage engine. */
 export { EngineCorruptError } from './errors.js';
 export { type LevelEnginesOptions, openLevelEngines } from './level-engines.js';
 export { largeWriteBuffersFor } from './level-write-buffers.js';

@@ -1,11 +1,9 @@
 /**
- * One LevelDB behind the port of applied state. The only file that loads the binding.
+ * Implements `StateEngine` on one LevelDB database. Any call reports corruption as `EngineCorruptError`.
  *
- * What LevelDB can't decode says something about the files of this engine only: that is told as damage, by whatever call.
- *
- * Two things the binding does not give by itself. Order: its batches run on a pool of threads and may overtake each
- * other, so one is in flight at a time. And the truth about a flush: `compactRange` reports no error, so a flush counts
- * only when LevelDB has let go of every log that was there before it, which it does after syncing tables and MANIFEST.
+ * The binding runs batches on a thread pool, where they can be reordered, so only one is in flight at a time. Its
+ * `compactRange` reports no errors, so a flush succeeds only once LevelDB has deleted all earlier log files, which it
+ * does after syncing the tables and the MANIFEST.
  */
 import { readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,7 +19,7 @@ import type { SerialQueue } from './serial-queue.js';
 
 type NativeBatch = ReturnType<typeof newBatch>;
 
-/** Below every key in use, so that compacting this "range" compacts no table and only writes the memtable out. */
+/** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
 const UNUSED_KEY = Buffer.alloc(0);
 /** Deletions below and above every key in use. */
 const BOUNDARY_DELETES: readonly EngineOp[] = [
@@ -32,12 +30,12 @@ const PUT_SENTINEL: readonly EngineOp[] = [{ key: SENTINEL_KEY, value: Buffer.al
 const POLL_MS = 100;
 const RELEASE_ATTEMPTS = 10;
 const RELEASE_DELAY_MS = 200;
-/** Who has read an earlier state for so long may have kept many tables that were replaced meanwhile. */
+/** A snapshot open this long may have pinned many obsolete tables. */
 const LONG_READ_MS = 10_000;
-/** For a table and a new log. */
+/** Enough for a table and a new log file. */
 const FLUSH_FREE_BYTES = 16 * 1024 * 1024;
 const NO_SYNC = { sync: false };
-/** Many rows at once are asked for by copies and purges, each once and from all over the tables: their blocks would push out those of clients. */
+/** Exports and purges read each row once, and would evict the blocks that clients use. */
 const BYPASS_CACHE = { fillCache: false };
 
 export interface LevelEngineOptions {
@@ -60,20 +58,20 @@ export class LevelEngine implements StateEngine {
   readonly #db: Db;
   readonly #queues: LevelEngineQueues;
   readonly #onClosed: () => void;
-  /** The end of the chain of writes. Rejected once a write has failed: then every later write fails with the same error. */
+  /** The tail of the write queue. After a write fails, all later writes fail with the same error. */
   #lastWrite: Promise<void> = Promise.resolve();
   #hasSentinel = false;
-  /** What an earlier flush has asked for may still be under way. */
+  /** The memtable flush in progress, possibly from an earlier `flush()`. */
   #memtableFlush: Promise<void> | null = null;
   #writesWaiting = 0;
   #writesDone = 0;
   #writesFlushed = 0;
-  /** While a write is in flight: the state before it. */
+  /** While a write is in flight, a view of the state before it. */
   #beforeWrite: LevelView | null = null;
-  /** Settles when nothing is being written, but for what is written next. */
+  /** Resolves when the write in flight has ended. */
   #commit: Promise<unknown> = Promise.resolve();
   readonly #views = new Set<LevelView>();
-  /** The binding has a snapshot open for each of them. */
+  /** Pending `getMany` calls, each of which holds an implicit snapshot. */
   readonly #lookups = new Set<Promise<unknown>>();
   #closing: Promise<void> | null = null;
 
@@ -85,7 +83,7 @@ export class LevelEngine implements StateEngine {
     this.#onClosed = onClosed;
   }
 
-  /** The files must have been repaired and checked before. */
+  /** The files must have been checked and repaired first. */
   static async open(
     name: string,
     directory: string,
@@ -125,7 +123,6 @@ export class LevelEngine implements StateEngine {
     return this.#enqueue(() => this.#begin(batch));
   }
 
-  /** One after the other; none after one that has failed. */
   #enqueue(work: () => Promise<void>): Promise<void> {
     const done = this.#writesWaiting++ === 0 ? work() : this.#lastWrite.then(work);
     this.#lastWrite = done.then(() => {
@@ -162,7 +159,7 @@ export class LevelEngine implements StateEngine {
     return this.#mapErrors(readRange(this.#db, range, null));
   }
 
-  /** Who reads an earlier state holds on to its tables: until that has ended nothing goes, and all would be on the disk twice. */
+  /** Waits for open snapshots first: they pin the old tables, so compacting would double the disk usage. */
   async reclaim(gte: Uint8Array, lt: Uint8Array): Promise<void> {
     const reading = [...this.#views];
     while (this.#closing === null && reading.some((view) => this.#views.has(view))) await sleep(RELEASE_DELAY_MS);
@@ -170,13 +167,12 @@ export class LevelEngine implements StateEngine {
   }
 
   /**
-   * LevelDB merges a table only with those of the level below, so the lowest ones stay as they are when nothing lies above
-   * them, although they may hold values together with their deletions (written out of one memtable). Two deletions of
-   * nothing, as far apart as can be, make a table that lies above all others.
+   * LevelDB rewrites a bottom-level table only if a table above overlaps it, even if it holds deleted values.
+   * `BOUNDARY_DELETES` creates a table that overlaps all others.
    */
   async #reclaimNow(gte: Uint8Array, lt: Uint8Array): Promise<void> {
     await this.flush();
-    // LevelDB would merge that table into the next level before it has served.
+    // A flush in progress would compact that table away too early.
     await this.#memtableFlush;
     await this.write(BOUNDARY_DELETES);
     const before = await this.#tables();
@@ -192,8 +188,8 @@ export class LevelEngine implements StateEngine {
   }
 
   /**
-   * Tables that a read was using when they were replaced stay on disk until LevelDB writes its next one, which in a quiet
-   * shard may be never: so it is made to write one, and again while a read goes on.
+   * Deletes obsolete tables that a read had pinned. LevelDB does so only when it next writes a table, which an idle
+   * shard may never do, so this forces a flush.
    */
   async #releaseTables(replaced: readonly string[]): Promise<void> {
     for (let attempt = 0; attempt < RELEASE_ATTEMPTS; attempt++) {
@@ -206,8 +202,8 @@ export class LevelEngine implements StateEngine {
   }
 
   /**
-   * The same where an earlier state has been read. If what it kept has filled the disk, clients may write nothing more (F36), and LevelDB
-   * would never come to its next table. On the last bytes it is left alone: what it can't write then would end the node.
+   * Releases the tables that a long-lived snapshot pinned. If they filled the disk, writes are rejected and no flush
+   * would ever occur. Skipped when space is nearly exhausted, because a failed flush is fatal to the node.
    */
   async #releaseTablesAfterRead(): Promise<void> {
     const { bavail, bsize } = await statfs(this.#directory);
@@ -265,8 +261,8 @@ export class LevelEngine implements StateEngine {
   }
 
   /**
-   * No snapshot must be older than what LevelDB merges (level-range.ts). It may begin with that as soon as it has the rows, long before the event
-   * loop hears of it: so none is open meanwhile. Lookups wait for their turn, and have it before the next write.
+   * No native snapshot may be open during a write (see level-range.ts): compaction can start before the event loop sees
+   * the write complete. `getMany` calls therefore run between writes.
    */
   async #write(batch: NativeBatch): Promise<void> {
     if (this.#lookups.size > 0) await Promise.allSettled(this.#lookups);
@@ -285,14 +281,15 @@ export class LevelEngine implements StateEngine {
 
   async #flushNow(): Promise<void> {
     const covered = this.#writesDone;
-    // Opening a database writes its logs out, so an engine without new writes has nothing in memory only.
+    // Opening a database flushes its logs, so without new writes there is nothing to flush.
     if (covered === this.#writesFlushed) return;
-    // Not sooner: of a state that is received in order, each table would overlap with the one that has this row, and be merged.
+    // Written no earlier, because its table would overlap every table of a Raft snapshot being received and force
+    // compactions.
     if (!this.#hasSentinel) await this.write(PUT_SENTINEL);
     this.#hasSentinel = true;
     const logs = await this.#logs();
     if (!(await this.#flushMemtable(logs))) {
-      // Under load LevelDB has each write wait for a moment, and takes what is asked for meanwhile for a part of it.
+      // Under load LevelDB can absorb the flush request into a delayed write. Retry with writes paused.
       await this.#enqueue(async () => void (await this.#flushMemtable(logs)));
       const remaining = await this.#firstRemaining(logs);
       if (remaining !== undefined) throw await this.#flushError(remaining);
@@ -301,8 +298,8 @@ export class LevelEngine implements StateEngine {
   }
 
   /**
-   * LevelDB may be at work with it long after the logs are gone, as it merges tables of all engines one after the other. False: it is through, and
-   * some are left.
+   * Flushes the memtable, and returns false if any of `logs` still exists afterwards. Polls for their deletion, because
+   * `compactRange` can wait much longer on the compaction thread that all engines share.
    */
   async #flushMemtable(logs: readonly string[]): Promise<boolean> {
     for (;;) {
@@ -324,11 +321,11 @@ export class LevelEngine implements StateEngine {
     return logs.find((name) => present.has(name));
   }
 
-  /** What keeps LevelDB from writing a table, or from merging some, also fails every later write, and says there what it is. */
+  /** Finds the cause of a failed flush: LevelDB returns its background error on the next write. */
   async #flushError(log: string): Promise<Error> {
     const cause = await this.write(BOUNDARY_DELETES).catch((error: unknown) => error);
     if (cause instanceof EngineCorruptError) return cause;
-    return new Error(`engine ${this.#name}: LevelDB could not write out ${log}`, { cause });
+    return new Error(`engine ${this.#name}: LevelDB could not flush ${log}`, { cause });
   }
 
   async #logs(): Promise<string[]> {

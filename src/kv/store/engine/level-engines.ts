@@ -1,9 +1,9 @@
 /**
- * A directory of LevelDBs, one for each replica's applied state. Opening one first makes sure that its files can be
- * trusted: the logs are cut to a true prefix of the writes, tables are checked against their checksums.
+ * Manages a directory with one LevelDB database per replica. Before opening one, it verifies the tables' checksums and
+ * truncates the logs to a prefix of the writes.
  *
- * A removed engine is renamed before it is deleted: a crash halfway leaves rubbish that can't be taken for an engine. It goes to
- * a directory that is always there: one more name beside the engines may need another block, which a full disk does not have (F36).
+ * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
+ * advance, because a full disk may have no block for another directory entry.
  */
 import { mkdir, readdir, rename, rm, unlink, writeFile } from 'node:fs/promises';
 import { join, sep } from 'node:path';
@@ -20,21 +20,21 @@ import { SerialQueue } from './serial-queue.js';
 
 const NAME = /^[a-z0-9-]+$/;
 /**
- * So many at a time, of different engines. All share LevelDB's one thread, and each waits there for what the others have it merge: one after the
- * other they would take minutes under load, while logs grow in memory. Each takes one of libuv's threads meanwhile.
+ * Each flush waits for LevelDB's shared compaction thread, so flushing engines serially would take minutes under load
+ * while Raft logs grow in memory. Each flush occupies a libuv thread.
  */
 const CONCURRENT_FLUSHES = 8;
 const TRASH = '.trash';
 const CACHE_BYTES = 8 * 1024 * 1024;
 
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
-  /** Created when missing. Belongs to one process: the caller holds the lock of the node's data directory. */
+  /** Created if missing. The caller must hold the lock on the node's data directory. */
   readonly directory: string;
-  /** So many engines at a time have a large memtable (`largeWriteBuffersFor`), unless `writeBufferBytes` is given. None by default. */
+  /** How many engines get a large memtable; 0 by default. Ignored if `writeBufferBytes` is set. */
   readonly largeWriteBuffers?: number;
-  /** Reads every table once when an engine is opened and checks it. True by default. */
+  /** Whether to verify all tables when an engine is opened. True by default. */
   readonly checkTables?: boolean;
-  /** Told when an engine's logs were cut. */
+  /** Called when recovery truncates or removes a log. */
   readonly repaired?: (engine: string, repair: LogRepair) => void;
 }
 
@@ -52,10 +52,10 @@ class LevelEngines implements StateEngines {
     this.#writeBuffers = new WriteBuffers(options.largeWriteBuffers ?? 0);
   }
 
-  /** Rejects with EngineDamagedError when the files can't be trusted, with other errors when they could not be read. */
+  /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
   async open(name: string): Promise<StateEngine> {
     const directory = this.#path(name);
-    if (this.#open.has(name)) throw new Error(`engine ${name} is open already`);
+    if (this.#open.has(name)) throw new Error(`engine ${name} is already open`);
     this.#open.add(name);
     try {
       await mkdir(directory, { recursive: true });
@@ -79,14 +79,14 @@ class LevelEngines implements StateEngines {
     this.#writeBuffers.release(name);
   }
 
-  /** LevelDB renames CURRENT without syncing its directory, and deletes the MANIFEST that the old one names. */
+  /** At open, LevelDB replaces CURRENT and deletes the old MANIFEST without syncing the directory. */
   async #syncAfterOpen(engine: LevelEngine, directory: string): Promise<LevelEngine> {
     try {
       await syncDirectory(directory);
       await syncDirectory(this.#options.directory);
       return engine;
     } catch (error) {
-      // Nobody else would: its lock and its handles would be lost to this process.
+      // Otherwise the lock and file handles would leak.
       await engine.close();
       throw error;
     }
@@ -119,7 +119,7 @@ class LevelEngines implements StateEngines {
   async emptyTrash(): Promise<void> {
     const { directory } = this.#options;
     const trash = join(directory, TRASH);
-    // Earlier builds left it beside the engines, and so does this one on a full disk.
+    // `remove` uses these names when it cannot create the trash directory, as older builds always did.
     const siblings = (await readdir(directory)).filter((name) => name.startsWith(`${TRASH}-`));
     for (const name of siblings) await rm(join(directory, name), { recursive: true, force: true });
     if (!(await this.#makeTrash())) return;
@@ -127,8 +127,8 @@ class LevelEngines implements StateEngines {
   }
 
   /**
-   * It may have been thrown away by hand while the node runs. False: a disk that was full before this build came to it has no room for it,
-   * and what is removed is what makes some. Not `recursive`, which calls a full disk ENOENT.
+   * Ensures that the trash directory exists. Returns false if the disk is too full to create it. Avoids `recursive`,
+   * which reports a full disk as ENOENT.
    */
   async #makeTrash(): Promise<boolean> {
     try {
@@ -157,18 +157,18 @@ class LevelEngines implements StateEngines {
 }
 
 /**
- * LevelDB notes each table that it writes or drops in a file LOG, which grows until it is opened anew: by some gigabytes a month under load.
- * It goes without where a directory is in the way, and a file in that of the name to which it moves an old one.
+ * Disables LevelDB's LOG file, which grows by gigabytes a month under load. LevelDB runs without it if LOG is a
+ * directory and cannot be renamed because LOG.old is a file.
  */
 async function disableInfoLog(directory: string): Promise<void> {
   const infoLog = join(directory, 'LOG');
-  // Of earlier builds. Where something fails, as on a full disk, LevelDB writes its notes once more.
+  // Best effort: on failure, LevelDB just writes its LOG.
   await writeFile(`${infoLog}.old`, '').catch(() => undefined);
   await unlink(infoLog).catch(() => undefined);
   await mkdir(infoLog).catch(() => undefined);
 }
 
-/** The binding wraps LevelDB's own error in one that only says that the database is not open. */
+/** Unwraps LevelDB's error from the binding's generic "not open" error. */
 function asOpenError(name: string, error: unknown): unknown {
   if (error instanceof LevelFileError) return new EngineCorruptError(name, error.message, { cause: error });
   const cause = error instanceof Error ? error.cause : undefined;

@@ -1,41 +1,38 @@
 /**
- * Reads rows out of LevelDB, and learns whether these are all of them.
+ * Range reads and point-in-time views on LevelDB, with workarounds for two defects.
  *
- * An iterator of LevelDB passes over a block that it can't read or decode, and keeps the error. The binding asks for it only
- * where an iterator comes to its end: a page that ends before that would lack the block's rows and say nothing, and a
- * snapshot made of such pages would hand the hole on to sound replicas (F35). So an iterator that is left early is stopped
- * first. Then it reads nothing more, and its next answer is the error that it kept, or else that it was stopped.
+ * An iterator skips unreadable blocks, and the binding reports the error only at the iterator's end. A page that stops
+ * earlier would silently lack rows, and a Raft snapshot would spread the loss. An iterator is therefore aborted and
+ * read once more, which surfaces the error. (A second pass would miss transient errors, and seeking past the range
+ * blocks the event loop.)
  *
- * Another trap is set by snapshots (google/leveldb#320, mended after the version that the binding has). LevelDB keeps every version of a row
- * that is younger than the oldest of them. Where a table is full between two versions of one row, the older one begins the next table, and
- * LevelDB may merge the first table by itself into the level below. Then `get` finds the older version first; and if the younger one was a
- * deletion, it is dropped on that way, and the row is back for good. So no snapshot is open any more while something is written: an iterator
- * takes its place (`LevelView`). That holds on to the tables that there were, and does not matter to what LevelDB makes of them.
- *
- * Not taken: a second iterator over the same keys costs more, and finds nothing where the block can be read the second time;
- * `seek` behind the range reads the ends of all levels, and does so on the event loop.
+ * An open snapshot makes LevelDB keep several versions of a row. If they straddle two tables, compaction can move the
+ * newer one below the older, which resurrects old or deleted data (google/leveldb#320, fixed after the bundled
+ * version). `LevelView` therefore swaps its snapshot for an iterator before any write. An iterator pins the old tables
+ * without affecting compaction.
  */
 import type { ClassicLevel } from 'classic-level';
 import type { EngineRange, EngineRow } from '../../../raft/index.js';
 import { SerialQueue } from './serial-queue.js';
 
+/** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
 export type Db = ClassicLevel<Uint8Array, Buffer>;
 type NativeSnapshot = ReturnType<Db['snapshot']>;
 type RowIterator = ReturnType<typeof newIterator>;
 
 const PAGE_ROWS = 1000;
 const PAGE_BYTES = 256 * 1024;
-/** An iterator over all rows reads on behind a range that is short. */
+/** Starts small, because a view's unbounded iterator reads past the end of a short range. */
 const FIRST_PAGE_ROWS = 8;
-/** Behind every key in use; an engine has this row from its first flush on. */
+/** Sorts above every key in use. Written at an engine's first flush. */
 export const SENTINEL_KEY = Buffer.alloc(17, 0xff);
 const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
 const NO_OP = { value: () => undefined };
 
 /**
- * What the binding uses of an AbortSignal, for a third of the price. It never says that it is `aborted`: then the binding
- * would answer by itself, without asking the iterator.
+ * The part of `AbortSignal` that the binding uses, at a third of the cost. `aborted` stays false; otherwise the binding
+ * would reject without consulting the native iterator.
  */
 class LightAbortSignal {
   readonly aborted = false;
@@ -55,8 +52,8 @@ class LightAbortSignal {
 }
 
 /**
- * LevelDB needs a snapshot when an iterator is made, and never again: it may be closed at once. The binding
- * would have it open whenever the iterator reads.
+ * LevelDB needs the snapshot only to create the iterator. Disabling the binding's reference counting lets the caller
+ * close it immediately.
  */
 const newIterator = (
   db: Db,
@@ -67,13 +64,13 @@ const newIterator = (
   db.iterator<Uint8Array, Buffer>({
     gte,
     lt,
-    // A page ends with the row that exceeds this: the row that reaches `maxBytes` exceeds one byte less.
+    // The binding stops after exceeding this value; we want to stop on reaching `maxBytes`.
     highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1),
     ...(stop === undefined ? {} : { signal: stop as unknown as AbortSignal }),
     snapshot: Object.create(snapshot, { ref: NO_OP, unref: NO_OP }) as NativeSnapshot,
   });
 
-/** Rejects with LEVEL_CORRUPTION when there is a block in the range, as far as it is read, that can't be decoded. */
+/** Reads a range. Rejects with LEVEL_CORRUPTION if it encounters an undecodable block. */
 export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnapshot | null): Promise<EngineRow[]> {
   const rows: EngineRow[] = [];
   if ((range.limit ?? 1) <= 0) return rows;
@@ -89,7 +86,10 @@ export async function readRange(db: Db, range: EngineRange, snapshot: NativeSnap
   }
 }
 
-/** Returns the row at which it has stopped: the last one that it gives, or one behind the range, with none in between. null: there are no more. */
+/**
+ * Appends to `rows`. Returns the key it stopped at (the last row added or the first beyond the range), or null if the
+ * iterator is exhausted.
+ */
 async function readRows(
   iterator: RowIterator,
   { lt, limit, maxBytes }: EngineRange,
@@ -105,7 +105,7 @@ async function readRows(
     const passesEnd = Buffer.compare(page[page.length - 1]![0], lt) >= 0;
     for (const [key, value] of page) {
       if (passesEnd && Buffer.compare(key, lt) >= 0) return key as Buffer;
-      // The binding hands out Buffers for every binary encoding.
+      // The binding returns Buffers for every binary encoding.
       rows.push({ key: key as Buffer, value });
       bytes += key.length + value.length;
       if (bytes >= bytesMax || rows.length >= rowsMax) return key as Buffer;
@@ -119,28 +119,29 @@ async function abortAndCheck(iterator: RowIterator, stop: LightAbortSignal): Pro
     if (error.code === 'LEVEL_ABORTED') return [];
     throw error;
   });
-  // None where its last page was its end: then it has been asked with that.
-  if (more.length > 0) throw new Error('an iterator of LevelDB reads on although it was stopped');
+  // An empty result means the previous page reached the end, which already checked for errors.
+  if (more.length > 0) throw new Error('LevelDB iterator returned rows after it was aborted');
 }
 
-/** The rows of one moment, while others are written. */
+/** A reference-counted, point-in-time view of a database. */
 export class LevelView {
   readonly #db: Db;
-  /** Until something is written: then each range has an iterator of its own, which does all its work beside the event loop. */
+  /** Held until the next write. It gives each read its own iterator, which seeks off the event loop. */
   #snapshot: NativeSnapshot | null = null;
   #iterator: RowIterator | null = null;
   readonly #reads = new SerialQueue();
   #refCount = 1;
-  /** Where the last range has stopped: from `from` up to `row` there is nothing. Where `row` was given, `from` is just behind it. */
+  /**
+   * Where the last read stopped: no rows exist in `[from, row)`. If it returned `row`, `from` is the next key after it.
+   */
   #stop: { readonly from: Buffer; readonly row: Buffer } | null = null;
 
-  /** As it is now. */
   constructor(db: Db) {
     this.#db = db;
     this.#snapshot = db.snapshot();
   }
 
-  /** For one more user, who closes it too. */
+  /** Adds a reference, which needs its own `close()`. */
   share(): this {
     this.#refCount++;
     return this;
@@ -156,7 +157,7 @@ export class LevelView {
     return this.#reads.run(() => this.#readShared(iterator, range));
   }
 
-  /** It can't be stopped to learn of errors, as it is needed again: they are told at its end. */
+  /** The shared iterator cannot be aborted, so this moves it to its end to surface errors. */
   async #readShared(iterator: RowIterator, range: EngineRange): Promise<EngineRow[]> {
     const rows: EngineRow[] = [];
     if ((range.limit ?? 1) <= 0) return rows;
@@ -164,7 +165,7 @@ export class LevelView {
     const row = await readRows(iterator, range, rows, FIRST_PAGE_ROWS);
     const last = rows.at(-1);
     const from = last === undefined ? Buffer.from(range.gte) : Buffer.concat([last.key, Buffer.of(0)]);
-    // Also at the end of all rows: the caller does not know that it is there, and asks once more.
+    // Also set when the iterator is exhausted, because the caller will request one more page.
     this.#stop = { from, row: row ?? BEFORE_SENTINEL };
     if (row === null) return rows;
     iterator.seek(BEFORE_SENTINEL);
@@ -173,8 +174,8 @@ export class LevelView {
   }
 
   /**
-   * `seek` works on the event loop, and passes over deleted rows one by one, perhaps a million of them. So it goes to a row that is there, if one
-   * is known, and the iterator goes on from it beside the event loop.
+   * `seek` runs on the event loop and steps over deleted rows one by one, possibly millions. Where possible, this seeks
+   * to a row known to exist and advances asynchronously.
    */
   async #seek(iterator: RowIterator, gte: Uint8Array): Promise<void> {
     const { from, row } = this.#stop ?? { from: SENTINEL_KEY, row: SENTINEL_KEY };
@@ -185,7 +186,7 @@ export class LevelView {
     return undefined;
   }
 
-  /** To be called before anything is written. */
+  /** Must be called before every write. */
   releaseSnapshot(): void {
     if (this.#snapshot === null) return;
     this.#iterator = newIterator(this.#db, ALL, this.#snapshot);

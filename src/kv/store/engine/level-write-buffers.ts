@@ -1,26 +1,26 @@
 /**
- * How large the memtable of each engine of a node is.
+ * Chooses the memtable size of each engine on a node.
  *
- * LevelDB merges a table into the level below once a hundred or so lookups have passed through it in vain ("seek compaction": `allowed_seeks` in its
- * version_set.cc, with no option against it). Every write here looks its key up, and a new table has keys from all over. So each memtable that is
- * written out has most of a shard rewritten, and only a larger one makes that rarer. Its size is fixed when the database is opened.
+ * LevelDB compacts a table after about 100 lookups have missed in it (`allowed_seeks` in version_set.cc, not
+ * configurable). Every write looks up its key and a new table spans the key space, so each memtable flush rewrites most
+ * of a shard. Only a larger memtable makes that rarer, and its size is fixed at open.
  */
 const MIB = 1024 * 1024;
 /** LevelDB's default. */
 const SMALL_BYTES = 4 * MIB;
-/** After a crash so much is read back from LevelDB's log before the engine opens. */
+/** Also bounds the log that LevelDB replays after a crash. */
 const LARGE_BYTES_MAX = 32 * MIB;
 const LARGE_COUNT_MAX = 8;
-/** An engine has two memtables while one is written out: with this they take an eighth of the memory at most. */
+/** An engine holds two memtables during a flush. This limits them to an eighth of the memory. */
 const MEMORY_BYTES_EACH = 16 * LARGE_BYTES_MAX;
-/** On a smaller disk the shared log leaves too little free for LevelDB to merge tables that large (F36). */
+/** On a smaller disk, the Raft log leaves too little space to compact large tables. */
 const DISK_BYTES_MIN = 5 * 1024 * MIB;
 
-/** How many engines of a node may have a large write buffer. Both sizes are of the whole, not of what is free. */
+/** Returns how many engines may have a large memtable, given the node's total memory and disk size. */
 export const largeWriteBuffersFor = (memoryBytes: number, diskBytes: number): number =>
   diskBytes < DISK_BYTES_MIN ? 0 : Math.min(LARGE_COUNT_MAX, Math.floor(memoryBytes / MEMORY_BYTES_EACH));
 
-/** The engines that are opened first get the large ones. */
+/** Assigns the large memtables to the engines opened first. */
 export class WriteBuffers {
   readonly #largeCount: number;
   readonly #large = new Set<string>();
@@ -29,7 +29,7 @@ export class WriteBuffers {
     this.#largeCount = largeCount;
   }
 
-  /** In bytes. Large ones differ by chance: replicas of a shard write the same rows, and would all merge at the same moment. */
+  /** Returns a size in bytes. Large sizes are jittered so that a shard's replicas do not all compact at once. */
   acquire(engine: string): number {
     if (this.#large.size >= this.#largeCount) return SMALL_BYTES;
     this.#large.add(engine);

@@ -1,6 +1,6 @@
 /**
- * Reads what `ByteWriter` wrote, never beyond the end. Bytes from elsewhere are untrusted: whatever does not fit throws
- * `BadBytes`, which the decoders turn into a result.
+ * A bounds-checked little-endian reader for untrusted bytes. It throws `DecodeError` on invalid input and returns byte
+ * strings as views into the input.
  */
 export class DecodeError extends Error {
   override readonly name = 'BadBytes';
@@ -21,7 +21,7 @@ export class ByteReader {
 
   #take(bytes: number, field: string): number {
     const at = this.#offset;
-    if (at + bytes > this.#buffer.length) throw new DecodeError(`ends inside ${field}`);
+    if (at + bytes > this.#buffer.length) throw new DecodeError(`is truncated in ${field}`);
     this.#offset = at + bytes;
     return at;
   }
@@ -38,29 +38,26 @@ export class ByteReader {
     return this.#buffer.readUInt32LE(this.#take(4, field));
   }
 
-  /** A whole number from 0 to 2^53 - 1. */
+  /** Reads a double that must be an integer from 0 to 2^53 - 1. */
   count(field: string): number {
     return wholeNumber(this.#buffer.readDoubleLE(this.#take(8, field)), field);
   }
 
-  /** A view. */
   raw(bytes: number, field: string): Buffer {
     const at = this.#take(bytes, field);
     return this.#buffer.subarray(at, at + bytes);
   }
 
-  /** A view. */
   bytes16(field: string): Buffer {
     return this.raw(this.u16(field), field);
   }
 
-  /** A view. */
   bytes32(field: string): Buffer {
     return this.raw(this.u32(field), field);
   }
 
   end(): void {
-    if (this.remaining !== 0) throw new DecodeError(`${this.remaining} bytes too many`);
+    if (this.remaining !== 0) throw new DecodeError(`has ${this.remaining} trailing bytes`);
   }
 }
 

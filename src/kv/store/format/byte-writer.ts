@@ -1,4 +1,4 @@
-/** Appends numbers and byte strings to a buffer that grows: for formats that are written now and then. Little-endian. */
+/** A little-endian writer on a growing buffer, for encodings outside the hot path. */
 export class ByteWriter {
   #buffer = Buffer.allocUnsafe(256);
   #length = 0;
@@ -33,7 +33,6 @@ export class ByteWriter {
     return this;
   }
 
-  /** Any number, kept exactly as a double. */
   f64(value: number): this {
     const at = this.#reserve(8);
     this.#buffer.writeDoubleLE(value, at);
@@ -46,17 +45,17 @@ export class ByteWriter {
     return this;
   }
 
-  /** Length in two bytes, then the bytes. */
+  /** Writes bytes with a 16-bit length prefix. */
   bytes16(bytes: Uint8Array): this {
     return this.u16(bytes.length).raw(bytes);
   }
 
-  /** Length in four bytes, then the bytes. */
+  /** Writes bytes with a 32-bit length prefix. */
   bytes32(bytes: Uint8Array): this {
     return this.u32(bytes.length).raw(bytes);
   }
 
-  /** A view of what was written so far. */
+  /** Returns a view of the bytes written. */
   done(): Buffer {
     return this.#buffer.subarray(0, this.#length);
   }

@@ -1,6 +1,6 @@
 /**
- * CRC32C (Castagnoli), by the cheaper of two ways: a call into native code costs about 120 ns whatever the length, a table in
- * JavaScript about 2 ns a byte.
+ * Computes CRC32C (Castagnoli). A native call has an overhead of about 120 ns and a JavaScript table lookup costs about
+ * 2 ns per byte, so short inputs use the table.
  */
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 
@@ -13,7 +13,7 @@ const TABLE = new Uint32Array(256).map((_, byte) => {
   return crc;
 });
 
-/** CRC32C of `bytes[from..to)`, continued from `crc` (0 to begin). */
+/** Returns the CRC32C of `bytes[from..to)`, continuing from `crc`. */
 export function crc32cOf(bytes: Uint8Array, from: number, to: number, crc = 0): number {
   if (to - from >= NATIVE_FROM_BYTES) {
     return nativeCrc32c(from === 0 && to === bytes.length ? bytes : bytes.subarray(from, to), crc);

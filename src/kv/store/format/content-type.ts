@@ -1,7 +1,4 @@
-/**
- * Content types in logs and on disk: one byte for the common ones, text for the rest. The table is part of both formats:
- * entries are only ever added at the end.
- */
+/** One-byte codes for common content types. The table is part of the log and row formats, so it is append-only. */
 const KNOWN = [
   'application/octet-stream',
   'text/plain',
@@ -13,15 +10,13 @@ const KNOWN = [
   'application/xml',
 ] as const;
 
-/** Followed by the text itself. */
+/** The code for any other content type, which is then stored as text. */
 export const EXPLICIT_TYPE = 255;
 
 const CODES: ReadonlyMap<string, number> = new Map(KNOWN.map((type, code) => [type, code]));
 
 export const contentTypeCode = (type: string): number => (type === KNOWN[0] ? 0 : (CODES.get(type) ?? EXPLICIT_TYPE));
 
-/** undefined: no such code. */
 export const contentTypeOfCode = (code: number): string | undefined => KNOWN[code];
 
-/** Bytes of UTF-8 that a content type may have. */
 export const CONTENT_TYPE_MAX_BYTES = 1_024;

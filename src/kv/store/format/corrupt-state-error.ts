@@ -1,9 +1,7 @@
 /**
- * What apply throws when a row of its own state is not what was written (F38).
- *
- * A flipped bit is local: the other replicas still have the row, so no result that depends on it may be given (F30 would
- * break), and no deterministic answer exists. The runtime takes this error for a damaged replica: it stops serving and
- * comes back from its peers. It is never caused by the bytes of an entry.
+ * Thrown when a stored row fails validation; never caused by the contents of a log entry. Corruption is local, so any
+ * result based on the row would make this replica diverge. The Raft runtime recognizes `code` and stops the replica,
+ * which must then be rebuilt from its peers.
  */
 export class CorruptStateError extends Error {
   override readonly name = 'CorruptStateError';

@@ -1,23 +1,19 @@
 /**
- * A 128-bit hash of short byte strings, and sums of such hashes modulo 2^128.
+ * A 128-bit hash, and order-independent sums of hashes modulo 2^128.
  *
- * The digest of a slot is the sum of the hashes of its records: it does not depend on the order in which they came, a new
- * record adds its hash and a removed one takes it away. The hash is MurmurHash3_x86_128 (A. Appleby, public domain),
- * because it needs only 32-bit arithmetic: 50 ns for 64 bytes here, where `crypto.hash('md5')` takes 370 ns.
+ * A slot's digest is the sum of its records' hashes, so a write updates it incrementally. The hash is based on
+ * MurmurHash3_x86_128 (A. Appleby, public domain), which needs only 32-bit arithmetic: 50 ns for 64 bytes, against 370
+ * ns for MD5 through `node:crypto`.
  *
- * Collisions. What is hashed of a record names it fully: key, revision, version, expiry, content type, length and CRC32C of
- * the value. Two sets of records that differ by accident (a lost page, a stale record) have the same sum with a chance of
- * about 2^-128, as long as the hashes behave like random numbers; the weakest link is the value's CRC: a value that is
- * replaced by another of the same length under the same revision passes with 2^-32, but a revision is drawn only once, so
- * that needs corruption that also got past the record's own checksum. The hash is not cryptographic: a client that can
- * choose keys could build two sets of equal sum, but it can't make the store lose one of them, which is all the
- * digest is there to notice.
+ * Sets of records that differ by accident, such as by a lost page, collide with a probability of about 2^-128. A value
+ * enters only through its length and CRC32C, which suffices because a revision is never reused. The hash is not
+ * cryptographic: a client could construct a collision, but not cause the data loss that it would hide.
  *
- * Functions leave their result in `hash` instead of allocating. Carries are taken by `Number`, not by a branch: no processor can
- * predict one on a hash, and a sum takes twice as long with it.
+ * To avoid allocation, functions leave their result in `hash`. Carries use `Number()` because an unpredictable branch
+ * doubles the cost of a sum.
  */
 
-/** The result of the latest `hashBytes` or `hashMore`, as four 32-bit words. */
+/** The result of the latest `hashPair` or `hashWords`. */
 export const hash = new Uint32Array(4);
 
 const C1 = 0x239b961b;
@@ -53,7 +49,7 @@ function absorb(b: Uint8Array, from: number, to: number): void {
   state[3] = h4;
 }
 
-/** Absorbs whole blocks and then the rest, filled up with zeroes; the lengths that `finish` mixes in tell paddings apart. */
+/** Pads the last block with zeros. `finish` mixes in the lengths to keep the padding unambiguous. */
 function absorbAll(b: Uint8Array, from: number, to: number): void {
   const whole = from + ((to - from) & ~15);
   absorb(b, from, whole);
@@ -90,9 +86,7 @@ function finish(lengthA: number, lengthB: number): void {
   hash[3] = h4 + h1;
 }
 
-/**
- * Hashes the pair (`a`, `b[from..to)`): where one ends and the other begins makes a difference. Leaves the result in `hash`.
- */
+/** Hashes the pair (`a`, `b[from..to)`) into `hash`. The boundary between the two affects the result. */
 export function hashPair(seed: number, a: Uint8Array, b: Uint8Array, from = 0, to: number = b.length): void {
   state[0] = seed;
   state[1] = seed;
@@ -103,7 +97,7 @@ export function hashPair(seed: number, a: Uint8Array, b: Uint8Array, from = 0, t
   finish(a.length, to - from);
 }
 
-/** Hashes whole blocks of four words: `words.length` is a multiple of four. Leaves the result in `hash`. */
+/** Hashes `words`, whose length must be a multiple of four, into `hash`. */
 export function hashWords(seed: number, words: Int32Array): void {
   let h1 = seed;
   let h2 = seed;
@@ -166,7 +160,7 @@ export function subtractSum(from: Uint32Array, sums: Uint32Array, at: number): v
   }
 }
 
-/** 32 hexadecimal digits, most significant first. */
+/** Formats a digest as 32 hexadecimal digits, most significant first. */
 export function digestText(sum: Uint32Array): string {
   let text = '';
   for (let i = 3; i >= 0; i--) text += sum[i]!.toString(16).padStart(8, '0');

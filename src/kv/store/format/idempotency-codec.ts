@@ -1,10 +1,10 @@
 /**
- * What is remembered of a write that came with an idempotency key: who asked what, and the answer.
+ * Encodes idempotency records: the fingerprint of a request and its result.
  *
- *   row := version:u8=1 outcome:u8 slot:u16 crc:u32 fingerprint:16 expires_ms:f64 revision:f64 version:f64
+ *   row := version:u8=1 outcome:u8 slot:u16 crc:u32 fingerprint:16 expires_ms:f64 revision:f64 version:f64 [json]
  *
- * `crc` is the CRC32C of the row's place (key and idempotency key, see key-layout.ts) and of the rest of the row.
- * Of two records in one place the one that expires later is the newer: a place is used again only after it has expired.
+ * `crc` is the CRC32C of the record's id (see key-layout.ts) and the rest of the row. An id is reused only after it has
+ * expired, so the later expiry identifies the newer record. Accessors expect a row that passed `idempotencyFault`.
  */
 import { crc32cOf } from './checksum.js';
 import type { WriteResult } from '../../api/keys.js';
@@ -26,7 +26,7 @@ const Outcome = { Created: 1, Replaced: 2, Deleted: 3, Missing: 4, FailedOnRevis
 /** The outcome of a result that has no fixed layout. The result follows the row as JSON. */
 const JSON_OUTCOME = 255;
 
-/** 1 to 128 visible ASCII characters. */
+/** True for 1 to 128 visible ASCII characters. */
 export function isIdempotencyKey(key: string): boolean {
   if (key.length < 1 || key.length > 128) return false;
   for (let i = 0; i < key.length; i++) {
@@ -77,29 +77,25 @@ function checksum(id: Uint8Array, row: Buffer): number {
   return crc32cOf(row, FINGERPRINT_AT, row.length, crc32cOf(row, 0, CRC_AT, crc32cOf(id, 0, id.length)));
 }
 
-/** What is wrong with the row (format, length, checksum, place), or null. */
+/** Describes the corruption in a row, or returns null if it is intact. */
 export function idempotencyFault(id: Uint8Array, row: Buffer): string | null {
-  if (row.length > 0 && row[0] !== FORMAT) return `idempotency record format ${row[0]}, this build knows ${FORMAT}`;
+  if (row.length > 0 && row[0] !== FORMAT) return `idempotency record format ${row[0]}, expected ${FORMAT}`;
   const hasJson = row[1] === JSON_OUTCOME && row.length > IDEMPOTENCY_ROW_BYTES;
-  if (!hasJson && row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record of a wrong length';
+  if (!hasJson && row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record has the wrong length';
   if (row.readUInt32LE(CRC_AT) !== checksum(id, row)) return 'checksum of the idempotency record does not match';
   if (!hasJson && (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence)) return `unknown recorded outcome ${row[1]}`;
-  if (!Number.isSafeInteger(row.readDoubleLE(EXPIRES_AT))) return 'idempotency record with a broken time';
+  if (!Number.isSafeInteger(row.readDoubleLE(EXPIRES_AT))) return 'idempotency record has an invalid expiry';
   return null;
 }
 
-/** Of a row without fault. */
 export const idempotencySlot = (row: Buffer): number => row.readUInt16LE(2);
-/** Of a row without fault. */
 export const idempotencyExpires = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
 
-/** Of a row without fault. */
 export function sameFingerprint(row: Buffer, fingerprint: Uint8Array): boolean {
   for (let i = 0; i < FINGERPRINT_BYTES; i++) if (row[FINGERPRINT_AT + i] !== fingerprint[i]) return false;
   return true;
 }
 
-/** The first answer, again. Of a row without fault. */
 export function recordedResult(row: Buffer): WriteResult {
   const revision = row.readDoubleLE(REVISION_AT);
   switch (row[1]) {
@@ -117,7 +113,7 @@ export function recordedResult(row: Buffer): WriteResult {
   }
 }
 
-/** Leaves the record's hash in `digest.hash`. Of a row without fault. */
+/** Computes the record's hash into `hash` (see digest.ts). */
 export function hashIdempotency(id: Uint8Array, row: Buffer): void {
   hashPair(IDEMPOTENCY_SEED, id, row);
 }

@@ -1,21 +1,24 @@
 /**
- * Where what stands in the engine: layout version 2. Numbers inside keys are big-endian, so that rows sort by them.
+ * The row keys of the storage engine, layout version 2. Numbers in keys are big-endian so that rows sort by them.
+ * Functions that extract bytes from a row key return views.
  *
- *   0x00 …                              the runtime's own; never touched here
- *   0x01                                meta: layout version, revision counter, clock (store-state.ts)
- *   0x02 block:u8                       state of 256 slots in their moves (slot-control.ts)
- *   0x03 block:u8                       sums over the records of 256 slots (sums-table.ts)
- *   0x04 move:u64                       receipt of a freeze or an install (receipts.ts)
- *   0x05 number:u64                     sums that changed since their blocks were written (sums-table.ts)
- *   0x10 key                            record, in byte order of the user's key (record-codec.ts)
- *   0x11 slot:u16 key                   which keys a slot has: empty; written only when a key is created or removed
- *   0x12 place                          idempotency record (idempotency-codec.ts)
- *   0x13 time_ms:u64 key                when a key expires: slot:u16 revision:f64, little-endian
- *   0x14 time_ms:u64 place              when an idempotency record expires: empty
- *   0x15 slot:u16 kind:u8 length:u16 key token     changed while the slot is exported: revision:f64 (side-table.ts)
- *   0x16 slot:u16 kind:u8 length:u16 key token     removed while the slot is imported: revision:f64
- *   place := slot:u16 length:u16 key token
- *   token := the idempotency key in ASCII
+ *   0x00 ...                reserved for the Raft runtime
+ *   0x01                    layout version, revision, clock (store-state.ts)
+ *   0x02 block:u8           migration state of 256 slots (slot-control.ts)
+ *   0x03 block:u8           totals of 256 slots (totals-table.ts)
+ *   0x04 move:u64           freeze or install receipt (receipts.ts)
+ *   0x05 number:u64         totals journal (totals-table.ts)
+ *   0x10 key                record (record-codec.ts)
+ *   0x11 slot:u16 key       slot index; empty value, written when the key is created
+ *   0x12 id                 idempotency record (idempotency-codec.ts)
+ *   0x13 time_ms:u64 key    key expiry index; value slot:u16 revision:f64, little-endian
+ *   0x14 time_ms:u64 id     idempotency expiry index; empty value
+ *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
+ *   0x16 subject            tombstone; same value
+ *
+ *   id      := slot:u16 key_length:u16 key token
+ *   subject := slot:u16 kind:u8 key_length:u16 key token
+ *   token   := the idempotency key in ASCII
  */
 
 export const LAYOUT_VERSION = 2;
@@ -38,7 +41,7 @@ export type Table = (typeof Table)[keyof typeof Table];
 
 export const META_KEY: Buffer = Buffer.from([Table.Meta]);
 
-/** First key of a table, and with `table + 1` the end of it. */
+/** Returns a table's lower bound. `tableStart(table + 1)` is its upper bound. */
 export const tableStart = (table: number): Buffer => Buffer.from([table]);
 
 export const controlKey = (block: number): Buffer => Buffer.from([Table.Control, block]);
@@ -61,7 +64,7 @@ export function receiptKey(move: number): Buffer {
   return row;
 }
 
-/** A whole number up to 2^53 as eight bytes, big-endian. */
+/** Writes a safe integer as a big-endian u64. */
 function writeCount(row: Buffer, at: number, value: number): void {
   row.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at);
   row.writeUInt32BE(value % 0x1_0000_0000, at + 4);
@@ -76,7 +79,6 @@ export function recordKey(key: Uint8Array): Buffer {
   return row;
 }
 
-/** A view of a record's row key. */
 export const keyOfRecord = (row: Buffer): Buffer => row.subarray(1);
 
 const NO_KEY = Buffer.alloc(0);
@@ -92,10 +94,9 @@ export function slotIndexKey(slot: number, key: Uint8Array = NO_KEY): Buffer {
 
 export const slotOfIndex = (row: Buffer): number => row.readUInt16BE(1);
 
-/** A view of a slot index row's key. */
 export const keyOfSlotIndex = (row: Buffer): Buffer => row.subarray(3);
 
-/** Where an idempotency record stands, without the table: part of its checksum and digest. */
+/** Returns the id of an idempotency record: its row key without the table byte. */
 export function idempotencyId(slot: number, key: Uint8Array, token: string): Buffer {
   const id = Buffer.allocUnsafe(4 + key.length + token.length);
   id.writeUInt16BE(slot, 0);
@@ -107,7 +108,6 @@ export function idempotencyId(slot: number, key: Uint8Array, token: string): Buf
 
 export interface IdempotencyId {
   readonly slot: number;
-  /** A view. */
   readonly key: Buffer;
   readonly token: string;
 }
@@ -124,10 +124,9 @@ export function idempotencyRowKey(id: Uint8Array): Buffer {
   return row;
 }
 
-/** First possible row of a slot's idempotency records. */
+/** Returns the lower bound of a slot's idempotency records. */
 export const idempotencyStart = (slot: number): Buffer => Buffer.from([Table.Idempotency, slot >>> 8, slot & 0xff]);
 
-/** A view of an idempotency row's place. */
 export const idOfIdempotencyRow = (row: Buffer): Buffer => row.subarray(1);
 
 function timeKey(table: number, timeMs: number, rest: Uint8Array): Buffer {
@@ -142,9 +141,8 @@ export const keyExpiryKey = (timeMs: number, key: Uint8Array = NO_KEY): Buffer =
 export const idempotencyExpiryKey = (timeMs: number, id: Uint8Array = NO_KEY): Buffer =>
   timeKey(Table.IdempotencyExpiry, timeMs, id);
 
-/** The time of an expiry row. */
 export const timeOfExpiry = (row: Buffer): number => readCount(row, 1);
-/** A view: the key, or the place, of an expiry row. */
+/** Returns the key or idempotency id in an expiry row key. */
 export const subjectOfExpiry = (row: Buffer): Buffer => row.subarray(9);
 
 export function encodeKeyExpiry(slot: number, revision: number): Buffer {
@@ -154,13 +152,13 @@ export function encodeKeyExpiry(slot: number, revision: number): Buffer {
   return value;
 }
 
-/** What a key's expiry row says; null where it is not what was written. */
+/** Decodes the value of a key expiry row. Returns null if it has the wrong length. */
 export function decodeKeyExpiry(value: Buffer): { readonly slot: number; readonly revision: number } | null {
   if (value.length !== 10) return null;
   return { slot: value.readUInt16LE(0), revision: value.readDoubleLE(2) };
 }
 
-/** The smallest key above `key`: as an inclusive bound, everything after it. */
+/** Returns the smallest key greater than `key`. */
 export function keyAfter(key: Uint8Array): Buffer {
   const next = Buffer.alloc(key.length + 1);
   next.set(key);

@@ -1,5 +1,5 @@
 /**
- * One record of a slot on its way to another shard.
+ * Encodes the records that a migration copies between shards.
  *
  *   page_record := version:u8=1 kind:u8 key_length:u16 token_length:u8 key token body
  *   kind 1, key:                  body = record row (record-codec.ts)
@@ -7,7 +7,7 @@
  *   kind 3, key removed:          body = revision:f64
  *   kind 4, idempotency removed:  body = expires_ms:f64
  *
- * Rows travel as they stand: their checksums cover them from disk to disk.
+ * Rows are copied verbatim, so their checksums protect them end to end.
  */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
@@ -37,9 +37,9 @@ export type PageItem =
       readonly kind: 'removed';
       readonly slot: number;
       readonly key: Buffer;
-      /** Empty for a key. */
+      /** The idempotency key, or empty for a plain key. */
       readonly token: string;
-      /** For an idempotency record: when the removed one expires. */
+      /** For an idempotency record, its expiry time. */
       readonly revision: number;
     };
 
@@ -61,11 +61,11 @@ export function encodeRemoval(key: Uint8Array, token: string, revision: number):
   return encodePageRecord(token === '' ? PageKind.KeyRemoved : PageKind.IdempotencyRemoved, key, token, body);
 }
 
-/** Views into `bytes`. Throws `BadBytes` for anything that `encodePageRecord` can't have made. */
+/** Decodes and validates a record, returning views into `bytes`. Throws `DecodeError`. */
 export function decodePageRecord(bytes: Uint8Array): PageItem {
   const reader = new ByteReader(asBuffer(bytes));
   const format = reader.u8('format');
-  if (format !== FORMAT) throw new DecodeError(`has a page record of format ${format}, this build knows ${FORMAT}`);
+  if (format !== FORMAT) throw new DecodeError(`has a page record of format ${format}, expected ${FORMAT}`);
   const kind = reader.u8('page record');
   const keyLength = reader.u16('page record');
   const tokenLength = reader.u8('page record');
@@ -82,14 +82,14 @@ function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Bu
   switch (kind) {
     case PageKind.Key: {
       const fault = recordFault(key, body) ?? contentFault(body);
-      if (fault !== null) throw new DecodeError(`has a page record with a fault: ${fault}`);
+      if (fault !== null) throw new DecodeError(`has a corrupt page record: ${fault}`);
       if (slotOf(body) !== slot) throw new DecodeError('has a page record of another slot');
       return { kind: 'key', slot, key, row: body };
     }
     case PageKind.Idempotency: {
       const id = idempotencyId(slot, key, token);
       const fault = idempotencyFault(id, body);
-      if (fault !== null) throw new DecodeError(`has a page record with a fault: ${fault}`);
+      if (fault !== null) throw new DecodeError(`has a corrupt page record: ${fault}`);
       if (idempotencySlot(body) !== slot) throw new DecodeError('has a page record of another slot');
       return { kind: 'idempotency', slot, key, token, id, row: body };
     }

@@ -1,12 +1,12 @@
 /**
- * Records as they stand in the engine. Numbers are little-endian, `f64` a whole number kept in a double.
+ * Encodes the stored record of a key. Numbers are little-endian, and `f64` is an integer stored as a double.
  *
  *   record := version:u8=1 type:u8 slot:u16 head_crc:u32 value_crc:u32 value_length:u32
- *             revision:f64 version:f64 expires_ms:f64 [length:u16 utf8] value        -- text if type is 255, see content-type.ts
+ *             revision:f64 version:f64 expires_ms:f64 [text] value
+ *   text   := length:u16 utf8    -- the content type, if `type` is 255 (see content-type.ts)
  *
- * `head_crc` is the CRC32C of the user's key and of the head without `head_crc` itself, so that a record under another key is
- * noticed; `value_crc` is the CRC32C of the value. The head alone is enough to replace or remove a record, however big its
- * value is. The digest of a slot takes in key and head (see digest.ts).
+ * `head_crc` covers the key and the header, so it also detects a record stored under the wrong key. The value has its
+ * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
 import { crc32cOf } from './checksum.js';
 import type { KvRecord } from '../../api/keys.js';
@@ -29,16 +29,8 @@ export interface RecordFields {
   readonly contentType: string;
   readonly revision: number;
   readonly version: number;
-  /** 0: never. */
+  /** 0 for no expiry. */
   readonly expiresMs: number;
-}
-
-/** What is known of a record without its value. */
-export interface RecordHead {
-  readonly slot: number;
-  readonly revision: number;
-  readonly version: number;
-  readonly expires_ms: number;
 }
 
 export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8Array): Buffer {
@@ -69,7 +61,7 @@ function headCrc(key: Uint8Array, row: Buffer, valueAt: number): number {
   return crc32cOf(row, VALUE_CRC_AT, valueAt, start);
 }
 
-/** Where the value begins, or -1 where the row is too short or contradicts itself. */
+/** Returns the value's offset, or -1 if the row's lengths are inconsistent. */
 function valueStart(row: Buffer): number {
   if (row.length < TEXT_AT || row[0] !== FORMAT) return -1;
   let at = TEXT_AT;
@@ -80,16 +72,16 @@ function valueStart(row: Buffer): number {
   return at + row.readUInt32LE(VALUE_LENGTH_AT) === row.length ? at : -1;
 }
 
-/** What is wrong with the head (format, lengths, checksum, key), or null. */
+/** Describes the corruption in a record's header, or returns null if it is intact. */
 export function headFault(key: Uint8Array, row: Buffer): string | null {
-  if (row.length > 0 && row[0] !== FORMAT) return `record format ${row[0]}, this build knows ${FORMAT}`;
+  if (row.length > 0 && row[0] !== FORMAT) return `record format ${row[0]}, expected ${FORMAT}`;
   const at = valueStart(row);
   if (at === -1) return 'record lengths do not add up';
   if (row.readUInt32LE(HEAD_CRC_AT) !== headCrc(key, row, at)) return 'checksum of the record head does not match';
   return null;
 }
 
-/** What is wrong with the record, its value included, or null. */
+/** Like `headFault`, but also verifies the value. */
 export function recordFault(key: Uint8Array, row: Buffer): string | null {
   const fault = headFault(key, row);
   if (fault !== null) return fault;
@@ -98,20 +90,16 @@ export function recordFault(key: Uint8Array, row: Buffer): string | null {
   return null;
 }
 
-/** Of a row without fault. */
 export const slotOf = (row: Buffer): number => row.readUInt16LE(2);
-/** Of a row without fault. */
 export const revisionOf = (row: Buffer): number => row.readDoubleLE(REVISION_AT);
-/** Of a row without fault. */
 export const versionOf = (row: Buffer): number => row.readDoubleLE(VERSION_AT);
-/** Of a row without fault; 0: never. */
 export const expiresOf = (row: Buffer): number => row.readDoubleLE(EXPIRES_AT);
 
-/** Whole numbers where the format wants them, and a known content type: checked of records from elsewhere. */
+/** Validates the fields of a record received from another shard. Returns the problem, or null. */
 export function contentFault(row: Buffer): string | null {
   const revision = revisionOf(row);
   if (!isCount(revision) || revision === 0 || !isCount(versionOf(row)) || !isCount(expiresOf(row))) {
-    return 'record numbers are no whole numbers';
+    return 'record has an invalid revision, version or expiry';
   }
   const type = row[1]!;
   return type === EXPLICIT_TYPE || contentTypeOfCode(type) !== undefined ? null : `unknown content type ${type}`;
@@ -119,7 +107,7 @@ export function contentFault(row: Buffer): string | null {
 
 const isCount = (value: number): boolean => Number.isSafeInteger(value) && value >= 0;
 
-/** Of a row without fault. The value is a view of the row. */
+/** Decodes a verified row. The value is a view into it. */
 export function decodeRecord(row: Buffer): KvRecord {
   const at = valueStart(row);
   const type = row[1]!;
@@ -134,10 +122,7 @@ export function decodeRecord(row: Buffer): KvRecord {
   };
 }
 
-/**
- * Leaves the record's hash in `digest.hash`. Of a row without fault. Takes in key, content type, length and checksum of the
- * value, revision, version and expiry; the slot follows from the key.
- */
+/** Hashes the key and header, which includes the value's checksum, into `hash` (see digest.ts). */
 export function hashRecord(key: Uint8Array, row: Buffer): void {
   hashPair(RECORD_SEED ^ row[1]!, key, row, VALUE_CRC_AT, valueStart(row));
 }

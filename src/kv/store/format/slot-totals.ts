@@ -1,26 +1,25 @@
-/** What the records of slots come to. */
+/** Slot totals: the number of keys, idempotency records and bytes in a slot, and the digest of its records. */
 import type { SlotRanges, SlotTotals } from '../../../shardctrl/index.js';
 import { addSum, digestText } from './digest.js';
 
-/** Sums of every slot as flat arrays. */
+/** The totals of all slots, indexed by slot. */
 export interface SlotArrays {
   readonly keys: Float64Array;
   readonly bytes: Float64Array;
   readonly idempotency: Float64Array;
-  /** Four 32-bit words a slot, the lowest first. */
+  /** Four 32-bit words per slot, least significant first. */
   readonly digest: Uint32Array;
 }
 
-/** Of one slot. */
+/** The totals of one slot, or part of one. */
 export interface RecordTotals {
   readonly keys: number;
   readonly bytes: number;
   readonly idempotency: number;
-  /** Four 32-bit words, the lowest first. */
   readonly digest: Uint32Array;
 }
 
-/** Of several slots together. */
+/** Adds up the totals of `slots`. */
 export function totalsOf(totals: SlotArrays, slots: SlotRanges): SlotTotals {
   const digest = new Uint32Array(4);
   let keys = 0;

@@ -88,24 +88,24 @@ function checkWrite(command: KeyWrite, textLength: number): void {
   if (textLength > CONTENT_TYPE_MAX_BYTES) throw new Error('invariant: an overlong content type');
   if (idempotency === null) return;
   if (!isIdempotencyKey(idempotency.key)) throw new Error('invariant: an invalid idempotency key');
-  if (idempotency.fingerprint.length !== FINGERPRINT_BYTES) throw new Error('invariant: a fingerprint has 16 bytes');
+  if (idempotency.fingerprint.length !== FINGERPRINT_BYTES) throw new Error('invariant: a fingerprint must have 16 bytes');
 }
 
 /** Decodes a write. Its byte fields are views into `bytes`. Throws `DecodeError`. */
 export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer): Command {
-  if (bytes.length < KEY_AT) throw new DecodeError('ends inside its head');
+  if (bytes.length < KEY_AT) throw new DecodeError('is truncated in its header');
   const flags = bytes[FLAGS_AT]!;
   if (flags >= HAS_TOKEN * 2) throw new DecodeError(`has unknown flags ${flags}`);
   const keyLength = bytes.readUInt16LE(KEY_LENGTH_AT);
   checkKeyLength(keyLength);
   const keyEnd = KEY_AT + keyLength;
-  if (keyEnd > bytes.length) throw new DecodeError('ends inside its key');
+  if (keyEnd > bytes.length) throw new DecodeError('is truncated in its key');
   const condition = decodeCondition(flags & 3, bytes);
   const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, keyEnd) : keyEnd;
   const idempotency = (flags & HAS_TOKEN) === 0 ? null : decodeToken(bytes, typeEnd);
   const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const payload = end === bytes.length ? EMPTY : bytes.subarray(end);
-  if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} bytes too many`);
+  if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} trailing bytes`);
   const contentType = codec.takesContentType ? decodeType(bytes, keyEnd, typeEnd) : '';
   const ttlMs = codec.takesTtl ? wholeNumber(bytes.readDoubleLE(TTL_AT), 'ttl') : 0;
   return codec.build(bytes.subarray(KEY_AT, keyEnd), condition, idempotency, payload, ttlMs, contentType);
@@ -119,10 +119,10 @@ function decodeCondition(code: number, bytes: Buffer): Condition {
 }
 
 function textEnd(bytes: Buffer, at: number): number {
-  if (at + 2 > bytes.length) throw new DecodeError('ends inside its content type');
+  if (at + 2 > bytes.length) throw new DecodeError('is truncated in its content type');
   const length = bytes.readUInt16LE(at);
   if (length > CONTENT_TYPE_MAX_BYTES) throw new DecodeError(`has a content type of ${length} bytes`);
-  if (at + 2 + length > bytes.length) throw new DecodeError('ends inside its content type');
+  if (at + 2 + length > bytes.length) throw new DecodeError('is truncated in its content type');
   return at + 2 + length;
 }
 
@@ -130,14 +130,14 @@ function decodeType(bytes: Buffer, from: number, to: number): string {
   const code = bytes[TYPE_AT]!;
   if (code === EXPLICIT_TYPE) return bytes.toString('utf8', from + 2, to);
   const type = contentTypeOfCode(code);
-  if (type === undefined) throw new DecodeError(`has the unknown content type ${code}`);
+  if (type === undefined) throw new DecodeError(`has unknown content type ${code}`);
   return type;
 }
 
 function decodeToken(bytes: Buffer, at: number): Idempotency {
   const length = bytes[at];
   if (length === undefined || at + 1 + length + FINGERPRINT_BYTES > bytes.length) {
-    throw new DecodeError('ends inside its idempotency key');
+    throw new DecodeError('is truncated in its idempotency key');
   }
   const key = bytes.toString('latin1', at + 1, at + 1 + length);
   if (!isIdempotencyKey(key)) throw new DecodeError('has an invalid idempotency key');

@@ -1,6 +1,6 @@
 /**
- * The source's half of a copy: walks the records of slots through the slot index.
- * The rows of all applied entries must be in the engine.
+ * Reads pages of records on the source of a move: all records through the slot index, or only the dirty ones. The rows
+ * of all applied entries must have reached the engine.
  */
 import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
 import type { PageRecord } from '../format/types.js';
@@ -24,21 +24,20 @@ import { SubjectKind, type TrackedChange } from '../state/change-table.js';
 import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 
-/** Keys, then idempotency records. */
 export type ExportPass = 'keys' | 'idempotency';
 
-/** Where an export goes on. Means something only with the same slots. */
+/** The position of an export. Valid only with the same slots. */
 export type ExportCursor = RecordsCursor | ChangesCursor;
 
-/** In which range of the slots, in which pass, at which row. */
+/** The position of a bulk copy. `range` is an index into the slot ranges. */
 interface RecordsCursor {
   readonly range: number;
   readonly pass: ExportPass;
-  /** First row; empty: the first of the range. */
+  /** The next row key, or empty at the start of the pass. */
   readonly from: Buffer;
 }
 
-/** What had changed when the copy began, and which of it comes next. */
+/** The position of an incremental copy in the changes that existed when it began. */
 interface ChangesCursor {
   readonly changes: readonly TrackedChange[];
   readonly next: number;
@@ -46,13 +45,13 @@ interface ChangesCursor {
 
 export interface ExportPage {
   readonly records: PageRecord[];
-  /** null: that was all. */
+  /** Null on the last page. */
   readonly next: ExportCursor | null;
 }
 
 interface PassPage {
   readonly records: PageRecord[];
-  /** Where the pass goes on, or null at its end. */
+  /** The next row key, or null at the end of the pass. */
   readonly from: Buffer | null;
 }
 
@@ -61,11 +60,10 @@ const EMPTY = Buffer.alloc(0);
 const NEXT_PASS = { keys: 'idempotency', idempotency: null } as const;
 
 /**
- * The next records of the slots, up to the one that reaches `maxBytes`, of all ranges as far as that goes.
+ * Reads the next page, ending with the record that reaches `maxBytes`. Rejects with `CorruptStateError`.
  *
- * `since` null: every record that is there throughout is in some page; what changes meanwhile (EXPORTING) is noted. Else what
- * had been noted with a number above `since` when the first page was asked for: the record as it is now, or its removal. Rejects with `DamagedState` for a record
- * that is not what was written.
+ * If `since` is null, the pages contain every record that exists throughout the copy. Otherwise they contain the
+ * current record, or a removal, for each subject that changed between sequence number `since` and the first page.
  */
 export async function exportRecords(
   state: StoreState,
@@ -106,14 +104,14 @@ function runPass(state: StoreState, [first, last]: SlotRange, at: RecordsCursor,
   return exportIdempotency(state, begun ? at.from : idempotencyStart(first), idempotencyStart(last + 1), maxBytes);
 }
 
-/** What does not go with a page is read again for the next: of large values no more than it has room for. */
+/** Estimates how many rows fit in a page, because any excess must be read again for the next one. */
 function rowsPerRead(state: StoreState, range: SlotRange, maxBytes: number): number {
   const { keys, bytes, idempotencyRecords } = state.slots.rangeTotals([range]);
   const fitting = Math.ceil((maxBytes * (keys + idempotencyRecords)) / Math.max(1, bytes));
   return Math.max(1, Math.min(ROWS_PER_READ, recordsPerRead(bytes), fitting));
 }
 
-/** Of all slots as far as one page goes: each page is a commit, and clients may be waiting for the last one. */
+/** Fills the page across slots: each page costs a commit, and clients of frozen slots wait for the last one. */
 function exportChanges(state: StoreState, { changes, next }: ChangesCursor, maxBytes: number): ExportPage {
   const records: PageRecord[] = [];
   let bytes = 0;
@@ -180,7 +178,7 @@ async function exportIdempotency(state: StoreState, from: Buffer, to: Buffer, ma
   }
 }
 
-/** What has become of a noted key or idempotency record: as it is now, or that it is gone. */
+/** Encodes the subject's current record, or its removal. */
 function currentRecord(state: StoreState, { kind, key, token, revision }: TrackedChange): PageRecord {
   const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);
   const row = state.rows.get(id === null ? recordKey(key) : idempotencyRowKey(id));

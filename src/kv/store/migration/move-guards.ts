@@ -1,11 +1,9 @@
 /**
- * The guards table of resharding.md, for one slot: may this step of move `m` be taken here and now? Pure; found by model
- * checking (model/move.pml), where dropping any one of them gives a bad run.
+ * The preconditions of migration commands, as pure functions of one slot's state. They implement the guards table in
+ * docs/design/migration.md and are tested against the model in test/model/move.pml.
  *
- * Besides the table's own cells:
- * - `m` below the floor: that move is over. `stale`, but `ended` or `ok` where the table says so; an AbortImport is `ended`.
- * - a page of a move that is installed here: `ok`, and nothing changes. Install compared digests, so the page is in.
- * - an Install of a barred round, and a Freeze or a Thaw of a round that is not the latest: `round_over` or `stale`, final.
+ * Move ids are fencing tokens: a command whose id is below the slot's `highestMove` belongs to a finished move and
+ * changes nothing. Rounds fence the cutover attempts within a move in the same way.
  */
 import { MoveOutcome, SlotState } from '../../../shardctrl/index.js';
 import type { SlotControl } from '../state/slot-control.js';
@@ -25,7 +23,10 @@ export function checkBeginExport(control: SlotControl, slot: number, move: numbe
   return state === Own ? 'do' : 'busy';
 }
 
-/** `purged`: nothing of the slot is left from earlier. */
+/**
+ * `purged` means the slot holds no records. A page that arrives after `install` is `ok`: the digests matched, so its
+ * records are present.
+ */
 export function checkPage(control: SlotControl, slot: number, move: number, purged: boolean): Verdict {
   const state = control.state[slot];
   if (state === Importing && inMove(control, slot, move)) return 'do';
@@ -45,7 +46,7 @@ export function checkFreeze(control: SlotControl, slot: number, move: number, ro
   return round < last ? 'round_over' : 'stale';
 }
 
-/** `do`: if the digests are equal too. */
+/** On `do`, the caller must still compare the digests. */
 export function checkInstall(control: SlotControl, slot: number, move: number, round: number): Verdict {
   if (ended(control, slot, move, MoveOutcome.Installed)) return 'installed';
   if (ended(control, slot, move, MoveOutcome.Aborted)) return 'aborted';
@@ -96,7 +97,7 @@ export function checkDelete(control: SlotControl, slot: number, move: number): V
   return 'stale';
 }
 
-/** Whether rows of the slot may go in a purge batch of move `m`. */
+/** True if a `purge` command of `move` may delete the slot's records. */
 export function mayPurge(control: SlotControl, slot: number, move: number): boolean {
   const state = control.state[slot];
   return state === None || (state === Purging && inMove(control, slot, move));

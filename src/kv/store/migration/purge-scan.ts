@@ -1,6 +1,4 @@
-/**
- * The leader's half of a purge: reads what slots leave behind, unless its copy has (exported-records.ts), and says what each of them comes to without it.
- */
+/** Builds `purge` commands on the leader, from the export cache or by reading the slots' records. */
 import type { EngineRow } from '../../../raft/index.js';
 import {
   eachSlot,
@@ -40,41 +38,40 @@ import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
 
-/** A slot of more records than go at once: how far it is. */
+/** The scan position in a slot that needs several commands. */
 interface LargeSlot {
   readonly slot: number;
-  /** Of one record in the middle. */
+  /** The average record size. */
   readonly bytes: number;
   pass: 'keys' | 'idempotency';
   from: Buffer;
 }
 
-/** A large slot whose records a copy has read: what is left of them. */
+/** The remaining batches of a large slot found in the export cache. */
 interface CachedSlot {
   readonly slot: number;
   readonly batches: PurgeBatch[];
 }
 
-/** All records of one command are in memory at once. */
+/** Bounds the record data read for one command. */
 const BATCH_BYTES_MAX = 1024 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /**
- * One way through the records of those of the slots whose records may go: given away (PURGING), or left over (NONE). When it has
- * begun, and before it is asked for anything, all that is applied by then must have reached the engine: whatever is applied
- * later shows by another digest of its slot, which is left alone then.
+ * One scan over the purgeable slots among `slots`. Entries applied before construction must reach the engine before the
+ * first `next()`. A slot that changes later has a different digest and is skipped.
  *
- * Every replica will believe what is said here of a slot's sums. So a slot goes only if its records are all that the sums say:
- * where they are not, this replica is damaged, and nobody else.
+ * All replicas adopt the totals computed here. A slot is therefore purged only if its records add up to its totals, so
+ * that local corruption cannot spread.
  */
 export class PurgeScan {
   readonly #state: StoreState;
   readonly #move: MoveId;
-  /** Ascending. */
+  /** A stack with the lowest slot on top. */
   readonly #pending: number[] = [];
-  /** What the sums of slots are, once all commands of this pass have been applied. */
+  /** Each slot's totals after the commands returned so far. */
   readonly #totals = new Map<number, RecordTotals>();
-  /** The slot that is under way, where it does not go at once. */
+  /** The large slot in progress. */
   #large: LargeSlot | CachedSlot | null = null;
 
   constructor(state: StoreState, move: MoveId, slots: SlotRanges) {
@@ -89,8 +86,8 @@ export class PurgeScan {
   }
 
   /**
-   * Up to `limit` records, to be proposed and applied before the next call; null: there are no more. Rejects with
-   * `DamagedState` for a record that is not what was written, and where records are not those of the sums.
+   * Returns a command with up to `limit` records, or null at the end. Apply it before calling again. Rejects with
+   * `CorruptStateError` if a record is corrupt or a slot does not match its totals.
    */
   async next(limit: number): Promise<PurgeCommand | null> {
     for (;;) {
@@ -105,7 +102,7 @@ export class PurgeScan {
     return 'batches' in this.#large ? this.#nextCachedPart(this.#large) : this.#nextScannedPart(this.#large, limit);
   }
 
-  /** Empty: they have changed meanwhile; or the next one is large, and is begun. */
+  /** Returns no parts if the next slots have changed, or if it started on a large slot instead. */
   async #wholeSlots(limit: number): Promise<SlotPurge[]> {
     const slots = this.#takeSlots(limit);
     const [first] = slots;
@@ -134,7 +131,7 @@ export class PurgeScan {
     return parts;
   }
 
-  /** Those that come next and go together; one alone may be larger. */
+  /** Takes as many slots as fit in one command, and at least one. */
   #takeSlots(limit: number): number[] {
     const slots: number[] = [];
     const together = emptyTotals();
@@ -174,7 +171,7 @@ export class PurgeScan {
     return [];
   }
 
-  /** Reads it through before the first of it goes. False: it has changed meanwhile. */
+  /** Checks a slot against its totals before any of it is deleted. Returns false if the slot changed meanwhile. */
   async #verifyLargeSlot(slot: number, bytes: number, limit: number): Promise<boolean> {
     const all = emptyTotals();
     const whole: LargeSlot = { slot, bytes, pass: 'keys', from: EMPTY };
@@ -205,7 +202,7 @@ export class PurgeScan {
     return { slot, digest: this.#totals.get(slot)!.digest, remaining: this.#subtract(slot, totals), keys, idempotency };
   }
 
-  /** `next` null: that was all of the slot. */
+  /** Reads part of a large slot. `next` is null at its end. */
   async #chunk(
     { slot, bytes, pass, from }: LargeSlot,
     limit: number,
@@ -219,9 +216,8 @@ export class PurgeScan {
     return { found: batchFor(found, slot), next };
   }
 
-  // ------------------------------------------------------------------------------------------------------------ reading
 
-  /** Resolves with the last row's key if there may be more. */
+  /** Adds records to `found`. Returns the last row key if there may be more. */
   async #readKeys(
     found: Map<number, PurgeBatch>,
     range: SlotRange,
@@ -242,14 +238,14 @@ export class PurgeScan {
       if (!this.#isUnchanged(slot)) continue;
       const row = rows[i];
       if (row === undefined || slotOfKey(key) !== slot)
-        throw new CorruptStateError(`slot ${slot}: a row of the index names no record`);
+        throw new CorruptStateError(`slot ${slot}: slot index row has no record`);
       const fault = headFault(key, row);
       if (fault !== null) throw new CorruptStateError(fault);
       addKey(batchFor(found, slot), key, row);
     }
   }
 
-  /** Resolves with the last row's key if there may be more. */
+  /** Like `#readKeys`, for idempotency records. */
   async #readIdempotency(
     found: Map<number, PurgeBatch>,
     range: SlotRange,
@@ -279,9 +275,8 @@ export class PurgeScan {
     return this.#state.engine.range({ gte, lt: startOf(last + 1), limit });
   }
 
-  // ------------------------------------------------------------------------------------------------------------ judging
 
-  /** False: somebody else has purged it, or something else has begun with it since. */
+  /** False if another leader has purged the slot or a new move has started on it. */
   #isUnchanged(slot: number): boolean {
     const { slots } = this.#state;
     return mayPurge(slots.control, slot, this.#move) && slots.hasDigest(slot, this.#totals.get(slot)!.digest);
@@ -291,11 +286,11 @@ export class PurgeScan {
     const expected = this.#totals.get(slot)!;
     if (sameTotals(read, expected)) return;
     throw new CorruptStateError(
-      `slot ${slot} has ${read.keys} keys and ${read.idempotency} idempotency records, of ${read.bytes} bytes; its sums say ${expected.keys}, ${expected.idempotency} and ${expected.bytes}${sameCounts(read, expected) ? ', and others' : ''}`,
+      `slot ${slot} has ${read.keys} keys, ${read.idempotency} idempotency records and ${read.bytes} bytes; expected ${expected.keys}, ${expected.idempotency} and ${expected.bytes}${sameCounts(read, expected) ? ' with a different digest' : ''}`,
     );
   }
 
-  /** What is left of the slot without these. */
+  /** Subtracts `purged` from the slot's totals and returns the remainder. */
   #subtract(slot: number, purged: RecordTotals): RecordTotals {
     const before = this.#totals.get(slot)!;
     const digest = before.digest.slice();

@@ -1,13 +1,10 @@
 /**
- * Small tables that go with a move: what changed while a slot was exported, what was removed while it was imported. For
- * each key (or idempotency record) the revision of the latest such event.
+ * Records the latest revision of each key or idempotency record (a subject) that changes during a move. The source
+ * keeps its dirty keys in one such table and the destination its tombstones. An idempotency record uses its expiry time
+ * as revision.
  *
- * Kept in memory as well as in rows, because apply can't scan. Their size is bounded by what changes during a copy, which of a
- * busy slot may be hundreds of thousands: notes.ts removes so many piece by piece. `revision` of an idempotency record is the
- * time it expires.
- *
- * Events are counted (`newest`): what a copy has not told yet are those of a higher number. The count is this process's, not
- * part of the state; after a restart every subject gets a new one.
+ * Rows are mirrored in memory because apply cannot scan. Each change also gets a sequence number, from which an
+ * incremental copy resumes. Sequence numbers are local to this process and reassigned after a restart.
  */
 import type { EngineRow, StateRows } from '../../../raft/index.js';
 import { eachSlot, type SlotRanges } from '../../../shardctrl/index.js';
@@ -23,11 +20,11 @@ export type SubjectKind = (typeof SubjectKind)[keyof typeof SubjectKind];
 export interface Subject {
   readonly kind: SubjectKind;
   readonly key: Uint8Array;
-  /** Empty for a key. */
+  /** The idempotency key, or empty for a plain key. */
   readonly token: string;
 }
 
-/** `revision` and `order` are those of the latest event. */
+/** A subject with its latest change. */
 export interface TrackedChange extends Subject {
   readonly revision: number;
   readonly sequence: number;
@@ -50,17 +47,17 @@ export class ChangeTable {
   readonly #table: number;
   readonly #slots = new Map<number, Map<string, ChangeRow>>();
   readonly #hash: Uint32Array;
-  /** By slot that had rows of an earlier move when the present one began: the number of the latest event then. */
+  /** The sequence number at which the current move began, for slots with rows left from an earlier move. */
   readonly #moveStart = new Map<number, number>();
   #sequence = 0;
 
-  /** `hash` takes in the rows' hashes. */
+  /** The hashes of all rows are summed into `hash`. */
   constructor(table: number, hash: Uint32Array) {
     this.#table = table;
     this.#hash = hash;
   }
 
-  /** Page after page: other replicas of the node are at work meanwhile. */
+  /** Loads the table in pages, so that other replicas on this node are not blocked. */
   async open(engine: RowReader): Promise<void> {
     const lt = tableStart(this.#table + 1);
     for (let gte = tableStart(this.#table); ; ) {
@@ -103,7 +100,7 @@ export class ChangeTable {
     return row;
   }
 
-  /** A revision never goes down. */
+  /** Records a change. The stored revision never decreases. */
   record(rows: StateRows, slot: number, subject: Subject, revision: number): void {
     const row = this.#rowKey(slot, subject);
     const text = row.toString('latin1');
@@ -133,14 +130,14 @@ export class ChangeTable {
     rows.put(row, value);
   }
 
-  /** 0: none. */
+  /** Returns the subject's recorded revision, or 0. */
   revisionOf(slot: number, subject: Subject): number {
     const slotRows = this.#slots.get(slot);
     if (slotRows === undefined) return 0;
     return slotRows.get(this.#rowKey(slot, subject).toString('latin1'))?.revision ?? 0;
   }
 
-  /** A move begins: what is there now is none of its events. After a restart nobody can tell, and all count. */
+  /** Excludes existing rows from the move that is starting. After a restart they count again, which is harmless. */
   begin(slots: SlotRanges): void {
     for (const slot of eachSlot(slots)) {
       if (this.count(slot) > 0) this.#moveStart.set(slot, this.#sequence);
@@ -155,12 +152,12 @@ export class ChangeTable {
     this.#slots.delete(slot);
   }
 
-  /** All rows of the slots for which `test` holds. */
+  /** Deletes all rows of the slots that pass `test`. */
   clearWhere(rows: StateRows, test: (slot: number) => boolean): void {
     for (const slot of [...this.#slots.keys()]) if (test(slot)) this.clear(rows, slot);
   }
 
-  /** Does nothing where there is no such row. */
+  /** Deletes a row if it exists. */
   remove(rows: StateRows, slot: number, row: Buffer): void {
     const slotRows = this.#slots.get(slot);
     const text = row.toString('latin1');
@@ -177,7 +174,7 @@ export class ChangeTable {
     rows.delete(row);
   }
 
-  /** Up to `limit` rows of the slots for which `test` holds. */
+  /** Returns up to `limit` row keys of the slots that pass `test`. */
   rowsWhere(test: (slot: number) => boolean, limit: number): Buffer[] {
     const found: Buffer[] = [];
     for (const [slot, slotRows] of this.#slots) {
@@ -190,12 +187,12 @@ export class ChangeTable {
     return found;
   }
 
-  /** The number of the latest event. */
+  /** The sequence number of the latest change. */
   get sequence(): number {
     return this.#sequence;
   }
 
-  /** The subjects of the slots that have an event of the present move after the one of this number. */
+  /** Returns the subjects that changed in the current move after `sequence`. */
   after(slots: SlotRanges, sequence: number): TrackedChange[] {
     const found: TrackedChange[] = [];
     for (const slot of eachSlot(slots)) {
@@ -205,7 +202,7 @@ export class ChangeTable {
     return found;
   }
 
-  /** How many they are: asked after each page of a copy, of which all events count that its move has seen. */
+  /** Counts what `after` would return. Called for each page of a bulk copy, hence the shortcut for sequence 0. */
   countAfter(slots: SlotRanges, sequence: number): number {
     let count = 0;
     for (const slot of eachSlot(slots)) {
@@ -234,8 +231,8 @@ function rowValue(row: Buffer, revision: number): Buffer {
 
 const checksum = (row: Buffer, value: Buffer): number => crc32cOf(value, 0, 8, crc32cOf(row, 0, row.length));
 
-/** What is wrong with a row of such a table, or null (F38). */
+/** Describes the corruption in a row, or returns null if it is intact. */
 export function changeRowFault(key: Buffer, row: Buffer): string | null {
   const valid = row.length === 12 && row.readUInt32LE(8) === checksum(key, row);
-  return valid ? null : 'checksum of a noted change does not match';
+  return valid ? null : 'checksum of a dirty key or tombstone does not match';
 }

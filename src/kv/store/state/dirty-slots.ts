@@ -1,6 +1,6 @@
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 
-/** Slots that changed since somebody looked, each once, in the order in which they changed first. */
+/** A set of changed slots in insertion order. Cheaper than `Set` to fill and clear in every apply round. */
 export class DirtySlots {
   readonly #marks = new Uint8Array(SLOT_COUNT);
   readonly list: number[] = [];

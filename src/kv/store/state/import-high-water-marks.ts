@@ -1,13 +1,12 @@
 /**
- * Of slots that are imported into nothing: up to which key they have been filled. The bulk of a copy comes in order of keys, so
- * what lies behind the last one is not here yet, and need not be looked up. Only in memory: whoever has restarted since the
- * import began looks up each key, and comes to the same.
+ * Tracks the highest key imported into each slot. A bulk copy arrives in key order, so a key above the mark cannot
+ * exist yet and needs no lookup. Not persisted: after a restart every key is looked up, with the same result.
  */
 export class ImportHighWaterMarks {
-  /** In one character a byte, which compare as bytes do; empty: none yet. No key is empty. */
+  /** Latin-1 strings, which compare in byte order. Empty before the first key. */
   readonly #lastKeys = new Map<number, string>();
 
-  /** An import begins: the slot has no records. From now on they come one after the other, through `isNew`. */
+  /** Starts tracking an empty slot. Every key imported from now on must pass through `isNew`. */
   open(slot: number): void {
     this.#lastKeys.set(slot, '');
   }
@@ -16,7 +15,7 @@ export class ImportHighWaterMarks {
     this.#lastKeys.delete(slot);
   }
 
-  /** True: the slot has no record of this key, which is the last one from now on. False: it may have one. */
+  /** Returns true and advances the mark if the key is certainly absent. False means it may exist. */
   isNew(slot: number, key: Buffer): boolean {
     const last = this.#lastKeys.get(slot);
     if (last === undefined) return false;

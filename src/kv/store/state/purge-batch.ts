@@ -1,4 +1,4 @@
-/** Records of one slot as a purge names them: what it takes to find their rows, and what they come to. */
+/** Collects the records of one slot for a `purge` command: their keys, expiry times and combined totals. */
 import { addHash, addSum } from '../format/digest.js';
 import { hashIdempotency, idempotencyExpires } from '../format/idempotency-codec.js';
 import type { IdempotencyId } from '../format/key-layout.js';
@@ -29,7 +29,7 @@ export const emptyTotals = (): PurgeBatch['totals'] => ({
 
 export const emptyBatch = (): PurgeBatch => ({ keys: [], idempotency: [], totals: emptyTotals() });
 
-/** Of a row without fault. `key` is kept, the row is not. */
+/** Adds a verified record. Retains `key` but not `row`. */
 export function addKey({ keys, totals }: PurgeBatch, key: Buffer, row: Buffer): void {
   keys.push({ key, expiresMs: expiresOf(row) });
   hashRecord(key, row);
@@ -38,7 +38,7 @@ export function addKey({ keys, totals }: PurgeBatch, key: Buffer, row: Buffer): 
   totals.bytes += key.length + row.length;
 }
 
-/** Of a row without fault. `place` is kept, the row is not. */
+/** Adds a verified idempotency record. Retains `id` but not `row`. */
 export function addIdempotency(
   { idempotency, totals }: PurgeBatch,
   id: Buffer,
@@ -59,10 +59,8 @@ export function addTotals(to: PurgeBatch['totals'], { keys, bytes, idempotency, 
   addSum(to.digest, digest, 0);
 }
 
-/** As many records, of as many bytes. */
 export const sameCounts = (a: RecordTotals, b: RecordTotals): boolean =>
   a.keys === b.keys && a.bytes === b.bytes && a.idempotency === b.idempotency;
 
-/** The very same records. */
 export const sameTotals = (a: RecordTotals, b: RecordTotals): boolean =>
   sameCounts(a, b) && a.digest.every((word, i) => word === b.digest[i]);

@@ -1,8 +1,9 @@
 /**
- * The answers to Freeze and Install, kept so that a repeated command gets the same answer. A receipt goes when its move is
- * no slot's floor any more.
+ * Stores the results of `freeze` and `install`, so that a repeated command returns the same result. A receipt is
+ * dropped when its move is no longer any slot's `highestMove`.
  *
- *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64 keys:f64 bytes:f64 idempotency:f64 digest:16
+ *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64
+ *          keys:f64 bytes:f64 idempotency:f64 digest:16
  */
 import type { StateRows } from '../../../raft/index.js';
 import type { MoveId, SlotTotals } from '../../../shardctrl/index.js';
@@ -20,9 +21,9 @@ const HASH_SEED = 0x3c6ef372;
 export interface Receipt {
   readonly kind: 'freeze' | 'install';
   readonly round: number;
-  /** Index of the Freeze or Install entry. */
+  /** The log index of the command. */
   readonly index: number;
-  /** The shard's revision counter and clock then. */
+  /** The shard's revision and clock at that index. */
   readonly revision: number;
   readonly clockMs: number;
   readonly sums: SlotTotals;
@@ -37,7 +38,7 @@ export class Receipts {
   readonly #moves = new Map<MoveId, StoredReceipt>();
   readonly #hash: Uint32Array;
 
-  /** `hash` takes in the rows' hashes. */
+  /** The hashes of all rows are summed into `hash`. */
   constructor(hash: Uint32Array) {
     this.#hash = hash;
   }
@@ -98,9 +99,9 @@ function encode(key: Buffer, { kind, round, index, revision, clockMs, sums }: Re
 
 const checksum = (key: Buffer, row: Buffer): number => crc32cOf(row, 5, row.length, crc32cOf(key, 0, key.length));
 
-/** Throws `DamagedState` if the row is not what was written. */
+/** Throws `CorruptStateError`. */
 export function decodeReceipt(key: Buffer, row: Buffer): Receipt {
-  if (row[0] !== FORMAT) throw new CorruptStateError(`a receipt has format ${row[0]}, this build knows ${FORMAT}`);
+  if (row[0] !== FORMAT) throw new CorruptStateError(`a receipt has format ${row[0]}, expected ${FORMAT}`);
   if (row.length < 5 || row.readUInt32LE(1) !== checksum(key, row)) {
     throw new CorruptStateError('checksum of a receipt does not match');
   }

@@ -1,6 +1,6 @@
 /**
- * The primitives under writes, expiry, pages and purges: a record and an idempotency record come and go together with their
- * index rows, their expiry rows and their share of the slot's sums. Nothing else touches these rows.
+ * Reads, writes and removes records and idempotency records, keeping the slot index, expiry indexes and slot totals
+ * consistent with them. A parameter `old` is the row currently stored.
  */
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../format/idempotency-codec.js';
@@ -16,22 +16,21 @@ import type { StoreState } from './store-state.js';
 
 const EMPTY = Buffer.alloc(0);
 const READ_BYTES = 1024 * 1024;
-/** With values as large as they may be. */
 const LARGE_RECORDS_PER_READ = 32;
 
 /**
- * How many records to read at once, of slots that hold so many bytes. It is all in memory then, and the average of a slot says
- * nothing of records that lie side by side: a hundred images may be among a million names.
+ * Returns how many records to fetch at once from slots holding `bytes` in total. The average size is no guide to memory
+ * use, because a few large values may be adjacent among many small ones.
  */
 export const recordsPerRead = (bytes: number): number =>
   bytes <= READ_BYTES ? Number.POSITIVE_INFINITY : LARGE_RECORDS_PER_READ;
 
-/** The key's record, its head checked. Throws `DamagedState` (F38). */
+/** Reads a record and verifies its header. Throws `CorruptStateError`. */
 export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
   return checked(key, state.rows.get(rowKey));
 }
 
-/** The same, of one of many that come by, and that nobody has asked for. */
+/** Like `readRecord`, but does not fill the row cache. For bulk operations. */
 export function peekRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
   return checked(key, state.rows.peek(rowKey));
 }
@@ -43,13 +42,12 @@ function checked(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {
   return row;
 }
 
-/** True if the record's time has come by the replicated clock. */
+/** True if the record has expired on the replicated clock. */
 export function isDue(state: StoreState, row: Buffer): boolean {
   const expiresMs = expiresOf(row);
   return expiresMs !== 0 && expiresMs <= state.clockMs;
 }
 
-/** `old` is what `readRecord` gave for the key. */
 export function putRecord(
   state: StoreState,
   slot: number,
@@ -77,7 +75,6 @@ export function putRecord(
   slots.add(slot, key.length + row.length, true);
 }
 
-/** `old` is what `readRecord` gave for the key. */
 export function removeRecord(state: StoreState, slot: number, key: Uint8Array, rowKey: Buffer, old: Buffer): void {
   const { rows, slots } = state;
   rows.delete(rowKey);
@@ -88,7 +85,7 @@ export function removeRecord(state: StoreState, slot: number, key: Uint8Array, r
   slots.subtract(slot, key.length + old.length, true);
 }
 
-/** The idempotency record of a place, checked. Throws `DamagedState`. */
+/** Reads and verifies an idempotency record. Throws `CorruptStateError`. */
 export function readIdempotency(state: StoreState, id: Uint8Array): Buffer | undefined {
   const row = state.rows.get(idempotencyRowKey(id));
   if (row === undefined) return undefined;
@@ -97,7 +94,6 @@ export function readIdempotency(state: StoreState, id: Uint8Array): Buffer | und
   return row;
 }
 
-/** `old` is what `readIdempotency` gave for the place. */
 export function putIdempotency(
   state: StoreState,
   slot: number,
@@ -114,7 +110,6 @@ export function putIdempotency(
   state.slots.add(slot, id.length + row.length, false);
 }
 
-/** `old` is what `readIdempotency` gave for the place. */
 export function removeIdempotency(state: StoreState, slot: number, id: Uint8Array, old: Buffer): void {
   state.rows.delete(idempotencyRowKey(id));
   state.rows.delete(idempotencyExpiryKey(idempotencyExpires(old), id));

@@ -1,10 +1,11 @@
 /**
- * Where the slots stand in their moves, as rows: 256 slots to a row, runs of equal slots written once. A move takes
- * whole ranges through the same states, so a Freeze of half of all slots writes some 32 short rows and not 8,192.
+ * The migration state of every slot, stored run-length encoded in blocks of 256 slots. Slots move in ranges, so
+ * freezing half of all slots writes about 32 short rows instead of 8,192.
  *
- *   row := version:u8=1 crc:u32 (count:u16 state:u8 outcome:u8 move:f64 floor:f64 freeze_round:f64 barred_round:f64)*
+ *   row := version:u8=1 crc:u32 run*
+ *   run := count:u16 state:u8 outcome:u8 move:f64 highest_move:f64 freeze_round:f64 fenced_round:f64
  *
- * `crc` is the CRC32C of the block's number and of what follows. A block that was never touched has no row.
+ * `crc` is the CRC32C of the block number and the runs. A block that never changed has no row.
  */
 import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
 import { crc32cOf } from '../format/checksum.js';
@@ -22,13 +23,13 @@ const isServed = (state: number): boolean => state === SlotState.Own || state ==
 export class SlotControl {
   readonly state: Uint8Array = new Uint8Array(SLOT_COUNT);
   readonly outcome: Uint8Array = new Uint8Array(SLOT_COUNT);
-  /** The move that a slot is in; 0: none. */
+  /** The current move, or 0. */
   readonly move: Float64Array = new Float64Array(SLOT_COUNT);
-  /** The highest move that a slot has seen. */
+  /** The highest move id seen. Fences the commands of older moves. */
   readonly highestMove: Float64Array = new Float64Array(SLOT_COUNT);
-  /** Source: the latest freeze of the move. */
+  /** On the source, the round of the move's latest freeze. */
   readonly freezeRound: Float64Array = new Float64Array(SLOT_COUNT);
-  /** Destination: freezes up to this one are never installed. */
+  /** On the destination, the highest round that can no longer be installed. */
   readonly fencedRound: Float64Array = new Float64Array(SLOT_COUNT);
 
   serves(slot: number): boolean {
@@ -58,7 +59,6 @@ export class SlotControl {
     return copy;
   }
 
-  /** The slot stands where it stands in `other`. */
   slotEquals(other: SlotControl, slot: number): boolean {
     return (
       this.state[slot] === other.state[slot] &&
@@ -70,7 +70,7 @@ export class SlotControl {
     );
   }
 
-  /** No move of the slot has been seen yet. */
+  /** True if no move has touched the slot. */
   isUnmoved(slot: number): boolean {
     return (
       this.outcome[slot] === 0 &&
@@ -103,7 +103,7 @@ export class SlotControl {
     return Buffer.from(row.subarray(0, at));
   }
 
-  /** Takes a row in. Returns what is wrong with it, or null. */
+  /** Loads a row. Returns a description of its corruption, or null. */
   decodeBlock(block: number, row: Buffer): string | null {
     return readBlock(block, row, (first, end, at) => {
       this.state.fill(row[at + 2]!, first, end);
@@ -116,7 +116,7 @@ export class SlotControl {
   }
 }
 
-/** The slots that a row says are served, for who needs no more. Returns what is wrong with the row, or null. */
+/** Calls `served` for each served range in a row. Returns a description of the row's corruption, or null. */
 export function servedInBlock(
   block: number,
   row: Buffer,
@@ -127,10 +127,10 @@ export function servedInBlock(
   });
 }
 
-/** Calls `run` for the slots from `first` to below `end` that the run at `at` is about. */
+/** Calls `run` with the slots `[first, end)` and the byte offset of each run. */
 function readBlock(block: number, row: Buffer, run: (first: number, end: number, at: number) => void): string | null {
-  if (row[0] !== FORMAT) return `slot state format ${row[0]}, this build knows ${FORMAT}`;
-  if (row.length < HEAD_BYTES || (row.length - HEAD_BYTES) % RUN_BYTES !== 0) return 'slot state of a wrong length';
+  if (row[0] !== FORMAT) return `slot state format ${row[0]}, expected ${FORMAT}`;
+  if (row.length < HEAD_BYTES || (row.length - HEAD_BYTES) % RUN_BYTES !== 0) return 'slot state has the wrong length';
   if (row.readUInt32LE(1) !== checksum(block, row, row.length)) return 'checksum of the slot state does not match';
   const end = (block + 1) * BLOCK_SLOTS;
   let slot = block * BLOCK_SLOTS;
@@ -141,7 +141,7 @@ function readBlock(block: number, row: Buffer, run: (first: number, end: number,
     run(slot, next, at);
     slot = next;
   }
-  return slot === end ? null : 'slot state does not name all slots';
+  return slot === end ? null : 'slot state does not cover all slots';
 }
 
 function checksum(block: number, row: Buffer, end: number): number {

@@ -1,6 +1,6 @@
 /**
- * The hash of all that is known of one slot. The hash of a shard's slots is the sum of them, so that it can be kept up slot by
- * slot, or made from a copy in as many slices as one likes. It is compared, between replicas too, and never kept.
+ * Hashes the state and totals of one slot. A shard's hash is the sum of its slots' hashes, so it can be updated
+ * incrementally. It is compared between replicas and never stored.
  */
 import { SLOT_COUNT, SlotState } from '../../../shardctrl/index.js';
 import { hash, hashWords } from '../format/digest.js';
@@ -9,11 +9,11 @@ import type { SlotControl } from './slot-control.js';
 
 const HASH_SEED = 0x77c1a0f3;
 
-/** Hashes of slots that are owned, empty and never moved: most are, in a store that has just been opened. */
+/** Caches the hashes of slots that are owned, empty and never moved, as most are in a new store. */
 const unmovedHashes = new Uint32Array(SLOT_COUNT * 4);
 const unmovedCached = new Uint8Array(SLOT_COUNT);
 
-/** Never seen, or as good as: counts nothing in the state's hash, whether it was read from rows or not. */
+/** True if the slot is in its initial state. Such a slot hashes to zero, whether or not it has a stored row. */
 export function isBlank({ state, outcome, move, highestMove }: SlotControl, totals: SlotArrays, slot: number): boolean {
   return (
     state[slot] === SlotState.None &&
@@ -25,13 +25,13 @@ export function isBlank({ state, outcome, move, highestMove }: SlotControl, tota
   );
 }
 
-/** All of them, whatever they say of each other: the hash is there to find out. */
+/** Checks every field, because the hash must expose inconsistent totals. */
 function totalsAreZero({ keys, idempotency, bytes, digest }: SlotArrays, slot: number): boolean {
   for (let i = slot * 4; i < slot * 4 + 4; i++) if (digest[i] !== 0) return false;
   return keys[slot] === 0 && idempotency[slot] === 0 && bytes[slot] === 0;
 }
 
-/** Four words into `hashes`, at the slot's place. */
+/** Writes the slot's hash to the four words at `hashes[slot * 4]`. */
 export function hashSlot(control: SlotControl, totals: SlotArrays, slot: number, hashes: Uint32Array): void {
   if (isBlank(control, totals, slot)) {
     hashes.fill(0, slot * 4, slot * 4 + 4);
@@ -50,14 +50,13 @@ export function hashSlot(control: SlotControl, totals: SlotArrays, slot: number,
   unmovedCached[slot] = 1;
 }
 
-/** What is hashed of a slot: eight numbers and its digest, as words in the machine's order. */
+/** The hash input: eight doubles and the digest, in native byte order. */
 const SLOT_BYTES = 80;
 const slotBuffer = new ArrayBuffer(SLOT_BYTES);
 const slotNumbers = new Float64Array(slotBuffer, 0, 8);
 const slotDigest = new Uint32Array(slotBuffer, 64, 4);
 const slotWords = new Int32Array(slotBuffer);
 
-/** Into `slotNumbers` and `slotDigest`. */
 function serializeSlot(control: SlotControl, totals: SlotArrays, slot: number): void {
   slotNumbers[0] = control.state[slot]! + 256 * control.outcome[slot]!;
   slotNumbers[1] = control.move[slot]!;

@@ -1,12 +1,12 @@
-/** Slot sets made from the states of slots. */
+/** Selects slot ranges by slot state. */
 import { SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 
-/** The slots whose state passes `test`. `states`: one for each slot. */
+/** Returns the slots whose entry in `states` passes `test`. */
 export function slotsWhere(states: Uint8Array, test: (state: number) => boolean): SlotRanges {
   const ranges: SlotRange[] = [];
   let first = -1;
   for (let slot = 0; slot < SLOT_COUNT; slot++) {
-    // Slots move in ranges: most stand where the one before does.
+    // Slots move in ranges, so most have the same state as their predecessor.
     if (slot > 0 && states[slot] === states[slot - 1]) continue;
     if (test(states[slot]!)) {
       if (first === -1) first = slot;

@@ -1,6 +1,6 @@
 /**
- * What a shard knows of each slot: where it stands in its moves (`SlotControl`), and sums over its records (`SumsTable`). In
- * memory as flat arrays; what changed is written once a round.
+ * Combines each slot's migration state (`SlotControl`) with its record totals (`TotalsTable`). Both are flat arrays in
+ * memory, and changes are written once per apply round.
  */
 import type { StateEngine, StateRows } from '../../../raft/index.js';
 import {
@@ -20,7 +20,7 @@ import { BLOCK_SLOTS, SlotControl } from './slot-control.js';
 import { hashSlot, isBlank } from './slot-hash.js';
 import { type JournalSize, TotalsTable } from './totals-table.js';
 
-/** What a step of a move changes of a slot. */
+/** The fields of a slot that a migration step changes. */
 export interface SlotStep {
   readonly state?: SlotState;
   readonly outcome?: MoveOutcome;
@@ -36,16 +36,16 @@ export class SlotTable {
   readonly keys: Float64Array;
   readonly bytes: Float64Array;
   readonly idempotency: Float64Array;
-  /** Four 32-bit words a slot, the lowest first. */
+  /** Four 32-bit words per slot, least significant first. */
   readonly digest: Uint32Array;
   readonly #dirtyBlocks = new Set<number>();
   readonly #dirtyHashes = new DirtySlots();
   readonly #hashes = new Uint32Array(SLOT_COUNT * 4);
   readonly #hash = new Uint32Array(4);
-  /** Slots at NONE that still have records: what an aborted import left. Usually none, and asked for often. */
+  /** Unowned slots that still hold records from an aborted import. Maintained incrementally because it is polled. */
   readonly leftovers: Set<number> = new Set();
   readonly #slotsInState = new Int32Array(6);
-  /** How many slots have a move for their floor. */
+  /** The number of slots that have each move as their `highestMove`. */
   readonly #moveRefCounts = new Map<MoveId, number>();
 
   constructor(journal?: JournalSize) {
@@ -57,7 +57,7 @@ export class SlotTable {
     this.#slotsInState[SlotState.None] = SLOT_COUNT;
   }
 
-  /** Throws `DamagedState` for rows that are not what was written. */
+  /** Loads the table. Rejects with `CorruptStateError`. */
   async open(engine: RowReader): Promise<void> {
     for (const { key, value } of await tableRows(engine, Table.Control)) {
       const fault = this.control.decodeBlock(key[1]!, value);
@@ -74,13 +74,13 @@ export class SlotTable {
     }
   }
 
-  /** A record came: its hash is in `digest.hash`. */
+  /** Adds a record to the totals. Its hash must be in `hash` (see digest.ts). */
   add(slot: number, bytes: number, isKey: boolean): void {
     addHash(this.digest, slot);
     this.#count(slot, bytes, isKey, 1);
   }
 
-  /** A record went: its hash is in `digest.hash`. */
+  /** Subtracts a record from the totals. Its hash must be in `hash`. */
   subtract(slot: number, bytes: number, isKey: boolean): void {
     subtractHash(this.digest, slot);
     this.#count(slot, -bytes, isKey, -1);
@@ -90,7 +90,7 @@ export class SlotTable {
     const counts = isKey ? this.keys : this.idempotency;
     counts[slot] = counts[slot]! + delta;
     this.bytes[slot] = this.bytes[slot]! + bytes;
-    if (counts[slot]! < 0 || this.bytes[slot]! < 0) throw new CorruptStateError(`sums of slot ${slot} fell below zero`);
+    if (counts[slot]! < 0 || this.bytes[slot]! < 0) throw new CorruptStateError(`totals of slot ${slot} fell below zero`);
     this.#changed(slot);
   }
 
@@ -110,7 +110,6 @@ export class SlotTable {
     else this.leftovers.delete(slot);
   }
 
-  /** How many slots are in this state. */
   countIn(state: SlotState): number {
     return this.#slotsInState[state]!;
   }
@@ -119,7 +118,7 @@ export class SlotTable {
     return this.#totals.isEmpty(slot);
   }
 
-  /** Returns a move that is no slot's floor any more, or 0. */
+  /** Applies a step. Returns the move that thereby stopped being any slot's `highestMove`, or 0. */
   step(slot: number, step: SlotStep): MoveId {
     const { control } = this;
     if (step.state !== undefined) {
@@ -140,7 +139,7 @@ export class SlotTable {
   #raiseHighestMove(slot: number, highestMove: MoveId): MoveId {
     const before = this.control.highestMove[slot]!;
     if (highestMove < before)
-      throw new Error(`invariant: the floor of slot ${slot} fell from ${before} to ${highestMove}`);
+      throw new Error(`invariant: the highest move of slot ${slot} fell from ${before} to ${highestMove}`);
     if (highestMove === before) return 0;
     this.control.highestMove[slot] = highestMove;
     this.#moveRefCounts.set(highestMove, (this.#moveRefCounts.get(highestMove) ?? 0) + 1);
@@ -154,7 +153,7 @@ export class SlotTable {
     return before;
   }
 
-  /** A copy. */
+  /** Returns a copy of the slot's totals. */
   totalsOf(slot: number): RecordTotals {
     const { keys, bytes, idempotency, digest } = this;
     return {
@@ -165,13 +164,11 @@ export class SlotTable {
     };
   }
 
-  /** The slot's records are those of this digest. */
   hasDigest(slot: number, digest: Uint32Array): boolean {
     for (let i = 0; i < 4; i++) if (this.digest[slot * 4 + i] !== digest[i]) return false;
     return true;
   }
 
-  /** Many records went at once. */
   setTotals(slot: number, { keys, bytes, idempotency, digest }: RecordTotals): void {
     this.keys[slot] = keys;
     this.bytes[slot] = bytes;
@@ -188,11 +185,11 @@ export class SlotTable {
   write(rows: StateRows): void {
     this.#totals.write(rows);
     for (const block of this.#dirtyBlocks) rows.put(controlKey(block), this.control.encodeBlock(block));
-    // Clearing makes a new table even of an empty set, in the old generation.
+    // V8 allocates a new table in the old generation even when it clears an empty set.
     if (this.#dirtyBlocks.size > 0) this.#dirtyBlocks.clear();
   }
 
-  /** Of states and sums of all slots; only those that changed since the last call are hashed again. */
+  /** Returns the hash of all slots, rehashing only those that changed since the last call. */
   stateHash(): string {
     for (const slot of this.#dirtyHashes.list) {
       subtractSum(this.#hash, this.#hashes, slot);
@@ -204,7 +201,7 @@ export class SlotTable {
   }
 }
 
-/** An engine, or a view of one. */
+/** An engine or an engine snapshot. */
 export type RowReader = Pick<StateEngine, 'range'>;
 
 export const tableRows = (engine: RowReader, table: number): ReturnType<StateEngine['range']> =>

@@ -1,6 +1,6 @@
 /**
- * All that the parts of the state machine share: rows, slots, the revision counter, the clock. What is in memory here is
- * what the rows say, plus what the round in progress has changed.
+ * The state that commands operate on: rows, slot tables, the revision counter and the clock. The in-memory part equals
+ * the stored rows plus the changes of the current apply round (one batch of entries).
  *
  *   meta row := version:u8=1 crc:u32 layout:u8 ever_owned:u8 revision:f64 clock_ms:f64
  */
@@ -43,20 +43,19 @@ export class StoreState {
   readonly engine: StateEngine;
   readonly rows: StateRows;
   readonly slots: SlotTable;
-  /** Changed while exported; by slot. */
+  /** Keys that changed while their slot was exporting. */
   readonly dirtyKeys: ChangeTable;
-  /** Removed while imported; by slot. */
+  /** Keys that were removed while their slot was importing. */
   readonly tombstones: ChangeTable;
-  /** All replicas have the same notes, whatever builds have applied what was before; known by this process, not part of the state. See notes.ts. */
+  /** True once a `forget` without rows has made the change tables equal on all replicas. Not replicated. */
   changeTablesReset = false;
   readonly importMarks: ImportHighWaterMarks = new ImportHighWaterMarks();
   readonly exported: ExportCache = new ExportCache();
   readonly receipts: Receipts;
-  /** Of the newest write; the next one gets one more. */
+  /** The revision of the latest change to any key. */
   revision = 0;
-  /** The largest stamp applied, milliseconds since 1970. */
+  /** The highest timestamp applied, in Unix time. */
   clockMs = 0;
-  /** Of keys, and of idempotency records. */
   readonly due = { keys: new DueHint(), idempotency: new DueHint() } as const;
   onKeyChange: KeyChangeListener | undefined;
   onMark: ((token: string, index: number) => void) | undefined;
@@ -72,7 +71,7 @@ export class StoreState {
     this.receipts = new Receipts(this.#migrationHash);
   }
 
-  /** Rejects with `DamagedState`, or with a plain error for a layout that this build does not know. */
+  /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
   static async open(engine: StateEngine, rows: StateRows, journal?: JournalSize): Promise<StoreState> {
     const state = new StoreState(engine, rows, journal);
     const meta = engine.get(META_KEY);
@@ -96,7 +95,7 @@ export class StoreState {
     this.#writtenMeta = row;
   }
 
-  /** Writes what the round has changed besides records. */
+  /** Writes the slot states, totals and meta row that changed in this apply round. */
   endRound(): void {
     this.slots.write(this.rows);
     const meta = encodeMeta(this);
@@ -106,7 +105,7 @@ export class StoreState {
   }
 
   nextRevision(): number {
-    if (this.revision >= Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is used up');
+    if (this.revision >= Number.MAX_SAFE_INTEGER) throw new Error('invariant: the revision counter is exhausted');
     this.revision++;
     return this.revision;
   }
@@ -125,7 +124,7 @@ export class StoreState {
     return { kind: 'not_serving', slot, state: control.state[slot] as SlotState, move: control.move[slot]! };
   }
 
-  /** Of noted changes, removals and receipts. */
+  /** Returns the hash of the dirty keys, tombstones and receipts. */
   migrationHash(): string {
     return digestText(this.#migrationHash);
   }
@@ -135,7 +134,6 @@ export class StoreState {
   }
 }
 
-/** Of the hashes of its parts, wherever they come from. */
 export const stateHashOf = (slots: string, migration: string, { revision, clockMs }: Meta): string =>
   `${slots}-${migration}-${revision}-${clockMs}`;
 
@@ -148,7 +146,7 @@ function encodeMeta(meta: Meta): Buffer {
   const row = Buffer.allocUnsafe(23);
   row[0] = FORMAT;
   row[5] = LAYOUT_VERSION;
-  // Earlier builds wrote here whether the shard had ever owned a slot.
+  // `ever_owned` is no longer used.
   row[6] = 0;
   row.writeDoubleLE(meta.revision, 7);
   row.writeDoubleLE(meta.clockMs, 15);
@@ -156,14 +154,14 @@ function encodeMeta(meta: Meta): Buffer {
   return row;
 }
 
-/** Throws `DamagedState`, or a plain error for a layout that this build does not know. */
+/** Throws `CorruptStateError`, or a plain error for an unsupported layout version. */
 export function decodeMeta(row: Buffer): Meta {
-  if (row[0] !== FORMAT) throw new CorruptStateError(`the meta row has format ${row[0]}, this build knows ${FORMAT}`);
+  if (row[0] !== FORMAT) throw new CorruptStateError(`the meta row has format ${row[0]}, expected ${FORMAT}`);
   if (row.length < 7 || row.readUInt32LE(1) !== crc32cOf(row, 5, row.length)) {
     throw new CorruptStateError('checksum of the meta row does not match');
   }
   if (row[5] !== LAYOUT_VERSION) {
-    throw new Error(`the shard's data has layout ${row[5]}, this build knows ${LAYOUT_VERSION}`);
+    throw new Error(`the shard's data has layout ${row[5]}, expected ${LAYOUT_VERSION}`);
   }
   return { revision: row.readDoubleLE(7), clockMs: row.readDoubleLE(15) };
 }

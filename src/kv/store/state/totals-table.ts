@@ -1,16 +1,14 @@
 /**
- * Sums over the records of each slot: in memory as flat arrays, in the engine as blocks of slots, with a journal of what
- * has changed since the blocks were written.
+ * Persists the counters and digest of each slot, as blocks of slots plus a journal of later changes.
  *
  *   block row   (0x03 block:u8)     := version:u8=2 crc:u32 entry*       its slots that have records
  *   journal row (0x05 number:u64)   := version:u8=2 crc:u32 entry*       up to 64 slots
  *   entry := slot:u16 keys:f64 bytes:f64 idempotency:f64 digest:16       little-endian
  *
- * `crc` is the CRC32C of the row's key and of what follows. An entry says what is, not by how much it changed: of several
- * for one slot the journal's count, and among those the one with the highest number.
+ * `crc` is the CRC32C of the row key and the entries. Entries hold absolute values, and the latest journal entry wins.
  *
- * A row for each slot would be half of all rows that small writes cause, since most writes go to another slot than those
- * before. In the journal the changes of many writes share a row, and the blocks are written once for thousands of them.
+ * Consecutive writes mostly hit different slots, so a row per slot would double the rows that a small write produces.
+ * With the journal many writes share a row, and blocks are rewritten once in thousands of writes.
  */
 import type { EngineRow, StateRows } from '../../../raft/index.js';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
@@ -25,30 +23,30 @@ const HEAD_BYTES = 5;
 const ENTRY_BYTES = 42;
 
 export interface JournalSize {
-  /** Of a row, up to 255: few, since the last one is written anew with each round until it is full. */
+  /** Entries per row, up to 255. Keep it small: the last row is rewritten in every apply round until it is full. */
   readonly entries: number;
-  /** Then the blocks are written. */
+  /** The journal is merged into the blocks when it has this many rows. */
   readonly rows: number;
 }
-/** At most 1.4 MB to be read at open, and less than 25 bytes of blocks for a change. */
+/** At most 1.4 MB to read at open, and under 25 bytes of block writes per change. */
 const JOURNAL: JournalSize = { entries: 64, rows: 512 };
 
 export class TotalsTable {
   readonly keys: Float64Array = new Float64Array(SLOT_COUNT);
   readonly bytes: Float64Array = new Float64Array(SLOT_COUNT);
   readonly idempotency: Float64Array = new Float64Array(SLOT_COUNT);
-  /** Four 32-bit words a slot, the lowest first. */
+  /** Four 32-bit words per slot, least significant first. */
   readonly digest: Uint32Array = new Uint32Array(SLOT_COUNT * 4);
   readonly #dirty = new DirtySlots();
-  /** Blocks that are not what the arrays say. */
+  /** 1 for each block whose stored row is out of date. */
   readonly #staleBlocks = new Uint8Array(BLOCKS);
   readonly #journal: JournalSize;
   readonly #tail: Uint8Array;
   readonly #tailView: DataView;
   readonly #tailSlots: number[] = [];
-  /** Where a slot's entry stands in the tail, from 1; 0: nowhere. */
+  /** The 1-based position of each slot's entry in the last journal row, or 0. */
   readonly #positionInTail = new Uint8Array(SLOT_COUNT);
-  /** Numbers of the journal's first row and of its tail. */
+  /** The numbers of the first and last journal rows. */
   #first = 1;
   #tailNumber = 1;
 
@@ -58,7 +56,7 @@ export class TotalsTable {
     this.#tailView = new DataView(this.#tail.buffer);
   }
 
-  /** From the rows of both tables, ascending. Throws `DamagedState` for what is not what was written. */
+  /** Loads the rows of both tables, given in key order. Throws `CorruptStateError`. */
   open(blocks: readonly EngineRow[], journal: readonly EngineRow[]): void {
     for (const { key, value } of blocks) this.#read(key, value);
     for (const { key, value } of journal) {
@@ -110,7 +108,7 @@ export class TotalsTable {
     this.#tailSlots.length = 0;
   }
 
-  /** The journal begins anew. */
+  /** Rewrites the stale blocks and clears the journal. */
   #writeBlocks(rows: StateRows): void {
     for (let block = 0; block < BLOCKS; block++) if (this.#staleBlocks[block] === 1) this.#writeBlock(rows, block);
     this.#staleBlocks.fill(0);
@@ -141,7 +139,7 @@ export class TotalsTable {
     for (let i = 0; i < 4; i++) view.setUint32(at + 26 + i * 4, this.digest[slot * 4 + i]!, true);
   }
 
-  /** Returns the slots that the row speaks of. */
+  /** Loads a row and returns its slots. */
   #read(key: Buffer, row: Buffer): number[] {
     const fault = totalsFault(key, row);
     if (fault !== null) throw new CorruptStateError(fault);
@@ -171,12 +169,12 @@ function withChecksum(key: Buffer, entries: Uint8Array): Buffer {
   return row;
 }
 
-/** What is wrong with a block row or a journal row, or null (F38). */
+/** Describes the corruption in a block or journal row, or returns null if it is intact. */
 export function totalsFault(key: Buffer, row: Buffer): string | null {
-  if (row[0] !== FORMAT) return `sums of slots have format ${row[0]}, this build knows ${FORMAT}`;
+  if (row[0] !== FORMAT) return `slot totals have format ${row[0]}, expected ${FORMAT}`;
   const valid =
     row.length > HEAD_BYTES &&
     (row.length - HEAD_BYTES) % ENTRY_BYTES === 0 &&
     row.readUInt32LE(1) === checksum(key, row);
-  return valid ? null : `checksum of the sums of slots (row ${key.toString('hex')}) does not match`;
+  return valid ? null : `checksum of the slot totals (row ${key.toString('hex')}) does not match`;
 }

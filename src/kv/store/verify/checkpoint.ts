@@ -1,9 +1,8 @@
 /**
- * The rows of one replica at the index of a mark, and what it kept in memory then. Replicas of one shard that have taken a view
- * at the same mark have the same to show, record by record; whatever differs is rot, or a defect.
+ * A verification checkpoint: an engine snapshot and the in-memory state at the index of a `mark` command. Checkpoints
+ * of different replicas at the same mark must be identical.
  *
- * It takes some 5 MiB while it is read, however big the shard is. LevelDB gives back no space of rows that change or go as
- * long as the view is open.
+ * A scan uses about 5 MiB regardless of shard size. LevelDB cannot reclaim space while a checkpoint is open.
  */
 import type { EngineSnapshot } from '../../../raft/index.js';
 import {
@@ -28,31 +27,30 @@ import { readStoredState, type StoredState } from './stored-state.js';
 import { eachRow, type ScanThrottle } from './throttled-scan.js';
 
 export interface CheckpointRequest {
-  /** Read every record; else only what the state keeps beside them. */
+  /** Whether to scan all records in addition to the metadata. */
   readonly records: boolean;
-  /** Slots of which nothing must be left here. */
+  /** Slots that must have been purged from this shard. */
   readonly gone: SlotRanges;
 }
 
-/** What one replica has to say of one mark. */
+/** One replica's scan result. Its property names are serialized between nodes. */
 export interface CheckpointReport {
   readonly index: number;
-  /** Of the state in memory. */
+  /** The hash of the in-memory state. */
   readonly stateHash: string;
   readonly served: SlotRanges;
-  /** Of 256 slots each: of the records that were read, or as they are kept where none were; null: not all could be read. */
+  /** Totals per block of 256 slots, recomputed if records were scanned. Null if the engine was unreadable. */
   readonly blocks: readonly SlotTotals[] | null;
   readonly findings: readonly Finding[];
-  /** With those that are not among `findings`. */
+  /** Includes findings omitted from `findings`. */
   readonly findingCount: number;
-  /** Slots whose records, listed by key, would tell more. */
+  /** Suspect slots, worth listing key by key. */
   readonly odd: SlotRanges;
 }
 
-/** Slots with left-overs; those of aborted imports, which mostly should have some, do not count. */
+/** Bounds the search for leftovers. Slots of aborted imports do not count. */
 const LEFTOVER_SLOTS_MAX = 1_000;
 
-/** The engine has noticed that it cannot read all rows. */
 const isUnreadable = (error: unknown): error is Error =>
   error instanceof Error && (error as Error & { readonly code?: unknown }).code === 'ENGINE_DAMAGED';
 
@@ -61,7 +59,7 @@ const slotsOfBlock = (block: number): SlotRange => [block * BLOCK_SLOTS, (block 
 export class Checkpoint {
   readonly #snapshot: EngineSnapshot;
   readonly #memory: MemoryState;
-  /** Of the records on disk, once they have been read. */
+  /** Replaced with the recomputed totals after a record scan. */
   #totals: SlotArrays;
   #scan: RecordScan | null = null;
 
@@ -75,17 +73,18 @@ export class Checkpoint {
     return this.#memory.index;
   }
 
-  /** Keys, and bytes of records, as the state counts them. */
+  /** The shard's totals according to the in-memory state. */
   get expected(): SlotTotals {
     return totalsOf(this.#memory.totals, ALL_SLOTS);
   }
 
-  /** Of the records that have been read so far. */
   get bytesRead(): number {
     return this.#scan?.recordBytes ?? 0;
   }
 
-  /** Once. null: the pace has ended it. Rejects where the view cannot be read for a reason that says nothing about the rows. */
+  /**
+   * Scans the checkpoint; call it once. Returns null if cancelled. Corruption becomes a finding; other errors reject.
+   */
   async read(request: CheckpointRequest, throttle: ScanThrottle): Promise<CheckpointReport | null> {
     const findings = new Findings();
     const stateHash = await hashMemoryState(this.#memory, throttle);
@@ -97,7 +96,7 @@ export class Checkpoint {
       return this.#report(stateHash, findings, blocks, odd);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      findings.addWithoutSlot('unreadable', `${error.message}: what comes after it was not read`);
+      findings.addWithoutSlot('unreadable', `${error.message}; scan stopped`);
       return this.#report(stateHash, findings, null, NO_SLOTS);
     }
   }
@@ -113,7 +112,7 @@ export class Checkpoint {
     return { index, stateHash, served, blocks, findings: shown, findingCount: count, odd };
   }
 
-  /** Slots that are odd; null: the pace has ended it. */
+  /** Returns the suspect slots, or null if cancelled. */
   async #check(
     { records, gone }: CheckpointRequest,
     findings: Findings,
@@ -142,7 +141,7 @@ export class Checkpoint {
     }
   }
 
-  /** Slots that should be empty and are not. */
+  /** Returns the slots that should be empty but are not, or null if cancelled. */
   async #findLeftovers(
     gone: SlotRanges,
     stored: StoredState | null,
@@ -172,7 +171,7 @@ export class Checkpoint {
     return slotsOf(leftovers.keys());
   }
 
-  /** Whether anything should not be there. */
+  /** Returns true if it added a finding. */
   #reportLeftovers(slot: number, rows: number, stored: StoredState | null, findings: Findings): boolean {
     const read = this.#scan === null ? 0 : this.#totals.keys[slot]! + this.#totals.idempotency[slot]!;
     const onDisk = Math.max(rows, read);
@@ -186,13 +185,13 @@ export class Checkpoint {
     return parts.length > 0;
   }
 
-  /** Of each slot of a block, as in `ViewReport.blocks`. */
+  /** Returns the totals of each slot in a block. */
   slotsOf(block: number): readonly SlotTotals[] {
     const [first] = slotsOfBlock(block);
     return Array.from({ length: BLOCK_SLOTS }, (_, i) => totalsOf(this.#totals, [[first + i, first + i]]));
   }
 
-  /** The records of some slots by key; null: the pace has ended it. */
+  /** Lists the records of `slots`. Returns null if cancelled. */
   list(slots: SlotRanges, throttle: ScanThrottle): Promise<RecordListing | null> {
     return listRecords(this.#snapshot, slots, throttle);
   }

@@ -1,28 +1,28 @@
 /**
- * What is found wrong with the rows of one replica: by what, where, in words. What is the same in many slots is one finding;
- * the first hundred are shown, all of them counted.
+ * Collects the problems found in one replica. Identical messages for different slots merge into one finding. All
+ * findings are counted and the first 100 are kept. The kinds are part of the HTTP API.
  */
 import { NO_SLOTS, normalizeSlots, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 
 export type FindingKind =
-  /** A row is not what was written: its own checksum, format or place says so. */
+  /** A row is corrupt: its checksum, format or key is invalid. */
   | 'rotten'
-  /** The records of a slot do not come to what the state counts: some are missing, too many, or others. */
+  /** A slot's records do not match its totals. */
   | 'records'
-  /** Rows that follow from records (which keys a slot has, when they expire) are missing, too many, or others. */
+  /** The slot index or an expiry index does not match the records. */
   | 'index'
-  /** What is stored of slots, sums, moves, revision and clock is not what the state has in memory. */
+  /** Stored metadata differs from the state in memory. */
   | 'state'
-  /** Slots that should be empty here are not. */
+  /** A slot that should have been purged still has data. */
   | 'remains'
-  /** LevelDB could not read on: a block is damaged. */
+  /** LevelDB cannot read a block. */
   | 'unreadable';
 
 export interface Finding {
   readonly kind: FindingKind;
-  /** None where it cannot be told. */
+  /** Empty if the slots are unknown. */
   readonly slots: SlotRanges;
-  /** The user's key, where it is about one. */
+  /** The affected key, if there is exactly one. */
   readonly key: Uint8Array | null;
   readonly detail: string;
 }
@@ -35,9 +35,8 @@ interface MergedFinding extends Finding {
 
 export class Findings {
   readonly #findings: MergedFinding[] = [];
-  /** Of which the same is said of any number of slots. */
   readonly #byMessage = new Map<string, MergedFinding>();
-  /** With those that are not shown. */
+  /** Includes findings that were not kept. */
   count = 0;
 
   add(kind: FindingKind, slots: SlotRanges, key: Uint8Array | null, detail: string): void {
@@ -54,7 +53,6 @@ export class Findings {
     if (message !== null) this.#byMessage.set(message, finding);
   }
 
-  /** Of a row that belongs to no slot, or to one that its broken key does not tell. */
   addWithoutSlot(kind: FindingKind, detail: string): void {
     this.add(kind, NO_SLOTS, null, detail);
   }

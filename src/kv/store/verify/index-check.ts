@@ -1,7 +1,6 @@
 /**
- * Rows that follow from records: the slot index, times of expiry. Their values say nothing that could carry a checksum, so they
- * are held to what the records call for: by slot, each row that is called for is added to a sum of hashes and each row that is
- * there is taken off. What is left is not zero where they differ, whatever the order in which they are read.
+ * Checks the slot index and expiry indexes against the records, in constant memory. Each expected row adds its hash to
+ * a per-slot sum and each row found subtracts it, so a non-zero sum reveals a difference.
  */
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { addHash, hashPair, subtractHash } from '../format/digest.js';
@@ -10,16 +9,16 @@ export type IndexKind = 'index' | 'expiry' | 'idempotencyExpiry';
 
 interface Balance {
   readonly seed: number;
-  /** Called for and not there, or (below zero) there and not called for. */
+  /** Rows expected minus rows found, by slot. */
   readonly counts: Int32Array;
 }
 
 const balance = (seed: number): Balance => ({ seed, counts: new Int32Array(SLOT_COUNT) });
 
 const LABELS: Readonly<Record<IndexKind, string>> = {
-  index: 'of the index of keys',
-  expiry: 'of keys that expire',
-  idempotencyExpiry: 'of idempotency records that expire',
+  index: 'of the slot index',
+  expiry: 'of the key expiry index',
+  idempotencyExpiry: 'of the idempotency expiry index',
 };
 const KINDS = ['index', 'expiry', 'idempotencyExpiry'] as const;
 
@@ -33,7 +32,7 @@ export class IndexCheck {
     idempotencyExpiry: balance(0x1d3a7c14),
   };
 
-  /** A record calls for this row. */
+  /** Adds an index row that a record requires. */
   expected(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
@@ -41,7 +40,6 @@ export class IndexCheck {
     counts[slot] = counts[slot]! + 1;
   }
 
-  /** This row is there. */
   found(kind: IndexKind, slot: number, key: Uint8Array, value: Uint8Array): void {
     const { seed, counts } = this.#balances[kind];
     hashPair(seed, key, value);
@@ -49,7 +47,7 @@ export class IndexCheck {
     counts[slot] = counts[slot]! - 1;
   }
 
-  /** What is wrong with the slot's rows, once all have been read; null: nothing. */
+  /** After the scan, describes what is wrong with the slot's index rows, or returns null. */
   fault(slot: number): string | null {
     if (this.#isBalanced(slot)) return null;
     const parts = KINDS.flatMap((kind) => {
@@ -59,7 +57,7 @@ export class IndexCheck {
         ? [`${rows(missing)} ${LABELS[kind]} missing`]
         : [`${rows(-missing)} ${LABELS[kind]} too many`];
     });
-    return parts.length === 0 ? 'rows of its index are those of other keys' : parts.join(', ');
+    return parts.length === 0 ? 'index rows do not match the records' : parts.join(', ');
   }
 
   #isBalanced(slot: number): boolean {

@@ -1,6 +1,6 @@
 /**
- * What a replica keeps in memory of its state at one index: what its rows of that index are held to. Only copied while the mark
- * is applied, some 1.2 MB; whatever takes longer is done later, in slices.
+ * A copy of a replica's in-memory state at a checkpoint. Only the copy (about 1.2 MB) is made during apply; hashing
+ * follows later, in slices.
  */
 
 import { addSum, digestText } from '../format/digest.js';
@@ -15,7 +15,7 @@ export interface MemoryState {
   readonly index: number;
   readonly totals: SlotArrays;
   readonly control: SlotControl;
-  /** Hash of noted changes, removals and receipts. */
+  /** The hash of the dirty keys, tombstones and receipts. */
   readonly migrationHash: string;
   readonly meta: Meta;
 }
@@ -31,7 +31,7 @@ export function copyMemoryState(state: StoreState, index: number): MemoryState {
   };
 }
 
-/** As `StateMachine.stateHash` was at the index; null: the pace has ended it. */
+/** Computes `stateHash()` as of the checkpoint. Returns null if cancelled. */
 export async function hashMemoryState(
   { control, totals, migrationHash, meta }: MemoryState,
   throttle: ScanThrottle,

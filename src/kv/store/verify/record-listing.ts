@@ -1,6 +1,6 @@
 /**
- * Which records some slots have, by key: read where replicas, or records and sums, differ, so that the keys can be named. Reads
- * all records of the view again, since a record may be there that no index knows.
+ * Lists the records of suspect slots, so that a verification report can name the keys that differ. Scans the whole
+ * record table, because a record may be missing from the slot index.
  */
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
 import { digestText, hash } from '../format/digest.js';
@@ -22,19 +22,19 @@ import { eachRow, type ScanThrottle } from './throttled-scan.js';
 export interface ListedRecord {
   readonly slot: number;
   readonly key: Uint8Array;
-  /** The idempotency key; empty: this is the key's own record. */
+  /** The idempotency key, or empty for a plain key. */
   readonly token: string;
-  /** `present`; `rotten`: not what was written; `unlisted`: the index does not know it; `missing`: only the index knows it. */
+  /** `rotten`: corrupt. `unlisted`: not in the slot index. `missing`: only in the slot index. */
   readonly state: 'present' | 'rotten' | 'unlisted' | 'missing';
-  /** 0 where it has none, or cannot be told. */
+  /** 0 if unknown or not applicable. */
   readonly revision: number;
-  /** 32 hexadecimal digits; empty where there is nothing to hash. */
+  /** 32 hexadecimal digits, or empty if the record cannot be hashed. */
   readonly digest: string;
 }
 
 export interface RecordListing {
   readonly records: readonly ListedRecord[];
-  /** False: there are more. What is listed are the first ones in the order of keys, then the first idempotency records. */
+  /** False if the listing was truncated to the first keys and the first idempotency records. */
   readonly complete: boolean;
 }
 
@@ -48,7 +48,7 @@ class Listing {
   #bytes = 0;
   #count = 0;
 
-  /** False where there is no room: then it is not complete. */
+  /** Returns false and marks the listing incomplete if it is full. */
   add(record: ListedRecord): boolean {
     this.#bytes += record.key.length + record.token.length + RECORD_OVERHEAD_BYTES;
     this.#count++;
@@ -60,14 +60,14 @@ class Listing {
     return true;
   }
 
-  /** Of records and of idempotency records there is room for as many each. */
+  /** Keys and idempotency records have separate limits. */
   resetLimits(): void {
     this.#bytes = 0;
     this.#count = 0;
   }
 }
 
-/** null: the pace has ended it. */
+/** Returns null if cancelled. */
 export async function listRecords(
   reader: RowReader,
   slots: SlotRanges,
@@ -85,7 +85,7 @@ export async function listRecords(
     return listing.add(listedRecord(slot, key, row.value, isIndexed));
   });
   if (!all) return null;
-  // What comes after the last one that was listed need not be missing.
+  // After truncation, an indexed key that was not seen may still exist.
   if (listing.complete && indexComplete) {
     for (const name of indexed) {
       const key = Buffer.from(name, 'latin1');
@@ -96,7 +96,7 @@ export async function listRecords(
   return (await listIdempotency(reader, slots, throttle, listing)) ? listing : null;
 }
 
-/** The keys that the index has of the slots, as many as may be listed; null: the pace has ended it. */
+/** Returns the slots' keys according to the slot index, or null if cancelled. */
 async function keysByIndex(reader: RowReader, slots: SlotRanges, throttle: ScanThrottle): Promise<Set<string> | null> {
   const keys = new Set<string>();
   for (const [first, last] of slots) {
@@ -109,7 +109,7 @@ async function keysByIndex(reader: RowReader, slots: SlotRanges, throttle: ScanT
   return keys;
 }
 
-/** So many keys of slots are remembered at most, to tell which of them have no record. */
+/** Bounds the index keys held in memory. */
 const KEYS_MAX = 100_000;
 
 function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boolean): ListedRecord {
@@ -131,7 +131,7 @@ async function listIdempotency(
     const more = await eachRow(reader, idempotencyStart(first), idempotencyStart(last + 1), throttle, (row) => {
       const id = idOfIdempotencyRow(row.key);
       const fault = idempotencyFault(id, row.value);
-      // Its key cannot be told either.
+      // The key of a corrupt record cannot be trusted.
       if (fault !== null) return true;
       const { slot, key, token } = parseIdempotencyId(id);
       hashIdempotency(id, row.value);

@@ -1,7 +1,4 @@
-/**
- * Reads every record and every row that follows from one out of a view, checks each by itself, and adds up what they come to,
- * slot by slot: counts, bytes and digests as the state keeps them (digest.ts), made anew.
- */
+/** Scans all records and index rows of a checkpoint, verifies their checksums and recomputes each slot's totals. */
 import { SLOT_COUNT, slotOfKey } from '../../../shardctrl/index.js';
 import { hashIdempotency, idempotencyExpires, idempotencyFault } from '../format/idempotency-codec.js';
 import {
@@ -30,17 +27,17 @@ const ID_BYTES_MIN = 5;
 export class RecordScan {
   readonly totals: SlotArrays = newSlotArrays();
   readonly indexes: IndexCheck = new IndexCheck();
-  /** Slots with a record that cannot be added up, because it is not what was written. */
+  /** Slots with a record too corrupt to hash. */
   readonly corruptSlots: Set<number> = new Set();
   readonly #findings: Findings;
-  /** Of records and idempotency records, as the state counts bytes. */
+  /** Bytes scanned, counted as in the slot totals. */
   recordBytes = 0;
 
   constructor(findings: Findings) {
     this.#findings = findings;
   }
 
-  /** False: the pace has ended it. Rejects as the view does. */
+  /** Returns false if cancelled. */
   async run(reader: RowReader, throttle: ScanThrottle): Promise<boolean> {
     const tables: readonly (readonly [number, (key: Buffer, value: Buffer) => void])[] = [
       [Table.Record, (key, value) => this.#record(keyOfRecord(key), value)],
@@ -73,7 +70,7 @@ export class RecordScan {
       return;
     }
     if (slotOf(row) !== slot) {
-      this.#findings.add('rotten', [[slot, slot]], key, `the record says that its slot is ${slotOf(row)}`);
+      this.#findings.add('rotten', [[slot, slot]], key, `record header has the wrong slot ${slotOf(row)}`);
     }
     hashRecord(key, row);
     countRecord(this.totals, slot, bytes, true, true);
@@ -91,7 +88,7 @@ export class RecordScan {
   #idempotency(id: Buffer, row: Buffer): void {
     const fault = idempotencyFault(id, row);
     const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
-    if (slot >= SLOT_COUNT) return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record of no slot');
+    if (slot >= SLOT_COUNT) return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record has an invalid slot');
     const bytes = id.length + row.length;
     this.recordBytes += bytes;
     if (fault !== null) {
@@ -118,6 +115,6 @@ export class RecordScan {
   }
 
   #invalidKey(what: 'index' | 'expiry', row: Buffer): void {
-    this.#findings.addWithoutSlot('rotten', `a row of the ${what} has the key ${row.toString('hex')}, which is none`);
+    this.#findings.addWithoutSlot('rotten', `${what} row has an invalid key ${row.toString('hex')}`);
   }
 }

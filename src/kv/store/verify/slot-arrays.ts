@@ -1,4 +1,4 @@
-/** Sums of every slot, apart from where they are kept: a copy of them, or what records come to. */
+/** Creates, copies and compares arrays of slot totals. */
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { addHash } from '../format/digest.js';
 import type { SlotArrays } from '../format/slot-totals.js';
@@ -17,7 +17,7 @@ export const copySlotArrays = ({ keys, bytes, idempotency, digest }: SlotArrays)
   digest: digest.slice(),
 });
 
-/** One more record of the slot. `hashed`: its hash is in `digest.hash`; else it is counted without. */
+/** Adds a record to a slot's totals. If `hashed`, its hash must be in `hash` (see digest.ts). */
 export function countRecord(totals: SlotArrays, slot: number, bytes: number, isKey: boolean, hashed: boolean): void {
   const counts = isKey ? totals.keys : totals.idempotency;
   counts[slot] = counts[slot]! + 1;

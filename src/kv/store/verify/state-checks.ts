@@ -1,4 +1,4 @@
-/** Pure comparisons of what was read out of a view with what was kept in memory at its index. */
+/** Compares the rows read from a checkpoint with the in-memory state at the same log index. */
 import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState, slotsOf } from '../../../shardctrl/index.js';
 import type { SlotArrays } from '../format/slot-totals.js';
 import type { Findings } from './findings.js';
@@ -13,10 +13,10 @@ const counted = (count: number, what: string): string => `${count} ${what}${coun
 function countDetail(read: number, memory: number, what: string): string[] {
   if (read === memory) return [];
   const difference = counted(Math.abs(read - memory), what);
-  return [`${difference} ${read < memory ? 'missing' : 'too many'} (${read} on disk, ${memory} by the sums)`];
+  return [`${difference} ${read < memory ? 'missing' : 'too many'} (${read} on disk, ${memory} expected)`];
 }
 
-/** How the records of a slot differ from what is kept of them, in words; null: they do not. */
+/** Describes how a slot's records differ from its totals, or returns null. */
 export function totalsMismatch(read: SlotArrays, memory: SlotArrays, slot: number): string | null {
   if (sameCounts(read, memory, slot) && sameDigest(read, memory, slot)) return null;
   const details = [
@@ -26,11 +26,14 @@ export function totalsMismatch(read: SlotArrays, memory: SlotArrays, slot: numbe
   if (details.length > 0) return details.join(', ');
   const [bytes, expected] = [read.bytes[slot]!, memory.bytes[slot]!];
   return bytes === expected
-    ? 'as many records as the sums say, but not the same'
-    : `${bytes} bytes on disk, ${expected} by the sums`;
+    ? 'record counts match but the digest differs'
+    : `${bytes} bytes on disk, ${expected} expected`;
 }
 
-/** Records against sums in memory. Where a record is rotten and only the digest differs, that has been said. */
+/**
+ * Reports and returns the slots whose records or indexes are wrong. Does not report a digest mismatch that a corrupt
+ * record already explains.
+ */
 export function checkRecords(scan: RecordScan, memory: MemoryState, findings: Findings): SlotRanges {
   const suspect: number[] = [];
   for (let slot = 0; slot < SLOT_COUNT; slot++) {
@@ -46,16 +49,16 @@ export function checkRecords(scan: RecordScan, memory: MemoryState, findings: Fi
   return slotsOf(suspect);
 }
 
-/** What is stored besides records against what is in memory. */
+/** Reports differences between stored and in-memory metadata. */
 export function checkStoredState(stored: StoredState, memory: MemoryState, findings: Findings): void {
   for (let slot = 0; slot < SLOT_COUNT; slot++) {
     const fault = storedTotalsMismatch(stored.slots, memory.totals, slot);
     if (fault !== null) findings.add('state', singleSlot(slot), null, fault);
     if (!stored.slots.control.slotEquals(memory.control, slot))
-      findings.add('state', singleSlot(slot), null, 'where it stands in its moves is not stored as it is in memory');
+      findings.add('state', singleSlot(slot), null, 'stored migration state differs from memory');
   }
   if (stored.migrationHash !== memory.migrationHash)
-    findings.addWithoutSlot('state', 'receipts or notes of moves are not stored as they are in memory');
+    findings.addWithoutSlot('state', 'stored receipts, dirty keys or tombstones differ from memory');
   const { revision, clockMs } = memory.meta;
   const { meta } = stored;
   if (meta.revision !== revision || meta.clockMs !== clockMs)
@@ -70,10 +73,10 @@ function storedTotalsMismatch(stored: SlotArrays, memory: SlotArrays, slot: numb
   const describe = (totals: SlotArrays): string =>
     `${counted(totals.keys[slot]!, 'key')}, ${counted(totals.bytes[slot]!, 'byte')}`;
   const same = sameCounts(stored, memory, slot) ? ', with another digest' : '';
-  return `the stored sums say ${describe(stored)}, those in memory ${describe(memory)}${same}`;
+  return `stored totals are ${describe(stored)}, those in memory ${describe(memory)}${same}`;
 }
 
-/** Of a slot that has left: what the state says is still there, in words; null: nothing. */
+/** Describes what the state still holds of a slot that should be purged, or returns null. */
 export function describeLeftovers(
   { slots, dirtyKeys, tombstones }: StoredState,
   { totals }: MemoryState,
@@ -83,22 +86,21 @@ export function describeLeftovers(
   const state = slots.control.state[slot];
   const [keys, idempotency] = aborted ? [0, 0] : [totals.keys[slot]!, totals.idempotency[slot]!];
   const parts = [
-    ...(state === SlotState.None ? [] : [`it is in state ${STATES[state as SlotState]}`]),
-    ...(keys === 0 ? [] : [`the sums count ${counted(keys, 'key')}`]),
-    ...(idempotency === 0 ? [] : [`the sums count ${counted(idempotency, 'idempotency record')}`]),
-    ...(aborted || dirtyKeys.count(slot) + tombstones.count(slot) === 0 ? [] : ['there are notes of a move']),
+    ...(state === SlotState.None ? [] : [`slot is in state ${STATES[state as SlotState]}`]),
+    ...(keys === 0 ? [] : [`the totals count ${counted(keys, 'key')}`]),
+    ...(idempotency === 0 ? [] : [`the totals count ${counted(idempotency, 'idempotency record')}`]),
+    ...(aborted || dirtyKeys.count(slot) + tombstones.count(slot) === 0 ? [] : ['dirty keys or tombstones remain']),
   ];
   return parts.length === 0 ? null : parts.join(', ');
 }
 
-/** An import of the slot was aborted last, and nothing has come since. */
+/** True if the slot's last move was an aborted import. */
 export const wasAborted = ({ control }: MemoryState, slot: number): boolean =>
   control.state[slot] === SlotState.None && control.outcome[slot] === MoveOutcome.Aborted;
 
 /**
- * What is on disk of a slot that has left is what an import has brought that began later and was aborted: it is being purged, and
- * nobody has forgotten it. A slot that was given away comes to NONE only when nothing counted is left of it, and an import opens
- * only then; so what the state counts there has come later.
+ * True if the slot's records stem from a later, aborted import and are awaiting their own purge. An import starts only
+ * on an empty slot, so records included in the totals cannot be left over from the earlier move.
  */
 export function isAbortedImport(memory: MemoryState, slot: number, onDisk: number): boolean {
   return wasAborted(memory, slot) && onDisk <= memory.totals.keys[slot]! + memory.totals.idempotency[slot]!;

@@ -1,7 +1,4 @@
-/**
- * All that a replica would read of its state when it opens, read from a view: states and sums of slots, notes and removals of
- * moves, receipts, revision and clock.
- */
+/** Loads from a checkpoint the metadata that a replica would load at open. */
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { digestText } from '../format/digest.js';
 import { META_KEY, Table, tableStart } from '../format/key-layout.js';
@@ -12,15 +9,13 @@ import { decodeMeta, type Meta } from '../state/store-state.js';
 
 export interface StoredState {
   readonly slots: SlotTable;
-  /** Changed while exported, and removed while imported. */
   readonly dirtyKeys: ChangeTable;
   readonly tombstones: ChangeTable;
-  /** As in `KeptState`. */
   readonly migrationHash: string;
   readonly meta: Meta;
 }
 
-/** Rejects with `DamagedState` for the first row that is not what was written. */
+/** Rejects with `CorruptStateError` at the first corrupt row. */
 export async function readStoredState(reader: RowReader): Promise<StoredState> {
   const [meta] = await reader.range({ gte: META_KEY, lt: tableStart(Table.Meta + 1), limit: 1 });
   if (meta === undefined) throw new CorruptStateError('there is no meta row');

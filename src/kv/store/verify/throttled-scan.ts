@@ -1,4 +1,4 @@
-/** Reads the rows of a view page by page, no faster than whoever reads wants to. */
+/** Scans a range of rows in small pages, at a rate that the caller controls. */
 import type { EngineRow } from '../../../raft/index.js';
 import { keyAfter } from '../format/key-layout.js';
 import type { RowReader } from '../state/slot-table.js';
@@ -7,10 +7,12 @@ import type { RowReader } from '../state/slot-table.js';
 const PAGE_ROWS = 256;
 const PAGE_BYTES = 256 * 1024;
 
-/** Told how many bytes have been read. Resolves when the next page may be; false: read no further. */
+/** Called with the size of each page. Resolves when the next page may be read, or to false to cancel the scan. */
 export type ScanThrottle = (bytes: number) => Promise<boolean>;
 
-/** Calls `visit` for each row of the range, in order, until it returns false. False: the pace has ended it. */
+/**
+ * Calls `visit` for each row in order until it returns false. Returns false only if the throttle cancelled the scan.
+ */
 export async function eachRow(
   reader: RowReader,
   from: Buffer,

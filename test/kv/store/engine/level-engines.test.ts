@@ -157,8 +157,8 @@ describe('LevelDB engines', () => {
     it('are refused by name: CURRENT and the MANIFEST', async () => {
       const image = await flushedImage();
       const manifest = manifestOf(image);
-      await refuses(withoutFile(image, 'CURRENT'), /CURRENT: it is missing, but there is \d+\.ldb/);
-      await refuses(withFile(image, 'CURRENT', Buffer.alloc(0)), /CURRENT: it names no MANIFEST/);
+      await refuses(withoutFile(image, 'CURRENT'), /CURRENT: file is missing from a database that has \d+\.ldb/);
+      await refuses(withFile(image, 'CURRENT', Buffer.alloc(0)), /CURRENT: does not name a MANIFEST/);
       await refuses(
         withFile(image, 'CURRENT', Buffer.from('MANIFEST-999999\n')),
         /names MANIFEST-999999, which is missing/,

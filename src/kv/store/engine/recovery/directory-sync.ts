@@ -1,4 +1,4 @@
-/** Makes names durable: a file that was created, renamed or removed is so for certain only after its directory's fsync. */
+/** Fsyncs a directory, which makes the creation, renaming and removal of its files durable. */
 import { open } from 'node:fs/promises';
 
 export async function syncDirectory(path: string): Promise<void> {

@@ -1,17 +1,16 @@
 /**
- * Makes a LevelDB that lost power hold a true prefix of its writes.
+ * Truncates LevelDB's logs to a prefix of the writes after a power failure.
  *
- * LevelDB does not sync its log unless asked, not even the old one when it goes on to the next, and pages of a file reach
- * the disk in any order. Its recovery reads on behind a broken record and behind the lost end of an older log: the state
- * would lack writes in the middle. So the live logs are walked before LevelDB sees them; at the first record that is not
- * whole, or whose sequence number does not follow on the one before, that log is cut and all later ones are removed.
+ * LevelDB does not sync its logs, even on rotation, and its recovery continues past a broken record or a lost log tail.
+ * That would leave gaps in the state. This module runs first: at the first broken record or sequence gap, it truncates
+ * that log and removes all later ones.
  *
- *   log      := batch*                      records (level-record-format.ts) of "%06d.log" files, in order of number
+ *   log      := batch*                      records (record-format.ts) of "%06d.log" files, in order of number
  *   batch    := sequence u64le              of its first operation; one more for each further one
  *               count    u32le
  *               operation*
  *
- * What is lost that way had not been flushed: the shared log has it and replays it.
+ * The discarded writes were never flushed, so the Raft log still has them and replays them.
  */
 import { open, readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,7 +21,7 @@ import { walkRecords } from './record-format.js';
 const BATCH_HEADER_BYTES = 12;
 
 export interface LogRepair {
-  /** The file that was cut, where and why; null when every log was whole. */
+  /** The truncation, or null if there was none. */
   readonly cut: {
     readonly file: string;
     readonly atBytes: number;
@@ -38,7 +37,7 @@ export function logNumber(name: string): number | null {
   return digits === undefined ? null : Number(digits);
 }
 
-/** The logs that LevelDB would replay, oldest first. */
+/** Returns the logs that LevelDB would replay, oldest first. */
 function liveLogs(names: readonly string[], manifest: LevelManifest): { name: string; number: number }[] {
   return names
     .map((name) => ({ name, number: logNumber(name) ?? -1 }))
@@ -47,13 +46,13 @@ function liveLogs(names: readonly string[], manifest: LevelManifest): { name: st
     .sort((a, b) => a.number - b.number);
 }
 
-/** Checks that batches follow on each other, over file boundaries too. */
+/** Checks that the sequence numbers of batches are contiguous, also across files. */
 class SequenceCheck {
   readonly #startMax: number;
   #next: number | null = null;
 
   constructor(lastSequence: number) {
-    // The MANIFEST may be ahead of the log's beginning, since it notes the number in use when a compaction ends.
+    // The MANIFEST records the sequence number at the end of a compaction, so it may be ahead of the log's start.
     this.#startMax = lastSequence + 1;
   }
 
@@ -61,7 +60,7 @@ class SequenceCheck {
     return this.#next !== null;
   }
 
-  /** Why this batch does not follow, or null. */
+  /** Returns the reason to reject the batch, or null. */
   accept(batch: Buffer): string | null {
     if (batch.length < BATCH_HEADER_BYTES) return 'a batch is too short';
     const sequence = batch.readUInt32LE(0) + batch.readUInt32LE(4) * 2 ** 32;
@@ -88,10 +87,7 @@ async function removeAll(directory: string, names: readonly string[]): Promise<v
   if (names.length > 0) await syncDirectory(directory);
 }
 
-/**
- * `names`: what the directory holds. Nobody else may have the database open. Doing it again changes nothing; a crash in
- * the middle leaves logs that the next run cuts at the same place.
- */
+/** Repairs a closed database whose directory lists `names`. Idempotent, even if interrupted by a crash. */
 export async function repairLevelLogs(
   directory: string,
   names: readonly string[],
@@ -103,16 +99,16 @@ export async function repairLevelLogs(
   const sequence = new SequenceCheck(manifest.lastSequence);
   for (const [i, { name, number }] of logs.entries()) {
     if (i === 0 && manifest.logNumber > 0 && number > manifest.logNumber) {
-      // The MANIFEST is synced after the log it names was created: without that log we can't know what is missing.
+      // The log that the MANIFEST names is lost, so later logs may follow a gap.
       await removeAll(directory, later(0));
       return { cut: null, removed: later(0) };
     }
     const file = await readFile(join(directory, name));
     const { end, broken } = walkRecords(file, (batch) => sequence.accept(batch));
-    // A log is closed only when it has batches; without any, nothing says that the next one begins where it should.
+    // A rotated log is never empty. If this one is, the start of the next cannot be validated.
     const lostStart = !sequence.started && i < logs.length - 1;
     if (broken === null && !lostStart) continue;
-    // Later logs go first: if this stops halfway, the break is still there to be found.
+    // Remove later logs first, so that after a crash here the next run still finds the break.
     await removeAll(directory, later(i + 1));
     if (broken === null) return { cut: null, removed: later(i + 1) };
     await cut(join(directory, name), end);

@@ -1,9 +1,8 @@
 /**
- * A short MANIFEST in the place of a long one.
+ * Replaces a large MANIFEST with an equivalent small one before LevelDB opens it.
  *
- * LevelDB adds an edit for each table that it writes or drops, and begins a new MANIFEST only when it is opened. Until then it reads
- * the old one, and keeps in memory every table that was ever named there: three bytes for each one of the file, which grows
- * by up to a thousandth of all that is written. After months of uptime that would be more than a node has.
+ * The MANIFEST grows by up to 0.1% of the bytes written for as long as the database stays open. Replaying it takes
+ * LevelDB three times its size in memory, which after months of uptime can exceed what the node has.
  */
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,7 +10,7 @@ import { syncDirectory } from './directory-sync.js';
 import { COMPARATOR, type LevelManifest } from './manifest.js';
 import { encodeRecord } from './record-format.js';
 
-/** What 200,000 tables take, that is 400 GiB. */
+/** Enough for 200,000 live tables, or 400 GiB. */
 const REWRITE_BYTES = 16 * 1024 * 1024;
 
 function varint(value: number): Buffer {
@@ -23,14 +22,14 @@ function varint(value: number): Buffer {
 
 const field = (tag: number, value: number): Buffer => Buffer.concat([varint(tag), varint(value)]);
 
-/** All in one edit, as LevelDB begins its own. */
+/** Encodes the state as a single edit. */
 function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tables }: LevelManifest): Buffer {
   const edit = [
     field(1, COMPARATOR.length),
     Buffer.from(COMPARATOR),
     field(2, logNumber),
     field(9, prevLogNumber),
-    // LevelDB gives its next MANIFEST this number: not that of the one which is in force until then.
+    // The new file takes `nextFile`, and LevelDB must not reuse that number for its next MANIFEST.
     field(3, nextFile + 1),
     field(4, lastSequence),
   ];
@@ -38,7 +37,7 @@ function encodeManifest({ logNumber, prevLogNumber, nextFile, lastSequence, tabl
   return encodeRecord(Buffer.concat(edit));
 }
 
-/** The old one is in force until the new one is durable. LevelDB removes it, as it removes what a crash leaves of this. */
+/** The old MANIFEST stays current until the new one is durable. LevelDB deletes it, along with any crash leftovers. */
 export async function rewriteLargeManifest(directory: string, manifest: LevelManifest): Promise<void> {
   if (manifest.sizeBytes < REWRITE_BYTES) return;
   const number = String(manifest.nextFile).padStart(6, '0');

@@ -1,8 +1,8 @@
 /**
- * What LevelDB's MANIFEST says about a database: which logs are live, which tables exist.
+ * Parses LevelDB's MANIFEST to find the live logs and tables.
  *
  *   CURRENT   := the MANIFEST's file name, "\n"
- *   MANIFEST  := edit*                      each a record (level-record-format.ts), each changes what the earlier said
+ *   MANIFEST  := edit*                      each a record (record-format.ts), applied in order
  *   edit      := field*
  *   field     := 1 string                   comparator
  *              | 2 n                        log number: logs below it are obsolete
@@ -13,11 +13,10 @@
  *              | 7 level n size key key     table n is new
  *              | 9 n                        previous log number (old versions of LevelDB)
  *
- * All numbers are varints, all strings and keys have a varint length before them (db/version_edit.cc of LevelDB).
+ * Numbers are varints; strings and keys have a varint length prefix (db/version_edit.cc in LevelDB).
  *
- * LevelDB syncs every edit before it writes the next one. So bytes at the end that are no record, with no record after
- * them, are an edit that a power cut tore: as if it had never been written. Anything else is damage. Should rot have hit
- * the last edit, then leaving it out leads back to an earlier state, a prefix of the writes as well.
+ * LevelDB syncs each edit before writing the next, so invalid bytes with no record after them are a torn write and are
+ * dropped. Anything else is corruption. Dropping a corrupt last edit also yields a prefix of the writes.
  */
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -26,33 +25,33 @@ import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
 import { VarintReader } from './varint-reader.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
-/** An edit names a handful of tables. A longer torn tail is not one edit. */
+/** An edit names only a few tables, so a longer invalid tail is not a torn write. */
 const TORN_BYTES_MAX = 64 * 1024;
-/** Behind each key in a table: its sequence number and what it is. */
+/** The sequence number and type that follow each key in a table. */
 const TRAILER_BYTES = 8;
-/** Read at a time: months of edits may not fit into memory, and Node reads no file of 2 GiB as a whole. */
+/** The file is read in chunks because it may not fit in memory. */
 const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
 export interface LevelTable {
   readonly sizeBytes: number;
   readonly lastKey: Buffer;
-  /** The field of the edit that made it known, as it stands there. */
+  /** The encoded edit field that added the table. */
   readonly field: Buffer;
 }
 
 export interface LevelManifest {
   readonly file: string;
   readonly sizeBytes: number;
-  /** No file has this number or a higher one, but for logs. */
+  /** Higher than the number of any file except logs. */
   readonly nextFile: number;
   /** Logs with this number and above are live. */
   readonly logNumber: number;
-  /** 0: none. */
+  /** 0 if there is none. */
   readonly prevLogNumber: number;
   /** At least the sequence number before the first record of log `logNumber`. */
   readonly lastSequence: number;
   readonly tables: ReadonlyMap<number, LevelTable>;
-  /** Where the torn end begins that must go, or null. */
+  /** The offset of a torn tail to truncate, or null. */
   readonly tornAt: number | null;
 }
 
@@ -102,7 +101,7 @@ function tryEdit(draft: Draft, record: Buffer): string | null {
   }
 }
 
-/** Fewer bytes than asked for only at the end of the file. */
+/** Returns fewer than `length` bytes only at the end of the file. */
 async function readAt(file: FileHandle, from: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
   let have = 0;
@@ -112,14 +111,14 @@ async function readAt(file: FileHandle, from: number, length: number): Promise<B
   return bytes.subarray(0, have);
 }
 
-/** What is broken from `end` on is the last edit, and nothing else. */
+/** True if the invalid bytes from `end` on can be a single torn edit. */
 async function isTorn(file: FileHandle, sizeBytes: number, end: number): Promise<boolean> {
   if (sizeBytes - end > TORN_BYTES_MAX) return false;
   const block = end - (end % BLOCK_BYTES);
   return !hasRecordAfter(await readAt(file, block, sizeBytes - block), end - block);
 }
 
-/** Throws LevelFileError when the bytes are not a MANIFEST that LevelDB could have left behind. */
+/** Rejects with `LevelFileError` if the file is corrupt. */
 async function parseManifest(name: string, file: FileHandle): Promise<LevelManifest> {
   const draft: Draft = {
     comparator: null,
@@ -154,17 +153,17 @@ async function parseManifest(name: string, file: FileHandle): Promise<LevelManif
   return { file: name, sizeBytes, nextFile, logNumber, prevLogNumber, lastSequence, tables, tornAt };
 }
 
-/** null: there is no database yet. Rejects with LevelFileError when there must have been one. */
+/** Returns null if there is no database yet. Rejects with `LevelFileError` if files are missing or corrupt. */
 export async function readManifest(directory: string, names: readonly string[]): Promise<LevelManifest | null> {
   if (!names.includes('CURRENT')) {
     // Before LevelDB writes its first row it makes CURRENT durable.
     const rows = names.find((name) => /\.(ldb|sst)$/.test(name));
-    if (rows !== undefined) throw new LevelFileError('CURRENT', `it is missing, but there is ${rows}`);
+    if (rows !== undefined) throw new LevelFileError('CURRENT', `file is missing from a database that has ${rows}`);
     return null;
   }
   const current = await readFile(join(directory, 'CURRENT'), 'latin1');
   const name = /^(MANIFEST-\d+)\n$/.exec(current)?.[1];
-  if (name === undefined) throw new LevelFileError('CURRENT', 'it names no MANIFEST');
+  if (name === undefined) throw new LevelFileError('CURRENT', 'does not name a MANIFEST');
   if (!names.includes(name)) throw new LevelFileError('CURRENT', `it names ${name}, which is missing`);
   const file = await open(join(directory, name));
   try {

@@ -21,7 +21,7 @@ const FIRST = 2;
 const MIDDLE = 3;
 const LAST = 4;
 
-/** LevelDB stores no CRC plainly, since a CRC over data that embeds CRCs is weak. */
+/** LevelDB masks stored CRCs, because a CRC over data that embeds CRCs is weak. */
 export function maskedCrc(bytes: Uint8Array): number {
   const crc = crc32c(bytes);
   return (((crc >>> 15) | (crc << 17)) + CRC_MASK_DELTA) >>> 0;
@@ -32,7 +32,7 @@ type Fragment =
   | { readonly kind: 'end' }
   | { readonly kind: 'broken'; readonly reason: string };
 
-/** Where the record after this offset has its header: not in the trailer of a block. */
+/** Returns the offset of the next header, skipping a block trailer. */
 function headerAt(offset: number): number {
   const left = BLOCK_BYTES - (offset % BLOCK_BYTES);
   return left < HEADER_BYTES ? offset + left : offset;
@@ -46,12 +46,12 @@ function readFragment(file: Buffer, from: number): Fragment {
   const length = file.readUInt16LE(at + 4);
   const type = file[at + 6]!;
   const end = at + HEADER_BYTES + length;
-  if (type < FULL || type > LAST) return { kind: 'broken', reason: `there is no record type ${type}` };
+  if (type < FULL || type > LAST) return { kind: 'broken', reason: `unknown record type ${type}` };
   if ((at % BLOCK_BYTES) + HEADER_BYTES + length > BLOCK_BYTES) {
     return { kind: 'broken', reason: 'a record runs over the end of its block' };
   }
   if (end > file.length) return { kind: 'broken', reason: 'the file ends within a record' };
-  // Type and data lie side by side, in the order in which the CRC takes them.
+  // The CRC covers the type byte and the data that follows it.
   if (maskedCrc(file.subarray(at + 6, end)) !== crc) return { kind: 'broken', reason: 'a record fails its CRC' };
   return { kind: 'fragment', type, data: file.subarray(at + HEADER_BYTES, end), end };
 }
@@ -64,14 +64,14 @@ export interface RecordWalk {
 }
 
 /**
- * Hands every logical record of a file to `visit`, in order, until the first that is not whole or that `visit` refuses with a
- * reason. The file may come in pieces, each of whole blocks but the last. Records may be views into them.
+ * Passes each logical record to `visit`, stopping at the first that is broken or for which `visit` returns a reason.
+ * All chunks except the last must consist of whole blocks. Records may be views into the chunks.
  */
 export class RecordWalker {
   readonly #visit: (record: Buffer) => string | null;
   #end = 0;
   #broken: string | null = null;
-  /** Bytes of the pieces before. */
+  /** The total size of earlier chunks. */
   #before = 0;
   #parts: Buffer[] | null = null;
 
@@ -79,7 +79,7 @@ export class RecordWalker {
     this.#visit = visit;
   }
 
-  /** False: what comes behind does not matter. */
+  /** Returns false once the walk has stopped. */
   push(chunk: Buffer): boolean {
     for (let at = 0; this.#broken === null; ) {
       const next = readFragment(chunk, at);
@@ -91,7 +91,7 @@ export class RecordWalker {
     return this.#broken === null;
   }
 
-  /** To be called once, behind the last piece. */
+  /** Call once, after the last chunk. */
   finish(): RecordWalk {
     if (this.#parts !== null) this.#broken ??= 'the file ends between parts of a record';
     return { end: this.#end, broken: this.#broken };
@@ -116,7 +116,7 @@ export function walkRecords(file: Buffer, visit: (record: Buffer) => string | nu
   return walker.finish();
 }
 
-/** One logical record, as it stands at the start of a file. */
+/** Encodes one logical record for the start of a file. */
 export function encodeRecord(record: Buffer): Buffer {
   const capacity = BLOCK_BYTES - HEADER_BYTES;
   const fragments: Buffer[] = [];
@@ -133,7 +133,7 @@ export function encodeRecord(record: Buffer): Buffer {
   return Buffer.concat(fragments);
 }
 
-/** Whether a record begins anywhere behind the header at `brokenAt`: what is broken there then is not merely the end of the file. */
+/** True if a valid record starts after `brokenAt`, which rules out a torn tail. */
 export function hasRecordAfter(file: Buffer, brokenAt: number): boolean {
   for (let at = headerAt(brokenAt) + 1; at + HEADER_BYTES <= file.length; at++) {
     const fragment = readFragment(file, at);

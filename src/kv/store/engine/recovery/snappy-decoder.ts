@@ -1,5 +1,5 @@
 /**
- * Decodes Snappy's raw format (format_description.txt of Snappy), in which LevelDB packs the index of a table.
+ * Decodes the raw Snappy format (format_description.txt in Snappy), which LevelDB uses for a table's index.
  *
  *   block    := length varint, element*
  *   element  := literal | copy, told apart by the low two bits of the first byte
@@ -11,18 +11,18 @@ function literalLength(reader: VarintReader, tag: number): number {
   return short < 60 ? short + 1 : reader.bytes(short - 59).readUIntLE(0, short - 59) + 1;
 }
 
-/** Copies may overlap what they write: that is how a run is packed. */
+/** Copies byte by byte, because an overlapping copy encodes a run. */
 function copyWithin(out: Buffer, at: number, offset: number, length: number): void {
-  if (offset === 0 || offset > at || at + length > out.length) throw new RangeError('a copy reaches outside');
+  if (offset === 0 || offset > at || at + length > out.length) throw new RangeError('copy is out of bounds');
   for (let i = 0; i < length; i++) out[at + i] = out[at + i - offset]!;
 }
 
-/** Throws RangeError when the bytes are not Snappy's. */
+/** Throws `RangeError` on invalid input. */
 export function decodeSnappy(packed: Buffer): Buffer {
   const reader = new VarintReader(packed);
   const length = reader.number();
-  // A copy element makes at most 64 bytes out of 2: refuse a length that nothing could fill before allocating it.
-  if (length > packed.length * 64) throw new RangeError('the length cannot be true');
+  // An element expands to at most 64 bytes. Reject an impossible length before allocating it.
+  if (length > packed.length * 64) throw new RangeError('declared length is too large');
   const out = Buffer.alloc(length);
   let at = 0;
   while (!reader.done) {
@@ -30,7 +30,7 @@ export function decodeSnappy(packed: Buffer): Buffer {
     const kind = tag & 3;
     if (kind === 0) {
       const literal = reader.bytes(literalLength(reader, tag));
-      if (at + literal.length > length) throw new RangeError('more data than announced');
+      if (at + literal.length > length) throw new RangeError('more data than declared');
       at += literal.copy(out, at);
       continue;
     }
@@ -42,6 +42,6 @@ export function decodeSnappy(packed: Buffer): Buffer {
     copyWithin(out, at, offset, copied);
     at += copied;
   }
-  if (at !== length) throw new RangeError('less data than announced');
+  if (at !== length) throw new RangeError('less data than declared');
   return out;
 }

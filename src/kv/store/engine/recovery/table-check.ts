@@ -1,6 +1,6 @@
 /**
- * Verifies the checksums that LevelDB writes into its tables and, as bound to Node, never looks at: a flipped bit would
- * give wrong bytes, or, in a table's filter, hide a row (F38).
+ * Verifies the block checksums of LevelDB's tables, which the Node binding never checks. A flipped bit would otherwise
+ * return wrong data or, in a filter block, hide a row. See table/format.cc and doc/table_format.md in LevelDB.
  *
  *   table    := block* footer               data blocks, filter block, meta index, index; each checked by its trailer
  *   block    := content, type u8, crc u32le type: 0 plain, 1 Snappy; masked CRC-32C over content and type
@@ -8,8 +8,6 @@
  *   handle   := offset varint, size varint  of a block's content
  *   index    := entry* restart* count       restarts and their count are u32le; values are handles
  *   entry    := shared varint, rest varint, valueLength varint, key bytes (rest), value
- *
- * (table/format.cc and doc/table_format.md of LevelDB.)
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,7 +19,7 @@ import { VarintReader } from './varint-reader.js';
 
 const FOOTER_BYTES = 48;
 const TRAILER_BYTES = 5;
-/** Tables read at a time: of libuv's four threads one stays free. */
+/** Concurrent reads. Leaves one of libuv's four threads free. */
 const READERS = 3;
 const MAGIC = 0xdb4775248b80fb57n;
 const PLAIN = 0;
@@ -34,7 +32,7 @@ interface Handle {
 
 const readHandle = (reader: VarintReader): Handle => ({ offset: reader.number(), size: reader.number() });
 
-/** The content as stored. Throws RangeError when it fails its CRC or lies outside. */
+/** Returns a block's stored content. Throws `RangeError` if it is out of bounds or fails its CRC. */
 function checkBlock(table: Buffer, { offset, size }: Handle): Buffer {
   const end = offset + size;
   if (end + TRAILER_BYTES > table.length - FOOTER_BYTES) throw new RangeError('a block lies outside the file');
@@ -52,7 +50,7 @@ function unpack(table: Buffer, handle: Handle): Buffer {
   throw new RangeError(`unknown compression ${type}`);
 }
 
-/** The handles that an index or meta index block holds. */
+/** Returns the handles in an index or meta index block. */
 function handlesIn(block: Buffer): Handle[] {
   if (block.length < 4) throw new RangeError('an index is too short');
   const restarts = block.readUInt32LE(block.length - 4);
@@ -70,11 +68,11 @@ function handlesIn(block: Buffer): Handle[] {
   return handles;
 }
 
-/** Throws RangeError with the reason when any of its blocks is not as written. */
+/** Throws `RangeError` if any block is corrupt. */
 export function checkTable(table: Buffer): void {
   if (table.length < FOOTER_BYTES) throw new RangeError('it is too short');
   const footer = table.subarray(table.length - FOOTER_BYTES);
-  if (footer.readBigUInt64LE(FOOTER_BYTES - 8) !== MAGIC) throw new RangeError('it does not end as a table does');
+  if (footer.readBigUInt64LE(FOOTER_BYTES - 8) !== MAGIC) throw new RangeError('bad table magic number');
   const reader = new VarintReader(footer);
   const metaIndex = readHandle(reader);
   const index = readHandle(reader);
@@ -107,11 +105,11 @@ async function checkTableFile(
   }
 }
 
-/** Rejects with LevelFileError at the first table of the MANIFEST that is missing, of another size, or fails a checksum. */
+/** Rejects with `LevelFileError` if a live table is missing, has the wrong size or fails a checksum. */
 export async function checkTables(directory: string, names: readonly string[], manifest: LevelManifest): Promise<void> {
   const present = new Set(names);
   const tables = manifest.tables.entries();
-  // One iterator for all readers: each takes the next table when it is done with its last.
+  // The readers share one iterator as their work queue.
   const reader = async (): Promise<void> => {
     for (const [number, { sizeBytes }] of tables) await checkTableFile(directory, present, number, sizeBytes);
   };

@@ -1,4 +1,4 @@
-/** Reads LevelDB's variable-length integers and length-prefixed strings (util/coding.cc). Throws RangeError at the end. */
+/** Reads LevelDB's varints and length-prefixed strings (util/coding.cc). Throws `RangeError` on invalid input. */
 export class VarintReader {
   readonly #bytes: Buffer;
   #at = 0;
@@ -11,17 +11,17 @@ export class VarintReader {
     return this.#at >= this.#bytes.length;
   }
 
-  /** What has been read so far. */
+  /** The current offset. */
   get at(): number {
     return this.#at;
   }
 
-  /** All that has been read since it was there. */
+  /** Returns the bytes between `at` and the current offset. */
   since(at: number): Buffer {
     return this.#bytes.subarray(at, this.#at);
   }
 
-  /** Up to 2^53 - 1: no file or sequence number gets there. */
+  /** Reads a varint of up to 2^53 - 1, which is enough for any file or sequence number. */
   number(): number {
     let value = 0;
     for (let scale = 1; scale <= 2 ** 63; scale *= 128) {
@@ -42,7 +42,7 @@ export class VarintReader {
     return this.#bytes.subarray(this.#at - length, this.#at);
   }
 
-  /** A string with its length before it. */
+  /** Reads a length-prefixed string. */
   string(): Buffer {
     return this.bytes(this.number());
   }
