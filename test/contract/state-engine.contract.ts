@@ -378,7 +378,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
 
       it('refuse a second open, and names that could leave the directory', async () => {
-        await expect(engines.open('shard-1')).rejects.toThrow(/open already/);
+        await expect(engines.open('shard-1')).rejects.toThrow(/already open/);
         for (const name of ['', '..', 'a/b', 'A', '.trash-1', 'a b']) {
           await expect(engines.open(name)).rejects.toThrow(/invalid engine name/);
         }

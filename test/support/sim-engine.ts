@@ -60,7 +60,7 @@ export class SimEngines implements StateEngines {
   async open(name: string): Promise<StateEngine> {
     const generation = this.#generation;
     if (!/^[a-z0-9-]+$/.test(name)) throw new Error(`invalid engine name ${JSON.stringify(name)}`);
-    if (this.#handles.has(name)) throw new Error(`engine ${name} is open already`);
+    if (this.#handles.has(name)) throw new Error(`engine ${name} is already open`);
     if (!this.#disks.has(name) && this.#options.failsToCreate?.() === true) throw noSpaceError(name);
     const handle = new SimEngine(
       name,

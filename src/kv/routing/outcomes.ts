@@ -4,7 +4,10 @@ import { shardName } from '../../shardctrl/index.js';
 import type { KvOutcome } from '../api/index.js';
 import type { KvRecord, WriteResult } from '../store/index.js';
 
-export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => ({ shard: shardName(shard), ...result });
+export const writeOutcome = (result: WriteResult, shard: GroupId): KvOutcome => ({
+  shard: shardName(shard),
+  ...result,
+});
 
 export function foundOutcome(record: KvRecord, expiresInMs: number | null, shard: GroupId): KvOutcome {
   const { value, contentType, revision, version } = record;

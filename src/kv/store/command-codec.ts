@@ -58,7 +58,8 @@ export const addsData = (command: Uint8Array): boolean => traitsOf(command)?.add
 /** True for a write with a TTL, whose effect depends on an accurate timestamp. */
 export const hasTtl = (command: Buffer): boolean => traitsOf(command)?.takesTtl === true && writeHasTtl(command);
 
-export const hasIdempotencyKey = (command: Buffer): boolean => traitsOf(command)?.isWrite === true && writeHasToken(command);
+export const hasIdempotencyKey = (command: Buffer): boolean =>
+  traitsOf(command)?.isWrite === true && writeHasToken(command);
 
 /** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
 export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly token: Idempotency | null } | null {

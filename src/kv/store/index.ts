@@ -1,20 +1,37 @@
 /** Public interface of the shard state machine. See docs/design/storage.md. */
-export type { Condition, DeleteCommand, Idempotency, KvRecord, ListItem, PutCommand, WriteCommand, WriteResult } from '../api/keys.js';
-export { addsData, decodeCommand, encodeCommand, hasIdempotencyKey, hasTtl, stampCommand, writeTarget } from './command-codec.js';
+export type {
+  Condition,
+  DeleteCommand,
+  Idempotency,
+  KvRecord,
+  ListItem,
+  PutCommand,
+  WriteCommand,
+  WriteResult,
+} from '../api/keys.js';
+export {
+  addsData,
+  decodeCommand,
+  encodeCommand,
+  hasIdempotencyKey,
+  hasTtl,
+  stampCommand,
+  writeTarget,
+} from './command-codec.js';
 export type { ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
 export { CorruptStateError } from './format/corrupt-state-error.js';
 export type { ListPage, ListRequest, LookupResult, NotServing, PageRecord } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';
+export type { ExportCursor, ExportPage } from './migration/export-scan.js';
 export type { ForgetCommand } from './migration/forget-command.js';
 export type { PageCommand } from './migration/page-command.js';
 export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
-export type { KeyChange } from './state/store-state.js';
-export type { ExportCursor, ExportPage } from './migration/export-scan.js';
 export { PURGE_RECORDS } from './state/export-cache.js';
+export type { KeyChange } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
 export type { Finding, FindingKind } from './verify/findings.js';

@@ -50,15 +50,15 @@ export class KvStateMachine implements StateMachine {
 
   /** A longer totals `journal` rewrites the totals blocks less often but takes longer to read at open. */
   constructor(journal?: JournalSize, onKeyChange?: KeyChangeListener) {
- this.#onKeyChange = onKeyChange;
+    this.#onKeyChange = onKeyChange;
     this.#journal = journal;
   }
 
   /** Loads the state. Rejects with `CorruptStateError`, or a plain error for an unsupported layout version. */
   async open(engine: StateEngine, rows: ViewableRows): Promise<void> {
     this.#state = await StoreState.open(engine, rows, this.#journal);
- this.#state.onKeyChange = this.#onKeyChange;
- this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
+    this.#state.onKeyChange = this.#onKeyChange;
+    this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
   }
 
   get #opened(): StoreState {

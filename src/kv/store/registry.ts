@@ -8,11 +8,38 @@ import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
 import { page } from './migration/page-command.js';
 import { purge } from './migration/purge-command.js';
-import { abortImport, bar, beginExport, deleteSlots, freeze, init, install, thaw, unfreeze } from './migration/slot-commands.js';
+import {
+  abortImport,
+  bar,
+  beginExport,
+  deleteSlots,
+  freeze,
+  init,
+  install,
+  thaw,
+  unfreeze,
+} from './migration/slot-commands.js';
 import { mark } from './verify/mark-command.js';
 
 /** In order of tag. Tag 5 is retired. */
-const COMMANDS = [put, deleteKey, expire, page, init, mark, purge, forget, beginExport, freeze, install, bar, thaw, abortImport, unfreeze, deleteSlots] as const;
+const COMMANDS = [
+  put,
+  deleteKey,
+  expire,
+  page,
+  init,
+  mark,
+  purge,
+  forget,
+  beginExport,
+  freeze,
+  install,
+  bar,
+  thaw,
+  abortImport,
+  unfreeze,
+  deleteSlots,
+] as const;
 
 type Registered = (typeof COMMANDS)[number];
 export type KvCommand = ReturnType<Registered['decode']>;
@@ -40,6 +67,7 @@ export const isWrite = (command: KvCommand): command is WriteCommand => 'key' in
 export const isWriteResult = (result: KvResult): result is WriteResult =>
   result.kind !== 'conflict' && result.kind !== 'not_serving' && WRITE_RESULT_KINDS.has(result.kind);
 
-export const definitionOf = (command: KvCommand): AnyDefinition => (isWrite(command) ? writes : internal).get(command.kind)!;
+export const definitionOf = (command: KvCommand): AnyDefinition =>
+  (isWrite(command) ? writes : internal).get(command.kind)!;
 
 export const definitionOfTag = (tag: number): AnyDefinition | undefined => byTag[tag];

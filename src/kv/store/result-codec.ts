@@ -14,9 +14,9 @@
  */
 import { SlotState } from '../../shardctrl/index.js';
 import { ByteReader, DecodeError } from './format/byte-reader.js';
-import { type KvResult, RESULT_KINDS } from './registry.js';
-import type { LookupResult, NotServing } from './format/types.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './format/content-type.js';
+import type { LookupResult, NotServing } from './format/types.js';
+import { type KvResult, RESULT_KINDS } from './registry.js';
 
 const FORMAT = 1;
 /** Tag 9 is retired. */
@@ -32,7 +32,14 @@ const Kind = {
   Json: 10,
 } as const;
 
-const BINARY_KINDS: readonly unknown[] = ['stored', 'deleted', 'missing', 'precondition_failed', 'conflict', 'not_serving'];
+const BINARY_KINDS: readonly unknown[] = [
+  'stored',
+  'deleted',
+  'missing',
+  'precondition_failed',
+  'conflict',
+  'not_serving',
+];
 const JSON_KINDS = new Set([...RESULT_KINDS].filter((kind) => !BINARY_KINDS.includes(kind)));
 
 function allocate(bytes: number, kind: number): Buffer {

@@ -43,14 +43,14 @@ it('a purge may name the first slot and the last', () => {
 });
 
 it.each<[string, KvCommand, string]>([
-  ['a purge of no slot', purge(), 'no ordered set'],
-  ['a purge of one slot twice', purge(part(5), part(5)), 'no ordered set'],
-  ['a purge beyond the last slot', purge(part(SLOT_COUNT)), 'no ordered set'],
-  ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expiresMs: 0 }])), 'not of slot 5'],
+  ['a purge of no slot', purge(), 'invalid slot set'],
+  ['a purge of one slot twice', purge(part(5), part(5)), 'invalid slot set'],
+  ['a purge beyond the last slot', purge(part(SLOT_COUNT)), 'invalid slot set'],
+  ['a purge of a key of another slot', purge(part(5, [{ key: Buffer.from('k'), expiresMs: 0 }])), 'outside slot 5'],
   [
     'a note beyond the last slot',
     { kind: 'forget', rows: [Buffer.of(Table.DirtyKey, SLOT_COUNT >> 8, 0, 0)] },
-    'no note',
+    'not a dirty key',
   ],
 ])('%s is malformed', (_, command, why) => {
   expect(decodeCommand(encodeCommand(command, 1))).toEqual({ kind: 'malformed', detail: expect.stringContaining(why) });

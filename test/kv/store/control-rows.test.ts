@@ -192,8 +192,12 @@ describe('a receipt', () => {
     expect(() => decodeReceipt(key, Buffer.of(2))).toThrow('a receipt has format 2, expected 1');
     expect(() => decodeReceipt(key, row.subarray(0, 4))).toThrow('checksum of a receipt does not match');
     expect(() => decodeReceipt(receiptKey(8), row)).toThrow('checksum of a receipt does not match');
-    expect(() => decodeReceipt(key, signed(Buffer.from(row.subarray(0, 20))))).toThrow('a receipt is truncated in index');
-    expect(() => decodeReceipt(key, signed(Buffer.concat([row, Buffer.of(0)])))).toThrow('a receipt 1 trailing bytes');
+    expect(() => decodeReceipt(key, signed(Buffer.from(row.subarray(0, 20))))).toThrow(
+      'a receipt is truncated in index',
+    );
+    expect(() => decodeReceipt(key, signed(Buffer.concat([row, Buffer.of(0)])))).toThrow(
+      'a receipt has 1 trailing bytes',
+    );
   });
 });
 

@@ -61,7 +61,7 @@ describe('a purge after a copy', () => {
     const shard = await shardAfter(...written('{a}', 2), { kind: 'begin_export', move: 7, slots: BOTH });
     await shard.engine.write([{ key: slotIndexKey(A[0]![0], Buffer.from('{a}')), value: Buffer.alloc(0) }]);
     await exportSince(shard, BOTH, null);
-    await expect(purged(shard)).rejects.toThrow('names no record');
+    await expect(purged(shard)).rejects.toThrow('has no record');
   });
 
   it('keeps to a limit that is smaller than the pieces that it knows', async () => {

@@ -88,7 +88,7 @@ describe('a purge', () => {
           value: Buffer.concat([row.subarray(0, 20), Buffer.of(row[20]! ^ 1), row.subarray(21)]),
         }),
       ],
-      ['names no record', () => ({ key: recordKey(key), value: null })],
+      ['has no record', () => ({ key: recordKey(key), value: null })],
       ['fewer records', () => ({ key: index, value: null })],
     ];
     for (const [what, harm] of harms) {

@@ -100,12 +100,12 @@ describe('the slots of a shard', () => {
 
   it('that would hold less than nothing are damaged (F38)', () => {
     const table = new SlotTable();
-    expect(() => subtract(table, 1, 'key')).toThrow('sums of slot 1 fell below zero');
+    expect(() => subtract(table, 1, 'key')).toThrow('totals of slot 1 fell below zero');
     const other = new SlotTable();
     add(other, 1, 'a', true);
     add(other, 1, 'b', false);
     record('a');
-    expect(() => other.subtract(1, 100, true)).toThrow('sums of slot 1 fell below zero');
+    expect(() => other.subtract(1, 100, true)).toThrow('totals of slot 1 fell below zero');
   });
 });
 

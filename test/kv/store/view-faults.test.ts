@@ -87,7 +87,7 @@ describe('F38: a view names', () => {
   it('notes of a slot that should have gone, and notes that are not stored', async () => {
     const shard = await shardAfter({ kind: 'begin_export', move: 7, slots: A }, put('{a}', 'v'));
     expect(await found(shard, { records: true, gone: A })).toEqual([
-      expect.stringMatching(/exporting.*notes of a move/),
+      expect.stringMatching(/exporting.*dirty keys or tombstones/),
     ]);
     const [note] = await tableRows(shard.engine, Table.DirtyKey);
     await shard.engine.write([{ key: note!.key, value: null }]);

@@ -151,7 +151,7 @@ describe('a command', () => {
     for (let length = 0; length < end; length++) {
       expect(decodeCommand(whole.subarray(0, length)), `${length} bytes`).toMatchObject({ kind: 'malformed' });
     }
-    if (command.kind !== 'put') expect(problem(bytes, '00')).toContain('bytes too many');
+    if (command.kind !== 'put') expect(problem(bytes, '00')).toContain('trailing bytes');
   });
 
   it('is refused by what is wrong with it', () => {
@@ -208,10 +208,7 @@ describe('a command', () => {
       bytes.writeDoubleLE(revision);
       return problem('010c', STAMP, TWO, THREE, SLOTS_BYTES, DIGEST, hex(bytes), FIVE);
     };
-    expect([install(2 ** 52), install(2 ** 52 + 1)]).toEqual([
-      'none',
-      'command has a revision out of range',
-    ]);
+    expect([install(2 ** 52), install(2 ** 52 + 1)]).toEqual(['none', 'command has a revision out of range']);
   });
 
   it('that the API must have refused is a mistake of the caller', () => {
@@ -317,7 +314,7 @@ describe('a result', () => {
     expect(result('010b')).toEqual(wrong('result has unknown kind 11'));
     expect(result('0108')).toEqual(wrong('result has unknown kind 8'));
     expect(lookup('0101')).toEqual(wrong('result has unknown kind 1'));
-    expect(result('0103', '00')).toEqual(wrong('result 1 trailing bytes'));
+    expect(result('0103', '00')).toEqual(wrong('result has 1 trailing bytes'));
     expect(result('0106', '3412', '06', TWO)).toEqual(wrong('result has unknown slot state 6'));
     expect(result('0106', '3412', '05', TWO)).toMatchObject({ kind: 'not_serving', state: 5 });
     expect(result('010a', text('{'))).toEqual(wrong('result is not valid JSON'));
@@ -395,7 +392,7 @@ describe('a record on its way to another shard', () => {
     const elsewhere = encodeRecord(key, { ...fields, slot: slot ^ 1 }, Buffer.from('v'));
     expect(problemOf(encodePageRecord(PageKind.Key, key, '', elsewhere))).toThrow('of another slot');
     const fraction = encodeRecord(key, { ...fields, version: 0.5 }, Buffer.from('v'));
-    expect(problemOf(encodePageRecord(PageKind.Key, key, '', fraction))).toThrow('no whole numbers');
+    expect(problemOf(encodePageRecord(PageKind.Key, key, '', fraction))).toThrow('invalid revision, version or expiry');
     expect(problemOf(encodePageRecord(PageKind.Idempotency, key, 'u', remembered))).toThrow('idempotency record');
     const stray = encodeIdempotency(place, slot ^ 1, Buffer.alloc(16, 7), 9, { kind: 'missing' });
     expect(problemOf(encodePageRecord(PageKind.Idempotency, key, 't', stray))).toThrow('of another slot');

@@ -37,10 +37,8 @@ export type CursorDecoding =
 
 export function decodeCursor(text: string, bounds: Bounds): CursorDecoding {
   const bytes = decodeBase64url(text);
-  if (bytes === null || bytes.length < 1 + DIGEST_BYTES)
-    return { ok: false, detail: 'cursor is malformed' };
-  if (bytes[0] !== VERSION)
-    return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
+  if (bytes === null || bytes.length < 1 + DIGEST_BYTES) return { ok: false, detail: 'cursor is malformed' };
+  if (bytes[0] !== VERSION) return { ok: false, detail: `cursor is of version ${bytes[0]}, expected ${VERSION}` };
   if (!digestOf(bounds).equals(bytes.subarray(1, 1 + DIGEST_BYTES))) {
     return { ok: false, detail: 'cursor belongs to a list with other bounds (prefix, start, end)' };
   }

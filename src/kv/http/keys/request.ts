@@ -5,8 +5,8 @@
 import { createHash } from 'node:crypto';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { Consistency, KvRequest, RequestContext } from '../../api/index.js';
-import { fail } from '../../api/result.js';
 import type { Condition, Idempotency } from '../../api/keys.js';
+import { fail } from '../../api/result.js';
 import {
   durationParameter,
   encodingParameter,

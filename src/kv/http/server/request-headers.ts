@@ -1,7 +1,7 @@
 /** Parses request headers: conditions, idempotency key, content type and request id. */
 
-import { fail } from '../../api/result.js';
 import type { Condition } from '../../api/keys.js';
+import { fail } from '../../api/result.js';
 import type { Parsed } from './query.js';
 import type { Rejection } from './response.js';
 

@@ -5,10 +5,10 @@
 import type { EngineSnapshot } from '../../../raft/index.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 import type { ListItem } from '../../api/keys.js';
-import type { ListPage, ListRequest } from '../format/types.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { keyAfter, keyOfRecord, META_KEY, recordKey, Table, tableStart } from '../format/key-layout.js';
-import { decodeRecord, expiresOf, headFault, decodeCheckedRecord, slotOf } from '../format/record-codec.js';
+import { decodeCheckedRecord, decodeRecord, expiresOf, headFault, slotOf } from '../format/record-codec.js';
+import type { ListPage, ListRequest } from '../format/types.js';
 import { servedInBlock } from '../state/slot-control.js';
 import { decodeMeta, type StoreState } from '../state/store-state.js';
 

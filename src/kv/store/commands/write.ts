@@ -25,7 +25,9 @@ export function defineWrite<Command extends WriteFields & Tagged>(
   function execute(state: StoreState, slot: number, command: Command): WriteResult {
     const key = new KeyHandle(state, slot, command.key);
     const { revision } = key;
-    const result: WriteResult = holds(command.condition, revision) ? spec.apply(key, command) : { kind: 'precondition_failed', revision };
+    const result: WriteResult = holds(command.condition, revision)
+      ? spec.apply(key, command)
+      : { kind: 'precondition_failed', revision };
     key.removeIfExpired();
     return result;
   }

@@ -6,8 +6,9 @@
  * `crc` is the CRC32C of the record's id (see key-layout.ts) and the rest of the row. An id is reused only after it has
  * expired, so the later expiry identifies the newer record. Accessors expect a row that passed `idempotencyFault`.
  */
-import { crc32cOf } from './checksum.js';
+
 import type { WriteResult } from '../../api/keys.js';
+import { crc32cOf } from './checksum.js';
 import { hashPair } from './digest.js';
 
 export const FINGERPRINT_BYTES = 16;
@@ -83,7 +84,8 @@ export function idempotencyFault(id: Uint8Array, row: Buffer): string | null {
   const hasJson = row[1] === JSON_OUTCOME && row.length > IDEMPOTENCY_ROW_BYTES;
   if (!hasJson && row.length !== IDEMPOTENCY_ROW_BYTES) return 'idempotency record has the wrong length';
   if (row.readUInt32LE(CRC_AT) !== checksum(id, row)) return 'checksum of the idempotency record does not match';
-  if (!hasJson && (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence)) return `unknown recorded outcome ${row[1]}`;
+  if (!hasJson && (row[1]! < Outcome.Created || row[1]! > Outcome.FailedOnAbsence))
+    return `unknown recorded outcome ${row[1]}`;
   if (!Number.isSafeInteger(row.readDoubleLE(EXPIRES_AT))) return 'idempotency record has an invalid expiry';
   return null;
 }

@@ -12,10 +12,10 @@
 import { slotOfKey } from '../../../shardctrl/index.js';
 import { asBuffer, ByteReader, DecodeError } from './byte-reader.js';
 import { checkKeyLength } from './command-fields.js';
-import type { PageRecord } from './types.js';
 import { idempotencyFault, idempotencySlot, isIdempotencyKey } from './idempotency-codec.js';
 import { idempotencyId } from './key-layout.js';
 import { contentFault, recordFault, slotOf } from './record-codec.js';
+import type { PageRecord } from './types.js';
 
 const FORMAT = 1;
 const HEAD_BYTES = 5;

@@ -8,10 +8,11 @@
  * `head_crc` covers the key and the header, so it also detects a record stored under the wrong key. The value has its
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
-import { crc32cOf } from './checksum.js';
+
 import type { KvRecord } from '../../api/keys.js';
-import { CorruptStateError } from './corrupt-state-error.js';
+import { crc32cOf } from './checksum.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
+import { CorruptStateError } from './corrupt-state-error.js';
 import { hashPair } from './digest.js';
 
 const FORMAT = 1;

@@ -44,7 +44,14 @@ export interface WriteCodec<Command> {
   /** Encodes the command's remaining fields, if it has any. */
   payload?(command: Command): Uint8Array;
   /** Builds the command from its decoded fields. Throws `DecodeError` if the payload is invalid. */
-  build(key: Buffer, condition: Condition, idempotency: Idempotency | null, payload: Buffer, ttlMs: number, contentType: string): Command;
+  build(
+    key: Buffer,
+    condition: Condition,
+    idempotency: Idempotency | null,
+    payload: Buffer,
+    ttlMs: number,
+    contentType: string,
+  ): Command;
 }
 
 export const writeHasTtl = (bytes: Buffer): boolean => bytes.length >= KEY_AT && bytes.readDoubleLE(TTL_AT) > 0;
@@ -88,7 +95,8 @@ function checkWrite(command: KeyWrite, textLength: number): void {
   if (textLength > CONTENT_TYPE_MAX_BYTES) throw new Error('invariant: an overlong content type');
   if (idempotency === null) return;
   if (!isIdempotencyKey(idempotency.key)) throw new Error('invariant: an invalid idempotency key');
-  if (idempotency.fingerprint.length !== FINGERPRINT_BYTES) throw new Error('invariant: a fingerprint must have 16 bytes');
+  if (idempotency.fingerprint.length !== FINGERPRINT_BYTES)
+    throw new Error('invariant: a fingerprint must have 16 bytes');
 }
 
 /** Decodes a write. Its byte fields are views into `bytes`. Throws `DecodeError`. */

@@ -3,7 +3,6 @@
  * of all applied entries must have reached the engine.
  */
 import { eachSlot, type SlotRange, type SlotRanges, slotOfKey } from '../../../shardctrl/index.js';
-import type { PageRecord } from '../format/types.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
 import {
@@ -20,6 +19,7 @@ import {
 } from '../format/key-layout.js';
 import { encodePageRecord, encodeRemoval, PageKind } from '../format/page-codec.js';
 import { recordFault } from '../format/record-codec.js';
+import type { PageRecord } from '../format/types.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';
 import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';

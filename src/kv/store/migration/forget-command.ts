@@ -49,7 +49,8 @@ export const forget = defineCommand<ForgetCommand, { readonly kind: 'ok' }>({
 function readRowKey(reader: ByteReader): Buffer {
   const row = reader.bytes16('row key');
   const inChangeTable = row.length > 3 && (row[0] === Table.DirtyKey || row[0] === Table.Tombstone);
-  if (!inChangeTable || row.readUInt16BE(1) >= SLOT_COUNT) throw new DecodeError('has a row that is not a dirty key or tombstone');
+  if (!inChangeTable || row.readUInt16BE(1) >= SLOT_COUNT)
+    throw new DecodeError('has a row that is not a dirty key or tombstone');
   return row;
 }
 
@@ -87,7 +88,8 @@ export const hasTrackedChanges = ({ dirtyKeys, tombstones }: StoreState, slot: n
 const needsDirtyKeys = ({ slots }: StoreState, slot: number): boolean =>
   slots.control.state[slot] === SlotState.Exporting || slots.control.state[slot] === SlotState.Frozen;
 
-const needsTombstones = ({ slots }: StoreState, slot: number): boolean => slots.control.state[slot] === SlotState.Importing;
+const needsTombstones = ({ slots }: StoreState, slot: number): boolean =>
+  slots.control.state[slot] === SlotState.Importing;
 
 const isMigrating = ({ slots }: StoreState): boolean =>
   slots.countIn(SlotState.Exporting) + slots.countIn(SlotState.Frozen) + slots.countIn(SlotState.Importing) > 0;

@@ -6,7 +6,7 @@
  *
  *   body := move:f64 slots list(length:u32 page_record)    -- see ../format/page-codec.ts
  */
-import { containsSlot, type MoveId, type SlotResponse, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import { containsSlot, type MoveId, type SlotRanges, type SlotResponse, SlotState } from '../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
 import { malformed, readList, readSlots, writeList, writeSlots } from '../format/command-fields.js';
@@ -16,7 +16,14 @@ import { decodePageRecord, type PageItem } from '../format/page-codec.js';
 import { revisionOf } from '../format/record-codec.js';
 import type { Malformed, PageRecord } from '../format/types.js';
 import { idempotencySubject, keySubject } from '../state/change-table.js';
-import { peekRecord, putIdempotency, putRecord, readIdempotency, removeIdempotency, removeRecord } from '../state/record-table.js';
+import {
+  peekRecord,
+  putIdempotency,
+  putRecord,
+  readIdempotency,
+  removeIdempotency,
+  removeRecord,
+} from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { checkPage } from './move-guards.js';
 import { checkSlots, resultOf, SLOT_RESULTS, startMove, stepSlot } from './slot-transitions.js';
@@ -38,7 +45,11 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
     writeSlots(writer.f64(move), slots);
     writeList(writer, records, (record) => writer.bytes32(record));
   },
-  read: (reader) => ({ move: reader.count('move'), slots: readSlots(reader), records: readList(reader, () => reader.bytes32('record')) }),
+  read: (reader) => ({
+    move: reader.count('move'),
+    slots: readSlots(reader),
+    records: readList(reader, () => reader.bytes32('record')),
+  }),
   apply(state, command) {
     const items = decodeItems(command);
     if (!Array.isArray(items)) return items;

@@ -15,7 +15,14 @@ import { defineCommand } from '../commands/definition.js';
 import { type ByteReader, DecodeError } from '../format/byte-reader.js';
 import type { ByteWriter } from '../format/byte-writer.js';
 import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
-import { idempotencyExpiryKey, idempotencyId, idempotencyRowKey, keyExpiryKey, recordKey, slotIndexKey } from '../format/key-layout.js';
+import {
+  idempotencyExpiryKey,
+  idempotencyId,
+  idempotencyRowKey,
+  keyExpiryKey,
+  recordKey,
+  slotIndexKey,
+} from '../format/key-layout.js';
 import type { RecordTotals } from '../format/slot-totals.js';
 import type { PurgedIdempotency, PurgedKey } from '../state/purge-batch.js';
 import type { StoreState } from '../state/store-state.js';
@@ -90,16 +97,27 @@ function writePart(writer: ByteWriter, { slot, digest, remaining, keys, idempote
   writer.f64(remaining.keys).f64(remaining.bytes).f64(remaining.idempotency);
   for (const word of remaining.digest) writer.u32(word);
   writeList(writer, keys, ({ key, expiresMs }) => writer.bytes16(key).f64(expiresMs));
-  writeList(writer, idempotency, ({ key, idempotencyKey, expiresMs }) => writeToken(writer.bytes16(key), idempotencyKey).f64(expiresMs));
+  writeList(writer, idempotency, ({ key, idempotencyKey, expiresMs }) =>
+    writeToken(writer.bytes16(key), idempotencyKey).f64(expiresMs),
+  );
 }
 
 function readPart(reader: ByteReader, slot: number): SlotPurge {
   return {
     slot,
     digest: readDigest(reader),
-    remaining: { keys: reader.count('keys'), bytes: reader.count('bytes'), idempotency: reader.count('records'), digest: readDigest(reader) },
+    remaining: {
+      keys: reader.count('keys'),
+      bytes: reader.count('bytes'),
+      idempotency: reader.count('records'),
+      digest: readDigest(reader),
+    },
     keys: readList(reader, () => ({ key: readKeyInSlot(reader, slot), expiresMs: reader.count('expiry') })),
-    idempotency: readList(reader, () => ({ key: readKeyInSlot(reader, slot), idempotencyKey: readToken(reader), expiresMs: reader.count('expiry') })),
+    idempotency: readList(reader, () => ({
+      key: readKeyInSlot(reader, slot),
+      idempotencyKey: readToken(reader),
+      expiresMs: reader.count('expiry'),
+    })),
   };
 }
 

@@ -8,7 +8,6 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../../shardctrl/index.js';
-import type { PurgeCommand, SlotPurge } from './purge-command.js';
 import { CorruptStateError } from '../format/corrupt-state-error.js';
 import { subtractSum } from '../format/digest.js';
 import { idempotencyFault } from '../format/idempotency-codec.js';
@@ -37,6 +36,7 @@ import {
 import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import { mayPurge } from './move-guards.js';
+import type { PurgeCommand, SlotPurge } from './purge-command.js';
 
 /** The scan position in a slot that needs several commands. */
 interface LargeSlot {
@@ -216,7 +216,6 @@ export class PurgeScan {
     return { found: batchFor(found, slot), next };
   }
 
-
   /** Adds records to `found`. Returns the last row key if there may be more. */
   async #readKeys(
     found: Map<number, PurgeBatch>,
@@ -274,7 +273,6 @@ export class PurgeScan {
     const gte = from.compare(start) > 0 ? from : start;
     return this.#state.engine.range({ gte, lt: startOf(last + 1), limit });
   }
-
 
   /** False if another leader has purged the slot or a new move has started on it. */
   #isUnchanged(slot: number): boolean {

@@ -7,7 +7,15 @@
  *   install           := move:f64 round:f64 slots digest:16 revision:f64 clock_ms:f64
  *   init              := slots
  */
-import { eachSlot, type MoveId, MoveOutcome, type SlotResponse, type SlotCommand, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import {
+  eachSlot,
+  type MoveId,
+  MoveOutcome,
+  type SlotCommand,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../shardctrl/index.js';
 import { type BodyCodec, type CommandDefinition, defineCommand } from '../commands/definition.js';
 import { DecodeError } from '../format/byte-reader.js';
 import { readSlots, writeSlots } from '../format/command-fields.js';
@@ -16,7 +24,16 @@ import type { SlotControl } from '../state/slot-control.js';
 import type { StoreState } from '../state/store-state.js';
 import { clearChanges } from './forget-command.js';
 import * as guards from './move-guards.js';
-import { checkSlots, endPurge, frozenResult, resultOf, SLOT_RESULTS, startMove, stepSlots, type Verdict } from './slot-transitions.js';
+import {
+  checkSlots,
+  endPurge,
+  frozenResult,
+  resultOf,
+  SLOT_RESULTS,
+  startMove,
+  stepSlots,
+  type Verdict,
+} from './slot-transitions.js';
 
 type Step<Kind> = Extract<SlotCommand, { kind: Kind }>;
 

@@ -1,10 +1,29 @@
 /** Helpers for migration commands: evaluate a guard over a set of slots, build the result and change slot states. */
-import { eachSlot, type MoveId, MoveOutcome, type SlotResponse, type SlotRanges, SlotState } from '../../../shardctrl/index.js';
+import {
+  eachSlot,
+  type MoveId,
+  MoveOutcome,
+  type SlotRanges,
+  type SlotResponse,
+  SlotState,
+} from '../../../shardctrl/index.js';
 import type { Receipt } from '../state/receipts.js';
 import type { SlotStep } from '../state/slot-table.js';
 import type { StoreState } from '../state/store-state.js';
 
-export const SLOT_RESULTS: readonly SlotResponse['kind'][] = ['ok', 'frozen', 'installed', 'aborted', 'undone', 'thawed', 'ended', 'stale', 'round_over', 'mismatch', 'busy'];
+export const SLOT_RESULTS: readonly SlotResponse['kind'][] = [
+  'ok',
+  'frozen',
+  'installed',
+  'aborted',
+  'undone',
+  'thawed',
+  'ended',
+  'stale',
+  'round_over',
+  'mismatch',
+  'busy',
+];
 
 /** `do` means apply the step. Any other verdict is the command's result, and nothing changes. */
 export type Verdict = 'do' | Exclude<SlotResponse['kind'], 'mismatch'>;
@@ -27,7 +46,8 @@ export function checkSlots(slots: SlotRanges, guard: (slot: number) => Verdict):
   return common ?? 'stale';
 }
 
-const rejectionFor = (a: Verdict, b: Verdict): Verdict => REJECTIONS.find((kind) => kind === a || kind === b) ?? 'stale';
+const rejectionFor = (a: Verdict, b: Verdict): Verdict =>
+  REJECTIONS.find((kind) => kind === a || kind === b) ?? 'stale';
 
 /** Returns the result of a command that was rejected or had already been applied. */
 export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdict, 'do'>): SlotResponse {

@@ -37,7 +37,11 @@ interface ChangeRow extends TrackedChange {
 }
 
 export const keySubject = (key: Uint8Array): Subject => ({ kind: SubjectKind.Key, key, token: '' });
-export const idempotencySubject = (key: Uint8Array, token: string): Subject => ({ kind: SubjectKind.Idempotency, key, token });
+export const idempotencySubject = (key: Uint8Array, token: string): Subject => ({
+  kind: SubjectKind.Idempotency,
+  key,
+  token,
+});
 
 const HASH_SEED = 0x0d15ea5e;
 const HEAD_BYTES = 6;

@@ -90,7 +90,8 @@ export class SlotTable {
     const counts = isKey ? this.keys : this.idempotency;
     counts[slot] = counts[slot]! + delta;
     this.bytes[slot] = this.bytes[slot]! + bytes;
-    if (counts[slot]! < 0 || this.bytes[slot]! < 0) throw new CorruptStateError(`totals of slot ${slot} fell below zero`);
+    if (counts[slot]! < 0 || this.bytes[slot]! < 0)
+      throw new CorruptStateError(`totals of slot ${slot} fell below zero`);
     this.#changed(slot);
   }
 

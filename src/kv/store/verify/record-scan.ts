@@ -88,7 +88,8 @@ export class RecordScan {
   #idempotency(id: Buffer, row: Buffer): void {
     const fault = idempotencyFault(id, row);
     const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
-    if (slot >= SLOT_COUNT) return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record has an invalid slot');
+    if (slot >= SLOT_COUNT)
+      return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record has an invalid slot');
     const bytes = id.length + row.length;
     this.recordBytes += bytes;
     if (fault !== null) {

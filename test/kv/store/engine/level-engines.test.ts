@@ -131,7 +131,7 @@ describe('LevelDB engines', () => {
       await writeBatches(engine, 1, 20);
       // Where LevelDB wants to create its next tables there are directories.
       for (let n = 1; n < 40; n++) mkdirSync(join(sandbox.directory, `${String(n).padStart(6, '0')}.ldb`));
-      await expect(engine.flush()).rejects.toThrow(/could not write out/);
+      await expect(engine.flush()).rejects.toThrow(/could not flush/);
       const first = await engine.write(batchOf(21)).catch((error: Error) => error);
       expect(first).toBeInstanceOf(Error);
       await expect(engine.write(batchOf(22))).rejects.toBe(first);
@@ -150,7 +150,7 @@ describe('LevelDB engines', () => {
       );
       expect(opened).toBeInstanceOf(EngineCorruptError);
       expect(opened).toMatchObject({ code: 'ENGINE_DAMAGED', engine: 'e' });
-      expect(opened?.message).toMatch(/^engine e is damaged: /);
+      expect(opened?.message).toMatch(/^engine e is corrupt: /);
       expect(opened?.message).toMatch(reason);
     };
 
