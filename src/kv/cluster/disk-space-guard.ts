@@ -13,7 +13,7 @@ export interface DiskSpaceGuardOptions {
   /** Checks this node's disk. */
   readonly nearlyFull: () => boolean;
   /** The state from the peer's last heartbeat; false if there was none. */
-  readonly toldNearlyFull: (node: NodeId) => boolean;
+  readonly peerNearlyFull: (node: NodeId) => boolean;
 }
 
 /** Querying the file system is too expensive to do for every write. */
@@ -29,8 +29,8 @@ export class DiskSpaceGuard {
   }
 
   isNearlyFull(node: NodeId): boolean {
-    const { self, toldNearlyFull } = this.#options;
-    return node === self ? this.#isLocalNearlyFull() : toldNearlyFull(node);
+    const { self, peerNearlyFull } = this.#options;
+    return node === self ? this.#isLocalNearlyFull() : peerNearlyFull(node);
   }
 
   #isLocalNearlyFull(): boolean {

@@ -11,9 +11,9 @@ export interface LeaderCacheOptions {
   readonly clock: Clock;
   readonly host: ReplicaHost;
   /** True if neither this node nor its peers have had contact with the node for several seconds. */
-  readonly silent: (node: NodeId) => boolean;
+  readonly isUnreachable: (node: NodeId) => boolean;
   /** True if the node can be reached only through the relay. */
-  readonly cutOff: (node: NodeId) => boolean;
+  readonly needsRelay: (node: NodeId) => boolean;
 }
 
 interface Hint {
@@ -46,10 +46,11 @@ export class LeaderCache {
       this.#hints.delete(group);
       return local;
     }
-    const { clock, silent } = this.#options;
+    const { clock, isUnreachable } = this.#options;
     const hint = this.#hints.get(group);
     // An unreachable leader has probably been replaced. Returning null makes callers try the other members.
-    if (hint === undefined || (silent(hint.node) && clock.monotonicMs() - hint.atMs >= HINT_GRACE_MS)) return null;
+    if (hint === undefined || (isUnreachable(hint.node) && clock.monotonicMs() - hint.atMs >= HINT_GRACE_MS))
+      return null;
     return hint.node;
   }
 
@@ -73,12 +74,12 @@ export class LeaderCache {
    */
   canConfirmRead(replica: Replica): boolean {
     const { leaderNode } = replica;
-    return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.cutOff(leaderNode);
+    return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
   }
 
   /** Filters out unreachable nodes, unless that leaves none. */
   reachable(nodes: readonly NodeId[]): readonly NodeId[] {
-    const reachable = nodes.filter((node) => !this.#options.silent(node));
+    const reachable = nodes.filter((node) => !this.#options.isUnreachable(node));
     return reachable.length === 0 ? nodes : reachable;
   }
 

@@ -11,8 +11,10 @@
  *
  * Keys go into a sketch (`space-saving.ts`), one request in sixteen, at chance: a key has to be copied for it.
  */
+
 import type { Clock, Random, Timer } from '../../raft/index.js';
 import { SLOT_COUNT } from '../../shardctrl/index.js';
+import type { RequestCounter } from '../replica/local-executor.js';
 import { SpaceSaving } from './space-saving.js';
 
 export const HALF_LIFE_S = 60;
@@ -25,13 +27,6 @@ const BEAT_MS = 1_000;
 const RESCALE_S = 60 * HALF_LIFE_S;
 /** Slower than one request in a quarter of an hour is no load. */
 const RATE_MIN = 0.001;
-
-/** Counts requests; each answer is whether `note` should be told of its key. */
-export interface RequestCounter {
-  countRead(slot: number): boolean;
-  countWrite(slot: number): boolean;
-  sampleKey(key: Uint8Array): void;
-}
 
 export interface SlotRate {
   readonly slot: number;

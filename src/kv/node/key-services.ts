@@ -1,7 +1,9 @@
 /** Wires the services that execute, forward and meter key requests. */
+
 import { slotOfKey } from '../../shardctrl/index.js';
 import type { KvService } from '../api/index.js';
 import { LoadMeter } from '../load/load-meter.js';
+import { LocalExecutor } from '../replica/local-executor.js';
 import { ForwardService } from '../routing/forward-service.js';
 import { ListService } from '../routing/list-service.js';
 import { Router } from '../routing/router.js';
@@ -20,7 +22,8 @@ export class KeyServices {
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
     this.meter = new LoadMeter(clock, random);
-    this.#forwards = new ForwardService({ host, rpc, load: this.meter, stampOf: proposalClockOf, room: diskGuard });
+    const executor = new LocalExecutor({ diskGuard, proposalClockOf, load: this.meter });
+    this.#forwards = new ForwardService({ host, rpc, executor });
     this.router = new Router({
       self,
       clock,
@@ -29,13 +32,11 @@ export class KeyServices {
       maps,
       leaders,
       clusterClock,
-      room: diskGuard,
-      load: this.meter,
-      stampOf: proposalClockOf,
+      executor,
       attemptMs: Math.max(MIN_ATTEMPT_MS, raft.electionTimeoutMs),
       maxOperations,
       inflightBytes,
-      away: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
+      describeUnhealthy: (shard) => liveness.describeUnhealthy(maps.membersOf(shard)),
     });
     const lists = new ListService({ self, clock, clusterClock, host, rpc, maps, leaders });
     this.kv = {

@@ -91,15 +91,15 @@ export async function openNodeContext(
     self,
     clock,
     host,
-    silent: (node) => !liveness.isReachable(node),
-    cutOff: (node) => liveness.relaysTo(node).length > 0,
+    isUnreachable: (node) => !liveness.isReachable(node),
+    needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
   const diskGuard = new DiskSpaceGuard({
     self,
     clock,
     maps,
     nearlyFull,
-    toldNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
+    peerNearlyFull: (node) => liveness.lastHeartbeat(node)?.nearlyFull === true,
   });
   const proposalClocks = new Map<GroupId, ProposalClock>();
   const proposalClockOf = (group: GroupId): ProposalClock => {

@@ -1,5 +1,5 @@
 /** Access to a shard replica's state machine, which a snapshot, removal or corruption can invalidate at any time. */
-import { isUnreadable, type Replica, type ReplicaHost } from '../../raft/index.js';
+import { isUnreadable, type ReadWaiter, type Replica, type ReplicaHost } from '../../raft/index.js';
 import type { KvStateMachine } from '../store/index.js';
 
 /** Returns the state machine of a shard replica. Installing a snapshot replaces it; see `readState`. */
@@ -25,13 +25,14 @@ export async function readState<T>(
   }
 }
 
-/** Runs a synchronous read. If the state is unreadable, stops the replica and returns null. */
-export function readStateSync<T>(replica: Replica, read: () => T): T | null {
+/** Calls `waiter.ready` now. If the state is unreadable, stops the replica and returns false. */
+export function readStateSync(replica: Replica, waiter: ReadWaiter): boolean {
   try {
-    return read();
+    waiter.ready();
+    return true;
   } catch (error) {
     if (!isUnreadable(error)) throw error;
     replica.reportReadError(error);
-    return null;
+    return false;
   }
 }

@@ -1,69 +1,74 @@
 /**
- * How many operations may be under way on this node, and how many bytes of values they may hold: in all, and for one shard. Shards that do not
- * answer keep their operations waiting up to their deadlines; they must not take the places of all the others (F44).
+ * Limits the number of in-flight requests on this node and the total size of their values.
  *
- * Where there are several, a shard may take as much as is left free (the dynamic threshold of Choudhury and Hahne, 1998): one alone half of it,
- * two a third each. So there is always room for one more.
+ * Requests to an unavailable shard wait until their deadline and must not starve the other shards. With several shards,
+ * each may therefore use only as much as remains free (the dynamic threshold of Choudhury and Hahne, 1998): one stalled
+ * shard gets half of the capacity, two get a third each.
  */
 import type { GroupId } from '../../raft/index.js';
 import { shardName } from '../../shardctrl/index.js';
 
-export interface AdmissionLimits {
+interface AdmissionLimits {
   readonly operations: number;
   readonly bytes: number;
 }
 
-interface Taken {
+interface Usage {
   operations: number;
   bytes: number;
 }
 
 export class Admission {
   readonly #limits: AdmissionLimits;
-  readonly #shards: () => number;
-  readonly #taken = new Map<GroupId, Taken>();
-  readonly #all: Taken = { operations: 0, bytes: 0 };
-  /** Ever. */
+  readonly #shardCount: () => number;
+  readonly #byShard = new Map<GroupId, Usage>();
+  readonly #total: Usage = { operations: 0, bytes: 0 };
+  /** Total number of requests admitted. */
   admitted = 0;
 
-  /** `shards`: how many there are now. */
-  constructor(limits: AdmissionLimits, shards: () => number) {
+  constructor(limits: AdmissionLimits, shardCount: () => number) {
     this.#limits = limits;
-    this.#shards = shards;
+    this.#shardCount = shardCount;
   }
 
-  /** null: it is in, and has to leave once. Else why not. */
+  /** Returns the rejection reason, or null if admitted. Call `leave` exactly once per admitted request. */
   enter(shard: GroupId, bytes: number): string | null {
-    const all = this.#all;
-    const taken = this.#taken.get(shard) ?? { operations: 0, bytes: 0 };
-    const free = { operations: this.#limits.operations - all.operations, bytes: this.#limits.bytes - all.bytes };
-    if (free.operations <= 0) return `${all.operations} requests are under way on this node`;
-    if (this.#shards() > 1) {
-      const under = `to shard ${shardName(shard)} are under way on this node`;
-      if (taken.operations >= free.operations) return `${taken.operations} requests ${under}`;
-      if (bytes > 0 && taken.bytes + bytes > free.bytes) return `writes of ${taken.bytes} bytes ${under}`;
+    const total = this.#total;
+    const usage = this.#byShard.get(shard) ?? { operations: 0, bytes: 0 };
+    const freeOperations = this.#limits.operations - total.operations;
+    const freeBytes = this.#limits.bytes - total.bytes;
+    if (freeOperations <= 0) return `${total.operations} requests are in flight on this node`;
+    if (this.#shardCount() > 1) {
+      if (usage.operations >= freeOperations) {
+        return `${usage.operations} requests to shard ${shardName(shard)} are in flight on this node`;
+      }
+      if (bytes > 0 && usage.bytes + bytes > freeBytes) {
+        return `writes of ${usage.bytes} bytes to shard ${shardName(shard)} are in flight on this node`;
+      }
     }
-    this.#taken.set(shard, taken);
-    add(taken, 1, bytes);
-    add(all, 1, bytes);
+    if (bytes > freeBytes) return `writes of ${total.bytes} bytes are in flight on this node`;
+    this.#byShard.set(shard, usage);
+    add(usage, 1, bytes);
+    add(total, 1, bytes);
     this.admitted++;
     return null;
   }
 
   leave(shard: GroupId, bytes: number): void {
-    const taken = this.#taken.get(shard);
-    if (taken === undefined || taken.operations <= 0) throw new Error(`invariant: nobody is in for shard ${shard}`);
-    add(taken, -1, -bytes);
-    add(this.#all, -1, -bytes);
+    const usage = this.#byShard.get(shard);
+    if (usage === undefined || usage.operations <= 0)
+      throw new Error(`invariant: no admitted request for shard ${shard}`);
+    add(usage, -1, -bytes);
+    add(this.#total, -1, -bytes);
   }
 
   clear(): void {
-    this.#taken.clear();
-    this.#all.operations = this.#all.bytes = 0;
+    this.#byShard.clear();
+    this.#total.operations = this.#total.bytes = 0;
   }
 }
 
-function add(taken: Taken, operations: number, bytes: number): void {
-  taken.operations += operations;
-  taken.bytes += bytes;
+function add(usage: Usage, operations: number, bytes: number): void {
+  usage.operations += operations;
+  usage.bytes += bytes;
 }

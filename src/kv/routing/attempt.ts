@@ -1,27 +1,26 @@
 /**
- * One try of an operation: whom the runtime and the connection to a peer answer. A try that is over says nothing about what
- * to do next, but what it says of a write's fate still counts. One object, no closures: there is one for every request.
+ * One attempt of an operation. It is the waiter passed to the executor, which avoids closures on the hot path. A
+ * superseded attempt no longer triggers retries, but its result can still complete the operation.
  */
-import type { GroupId, NodeId, ProposalRejection, ProposalWaiter, ReadWaiter } from '../../raft/index.js';
-import type { CallResult } from '../rpc/rpc.js';
+import type { GroupId, NodeId } from '../../raft/index.js';
+import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../replica/local-executor.js';
+import type { KvResult } from '../store/index.js';
 import type { Operation } from './operation.js';
 
-/** Who decides what follows: the router. */
+/** Receives the outcome of an attempt. Implemented by the router. */
 export interface AttemptOwner {
-  applied(attempt: Attempt, result: unknown): void;
-  refused(attempt: Attempt, reason: ProposalRejection): void;
-  unknown(attempt: Attempt): void;
-  readReady(attempt: Attempt): void;
-  answered(attempt: Attempt, result: CallResult): void;
+  onApplied(attempt: Attempt, result: KvResult): void;
+  onRejected(attempt: Attempt, reason: Rejection): void;
+  onUnknown(attempt: Attempt): void;
+  onReadReady(attempt: Attempt): void;
 }
 
-export class Attempt implements ProposalWaiter, ReadWaiter {
+export class Attempt implements KeyWriteWaiter, KeyReadWaiter {
   readonly owner: AttemptOwner;
   readonly operation: Operation;
   readonly number: number;
-  /** The shard that was asked: by the time of the answer the slot may belong to another one. */
+  /** The slot's owner when the attempt started. */
   readonly shard: GroupId;
-  /** The node that was asked. */
   readonly to: NodeId;
   readonly sentMs: number;
 
@@ -34,28 +33,24 @@ export class Attempt implements ProposalWaiter, ReadWaiter {
     this.sentMs = sentMs;
   }
 
-  /** The operation's present attempt. */
+  /** False once a later attempt has started. */
   get current(): boolean {
     return this.operation.attempt === this.number;
   }
 
-  applied(result: unknown): void {
-    this.owner.applied(this, result);
+  applied(result: KvResult): void {
+    this.owner.onApplied(this, result);
   }
 
-  rejected(reason: ProposalRejection = 'not_leader'): void {
-    this.owner.refused(this, reason);
+  rejected(reason: Rejection = 'not_leader'): void {
+    this.owner.onRejected(this, reason);
   }
 
   unknown(): void {
-    this.owner.unknown(this);
+    this.owner.onUnknown(this);
   }
 
   ready(): void {
-    this.owner.readReady(this);
-  }
-
-  answered(result: CallResult): void {
-    this.owner.answered(this, result);
+    this.owner.onReadReady(this);
   }
 }

@@ -1,42 +1,33 @@
 /**
- * The other end of forwarding: carries out, on this node's replica, what another node's router passes on. It never passes
- * on further: it answers with what it knows of the leader, and the asker decides.
+ * Executes reads and writes forwarded by other nodes' routers. It never forwards again: a rejection names the leader,
+ * and the sender decides where to retry.
  */
 
-import type { Replica, ReplicaHost } from '../../raft/index.js';
+import type { ReplicaHost } from '../../raft/index.js';
 import { slotOfKey } from '../../shardctrl/index.js';
-import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
-import type { ProposalClock } from '../cluster/proposal-clock.js';
-import type { RequestCounter } from '../load/load-meter.js';
-import { refusalOf } from '../replica/slot-rejection.js';
-import { kvMachineOf, readStateSync } from '../replica/state-access.js';
+import type { LocalExecutor } from '../replica/local-executor.js';
+import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import type { Reply, Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
-import { addsData, encodeLookup, encodeResult, type KvResult, stampCommand, writeTarget } from '../store/index.js';
+import { encodeLookup, encodeResult } from '../store/index.js';
 import {
   decodeGetRequest,
   decodeWriteRequest,
-  encodeRefusal,
+  encodeRejection,
   encodeResultReply,
-  type GetForward,
-  REFUSALS,
-  type Refusal,
   UNKNOWN_REPLY,
 } from './forward-codec.js';
 
 export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
-  /** Told of what replicas here carry out. */
-  readonly load: RequestCounter;
-  readonly stampOf: (shard: number) => ProposalClock;
-  readonly room: Pick<DiskSpaceGuard, 'acceptsWrites'>;
+  readonly executor: LocalExecutor;
 }
 
 export class ForwardService {
   readonly #options: ForwardServiceOptions;
-  /** How many requests other nodes have passed on. */
+  /** Total number of forwarded requests received. */
   received = 0;
 
   constructor(options: ForwardServiceOptions) {
@@ -47,73 +38,42 @@ export class ForwardService {
 
   #write(body: Buffer, reply: Reply): void {
     const request = decodeWriteRequest(body);
-    if (request === null) return;
+    if (request === null) return reply(new Error('invalid request'));
     this.received++;
-    const { host } = this.#options;
-    // Where all nodes stood still this one leads as before, but results that repetitions need are forgotten with the next stamp.
-    if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRefusal('not_leader', null));
-    const replica = host.get(request.shard);
-    if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
-    if (!replica.isLeader) return reply(encodeRefusal('not_leader', replica.leaderNode));
+    const { host, executor } = this.#options;
+    // If all nodes were paused, this one is still the leader, but its next timestamp expires the idempotency records.
+    if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
+    const { shard, slot } = request;
+    const replica = host.get(shard);
+    if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
     const machine = kvMachineOf(replica);
-    const moved = replica.isReadyLeader ? refusalOf(machine, request.slot) : null;
-    if (moved !== null) return reply(encodeResultReply(machine.clockMs, encodeResult(moved)));
-    if (addsData(request.command) && !this.#options.room.acceptsWrites(request.shard)) {
-      return reply(encodeRefusal('disk_full', null));
-    }
-    // The frame's buffer is shared with other frames; an entry lives on in the log.
+    // Copy now, so that the waiter does not retain the receive buffer, which other frames share.
     const command = Buffer.from(request.command);
-    const stamps = this.#options.stampOf(request.shard);
-    if (stamps.mustDefer(command, machine.clockMs)) return reply(encodeRefusal('clock_unsure', null));
-    stampCommand(command, stamps.next(machine.clockMs));
-    const { slot } = request;
-    replica.propose(command, {
+    executor.write(replica, slot, command, 'owned', {
       applied: (result) => {
-        const answer = result as KvResult;
-        if (answer.kind !== 'not_serving') this.#countWrite(slot, command);
-        reply(encodeResultReply(machine.clockMs, encodeResult(answer)));
+        executor.recordWrite(slot, command, result);
+        reply(encodeResultReply(machine.clockMs, encodeResult(result)));
       },
-      rejected: (reason) => reply(encodeRefusal(toRefusal(reason), replica.leaderNode)),
+      rejected: (reason) => reply(encodeRejection(reason, replica.leaderNode)),
       unknown: () => reply(UNKNOWN_REPLY),
     });
   }
 
   #get(body: Buffer, reply: Reply): void {
     const request = decodeGetRequest(body);
-    if (request === null) return;
+    if (request === null) return reply(new Error('invalid request'));
     this.received++;
-    const replica = this.#options.host.get(request.shard);
-    if (replica === undefined || replica.damage !== null) return reply(encodeRefusal('not_here', null));
-    const { maxStaleness_ms: maxStalenessMs } = request;
-    if (maxStalenessMs !== null) {
-      if (replica.stalenessMs() <= maxStalenessMs) {
-        const found = readStateSync(replica, () => this.#lookUp(replica, request));
-        return reply(found ?? encodeRefusal('not_here', null));
-      }
-      // A leader that no quorum has confirmed so lately asks it.
-      if (!replica.isLeader) return reply(encodeRefusal('too_old', replica.leaderNode));
-    }
-    if (replica.leaderNode === null) return reply(encodeRefusal('not_leader', null));
-    replica.read({
-      ready: () => reply(this.#lookUp(replica, request)),
-      rejected: () => reply(encodeRefusal('not_leader', null)),
+    const { host, executor } = this.#options;
+    const { shard, maxStalenessMs, key } = request;
+    const replica = host.get(shard);
+    if (replica?.damage !== null) return reply(encodeRejection('no_replica', null));
+    executor.read(replica, maxStalenessMs, {
+      ready: () => {
+        const result = executor.lookup(replica, slotOfKey(key), key);
+        reply(encodeResultReply(kvMachineOf(replica).clockMs, encodeLookup(result)));
+      },
+      rejected: (reason = 'not_leader') =>
+        reply(encodeRejection(reason, reason === 'too_stale' ? replica.leaderNode : null)),
     });
   }
-
-  #lookUp(replica: Replica, { key }: GetForward): Buffer {
-    const { load } = this.#options;
-    const machine = kvMachineOf(replica);
-    const result = machine.lookup(key);
-    if (result.kind !== 'not_serving' && load.countRead(slotOfKey(key))) load.sampleKey(key);
-    return encodeResultReply(machine.clockMs, encodeLookup(result));
-  }
-
-  #countWrite(slot: number, command: Buffer): void {
-    const { load } = this.#options;
-    if (!load.countWrite(slot)) return;
-    const target = writeTarget(command);
-    if (target !== null) load.sampleKey(target.key);
-  }
 }
-
-const toRefusal = (reason: string): Refusal => REFUSALS.find((known) => known === reason) ?? 'not_leader';

@@ -8,38 +8,38 @@
 import type { Operation } from './operation.js';
 
 export class InflightRequests {
-  readonly #places: Operation[] = [];
+  readonly #operations: Operation[] = [];
 
   get size(): number {
-    return this.#places.length;
+    return this.#operations.length;
   }
 
   add(operation: Operation): void {
-    if (operation.place >= 0) throw new Error('invariant: operation added twice');
-    operation.place = this.#places.length;
-    this.#places.push(operation);
+    if (operation.position >= 0) throw new Error('invariant: operation added twice');
+    operation.position = this.#operations.length;
+    this.#operations.push(operation);
   }
 
   /** Returns false if the operation is not present. */
   delete(operation: Operation): boolean {
-    const { place } = operation;
-    if (place < 0) return false;
-    operation.place = -1;
-    const last = this.#places.pop()!;
+    const { position } = operation;
+    if (position < 0) return false;
+    operation.position = -1;
+    const last = this.#operations.pop()!;
     if (last !== operation) {
-      last.place = place;
-      this.#places[place] = last;
+      last.position = position;
+      this.#operations[position] = last;
     }
     return true;
   }
 
   /** Returns a copy, so operations can be added and deleted during iteration. */
   all(): readonly Operation[] {
-    return this.#places.slice();
+    return this.#operations.slice();
   }
 
   clear(): void {
-    for (const operation of this.#places) operation.place = -1;
-    this.#places.length = 0;
+    for (const operation of this.#operations) operation.position = -1;
+    this.#operations.length = 0;
   }
 }

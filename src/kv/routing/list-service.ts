@@ -18,7 +18,7 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay, readBarrier, timedOut } from '../rpc/waiting.js';
 import type { ListItem, ListPage, ListRequest } from '../store/index.js';
 import { ListCoverage } from './list-coverage.js';
-import { STALE_LIMIT_MS } from './router.js';
+import { stalenessBound } from './operation.js';
 
 /** A page may end early at this size (docs/api.md). */
 const PAGE_BYTES = 4 * 1024 * 1024;
@@ -150,9 +150,8 @@ export class ListService {
   async #runRound(request: ListRangeRequest, coverage: ListCoverage, round: Round): Promise<readonly GroupId[]> {
     const { map } = this.#options.maps;
     if (map === null || round.deadlineMs <= this.#options.clock.monotonicMs()) return [];
-    const { start, end, limit, keysOnly, consistency } = request;
-    const maxStalenessMs =
-      consistency === 'stale' ? Math.min(request.maxStalenessMs ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
+    const { start, end, limit, keysOnly } = request;
+    const maxStalenessMs = stalenessBound(request);
     const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / map.shards.length));
     const range: ListRequest = {
       start,

@@ -1,53 +1,62 @@
-/**
- * One request on a key on its way: which attempts it made, what is still out, when it must be answered and what is said
- * then. Whether a write may have been applied is decided here and nowhere else.
- */
+/** The state of one key request across its attempts, and the error it fails with if none of them succeeds. */
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { ApiError, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
+import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
-/** Why an operation waits: what it says if its deadline comes meanwhile. */
+/** Why an operation is waiting. Determines its error if the deadline passes. */
 export type WaitReason =
   | { readonly kind: 'no_map' }
-  | { readonly kind: 'no_leader'; readonly shard: GroupId }
   | { readonly kind: 'slot_moving'; readonly shard: GroupId; readonly phase: string; readonly move: number }
-  | { readonly kind: 'unreachable'; readonly shard: GroupId }
-  | { readonly kind: 'too_old'; readonly shard: GroupId }
-  | { readonly kind: 'overloaded'; readonly shard: GroupId }
-  | { readonly kind: 'overdue'; readonly shard: GroupId }
-  | { readonly kind: 'disk_full'; readonly shard: GroupId }
-  | { readonly kind: 'clock_unsure'; readonly shard: GroupId };
+  | {
+      readonly kind:
+        | 'no_leader'
+        | 'unreachable'
+        | 'too_stale'
+        | 'overloaded'
+        | 'overdue'
+        | 'disk_full'
+        | 'clock_unsynced';
+      readonly shard: GroupId;
+    };
+
+const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or retry with the same Idempotency-Key';
+const MAX_STALENESS_MS = 10_000;
+
+/** Returns how stale the result of a read may be in milliseconds, or null for a linearizable read. */
+export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
+  return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
+}
 
 export class Operation {
   readonly request: KvRequest;
   readonly context: RequestContext;
   readonly slot: number;
   readonly deadlineMs: number;
-  /** The write's command, encoded once; null for a read. */
+  /** The encoded write; null for a read. */
   readonly command: Buffer | null;
   readonly #done: (outcome: KvOutcome) => void;
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
-  /** How far the two clocks were apart when it came. */
-  readonly #apartMs: number;
-  /** Number of the present attempt; answers that belong to an earlier one say nothing about what to do next. */
+  /** Offset between the wall and monotonic clocks when the request arrived. */
+  readonly #clockOffsetMs: number;
+  /** Number of the current attempt, from 1. */
   attempt = 0;
-  /** The present attempt has been sent and not answered. */
-  out = false;
-  /** Whom the present attempt was sent to. */
+  /** The current attempt is awaiting its response. */
+  inFlight = false;
+  /** The node that the current attempt was sent to. */
   to: NodeId = '';
-  /** When the present attempt, if it may be repeated, is repeated; or when a waiting operation tries again. */
-  nextMs = 0;
-  /** Attempts that may have been applied. */
+  /** Earliest monotonic time for the next attempt. */
+  retryAtMs = 0;
+  /** Number of write attempts that were sent and not rejected. */
   maybeApplied = 0;
-  waiting: WaitReason = { kind: 'no_map' };
+  waitReason: WaitReason = { kind: 'no_map' };
   shard: GroupId = 0;
-  /** The shard whose place it takes on this node, also when the slot moves meanwhile. */
-  admittedFor: GroupId = 0;
+  /** The shard charged for admission, even if the slot migrates later. */
+  admittedShard: GroupId = 0;
   finished = false;
-  /** Where it stands in the router's roster; -1: not in it. */
-  place = -1;
+  /** Index in `InflightRequests`, or -1. */
+  position = -1;
 
   constructor(
     request: KvRequest,
@@ -63,26 +72,25 @@ export class Operation {
     this.deadlineMs = clock.monotonicMs() + context.timeoutMs;
     this.#done = done;
     this.#clock = clock;
-    this.#apartMs = wallClockOffsetMs(clock);
+    this.#clockOffsetMs = wallClockOffsetMs(clock);
   }
 
   get isWrite(): boolean {
     return this.command !== null;
   }
 
-  /** That it keeps in memory. */
-  get value_bytes(): number {
-    return this.request.kind === 'put' ? this.request.value.length : 0;
+  get valueBytes(): number {
+    return 'value' in this.request ? this.request.value.length : 0;
   }
 
-  /** A read, or a write that has one effect however often it is sent. */
-  get repeatable(): boolean {
+  /** True for a read, or a write with an idempotency key. */
+  get isIdempotent(): boolean {
     return this.request.kind === 'get' || this.request.idempotency !== null;
   }
 
-  /** Where the wall clock was set ahead instead, it looks the same. */
-  get overslept(): boolean {
-    return wallClockOffsetMs(this.#clock) - this.#apartMs > MAX_REQUEST_AGE_MS;
+  /** True if the host was suspended for long since the request arrived, or the wall clock was set ahead as much. */
+  get spansSuspend(): boolean {
+    return wallClockOffsetMs(this.#clock) - this.#clockOffsetMs > MAX_REQUEST_AGE_MS;
   }
 
   finish(outcome: KvOutcome): void {
@@ -95,22 +103,23 @@ export class Operation {
     this.finish({ kind: 'failed', error });
   }
 
-  /** A late answer may still come, and is still the truth; but by now the client is told what is known. `away`: whom the shard misses. */
-  expire(epoch: number, away: string): void {
+  /** Fails the operation at its deadline. `unhealthy` describes the shard's unhealthy members. */
+  expire(epoch: number, unhealthy: string): void {
     const { timeoutMs } = this.context;
-    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, `no answer came in ${timeoutMs} ms`);
-    const reason: WaitReason = this.out ? { kind: 'unreachable', shard: this.shard } : this.waiting;
-    this.fail({ slot: this.slot, epoch, ...explain(reason, this.slot, timeoutMs, away) });
+    if (this.isWrite && this.maybeApplied > 0)
+      return this.#outcomeUnknown(epoch, `no response arrived within ${timeoutMs} ms`);
+    const reason: WaitReason = this.inFlight ? { kind: 'unreachable', shard: this.shard } : this.waitReason;
+    this.fail({ slot: this.slot, epoch, ...timeoutError(reason, this.slot, timeoutMs, unhealthy) });
   }
 
-  /** Another node leads the shard, and the request is not to be passed on. `leader` null: nobody here knows who. */
+  /** Fails a no-forward request that belongs on another node. `leader` is null if unknown. */
   wrongShard(epoch: number, leader: NodeId | null): void {
-    // "Wrong shard" means refused for certain, and an earlier attempt may stand in a log.
+    // `wrong_shard` promises that the write was not applied.
     if (this.isWrite && this.maybeApplied > 0) {
-      return this.#outcomeUnknown(epoch, 'this node, which did that, does not lead the shard any more');
+      return this.#outcomeUnknown(epoch, 'this node lost leadership');
     }
     const shard = shardName(this.shard);
-    const detail = `this node does not lead ${shard}, which owns slot ${this.slot}, and the request asked not to be forwarded`;
+    const detail = `this node does not lead ${shard}, which owns slot ${this.slot}, and the request forbids forwarding`;
     this.fail({
       code: 'wrong_shard',
       detail,
@@ -121,59 +130,59 @@ export class Operation {
     });
   }
 
-  /** Before its deadline. */
-  abandon(epoch: number, why: string): void {
-    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, why);
-    this.fail({ slot: this.slot, epoch, code: 'unavailable', detail: `${why}: ask another one` });
+  /** Fails the operation before its deadline. */
+  abandon(epoch: number, cause: string): void {
+    if (this.isWrite && this.maybeApplied > 0) return this.#outcomeUnknown(epoch, cause);
+    this.fail({ slot: this.slot, epoch, code: 'unavailable', detail: `${cause}; try another node` });
   }
 
-  #outcomeUnknown(epoch: number, why: string): void {
+  #outcomeUnknown(epoch: number, cause: string): void {
     const shard = shardName(this.shard);
-    const detail = `the write was sent to shard ${shard}, and ${why}: it may or may not have been applied. Read the key, or repeat with the same Idempotency-Key`;
+    const detail = `the write was sent to shard ${shard}, but ${cause}: ${UNKNOWN_OUTCOME}`;
     this.fail({ code: 'outcome_unknown', detail, shard, slot: this.slot, epoch });
   }
 }
 
-function explain(reason: WaitReason, slot: number, timeoutMs: number, away: string): ApiError {
+function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhealthy: string): ApiError {
   if (reason.kind === 'no_map') {
-    const detail = `this node had no shard map within ${timeoutMs} ms: it does not hear from the controller`;
+    const detail = `this node had no shard map within ${timeoutMs} ms: the controller is unreachable`;
     return { code: 'unavailable', detail };
   }
   const shard = shardName(reason.shard);
-  const missing = away === '' ? '' : ` (${away})`;
+  const members = unhealthy === '' ? '' : ` (${unhealthy})`;
   switch (reason.kind) {
     case 'no_leader': {
-      const why = away === '' ? 'an election has not ended' : 'a majority of its members may be away';
+      const cause = unhealthy === '' ? 'an election is in progress' : 'a majority of its members may be unreachable';
       return {
         code: 'no_leader',
-        detail: `shard ${shard} had no leader within ${timeoutMs} ms: ${why}${missing}`,
+        detail: `shard ${shard} had no leader within ${timeoutMs} ms: ${cause}${members}`,
         shard,
       };
     }
     case 'slot_moving': {
-      const by = reason.move === 0 ? '' : `, by move ${reason.move},`;
-      const detail = `slot ${slot} is on its way${by} and was not served within ${timeoutMs} ms: ${shard} holds it as ${reason.phase}`;
+      const move = reason.move === 0 ? '' : `, move ${reason.move}`;
+      const detail = `slot ${slot} was still migrating after ${timeoutMs} ms (${reason.phase} on ${shard}${move})`;
       return { code: 'slot_moving', detail, shard, phase: reason.phase };
     }
     case 'unreachable':
-      return { code: 'unavailable', detail: `shard ${shard} did not answer within ${timeoutMs} ms${missing}`, shard };
-    case 'too_old': {
-      const detail = `no replica of shard ${shard} that could be reached has heard from its leader recently enough${missing}`;
+      return { code: 'unavailable', detail: `shard ${shard} did not answer within ${timeoutMs} ms${members}`, shard };
+    case 'too_stale': {
+      const detail = `no reachable replica of shard ${shard} is within the maximum staleness${members}`;
       return { code: 'unavailable', detail, shard };
     }
     case 'disk_full': {
-      const detail = `the disk of the node that leads shard ${shard} is full, or those of most of its members are nearly: it takes no writes until there is space, but deletions as long as they fit; reads go on`;
+      const detail = `shard ${shard} is out of disk space, or nearly, on its leader or most members; delete keys or add space`;
       return { code: 'unavailable', detail, shard };
     }
-    case 'clock_unsure': {
-      const detail = `the node that leads shard ${shard} has not learned from a majority of its members what time it is: until then it takes no writes with a ttl, nor, where it had no leader for minutes, with an idempotency key${missing}`;
+    case 'clock_unsynced': {
+      const detail = `the leader of shard ${shard} has not synchronized its clock with a majority of members${members}`;
       return { code: 'unavailable', detail, shard };
     }
     case 'overdue': {
-      const detail = `the key's time is over, but shard ${shard} could not commit that it is gone: is the disk of the node that leads it full?${missing}`;
+      const detail = `key expired, but shard ${shard} could not commit the deletion; check the leader's disk space${members}`;
       return { code: 'unavailable', detail, shard };
     }
     case 'overloaded':
-      return { code: 'overloaded', detail: `shard ${shard} has too many writes that are not committed yet`, shard };
+      return { code: 'overloaded', detail: `shard ${shard} has too many uncommitted writes`, shard };
   }
 }

@@ -1,58 +1,47 @@
 /**
- * From a key to its answer: slot → shard → leader, here or on another node; and patience, up to the deadline, with
- * elections, moving slots and older maps. A write is sent again only after a definite refusal or where it has an
- * idempotency key; a read freely.
- *
- * One timer serves all operations; a waiting one is also woken by a newer map, by news of its slot, or by a change of leadership.
+ * Routes a key request to its shard's leader, locally or by forwarding, and retries through elections, slot migrations
+ * and outdated maps until the deadline. A write is retried only after a definite rejection or if it has an idempotency
+ * key. One timer drives all retries and timeouts. See docs/design/routing.md.
  */
 
-import type { Clock, GroupId, NodeId, ProposalRejection, Replica, ReplicaHost, Timer } from '../../raft/index.js';
+import type { Clock, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import { SlotState, shardName } from '../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext } from '../api/index.js';
 import type { ClusterClock } from '../cluster/cluster-clock.js';
-import type { DiskSpaceGuard } from '../cluster/disk-space-guard.js';
 import type { LeaderCache } from '../cluster/leader-cache.js';
-import type { ProposalClock } from '../cluster/proposal-clock.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
-import type { RequestCounter } from '../load/load-meter.js';
-import { refusalOf } from '../replica/slot-rejection.js';
-import { kvMachineOf, readStateSync } from '../replica/state-access.js';
+import type { LocalExecutor, Rejection } from '../replica/local-executor.js';
+import { kvMachineOf } from '../replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import type { CallResult, Rpc } from '../rpc/rpc.js';
+import { ERROR_BACKOFF_MS } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import {
-  addsData,
   decodeLookup,
   decodeResult,
   encodeCommand,
   type KvResult,
   type LookupResult,
   type NotServing,
-  stampCommand,
 } from '../store/index.js';
 import { AdaptiveTimeout } from './adaptive-timeout.js';
 import { Admission } from './admission.js';
 import { Attempt, type AttemptOwner } from './attempt.js';
-import {
-  decodeForwardReply,
-  encodeGetRequest,
-  encodeWriteRequest,
-  type ForwardReply,
-  type Refusal,
-} from './forward-codec.js';
+import { decodeForwardReply, encodeGetRequest, encodeWriteRequest, type ForwardReply } from './forward-codec.js';
 import { InflightRequests } from './inflight-requests.js';
 import { LeaderSearch } from './leader-search.js';
-import { Operation, type WaitReason } from './operation.js';
+import { Operation, stalenessBound, type WaitReason } from './operation.js';
 import { foundOutcome, writeOutcome } from './outcomes.js';
 
 const SWEEP_MS = 20;
 const RETRY_MS = 20;
-/** After so many attempts, waiting ones look again only this often: at the latest `PATIENT_RETRY_MS` later, the sweep included. */
-const PATIENT_AFTER = 10;
-const PATIENT_RETRY_MS = 100;
-/** By so much more patience is had with a leader for each time that a write was sent and may stand in its log. */
-const PATIENCE_GROWTH = 4;
-export const STALE_LIMIT_MS = 10_000;
+/** After this many attempts, the retry interval grows to `SLOW_RETRY_MS` (including the sweep delay). */
+const FAST_ATTEMPTS = 10;
+const SLOW_RETRY_MS = 100;
+/** Multiplies the wait before resending a write to the same leader, for each attempt that may be in its log. */
+const RESEND_BACKOFF = 4;
+/** Keeps a forwarded call open past the deadline, so that the operation expires first and reports the cause. */
+const CALL_GRACE_MS = 100;
 
 export interface RouterOptions {
   readonly self: NodeId;
@@ -62,18 +51,15 @@ export interface RouterOptions {
   readonly maps: ShardMapCache;
   readonly leaders: LeaderCache;
   readonly clusterClock: ClusterClock;
-  readonly room: Pick<DiskSpaceGuard, 'acceptsWrites'>;
-  /** Told of what replicas here carry out; what is passed on is counted where it is carried out. */
-  readonly load: RequestCounter;
-  readonly stampOf: (shard: number) => ProposalClock;
-  /** How long an attempt that may be repeated is waited for. */
+  readonly executor: LocalExecutor;
+  /** How long to wait for an attempt before retrying an idempotent operation. */
   readonly attemptMs: number;
-  /** Operations that may be under way at once; beyond it: `overloaded`. */
+  /** Limit on in-flight operations. Further ones fail with `overloaded`. */
   readonly maxOperations: number;
-  /** Of their values, likewise. */
+  /** Limit on the total size of their values. */
   readonly inflightBytes: number;
-  /** Members of the shard that are not healthy, in words; empty if all are. */
-  readonly away: (shard: GroupId) => string;
+  /** Describes the shard's unhealthy members for error messages; empty if there are none. */
+  readonly describeUnhealthy: (shard: GroupId) => string;
 }
 
 const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request on this key within the last 10 minutes';
@@ -83,7 +69,7 @@ export class Router implements AttemptOwner {
   readonly #active = new InflightRequests();
   readonly #admission: Admission;
   readonly #waiting = new Set<Operation>();
-  readonly #answerTimes: AdaptiveTimeout;
+  readonly #readTimeouts: AdaptiveTimeout;
   readonly #search: LeaderSearch;
   #sweeper: Timer | null = null;
   #wakeScheduled = false;
@@ -95,7 +81,7 @@ export class Router implements AttemptOwner {
       { operations: options.maxOperations, bytes: options.inflightBytes },
       () => options.maps.map?.shards.length ?? 0,
     );
-    this.#answerTimes = new AdaptiveTimeout(options.attemptMs);
+    this.#readTimeouts = new AdaptiveTimeout(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());
     options.maps.onChange(() => this.wake());
   }
@@ -104,7 +90,7 @@ export class Router implements AttemptOwner {
     return this.#active.size;
   }
 
-  /** How many requests it has ever let in. */
+  /** Total number of requests admitted. */
   get admitted(): number {
     return this.#admission.admitted;
   }
@@ -113,15 +99,15 @@ export class Router implements AttemptOwner {
     const command = request.kind === 'get' ? null : encodeCommand(request, 0);
     const operation = new Operation(request, context, command, this.#options.clock, done);
     if (this.#closed) return operation.fail({ code: 'unavailable', detail: 'this node is shutting down' });
-    operation.admittedFor = this.#options.maps.ownerOf(operation.slot);
-    const crowded = this.#admission.enter(operation.admittedFor, operation.value_bytes);
-    if (crowded !== null) return operation.fail({ code: 'overloaded', detail: crowded });
+    operation.admittedShard = this.#options.maps.ownerOf(operation.slot);
+    const rejection = this.#admission.enter(operation.admittedShard, operation.valueBytes);
+    if (rejection !== null) return operation.fail({ code: 'overloaded', detail: rejection });
     this.#active.add(operation);
     this.#sweeper ??= this.#options.clock.after(SWEEP_MS, () => this.#sweep());
     this.#attempt(operation);
   }
 
-  /** A leader was elected, a map arrived: what waits tries again, all in one turn. */
+  /** Retries all waiting operations. Call when leadership or slot ownership has changed. */
   wake(): void {
     if (this.#wakeScheduled || this.#waiting.size === 0) return;
     this.#wakeScheduled = true;
@@ -141,11 +127,9 @@ export class Router implements AttemptOwner {
     for (const operation of active) operation.abandon(this.#options.maps.epoch, 'this node is shutting down');
   }
 
-  // ------------------------------------------------------------------------------------------------------------- attempts
-
   #attempt(operation: Operation): void {
     if (operation.finished || this.#closed) return;
-    if (operation.isWrite && this.#isBygone(operation)) return this.#abandon(operation);
+    if (operation.isWrite && this.#isTooOld(operation)) return this.#abandon(operation);
     this.#waiting.delete(operation);
     operation.shard = this.#options.maps.ownerOf(operation.slot);
     if (operation.shard === 0) return this.#wait(operation, { kind: 'no_map' });
@@ -154,308 +138,258 @@ export class Router implements AttemptOwner {
     else this.#attemptRead(operation, operation.request as GetRequest);
   }
 
-  /**
-   * It may have come over a minute ago. Where this process stood still meanwhile, it has just found it in a socket, from a client that may have
-   * gone since; or it waited here, and its deadline has not been looked at yet.
-   */
-  #isBygone(operation: Operation): boolean {
-    return operation.overslept || this.#options.host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS;
+  /** True if a host suspend or process pause may have delayed the request by more than `MAX_REQUEST_AGE_MS`. */
+  #isTooOld(operation: Operation): boolean {
+    return operation.spansSuspend || this.#options.host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS;
   }
 
   #attemptWrite(operation: Operation): void {
-    const { self, leaders } = this.#options;
+    const { self, leaders, executor } = this.#options;
     const { shard } = operation;
-    if (leaders.leaderOf(shard) === self && leaders.localReplica(shard)?.isLeader === true)
-      return this.#proposeHere(operation);
-    if (operation.context.noForward) return this.#notHere(operation);
-    const to = this.#search.whom(shard, operation.attempt);
+    const replica = leaders.localReplica(shard);
+    if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {
+      // Only the first attempt owns the buffer: afterwards it may be in the log.
+      const buffer = operation.attempt === 1 ? 'owned' : 'shared';
+      return executor.write(replica, operation.slot, operation.command!, buffer, this.#startAttempt(operation, self));
+    }
+    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    const to = this.#search.target(shard, operation.attempt);
     if (to === null) return this.#wait(operation, { kind: 'no_leader', shard });
     this.#forward(operation, to, Method.Write, encodeWriteRequest(shard, operation.slot, operation.command!));
   }
 
-  #proposeHere(operation: Operation): void {
-    const replica = this.#options.host.get(operation.shard)!;
-    const machine = kvMachineOf(replica);
-    const refusal = replica.isReadyLeader ? refusalOf(machine, operation.slot) : null;
-    if (refusal !== null) return this.#notServing(operation, refusal);
-    if (addsData(operation.command!) && !this.#options.room.acceptsWrites(operation.shard)) {
-      return this.#wait(operation, { kind: 'disk_full', shard: operation.shard });
-    }
-    // An earlier attempt's buffer may stand in a log: it must not change any more.
-    const command = operation.attempt === 1 ? operation.command! : Buffer.from(operation.command!);
-    const stamps = this.#options.stampOf(operation.shard);
-    if (stamps.mustDefer(command, machine.clockMs)) {
-      return this.#wait(operation, { kind: 'clock_unsure', shard: operation.shard });
-    }
-    stampCommand(command, stamps.next(machine.clockMs));
-    replica.propose(command, this.#sent(operation, this.#options.self));
-  }
-
   #attemptRead(operation: Operation, request: GetRequest): void {
-    const { maps, self, leaders } = this.#options;
+    const { maps, self, leaders, executor } = this.#options;
     const { shard, attempt } = operation;
-    const staleMs =
-      request.consistency === 'stale' ? Math.min(request.maxStalenessMs ?? STALE_LIMIT_MS, STALE_LIMIT_MS) : null;
-    if (operation.context.noForward) return this.#readHere(operation, staleMs);
-    const replica = this.#options.leaders.localReplica(shard);
-    if (replica !== undefined) {
-      // Every other attempt goes elsewhere: this replica may be the one that is cut off, or behind.
-      const turn = attempt % 2 === 1;
-      if (staleMs !== null && turn && replica.stalenessMs() <= staleMs) return this.#answerStale(operation, replica);
-      // Also for a stale read: a leader that no quorum has confirmed lately enough asks it, and no answer is fresher.
-      const here =
-        staleMs === null
-          ? replica.isLeader || (turn && replica.leaderNode !== null && leaders.canConfirmRead(replica))
-          : turn && replica.isLeader;
-      if (here) return replica.read(this.#sent(operation, self));
+    const maxStalenessMs = stalenessBound(request);
+    const replica = leaders.localReplica(shard);
+    if (replica !== undefined && this.#shouldReadLocally(operation, replica, maxStalenessMs)) {
+      return executor.read(replica, maxStalenessMs, this.#startAttempt(operation, self));
     }
-    const reason: WaitReason = staleMs === null ? { kind: 'no_leader', shard } : { kind: 'too_old', shard };
+    if (operation.context.noForward) return this.#redirectOrWait(operation);
+    const reason: WaitReason = maxStalenessMs === null ? { kind: 'no_leader', shard } : { kind: 'too_stale', shard };
     const others = maps.replicasOf(shard).filter((node) => node !== self);
     const leader = leaders.leaderOf(shard);
-    // Each in turn, also where every other attempt is made here.
+    // With a local replica only every second attempt gets here, so halve the count to reach every peer.
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
     if (to === undefined) return this.#wait(operation, reason);
-    const body = encodeGetRequest({ shard, maxStaleness_ms: staleMs, key: request.key });
+    const body = encodeGetRequest({ shard, maxStalenessMs, key: request.key });
     this.#forward(operation, to, Method.Get, body);
   }
 
-  /** Not to be passed on: what is to be up to date the leader answers, as it does writes; what may be stale, any replica. */
-  #readHere(operation: Operation, staleMs: number | null): void {
-    const { shard } = operation;
-    const replica = this.#options.leaders.localReplica(shard);
-    if (replica === undefined || (staleMs === null && !replica.isLeader)) return this.#notHere(operation);
-    if (staleMs !== null && replica.stalenessMs() <= staleMs) return this.#answerStale(operation, replica);
-    if (replica.isLeader) return replica.read(this.#sent(operation, this.#options.self));
-    this.#wait(operation, { kind: 'too_old', shard });
+  #shouldReadLocally({ attempt, context }: Operation, replica: Replica, maxStalenessMs: number | null): boolean {
+    if (maxStalenessMs === null && replica.isLeader) return true;
+    if (context.noForward) return maxStalenessMs !== null;
+    // Every second attempt goes to a peer, in case this replica is partitioned or lagging.
+    if (attempt % 2 === 0) return false;
+    if (maxStalenessMs !== null) return replica.isLeader || replica.stalenessMs() <= maxStalenessMs;
+    return replica.leaderNode !== null && this.#options.leaders.canConfirmRead(replica);
   }
 
-  /** By what is applied here; where that cannot be read, the replica is at its end, and another is asked. */
-  #answerStale(operation: Operation, replica: Replica): void {
-    const found = readStateSync(replica, () => this.#lookUp(replica, operation));
-    if (found === null) return this.#wait(operation, { kind: 'too_old', shard: operation.shard });
-    this.#lookedUp(operation, found, 0, operation.shard, true);
-  }
-
-  /** Not to be passed on, and not led here: whose it is; or, where a replica here will hear of a leader, wait for one. */
-  #notHere(operation: Operation): void {
+  /** Fails a no-forward request with `wrong_shard`, unless the local replica is about to learn of a leader. */
+  #redirectOrWait(operation: Operation): void {
     const { shard } = operation;
-    const leader = this.#search.elsewhere(shard);
+    const leader = this.#search.remoteLeader(shard);
     if (leader !== null || this.#options.leaders.localReplica(shard) === undefined)
       return this.#wrongShard(operation, leader);
     this.#wait(operation, { kind: 'no_leader', shard });
   }
 
   #forward(operation: Operation, to: NodeId, method: Method, body: Buffer): void {
-    const attempt = this.#sent(operation, to);
-    const leftMs = operation.deadlineMs - this.#options.clock.monotonicMs();
-    this.#options.rpc.call(to, method, body, leftMs + 100, (result) => attempt.answered(result));
+    const attempt = this.#startAttempt(operation, to);
+    const remainingMs = operation.deadlineMs - this.#options.clock.monotonicMs();
+    this.#options.rpc.call(to, method, body, remainingMs + CALL_GRACE_MS, (result) =>
+      this.#onCallResult(attempt, result),
+    );
   }
 
-  #sent(operation: Operation, to: NodeId): Attempt {
-    operation.out = true;
+  #startAttempt(operation: Operation, to: NodeId): Attempt {
+    operation.inFlight = true;
     operation.to = to;
     const now = this.#options.clock.monotonicMs();
-    const patienceMs = operation.isWrite
+    const timeoutMs = operation.isWrite
       ? this.#options.attemptMs
-      : this.#answerTimes.timeoutMs(to, now, operation.deadlineMs);
-    operation.nextMs = now + patienceMs;
+      : this.#readTimeouts.timeoutMs(to, now, operation.deadlineMs);
+    operation.retryAtMs = now + timeoutMs;
     if (operation.isWrite) operation.maybeApplied++;
     return new Attempt(this, operation, to, now);
   }
 
-  // -------------------------------------------------------------------------------------------------------------- answers
-
-  readReady(attempt: Attempt): void {
+  onReadReady(attempt: Attempt): void {
     const { operation, shard } = attempt;
     if (operation.finished) return;
     const replica = this.#options.leaders.localReplica(shard);
-    if (replica === undefined) return this.refused(attempt, 'not_leader');
-    const { clockMs } = kvMachineOf(replica);
-    this.#lookedUp(operation, this.#lookUp(replica, operation), clockMs, shard, attempt.current);
+    if (replica === undefined) return this.onRejected(attempt, 'not_leader');
+    const result = this.#options.executor.lookup(replica, operation.slot, operation.request.key);
+    this.#onLookup(attempt, result, kvMachineOf(replica).clockMs);
   }
 
-  /** On this node's own replica. */
-  #lookUp(replica: Replica, { request, slot }: Operation): LookupResult {
-    const { load } = this.#options;
-    const result = kvMachineOf(replica).lookup(request.key);
-    if (result.kind !== 'not_serving' && load.countRead(slot)) load.sampleKey(request.key);
-    return result;
-  }
-
-  answered(attempt: Attempt, result: CallResult): void {
+  #onCallResult(attempt: Attempt, result: CallResult): void {
     if (result.kind === 'reply' && !attempt.operation.isWrite) {
       const now = this.#options.clock.monotonicMs();
-      this.#answerTimes.record(attempt.to, now - attempt.sentMs, now);
+      this.#readTimeouts.record(attempt.to, now - attempt.sentMs, now);
     }
-    // Also where the caller has been answered: the next one is not to wait for the same silence.
-    if (result.kind !== 'reply') this.#search.silent(attempt.shard, attempt.to, result.kind === 'unsent');
+    // Record this even if the operation has finished, so that later ones avoid the node.
+    if (result.kind !== 'reply') this.#search.onFailure(attempt.shard, attempt.to, result.kind === 'unsent');
     if (attempt.operation.finished) return;
-    if (result.kind === 'reply') return this.#forwarded(attempt, decodeForwardReply(result.body));
-    if (result.kind === 'unsent') this.refused(attempt, 'not_leader');
-    else this.unknown(attempt);
+    if (result.kind === 'reply') return this.#onReply(attempt, decodeForwardReply(result.body));
+    if (result.kind === 'unsent') this.onRejected(attempt, 'not_leader');
+    else if (result.kind === 'error') this.#onErrorReply(attempt, result.message);
+    else this.onUnknown(attempt);
   }
 
-  #forwarded(attempt: Attempt, reply: ForwardReply): void {
+  /** The peer's handler may have failed after proposing, so the outcome of a write is unknown. */
+  #onErrorReply(attempt: Attempt, message: string): void {
     const { operation, shard, to } = attempt;
-    if (reply.kind === 'unknown') return this.unknown(attempt);
-    if (reply.kind === 'refused') {
-      const named = this.#search.refused(shard, to, LEADERS_SAY.includes(reply.reason), reply.leader);
-      if (reply.reason === 'too_old') return this.#retryLater(attempt, { kind: 'too_old', shard });
-      const reason = reply.reason === 'not_here' ? 'not_leader' : reply.reason;
-      // Whom it names is asked at once, but not for ever: two nodes may name each other.
-      const follows = operation.attempt < 3 || (named === 'doubted' && operation.isWrite);
-      this.#refused(attempt, reason, named !== 'nobody' && follows);
+    if (!operation.isIdempotent) {
+      this.#release(operation);
+      operation.abandon(this.#options.maps.epoch, `${to} returned an error (${message})`);
+    } else if (attempt.current) {
+      this.#retryLater(attempt, { kind: 'unreachable', shard });
+      operation.retryAtMs += ERROR_BACKOFF_MS;
+    }
+  }
+
+  #onReply(attempt: Attempt, reply: ForwardReply): void {
+    const { operation, shard, to } = attempt;
+    if (reply.kind === 'unknown') return this.onUnknown(attempt);
+    if (reply.kind === 'rejected') {
+      const redirect = this.#search.onRejection(shard, to, LEADER_REJECTIONS.includes(reply.reason), reply.leader);
+      // Follow only the first redirects at once: two nodes may name each other.
+      const mayFollow = operation.attempt < 3 || (redirect === 'unverified' && operation.isWrite);
+      this.onRejected(attempt, reply.reason, redirect !== 'none' && mayFollow);
     } else if (operation.isWrite) {
-      this.#search.answered(shard, to);
+      this.#search.onSuccess(shard, to);
       const result = decodeResult(reply.body);
-      if (result.kind === 'undecodable') this.unknown(attempt);
-      else this.applied(attempt, result);
+      if (result.kind === 'undecodable') this.onUnknown(attempt);
+      else this.onApplied(attempt, result);
     } else {
       const found = decodeLookup(reply.body);
-      if (found.kind === 'undecodable') this.unknown(attempt);
-      else this.#lookedUp(operation, found, reply.clock_ms, shard, attempt.current);
+      if (found.kind === 'undecodable') this.onUnknown(attempt);
+      else this.#onLookup(attempt, found, reply.clockMs);
     }
   }
 
-  applied(attempt: Attempt, result: unknown): void {
+  onApplied(attempt: Attempt, result: KvResult): void {
     const { operation } = attempt;
-    const answer = result as KvResult;
-    if (attempt.to === this.#options.self && answer.kind !== 'not_serving') this.#countWrite(operation);
+    const { self, executor } = this.#options;
+    if (attempt.to === self) executor.recordWrite(operation.slot, operation.command!, result);
     if (operation.finished) return;
-    switch (answer.kind) {
+    switch (result.kind) {
       case 'stored':
       case 'deleted':
       case 'missing':
       case 'precondition_failed':
-        return this.#finish(operation, writeOutcome(answer, attempt.shard));
+        return this.#finish(operation, writeOutcome(result, attempt.shard));
       case 'conflict':
         return this.#fail(operation, 'conflict', IDEMPOTENCY_CONFLICT);
       case 'not_serving':
         operation.maybeApplied--;
-        if (attempt.current) this.#notServing(operation, answer);
+        if (attempt.current) this.#onNotServing(operation, result);
         return;
       case 'malformed':
-        return this.#fail(operation, 'internal', `the shard did not understand the command: ${answer.detail}`);
+        return this.#fail(operation, 'internal', `the shard could not decode the command: ${result.detail}`);
       default:
-        return this.#fail(operation, 'internal', `unexpected answer of the shard: ${answer.kind}`);
+        return this.#fail(operation, 'internal', `unexpected result from the shard: ${result.kind}`);
     }
   }
 
-  /** Not before: what a full disk or an overloaded engine refuses is sent again and again, and no load of the slot's. */
-  #countWrite({ slot, request }: Operation): void {
-    const { load } = this.#options;
-    if (load.countWrite(slot)) load.sampleKey(request.key);
-  }
-
-  /** `clock_ms` 0: of this node's own replica, not asked for. */
-  #lookedUp(operation: Operation, result: LookupResult, clockMs: number, shard: GroupId, current: boolean): void {
-    if (operation.finished) return;
+  /** @param clockMs the replicated clock of the replica that was read */
+  #onLookup(attempt: Attempt, result: LookupResult, clockMs: number): void {
+    const { operation, shard, current } = attempt;
     switch (result.kind) {
       case 'found': {
         const { expires_ms: expiresMs } = result.record;
-        if (this.#isOverdue(operation, expiresMs)) return this.#waitForExpiry(operation, shard, current);
+        // Wait for the deletion to commit. Reporting the key as missing could contradict a node with a slower clock.
+        if (this.#isOverdue(operation, expiresMs)) return this.#retryLater(attempt, { kind: 'overdue', shard });
         const expiresInMs = expiresMs === 0 ? null : this.#expiresInMs(expiresMs, clockMs);
         return this.#finish(operation, foundOutcome(result.record, expiresInMs, shard));
       }
       case 'missing':
         return this.#finish(operation, { kind: 'missing', shard: shardName(shard) });
       case 'not_serving':
-        if (current) this.#notServing(operation, result);
+        if (current) this.#onNotServing(operation, result);
         return;
     }
   }
 
-  /** Who takes an older state takes what was there then. */
+  /** True if the key is overdue for expiry. Always false for stale reads. */
   #isOverdue({ request }: Operation, expiresMs: number): boolean {
     return request.kind === 'get' && request.consistency !== 'stale' && this.#options.clusterClock.isOverdue(expiresMs);
-  }
-
-  /** It is not told as if it were there; nor as gone, since by another node's clock it may still be there. */
-  #waitForExpiry(operation: Operation, shard: GroupId, current: boolean): void {
-    if (!current) return;
-    operation.out = false;
-    this.#wait(operation, { kind: 'overdue', shard });
   }
 
   #expiresInMs(expiresMs: number, clockMs: number): number {
     return Math.max(1, Math.ceil(expiresMs - Math.max(clockMs, this.#options.clusterClock.nowMs())));
   }
 
-  #notServing(operation: Operation, refusal: NotServing): void {
-    operation.out = false;
+  #onNotServing(operation: Operation, result: NotServing): void {
+    operation.inFlight = false;
     const { shard, slot } = operation;
     const { maps } = this.#options;
-    // A replica that is still behind the Install says nothing of its shard.
-    if (refusal.state !== SlotState.Importing) maps.dropHint(slot, shard);
-    // The newer map may have come while the older one's owner was asked.
+    // A replica that is still importing may only be lagging, so the ownership hint stays.
+    if (result.state !== SlotState.Importing) maps.dropHint(slot, shard);
+    // A newer map may have arrived during the attempt.
     if (maps.ownerOf(slot) !== shard) return this.#attempt(operation);
-    if (operation.context.noForward && refusal.state === SlotState.None) {
-      return this.#wrongShard(operation, this.#search.elsewhere(shard));
+    if (operation.context.noForward && result.state === SlotState.None) {
+      return this.#wrongShard(operation, this.#search.remoteLeader(shard));
     }
-    const phase = PHASES[refusal.state] ?? 'unknown';
-    this.#wait(operation, { kind: 'slot_moving', shard, phase, move: refusal.move });
+    const phase = PHASES[result.state] ?? 'unknown';
+    this.#wait(operation, { kind: 'slot_moving', shard, phase, move: result.move });
   }
 
-  refused(attempt: Attempt, reason: ProposalRejection): void {
-    this.#refused(attempt, reason, false);
-  }
-
-  #refused(attempt: Attempt, reason: ProposalRejection | 'clock_unsure', again: boolean): void {
+  onRejected(attempt: Attempt, reason: Rejection, retryNow = false): void {
     const { operation, shard } = attempt;
     if (operation.finished) return;
     if (operation.isWrite) operation.maybeApplied--;
     if (!attempt.current) return;
-    const kind = TELLING.find((telling) => telling === reason) ?? 'no_leader';
-    if (again && kind === 'no_leader') {
-      operation.out = false;
+    const kind = WAIT_REASONS.find((known) => known === reason) ?? 'no_leader';
+    if (retryNow && kind === 'no_leader') {
+      operation.inFlight = false;
       return this.#attempt(operation);
     }
     this.#retryLater(attempt, { kind, shard });
   }
 
-  unknown(attempt: Attempt): void {
+  onUnknown(attempt: Attempt): void {
     const { operation, shard } = attempt;
     if (operation.finished) return;
-    if (operation.repeatable) return this.#retryLater(attempt, { kind: 'no_leader', shard });
-    const detail = `shard ${shardName(shard)} lost its leader, or the connection to it broke, while the write was under way: it may or may not have been applied`;
+    if (operation.isIdempotent) return this.#retryLater(attempt, { kind: 'no_leader', shard });
+    const detail = `shard ${shardName(shard)} lost its leader or its connection: the write may or may not have been applied`;
     this.#fail(operation, 'outcome_unknown', detail);
   }
 
   #retryLater(attempt: Attempt, reason: WaitReason): void {
     if (!attempt.current) return;
-    attempt.operation.out = false;
+    attempt.operation.inFlight = false;
     this.#wait(attempt.operation, reason);
   }
 
-  /**
-   * What it waits for wakes it, where this node sees that: a newer map, slots that have arrived, a leader, a step of a move at a shard that it leads. Else it
-   * looks again, less often the longer it takes: a thaw at another node is seen within 100 ms.
-   */
+  /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
   #wait(operation: Operation, reason: WaitReason): void {
-    operation.waiting = reason;
-    const retryMs = operation.attempt > PATIENT_AFTER ? PATIENT_RETRY_MS - SWEEP_MS : RETRY_MS;
-    operation.nextMs = this.#options.clock.monotonicMs() + retryMs;
+    operation.waitReason = reason;
+    const retryMs = operation.attempt > FAST_ATTEMPTS ? SLOW_RETRY_MS - SWEEP_MS : RETRY_MS;
+    operation.retryAtMs = this.#options.clock.monotonicMs() + retryMs;
     this.#waiting.add(operation);
   }
 
   #wrongShard(operation: Operation, leader: NodeId | null): void {
-    this.#forget(operation);
+    this.#release(operation);
     operation.wrongShard(this.#options.maps.epoch, leader);
   }
 
   #abandon(operation: Operation): void {
-    this.#forget(operation);
-    operation.abandon(this.#options.maps.epoch, 'this node has slept or stood still meanwhile');
+    this.#release(operation);
+    operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
   }
 
   #finish(operation: Operation, outcome: KvOutcome): void {
-    this.#forget(operation);
+    this.#release(operation);
     operation.finish(outcome);
   }
 
   #fail(operation: Operation, code: 'conflict' | 'internal' | 'outcome_unknown', detail: string): void {
-    this.#forget(operation);
+    this.#release(operation);
     operation.fail({
       code,
       detail,
@@ -465,38 +399,36 @@ export class Router implements AttemptOwner {
     });
   }
 
-  #forget(operation: Operation): void {
-    if (this.#active.delete(operation)) this.#admission.leave(operation.admittedFor, operation.value_bytes);
+  #release(operation: Operation): void {
+    if (this.#active.delete(operation)) this.#admission.leave(operation.admittedShard, operation.valueBytes);
     this.#waiting.delete(operation);
   }
 
   /**
-   * A write that stands in the log of who leads is answered by that log: to propose it again would only add to what keeps it
-   * waiting, until the disk does nothing but write repetitions. In this node's own log it is certain to stand. Another node may have
-   * let it fall, so it is asked again, but less and less often, as long as it is known to lead.
+   * Resending a write that is already in the leader's log only adds to the backlog that delays it. A local proposal is
+   * therefore not repeated while this node leads. A remote leader may have dropped the request, so it is resent with
+   * exponential backoff.
    */
-  #mayRepeat(operation: Operation, nowMs: number): boolean {
-    if (!operation.out) return true;
-    if (!operation.repeatable) return false;
-    const { shard, to, maybeApplied, nextMs } = operation;
+  #mayRetry(operation: Operation, nowMs: number): boolean {
+    if (!operation.inFlight) return true;
+    if (!operation.isIdempotent) return false;
+    const { shard, to, maybeApplied, retryAtMs } = operation;
     const { self, leaders, attemptMs } = this.#options;
     if (!operation.isWrite) return true;
     if (to === self) return leaders.localReplica(shard)?.isLeader !== true;
-    return leaders.leaderOf(shard) !== to || nowMs >= nextMs + attemptMs * (PATIENCE_GROWTH ** maybeApplied - 1);
+    return leaders.leaderOf(shard) !== to || nowMs >= retryAtMs + attemptMs * (RESEND_BACKOFF ** maybeApplied - 1);
   }
-
-  // ---------------------------------------------------------------------------------------------------------------- timer
 
   #sweep(): void {
     this.#sweeper = null;
     const now = this.#options.clock.monotonicMs();
     for (const operation of this.#active.all()) {
       if (operation.finished) {
-        this.#forget(operation);
+        this.#release(operation);
       } else if (operation.deadlineMs <= now) {
-        this.#forget(operation);
-        operation.expire(this.#options.maps.epoch, this.#options.away(operation.shard));
-      } else if (operation.nextMs <= now && this.#mayRepeat(operation, now)) {
+        this.#release(operation);
+        operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.shard));
+      } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
         this.#attempt(operation);
       }
     }
@@ -506,11 +438,11 @@ export class Router implements AttemptOwner {
   }
 }
 
-/** Refusals that say why; the others come to not being the leader. */
-const TELLING = ['overloaded', 'disk_full', 'clock_unsure'] as const;
+/** Rejections that a timeout error reports. All others are reported as `no_leader`. */
+const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale'] as const;
 
-/** Refusals of one that leads. To forget it for them would have all that waits for it sent again, just when it is busy. */
-const LEADERS_SAY: readonly Refusal[] = [...TELLING, 'transferring'];
+/** Rejections that come from the leader. Dropping it from the cache would resend pending writes while it is busy. */
+const LEADER_REJECTIONS: readonly Rejection[] = ['overloaded', 'disk_full', 'clock_unsynced', 'transferring'];
 
 const PHASES: Readonly<Record<number, string>> = {
   [SlotState.None]: 'not_owned',

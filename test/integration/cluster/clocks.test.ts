@@ -8,110 +8,110 @@ import { put, SimCluster } from '../../support/sim-cluster.js';
 
 const HOUR_MS = 3_600_000;
 
-function world(options: { readonly peers: number; readonly wrongByMs?: number }) {
+function setup(options: { readonly peers: number; readonly skewMs?: number }) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  clock.jumpWall(options.wrongByMs ?? 0);
+  clock.jumpWall(options.skewMs ?? 0);
   const cluster = new ClusterClock(clock, () => options.peers);
   const errorMs = (): number => cluster.nowMs() - (SIM_EPOCH_MS + scheduler.nowMs);
-  return { scheduler, clock, cluster, error_ms: errorMs, right_ms: () => SIM_EPOCH_MS + scheduler.nowMs };
+  return { scheduler, clock, cluster, errorMs, trueMs: () => SIM_EPOCH_MS + scheduler.nowMs };
 }
 
-/** What decision 8 says, word for word. */
-function byTheBook(own: number, others: readonly number[]): number {
+/** Reference implementation of cluster time. */
+function referenceTime(own: number, others: readonly number[]): number {
   const sorted = [own, ...others].sort((a, b) => a - b);
   const median = sorted[(sorted.length - 1) >> 1]!;
   return Math.min(Math.max(own, median - 500), median + 500);
 }
 
-describe('the time of the cluster', () => {
+describe('ClusterClock', () => {
   it.each([
     ['an hour ahead', HOUR_MS, 500],
     ['an hour behind', -HOUR_MS, -500],
-    ['a little wrong', 200, 200],
-  ])('a node whose clock is %s stays within 500 ms of the other two (F13)', (_, wrongByMs, expectedMs) => {
-    const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2, wrongByMs });
-    cluster.addSample('n2', rightMs(), 0);
-    cluster.addSample('n3', rightMs(), 0);
+    ['slightly ahead', 200, 200],
+  ])('keeps a clock that is %s within 500 ms of the others', (_, skewMs, expectedMs) => {
+    const { cluster, errorMs, trueMs } = setup({ peers: 2, skewMs });
+    cluster.addSample('n2', trueMs(), 0);
+    cluster.addSample('n3', trueMs(), 0);
     expect(errorMs()).toBe(expectedMs);
   });
 
-  it.each([HOUR_MS, -HOUR_MS])('one wrong clock of three (%i ms) does not move the other two', (wrongByMs) => {
-    const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2 });
-    cluster.addSample('n2', rightMs() + wrongByMs, 0);
-    cluster.addSample('n3', rightMs() + 3, 0);
+  it.each([HOUR_MS, -HOUR_MS])('ignores one wrong clock of three (%i ms)', (skewMs) => {
+    const { cluster, errorMs, trueMs } = setup({ peers: 2 });
+    cluster.addSample('n2', trueMs() + skewMs, 0);
+    cluster.addSample('n3', trueMs() + 3, 0);
     expect(Math.abs(errorMs())).toBeLessThanOrEqual(3);
   });
 
-  it('is the wall clock kept within 500 ms of the lower median, whatever the nodes say', () => {
+  it('clamps the wall clock to 500 ms around the lower median', () => {
     const offset = fc.integer({ min: -2_000, max: 2_000 });
     fc.assert(
       fc.property(offset, fc.array(offset, { maxLength: 6 }), (own, others) => {
-        const { cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 6, wrongByMs: own });
+        const { cluster, errorMs, trueMs } = setup({ peers: 6, skewMs: own });
         others.forEach((other, i) => {
-          cluster.addSample(`n${i}`, rightMs() + other, 0);
+          cluster.addSample(`n${i}`, trueMs() + other, 0);
         });
-        expect(errorMs()).toBe(byTheBook(own, others));
+        expect(errorMs()).toBe(referenceTime(own, others));
       }),
       { seed: 8, numRuns: 500 },
     );
   });
 
-  it('takes an answer for the time in the middle of its round trip, and one that took long for none', async () => {
-    const { scheduler, cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2, wrongByMs: -2_000 });
+  it('dates a sample at the midpoint of its round trip and ignores slow ones', async () => {
+    const { scheduler, cluster, errorMs, trueMs } = setup({ peers: 2, skewMs: -2_000 });
     for (const [node, roundTripMs] of [
       ['n2', 80],
       ['n3', 120],
     ] as const) {
-      const readMs = rightMs() + roundTripMs / 2;
+      const readMs = trueMs() + roundTripMs / 2;
       await scheduler.runFor(roundTripMs);
       cluster.addSample(node, readMs, roundTripMs);
     }
     expect([cluster.isSynced, errorMs()]).toEqual([true, -500]);
-    for (const node of ['n2', 'n3']) cluster.addSample(node, rightMs() - 5_000, 5_000);
+    for (const node of ['n2', 'n3']) cluster.addSample(node, trueMs() - 5_000, 5_000);
     expect(errorMs()).toBe(-500);
   });
 
-  it('forgets what a node said half a minute ago', async () => {
-    const { scheduler, cluster, error_ms: errorMs, right_ms: rightMs } = world({ peers: 2, wrongByMs: HOUR_MS });
-    cluster.addSample('n2', rightMs(), 0);
-    cluster.addSample('n3', rightMs(), 0);
+  it('drops samples after 30 s', async () => {
+    const { scheduler, cluster, errorMs, trueMs } = setup({ peers: 2, skewMs: HOUR_MS });
+    cluster.addSample('n2', trueMs(), 0);
+    cluster.addSample('n3', trueMs(), 0);
     expect([cluster.isSynced, errorMs()]).toEqual([true, 500]);
     await scheduler.runFor(30_000);
     expect([cluster.isSynced, errorMs()]).toEqual([false, HOUR_MS]);
   });
 });
 
-describe('after a sleep of the machine, in which its monotonic clock stood still', () => {
+describe('ClusterClock after a host suspend', () => {
   const MINUTES_MS = 15 * 60_000;
   const awake = async () => {
-    const all = world({ peers: 2 });
-    all.cluster.addSample('n2', all.right_ms(), 0);
-    all.cluster.addSample('n3', all.right_ms(), 0);
+    const all = setup({ peers: 2 });
+    all.cluster.addSample('n2', all.trueMs(), 0);
+    all.cluster.addSample('n3', all.trueMs(), 0);
     await all.scheduler.runFor(700);
     return all;
   };
 
-  it('the time is not known until the others have been asked anew', async () => {
+  it('is not synced until it has new samples', async () => {
     const { scheduler, clock, cluster } = await awake();
-    const know = (): boolean[] => [
+    const synced = (): boolean[] => [
       cluster.isSynced,
       cluster.isSyncedAmong(['n1', 'n2', 'n3']),
       cluster.hasSample('n2'),
     ];
-    expect(know()).toEqual([true, true, true]);
+    expect(synced()).toEqual([true, true, true]);
     clock.jumpWall(MINUTES_MS);
-    expect(know()).toEqual([false, false, false]);
+    expect(synced()).toEqual([false, false, false]);
     await scheduler.runFor(50);
-    // Asked before the sleep, and on its way or not looked at for that long.
+    // The request was sent before the suspend.
     cluster.addSample('n2', clock.wallMs() - MINUTES_MS, 60);
-    expect(know()).toEqual([false, false, false]);
+    expect(synced()).toEqual([false, false, false]);
     cluster.addSample('n2', clock.wallMs(), 20);
-    expect(know()).toEqual([true, true, true]);
+    expect(synced()).toEqual([true, true, true]);
     expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
   });
 
-  it('also where the first thing that happens is the answer to a question of before', async () => {
+  it('ignores a pre-suspend sample that arrives first', async () => {
     const { clock, cluster } = await awake();
     const readMs = clock.wallMs();
     clock.jumpWall(MINUTES_MS);
@@ -119,9 +119,9 @@ describe('after a sleep of the machine, in which its monotonic clock stood still
     expect([cluster.hasSample('n2'), cluster.isSynced]).toEqual([false, false]);
   });
 
-  it('the first of many that is asked anew rules alone: all others are behind by the sleep', async () => {
-    const { scheduler, clock, cluster, right_ms: rightMs } = world({ peers: 4 });
-    for (const node of ['n2', 'n3', 'n4', 'n5']) cluster.addSample(node, rightMs(), 0);
+  it('prefers one new sample to all older ones', async () => {
+    const { scheduler, clock, cluster, trueMs } = setup({ peers: 4 });
+    for (const node of ['n2', 'n3', 'n4', 'n5']) cluster.addSample(node, trueMs(), 0);
     await scheduler.runFor(700);
     clock.jumpWall(MINUTES_MS);
     cluster.detectJump();
@@ -131,69 +131,69 @@ describe('after a sleep of the machine, in which its monotonic clock stood still
     expect(Math.abs(cluster.nowMs() - clock.wallMs())).toBeLessThanOrEqual(500);
   });
 
-  it('a wall clock that was only set does not rule meanwhile: what the others said still bounds it', async () => {
-    const { clock, cluster, error_ms: errorMs } = await awake();
+  it('still clamps a wall clock that was only set ahead', async () => {
+    const { clock, cluster, errorMs } = await awake();
     clock.jumpWall(HOUR_MS);
     expect([cluster.isSynced, errorMs()]).toEqual([false, 500]);
   });
 
-  it('clocks that drift apart slowly have not parted', async () => {
-    const { scheduler, clock, cluster, right_ms: rightMs } = await awake();
+  it('does not mistake slow drift for a jump', async () => {
+    const { scheduler, clock, cluster, trueMs } = await awake();
     for (let i = 0; i < 20; i++) {
       clock.jumpWall(200);
       await scheduler.runFor(1_000);
       cluster.detectJump();
     }
-    expect([cluster.isSynced, rightMs() < clock.wallMs()]).toEqual([true, true]);
+    expect([cluster.isSynced, trueMs() < clock.wallMs()]).toEqual([true, true]);
   });
 });
 
-describe('what waits until the time is known', () => {
+describe('ProposalClock.mustDefer', () => {
   const plain = encodeCommand(put('k', 'v') as never, 0);
-  const brief = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
+  const withTtl = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
   const idempotent = encodeCommand(put('k', 'v', { token: 'once' }) as never, 0);
-  const held = (stamps: ProposalClock, appliedMs: number): boolean[] =>
-    [plain, brief, idempotent].map((write) => stamps.mustDefer(write, appliedMs));
+  const deferred = (proposalClock: ProposalClock, appliedMs: number): boolean[] =>
+    [plain, withTtl, idempotent].map((write) => proposalClock.mustDefer(write, appliedMs));
 
   it.each([
     ['a minute or less behind', 60_000, [false, true, false]],
     ['further behind', 60_001, [false, true, true]],
     ['ahead', -HOUR_MS, [false, true, false]],
-  ])('where stamps are %s: writes without ttl, with one, with an idempotency key', (_, behindMs, expected) => {
-    const { cluster, clock, right_ms: rightMs } = world({ peers: 2 });
-    const stamps = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
-    expect(held(stamps, rightMs() - behindMs)).toEqual(expected);
+  ])('plain, TTL and idempotent writes with timestamps %s', (_, behindMs, expected) => {
+    const { cluster, clock, trueMs } = setup({ peers: 2 });
+    const proposalClock = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
+    expect(deferred(proposalClock, trueMs() - behindMs)).toEqual(expected);
     cluster.addSample('n2', clock.wallMs(), 0);
-    expect(held(stamps, rightMs() - behindMs)).toEqual([false, false, false]);
+    expect(deferred(proposalClock, trueMs() - behindMs)).toEqual([false, false, false]);
   });
 
-  it('no idempotency key waits at a new shard, nor at a leader that has led for long and now hears nobody', async () => {
-    const { scheduler, cluster, clock } = world({ peers: 2 });
-    const stamps = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
-    expect(held(stamps, 0)).toEqual([false, true, false]);
-    const appliedMs = stamps.next(0);
+  it('defers an idempotent write only if a large jump is expected', async () => {
+    const { scheduler, cluster, clock } = setup({ peers: 2 });
+    const proposalClock = new ProposalClock(cluster, () => ['n1', 'n2', 'n3']);
+    expect(deferred(proposalClock, 0)).toEqual([false, true, false]);
+    const appliedMs = proposalClock.next(0);
     await scheduler.runFor(HOUR_MS);
-    expect(held(stamps, appliedMs)).toEqual([false, true, false]);
+    expect(deferred(proposalClock, appliedMs)).toEqual([false, true, false]);
     clock.jumpWall(HOUR_MS);
-    expect(held(stamps, appliedMs)).toEqual([false, true, true]);
+    expect(deferred(proposalClock, appliedMs)).toEqual([false, true, true]);
   });
 });
 
-describe('stamps', () => {
-  it('never go back, and never fall below what the shard has applied', () => {
+describe('ProposalClock.next', () => {
+  it('never decreases or falls below the applied clock', () => {
     const step = fc.record({
       wall: fc.integer({ min: -5_000, max: 5_000 }),
       applied: fc.integer({ min: -900, max: 900 }),
     });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
-        const { clock, cluster, right_ms: rightMs } = world({ peers: 0 });
-        const stamps = new ProposalClock(cluster, () => []);
+        const { clock, cluster, trueMs } = setup({ peers: 0 });
+        const proposalClock = new ProposalClock(cluster, () => []);
         let last = 0;
         for (const { wall, applied } of steps) {
           clock.jumpWall(wall);
-          const appliedMs = rightMs() + applied;
-          const stamp = stamps.next(appliedMs);
+          const appliedMs = trueMs() + applied;
+          const stamp = proposalClock.next(appliedMs);
           expect(stamp).toBeGreaterThanOrEqual(Math.max(last, appliedMs));
           last = stamp;
         }
@@ -202,56 +202,56 @@ describe('stamps', () => {
     );
   });
 
-  it('of a new leader that has heard nobody go on from the last applied one, whatever its wall clock says', async () => {
-    const { scheduler, cluster, right_ms: rightMs } = world({ peers: 2, wrongByMs: HOUR_MS });
-    const stamps = new ProposalClock(cluster, () => []);
-    const appliedMs = rightMs();
-    expect(stamps.next(appliedMs)).toBe(appliedMs);
+  it('ignores the wall clock until synced', async () => {
+    const { scheduler, cluster, trueMs } = setup({ peers: 2, skewMs: HOUR_MS });
+    const proposalClock = new ProposalClock(cluster, () => []);
+    const appliedMs = trueMs();
+    expect(proposalClock.next(appliedMs)).toBe(appliedMs);
     for (let i = 0; i < 1_000; i++) {
       await scheduler.runFor(0.7);
-      stamps.next(appliedMs);
+      proposalClock.next(appliedMs);
     }
-    expect(Math.abs(stamps.next(appliedMs) - rightMs())).toBeLessThanOrEqual(1);
-    cluster.addSample('n2', rightMs(), 0);
-    cluster.addSample('n3', rightMs(), 0);
-    expect(stamps.next(appliedMs) - rightMs()).toBe(500);
+    expect(Math.abs(proposalClock.next(appliedMs) - trueMs())).toBeLessThanOrEqual(1);
+    cluster.addSample('n2', trueMs(), 0);
+    cluster.addSample('n3', trueMs(), 0);
+    expect(proposalClock.next(appliedMs) - trueMs()).toBe(500);
   });
 
-  it('go on at half the pace when most clocks are set back, until the time of the cluster has caught up (F13)', async () => {
-    const { scheduler, clock, cluster, right_ms: rightMs } = world({ peers: 2 });
-    const say = (wrongByMs: number): void => {
-      for (const id of ['n2', 'n3']) cluster.addSample(id, rightMs() + wrongByMs, 0);
+  it('advances at half speed after most clocks are set back', async () => {
+    const { scheduler, clock, cluster, trueMs } = setup({ peers: 2 });
+    const addSamples = (skewMs: number): void => {
+      for (const id of ['n2', 'n3']) cluster.addSample(id, trueMs() + skewMs, 0);
     };
-    const stamps = new ProposalClock(cluster, () => []);
-    say(0);
-    const beforeMs = stamps.next(0);
+    const proposalClock = new ProposalClock(cluster, () => []);
+    addSamples(0);
+    const beforeMs = proposalClock.next(0);
     clock.jumpWall(-HOUR_MS);
-    say(-10_000);
-    // In steps of less than a millisecond: none may be lost.
+    addSamples(-10_000);
+    // Sub-millisecond steps must accumulate.
     for (let i = 0; i < 10_000; i++) {
       await scheduler.runFor(0.5);
-      stamps.next(0);
+      proposalClock.next(0);
     }
-    expect(stamps.next(0) - beforeMs).toBe(2_500);
+    expect(proposalClock.next(0) - beforeMs).toBe(2_500);
     await scheduler.runFor(14_000);
-    expect(stamps.next(0) - beforeMs).toBe(9_500);
+    expect(proposalClock.next(0) - beforeMs).toBe(9_500);
     await scheduler.runFor(5_000);
-    expect(stamps.next(0)).toBe(cluster.nowMs());
+    expect(proposalClock.next(0)).toBe(cluster.nowMs());
   });
 
-  it('of a shard that has none yet are the time of the cluster', () => {
-    const { cluster, right_ms: rightMs } = world({ peers: 2 });
-    expect(new ProposalClock(cluster, () => []).next(0)).toBe(rightMs());
+  it('starts a new shard at the cluster time', () => {
+    const { cluster, trueMs } = setup({ peers: 2 });
+    expect(new ProposalClock(cluster, () => []).next(0)).toBe(trueMs());
   });
 });
 
-describe('expiry with one wrong clock of three', () => {
+describe('expiry', () => {
   it.each([
     ['ahead', HOUR_MS],
     ['behind', -HOUR_MS],
-  ])('an hour %s, also where its node leads: no key goes early, none stays (F13)', async (_, wrongByMs) => {
+  ])('is on time if the leader has a clock an hour %s', async (_, skewMs) => {
     const cluster = new SimCluster({ nodes: 3, shards: 3 });
-    cluster.machine('n2').wallOffsetMs = wrongByMs;
+    cluster.machine('n2').wallOffsetMs = skewMs;
     for (const id of cluster.machines.keys()) await cluster.start(id);
     await cluster.untilHealthy();
     const led = [1, 2, 3].find((shard) => cluster.leaderOf(shard) === 'n2');
@@ -264,7 +264,7 @@ describe('expiry with one wrong clock of three', () => {
     for (const key of keys) expect([key, await cluster.value('n3', key)]).toEqual([key, null]);
   });
 
-  it('a key in a quiet group is gone from the store within a second of its time', async () => {
+  it('deletes a key of an idle shard within a second', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.execute('n1', put('k', 'v', { ttlMs: 5_000 }));
     await cluster.scheduler.runFor(4_900);
@@ -276,11 +276,11 @@ describe('expiry with one wrong clock of three', () => {
   });
 });
 
-it('a leadership comes back to who should have it, also after all clocks were set back by an hour', async () => {
+it('restores the preferred leader after all clocks are set back', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
   await cluster.scheduler.runFor(30_000);
   const first = cluster.controller().map()!.shards[0]!.members[0]!.node;
-  await cluster.until(() => cluster.leaderOf(1) === first, 'the leader that the map names');
+  await cluster.until(() => cluster.leaderOf(1) === first, 'the preferred leader');
   for (const { clock } of cluster.machines.values()) clock!.jumpWall(-HOUR_MS);
   const other = ['n1', 'n2', 'n3'].find((id) => id !== first)!;
   cluster.machine(first).clock!.run(() => cluster.replica(first, 1).transferLeader(other));

@@ -1,10 +1,11 @@
+/** Distribution of shard maps in a simulated cluster. */
 import { describe, expect, it } from 'vitest';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const CONTROLLER = 0;
 
-describe('shard maps on a node without a replica of the controller', () => {
-  it('arrive with the push of the leader, not with the next poll', async () => {
+describe('shard maps', () => {
+  it('reach a node without a controller replica before its next poll', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     expect(cluster.node('n4').host.get(CONTROLLER)).toBeUndefined();
     const before = cluster.node('n4').maps.epoch;
@@ -17,7 +18,7 @@ describe('shard maps on a node without a replica of the controller', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('are put together once for all who wait for the next one', async () => {
+  it('are rendered once for all waiting clients', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin, maps } = cluster.node('n1');
     const waiting = Array.from({ length: 100 }, () => admin.map({ wait_epoch: maps.epoch + 1 }, 10_000));
@@ -26,7 +27,7 @@ describe('shard maps on a node without a replica of the controller', () => {
     expect(new Set(views).size).toBe(1);
   });
 
-  it('of any epoch that ever was are given by any node', async () => {
+  it('of every past epoch are available from every node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     unwrap(await cluster.settle(cluster.node('n4').admin.move({ slots: '0-9', to: 's2', dry_run: false }, 5_000)));
     await cluster.untilPlanEnds();

@@ -123,7 +123,7 @@ describe('F36: full disks', () => {
     }
     for (const id of ['n1', 'n2', 'n3']) {
       const refused = await cluster.execute(id, put(keys[1]!, 'w'), { timeoutMs: 500 });
-      const detail = expect.stringContaining('the disk of the node that leads shard s1 is full');
+      const detail = expect.stringContaining('shard s1 is out of disk space');
       expect(refused).toMatchObject({ kind: 'failed', error: { code: 'unavailable', shard: 's1', detail } });
       for (const key of keys.slice(1)) expect(await cluster.value(id, key)).toBe('v');
     }

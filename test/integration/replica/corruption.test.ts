@@ -1,11 +1,11 @@
-/** Rows that rot at rest under a leader: whoever reads them must not be stuck with it while the other replicas are sound. */
+/** A replica with unreadable state stops, and its requests fail over to healthy replicas. */
 import { describe, expect, it } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;
 
-async function rottenLeader(
+async function corruptLeader(
   seed: number,
   rest = '',
 ): Promise<{ readonly cluster: SimCluster; readonly leader: string }> {
@@ -19,30 +19,30 @@ async function rottenLeader(
   return { cluster, leader };
 }
 
-describe('a row that rots under a leader (F38)', () => {
-  it('does not hold up a move: another replica leads, and copies what is sound', async () => {
-    const { cluster, leader } = await rottenLeader(38);
+describe('a corrupt row on the leader', () => {
+  it('does not block a migration', async () => {
+    const { cluster, leader } = await corruptLeader(38);
     const [first, second] = cluster.node('n1').maps.map!.shards;
     const slots = first!.slots.map(([a, b]) => `${a}-${b}`).join(',');
-    const asked = cluster.node('n1').admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000);
-    expect((await cluster.settle(asked)).ok).toBe(true);
+    const started = cluster.node('n1').admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000);
+    expect((await cluster.settle(started)).ok).toBe(true);
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     for (const key of KEYS) expect(await cluster.value('n2', key)).toBe(`value of ${key}`);
     expect(cluster.node(leader).host.damaged(1)?.reason ?? 'retired').toMatch(/checksum|retired/);
   });
 
-  it('does not stay in the way of who reads its key: another replica answers, and the rotten one has stopped', async () => {
-    // Too long to be kept in memory: each is read from the engine.
+  it('stops the replica, and reads fail over', async () => {
+    // Too large for the row cache, so every read goes to the engine.
     const long = 'x'.repeat(5_000);
-    const { cluster, leader } = await rottenLeader(40, long);
+    const { cluster, leader } = await corruptLeader(40, long);
     for (const key of KEYS) expect(await cluster.value(leader, key)).toBe(`value of ${key}${long}`);
     expect(cluster.node(leader).host.damaged(1)?.reason).toMatch(/checksum/);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
-  it('is not shown by a list, which another replica answers; the rotten one has stopped', async () => {
-    const { cluster, leader } = await rottenLeader(39);
+  it('stops the replica, and lists fail over', async () => {
+    const { cluster, leader } = await corruptLeader(39);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: false };
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const list = { ...request, consistency: 'linearizable', maxStalenessMs: null } as const;
@@ -56,10 +56,10 @@ describe('a row that rots under a leader (F38)', () => {
   });
 });
 
-describe('a block of rows that cannot be read any more (F34)', () => {
+describe('an unreadable block', () => {
   const LONG = 'x'.repeat(1_000);
 
-  /** More than the rows that are kept in memory: most are read from the engine. */
+  /** Writes more than the row cache holds, so most reads go to the engine. */
   async function unreadableAt(seed: number, pick: (cluster: SimCluster) => string) {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed });
     const keys = Array.from({ length: 400 }, (_, i) => `key-${i}`);
@@ -78,10 +78,10 @@ describe('a block of rows that cannot be read any more (F34)', () => {
     ['n1', 'n2', 'n3', 'n4'].find((id) => id !== cluster.leaderOf(1) && cluster.node(id).host.get(1) !== undefined)!;
   const outsiderOf = (cluster: SimCluster): string =>
     ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.has(1))!;
-  /** Whom a node without a replica asks first, as long as it knows no leader. */
-  const askedOf = (cluster: SimCluster): string => cluster.node(outsiderOf(cluster)).maps.membersOf(1)[1]!;
+  /** The member that a node without a replica tries first while the leader is unknown. */
+  const firstTriedOf = (cluster: SimCluster): string => cluster.node(outsiderOf(cluster)).maps.membersOf(1)[1]!;
 
-  it('leaves no key out of a list: another replica answers, and the one with the block has stopped', async () => {
+  it('stops the replica, and lists miss no key', async () => {
     const { cluster, keys, node, reason } = await unreadableAt(34, leaderOf);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: true };
     const list = { ...request, consistency: 'linearizable', maxStalenessMs: null } as const;
@@ -94,19 +94,19 @@ describe('a block of rows that cannot be read any more (F34)', () => {
   });
 
   it.each([
-    { of: 'the leader', pick: leaderOf, consistency: 'linearizable', ask: (_: SimCluster, node: string) => node },
+    { of: 'the leader', pick: leaderOf, consistency: 'linearizable', entryNode: (_: SimCluster, node: string) => node },
     {
-      of: 'a replica, as it has it',
+      of: 'a local follower',
       pick: followerOf,
       consistency: 'stale',
-      ask: (_: SimCluster, node: string) => node,
+      entryNode: (_: SimCluster, node: string) => node,
     },
-    { of: 'a replica elsewhere, as it has it', pick: askedOf, consistency: 'stale', ask: outsiderOf },
-  ] as const)('holds up nobody who reads a key of $of', async ({ pick, consistency, ask }) => {
+    { of: 'a remote follower', pick: firstTriedOf, consistency: 'stale', entryNode: outsiderOf },
+  ] as const)('does not block reads from $of', async ({ pick, consistency, entryNode }) => {
     const { cluster, keys, node, reason } = await unreadableAt(35, pick);
     for (const key of keys) {
       const request = { kind: 'get', key: Buffer.from(key), consistency, maxStalenessMs: null } as const;
-      const outcome = await cluster.execute(ask(cluster, node), request);
+      const outcome = await cluster.execute(entryNode(cluster, node), request);
       expect(outcome.kind === 'found' && String(outcome.value)).toBe(`${key} ${LONG}`);
     }
     expect(reason()).toMatch(/cannot be decoded/);
@@ -114,26 +114,26 @@ describe('a block of rows that cannot be read any more (F34)', () => {
   });
 });
 
-describe('a state that cannot be read for want of file handles', () => {
+describe('running out of file handles', () => {
   const LONG = 'x'.repeat(5_000);
 
   it.each([
-    { of: 'the leader', consistency: 'linearizable', leads: true, elsewhere: false },
-    { of: 'a replica, as it has it', consistency: 'stale', leads: false, elsewhere: false },
-    { of: 'a replica elsewhere, as it has it', consistency: 'stale', leads: false, elsewhere: true },
-  ] as const)('ends its node, and another one answers who reads a key of $of', async ({ consistency, ...where }) => {
+    { of: 'the leader', consistency: 'linearizable', onLeader: true, remote: false },
+    { of: 'a local follower', consistency: 'stale', onLeader: false, remote: false },
+    { of: 'a remote follower', consistency: 'stale', onLeader: false, remote: true },
+  ] as const)('stops the node, and reads from $of fail over', async ({ consistency, ...where }) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 41 });
     for (const key of KEYS) await cluster.put('n1', key, LONG);
     const outsider = ['n1', 'n2', 'n3', 'n4'].find((id) => !cluster.node(id).host.has(1))!;
     const members = cluster.node(outsider).maps.membersOf(1);
-    // A node without a replica asks this one first, as long as it knows no leader.
-    const node = where.leads ? cluster.leaderOf(1)! : members[1]!;
+    // A node without a replica tries this member first while the leader is unknown.
+    const node = where.onLeader ? cluster.leaderOf(1)! : members[1]!;
     cluster.replica(node, 1).engine.get = () => {
       throw new Error('IO error: 000005.ldb: Too many open files');
     };
     for (const key of KEYS) {
       const request = { kind: 'get', key: Buffer.from(key), consistency, maxStalenessMs: null } as const;
-      const outcome = await cluster.execute(where.elsewhere ? outsider : node, request);
+      const outcome = await cluster.execute(where.remote ? outsider : node, request);
       expect(outcome.kind === 'found' && String(outcome.value)).toBe(LONG);
     }
     expect(cluster.errors).toEqual([expect.stringMatching(`^${node} cannot go on: .*Too many open files`)]);

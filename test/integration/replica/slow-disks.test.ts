@@ -1,4 +1,4 @@
-/** Disks on which one sync takes longer than an election timeout, or than one try of asking a shard: all of them, as where one storage serves all machines. */
+/** All disks take longer to sync than an election or attempt timeout, as on overloaded shared storage. */
 import { describe, expect, it } from 'vitest';
 import { index } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
@@ -8,7 +8,7 @@ function slowDown(cluster: SimCluster, syncMs: number): void {
   for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs, syncMs);
 }
 
-it('F37: a leader whose disk is as slow as all others stays, and what it took is answered', async () => {
+it('keeps the leader and completes its writes if all disks are equally slow', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const { term } = cluster.replica(leader, 1);
@@ -21,11 +21,11 @@ it('F37: a leader whose disk is as slow as all others stays, and what it took is
   expect([cluster.leaderOf(1), cluster.replica(leader, 1).term]).toEqual([leader, term]);
 });
 
-describe('a write that was passed on', () => {
+describe('a write waiting for a slow disk', () => {
   it.each([
-    ['led here', true],
-    ['passed on', false],
-  ])('is not put into a slow disk’s log again for each second that it waits: %s', async (_, local) => {
+    ['local', true],
+    ['forwarded', false],
+  ])('is not proposed again every second: %s', async (_, local) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const by = local ? leader : ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
@@ -45,13 +45,13 @@ describe('a write that was passed on', () => {
   });
 });
 
-it.each([1_300, 2_500])('F62: slots that are frozen are served again, though a sync takes %i ms', async (syncMs) => {
+it.each([1_300, 2_500])('completes a cutover if a sync takes %i ms', async (syncMs) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's2', dry_run: false }, 5_000)));
   const frozen = (): boolean => cluster.shard(1).countIn(SlotState.Frozen) > 0;
   await cluster.scheduler.runWhile(() => !frozen());
   slowDown(cluster, syncMs);
-  const tookMs = await cluster.until(() => !frozen(), 'an end of the pause', 120_000);
+  const tookMs = await cluster.until(() => !frozen(), 'the slots to unfreeze', 120_000);
   expect(tookMs).toBeLessThan(12 * syncMs);
   await cluster.untilPlanEnds();
   expect(cluster.controller().latestPlan()?.status).toBe('done');

@@ -1,11 +1,8 @@
-/**
- * A cluster that began on two nodes wants three replicas of each shard as soon as there is a third node. An operator who swaps a
- * node of one shard meanwhile has said nothing of how many it should have.
- */
+/** A cluster bootstrapped on two nodes grows to three replicas per shard once a third node joins. */
 import { expect, it } from 'vitest';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-it('a replica that is moved by hand does not lower how many the shard is to have', async () => {
+it('swapping a replica manually does not lower the replication factor', async () => {
   const cluster = await SimCluster.healthy({ nodes: 2, shards: 4, replicas: null });
   await cluster.join('n3', ['n1', 'n2']);
   await cluster.until(() => cluster.controller().map()!.nodes.length === 3, 'the third node');

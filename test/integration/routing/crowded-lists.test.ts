@@ -2,11 +2,11 @@
 import { expect, it } from 'vitest';
 import { put, SimCluster, slowDown } from '../../support/sim-cluster.js';
 
-it('a crowd of lists takes its turns: many are answered in time, not none because all are read at once', async () => {
+it('completes many lists on time under overload', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });
   let readMs = 0;
   for (const machine of cluster.machines.values()) {
-    // One read after the other, as a processor or a disk does it.
+    // Serve reads sequentially, like a single disk.
     let freeMs = 0;
     slowDown(machine, (operation, nowMs) => {
       if (operation !== 'read') return 0.1;
@@ -27,6 +27,6 @@ it('a crowd of lists takes its turns: many are answered in time, not none becaus
   const aloneMs = cluster.scheduler.nowMs - beganMs;
   const listed = await cluster.settle(Promise.all(Array.from({ length: 100 }, () => kv.list(request, context))));
   const answered = listed.filter(({ kind }) => kind === 'page').length;
-  // Half of what one node alone could do.
+  // At least half of one node's capacity.
   expect([aloneMs, answered]).toEqual([aloneMs, expect.toSatisfy((n: number) => n >= 8_000 / aloneMs / 2)]);
 });

@@ -1,4 +1,4 @@
-/** On disks that are full to the last byte no leader can be elected: so data is refused before. */
+/** Requests to shards whose disks are full or nearly full. */
 import { expect, it } from 'vitest';
 import type { KvRequest } from '../../../src/kv/node/index.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
@@ -10,16 +10,16 @@ const remove = (key: string): KvRequest => ({
   idempotency: null,
 });
 
-/** Until the others have heard of it. */
-async function crowd(cluster: SimCluster, ids: readonly string[], nearlyFull = true): Promise<void> {
+/** Also waits for heartbeats to spread the change. */
+async function setNearlyFull(cluster: SimCluster, ids: readonly string[], nearlyFull = true): Promise<void> {
   for (const id of ids) cluster.machine(id).disk.nearlyFull = nearlyFull;
   await cluster.scheduler.runFor(2_000);
 }
 
-it('F36: where most disks are nearly full a shard takes no data, but deletions, and elects leaders who are read from', async () => {
+it('rejects puts but serves deletes, reads and elections if most disks are nearly full', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 36 });
   for (const key of ['a', 'b']) expect((await cluster.put('n1', key, 'v')).kind).toBe('stored');
-  await crowd(cluster, ['n1', 'n2']);
+  await setNearlyFull(cluster, ['n1', 'n2']);
   for (const id of ['n1', 'n2', 'n3']) {
     const detail = expect.stringContaining('nearly');
     const error = { code: 'unavailable', shard: 's1', detail };
@@ -34,22 +34,22 @@ it('F36: where most disks are nearly full a shard takes no data, but deletions, 
   expect(await cluster.execute(other, get('b'))).toMatchObject({ kind: 'found' });
   expect(await cluster.execute(other, get('a'))).toMatchObject({ kind: 'missing' });
   await cluster.start(leader);
-  await crowd(cluster, ['n1'], false);
+  await setNearlyFull(cluster, ['n1'], false);
   expect((await cluster.put('n3', 'c', 'v')).kind).toBe('stored');
   expect(cluster.errors).toEqual([]);
 });
 
-it('F36: one disk that is nearly full keeps nobody from writing', async () => {
+it('accepts writes if only one disk is nearly full', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 37 });
-  await crowd(cluster, [cluster.leaderOf(1)!]);
+  await setNearlyFull(cluster, [cluster.leaderOf(1)!]);
   expect((await cluster.put('n1', 'a', 'v')).kind).toBe('stored');
 });
 
-it('F36: a plan waits for a destination whose disks are nearly full, and has nothing frozen meanwhile', async () => {
+it('delays a migration to a shard with nearly full disks', async () => {
   const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 38 });
   const { maps, admin } = cluster.node('n1');
   const [from, to] = [maps.shard(1)!, maps.shard(2)!];
-  await crowd(
+  await setNearlyFull(
     cluster,
     to.members.map(({ node }) => node),
   );
@@ -58,7 +58,7 @@ it('F36: a plan waits for a destination whose disks are nearly full, and has not
   await cluster.scheduler.runFor(30_000);
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'running' });
   expect(maps.ownerOf(slot)).toBe(1);
-  await crowd(
+  await setNearlyFull(
     cluster,
     to.members.map(({ node }) => node),
     false,

@@ -1,115 +1,111 @@
 /**
- * A machine that sleeps, or a process that stands still, amid a write for longer than results are kept for repetitions. No deadline has come
- * when the machine wakes, for its monotonic clock stood still, nor for what the process finds in its sockets; to send the write then would undo
- * what others have written since.
+ * A host suspend or process pause outlasts the idempotency records without triggering any deadline. A write sent
+ * afterwards could overwrite newer data, so it must be dropped.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/move-beside-controller.js';
 
-const QUARTER_MS = 15 * 60_000;
+const PAUSE_MS = 15 * 60_000;
 
-describe('a node whose machine sleeps for a quarter of an hour amid a write with an idempotency key (F50)', () => {
+describe('an idempotent write that spans a 15-minute host suspend', () => {
   let cluster: SimCluster;
   let leader: string;
-  let sleeper: string;
+  let suspended: string;
 
   beforeEach(async () => {
     cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     leader = cluster.leaderOf(1)!;
-    sleeper = [...cluster.machines.keys()].find((id) => id !== leader)!;
+    suspended = [...cluster.machines.keys()].find((id) => id !== leader)!;
   });
 
-  const sleep = async (meanwhile: () => Promise<unknown>): Promise<void> => {
-    cluster.isolate(sleeper);
-    cluster.machine(sleeper).clock!.suspend();
+  const suspend = async (meanwhile: () => Promise<unknown>): Promise<void> => {
+    cluster.isolate(suspended);
+    cluster.machine(suspended).clock!.suspend();
     await meanwhile();
     expect(await cluster.value(leader, 'k')).toBe('1');
     expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
-    await cluster.scheduler.runFor(QUARTER_MS);
+    await cluster.scheduler.runFor(PAUSE_MS);
     cluster.heal();
-    cluster.machine(sleeper).clock!.resume();
+    cluster.machine(suspended).clock!.resume();
   };
 
-  it('does not send it once more on waking, and says that it may have been applied', async () => {
-    // No answer arrives: the machine is asleep, and the connection given up.
-    cluster.network.delayRpc((frame) => frame[1] === 1 && frame[2] === Method.Write, 2 * QUARTER_MS);
-    const answer = cluster.send(sleeper, put('k', '1', { token: 'a' }));
+  it('is not resent, and has an unknown outcome', async () => {
+    // Withhold the reply.
+    cluster.network.delayRpc((frame) => frame[1] === 1 && frame[2] === Method.Write, 2 * PAUSE_MS);
+    const response = cluster.send(suspended, put('k', '1', { token: 'a' }));
     await cluster.until(() => cluster.shard(1).lookup(Buffer.from('k')).kind === 'found', 'the write to be applied');
-    await sleep(async () => undefined);
-    expect(errorOf(await cluster.settle(answer))).toMatchObject({ code: 'outcome_unknown' });
+    await suspend(async () => undefined);
+    expect(errorOf(await cluster.settle(response))).toMatchObject({ code: 'outcome_unknown' });
     expect(await cluster.value(leader, 'k')).toBe('2');
   });
 
-  it('does not send it for the first time either: the client has asked another node since', async () => {
-    cluster.isolate(sleeper);
+  it('is not sent for the first time either', async () => {
+    cluster.isolate(suspended);
     await cluster.scheduler.runFor(12_000);
-    const answer = cluster.send(sleeper, put('k', '1', { token: 'a' }));
+    const response = cluster.send(suspended, put('k', '1', { token: 'a' }));
     await cluster.scheduler.runFor(100);
-    await sleep(() => cluster.put(leader, 'k', '1', { token: 'a' }));
-    expect(errorOf(await cluster.settle(answer))).toMatchObject({ code: 'unavailable' });
+    await suspend(() => cluster.put(leader, 'k', '1', { token: 'a' }));
+    expect(errorOf(await cluster.settle(response))).toMatchObject({ code: 'unavailable' });
     expect(await cluster.value(leader, 'k')).toBe('2');
   });
 });
 
-it('a node whose process stood still for a quarter of an hour carries out no write that it finds in a socket (F50)', async () => {
+it('drops client writes received during a 15-minute process pause', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const paused = [...cluster.machines.keys()].find((id) => id !== leader)!;
   cluster.machine(paused).clock!.pause();
   const found = [cluster.send(paused, put('k', '1', { token: 'a' })), cluster.send(paused, put('k', '1'))];
   await cluster.scheduler.runFor(3_000);
-  // The client has given up there, and asks another node.
+  // The client times out and retries on another node.
   expect(await cluster.put(leader, 'k', '1', { token: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
   expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
-  await cluster.scheduler.runFor(QUARTER_MS);
+  await cluster.scheduler.runFor(PAUSE_MS);
   cluster.machine(paused).clock!.resume();
-  for (const answer of found) expect(errorOf(await cluster.settle(answer))).toMatchObject({ code: 'unavailable' });
+  for (const response of found) expect(errorOf(await cluster.settle(response))).toMatchObject({ code: 'unavailable' });
   expect(await cluster.value(leader, 'k')).toBe('2');
   await cluster.scheduler.runFor(200);
   expect(await cluster.put(paused, 'k', '3')).toMatchObject({ kind: 'stored', version: 3 });
 });
 
-it('nor one that it was to pass on to a leader behind a broken line (F50)', async () => {
+it('does not relay writes received during a 15-minute process pause', async () => {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const members = cluster.node(leader).maps.membersOf(1);
-  const asked = members.find((id) => id !== leader)!;
+  const entryNode = members.find((id) => id !== leader)!;
   const paused = [...cluster.machines.keys()].filter((id) => !members.includes(id));
   const key = keyIn(0);
-  cluster.network.partition(asked, leader);
-  // So long nobody knows that it is broken.
+  cluster.network.partition(entryNode, leader);
+  // Wait for heartbeats to detect the broken link.
   await cluster.scheduler.runFor(15_000);
-  expect(await cluster.put(asked, key, '0')).toMatchObject({ kind: 'stored' });
+  expect(await cluster.put(entryNode, key, '0')).toMatchObject({ kind: 'stored' });
   for (const id of paused) cluster.machine(id).clock!.pause();
-  // Each goes another way until one comes through.
-  const sent = ['a', 'b', 'c'].map((token) => cluster.send(asked, put(key, '1', { token })));
-  for (const answer of sent) expect(await cluster.settle(answer)).toMatchObject({ kind: 'stored' });
+  // Each retry uses the next relay.
+  const sent = ['a', 'b', 'c'].map((token) => cluster.send(entryNode, put(key, '1', { token })));
+  for (const response of sent) expect(await cluster.settle(response)).toMatchObject({ kind: 'stored' });
   expect(await cluster.put(leader, key, '2')).toMatchObject({ kind: 'stored' });
-  await cluster.scheduler.runFor(QUARTER_MS);
+  await cluster.scheduler.runFor(PAUSE_MS);
   for (const id of paused) cluster.machine(id).clock!.resume();
   await cluster.scheduler.runFor(5_000);
   expect(await cluster.value(leader, key)).toBe('2');
 }, 60_000);
 
-it.each(['pause', 'suspend'] as const)(
-  'a leader whose process, as all others, stood still for a quarter of an hour (%s) carries out no write that others passed on before (F50)',
-  async (still) => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const leader = cluster.leaderOf(1)!;
-    const [asked, third] = [...cluster.machines.keys()].filter((id) => id !== leader);
-    expect(await cluster.put(leader, 'k', '1', { token: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
-    expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
-    cluster.machine(leader).clock![still]();
-    // The client has missed the answer, and repeats it.
-    const again = cluster.send(asked!, put('k', '1', { token: 'a' }));
-    await cluster.scheduler.runFor(100);
-    for (const id of [asked!, third!]) cluster.machine(id).clock![still]();
-    await cluster.scheduler.runFor(QUARTER_MS);
-    for (const { clock } of cluster.machines.values()) clock!.resume();
-    await cluster.settle(again);
-    await cluster.scheduler.runFor(5_000);
-    expect(await cluster.value(leader, 'k')).toBe('2');
-  },
-);
+it.each(['pause', 'suspend'] as const)('drops forwarded writes after a 15-minute %s of all nodes', async (stop) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  const [entryNode, third] = [...cluster.machines.keys()].filter((id) => id !== leader);
+  expect(await cluster.put(leader, 'k', '1', { token: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
+  expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
+  cluster.machine(leader).clock![stop]();
+  // The client missed the response and retries.
+  const retry = cluster.send(entryNode!, put('k', '1', { token: 'a' }));
+  await cluster.scheduler.runFor(100);
+  for (const id of [entryNode!, third!]) cluster.machine(id).clock![stop]();
+  await cluster.scheduler.runFor(PAUSE_MS);
+  for (const { clock } of cluster.machines.values()) clock!.resume();
+  await cluster.settle(retry);
+  await cluster.scheduler.runFor(5_000);
+  expect(await cluster.value(leader, 'k')).toBe('2');
+});

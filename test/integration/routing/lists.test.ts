@@ -1,3 +1,4 @@
+/** Lists across the shards of a simulated cluster. */
 import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
 import { KvStateMachine, type ListPage } from '../../../src/kv/store/index.js';
@@ -18,18 +19,18 @@ const request = (more: Partial<ListRangeRequest> = {}): ListRangeRequest => ({
   ...more,
 });
 
-function list(cluster: SimCluster, id: string, asked: ListRangeRequest, timeoutMs = 8_000): Promise<ListOutcome> {
-  return cluster.settle(cluster.node(id).kv.list(asked, { timeoutMs, noForward: false, requestId: 'test' }));
+function list(cluster: SimCluster, id: string, query: ListRangeRequest, timeoutMs = 8_000): Promise<ListOutcome> {
+  return cluster.settle(cluster.node(id).kv.list(query, { timeoutMs, noForward: false, requestId: 'test' }));
 }
 
-async function page(cluster: SimCluster, id: string, asked: ListRangeRequest) {
-  const outcome = await list(cluster, id, asked);
+async function page(cluster: SimCluster, id: string, query: ListRangeRequest) {
+  const outcome = await list(cluster, id, query);
   if (outcome.kind === 'failed') throw new Error(JSON.stringify(outcome.error));
   return outcome;
 }
 
 describe('a list', () => {
-  it('of big values ends its pages at 4 MiB, reads little more of each shard, and misses nothing', async () => {
+  it('limits pages to 4 MiB and reads little more from the shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 4 });
     const value = 'x'.repeat(512 * 1024);
     const keys = Array.from({ length: 24 }, (_, i) => `big-${String(i).padStart(2, '0')}`);
@@ -47,27 +48,27 @@ describe('a list', () => {
     }
     expect(listed).toEqual(keys);
     expect(pages).toBeLessThanOrEqual(8);
-    for (const { value: asked } of read.mock.results) {
-      const { items }: ListPage = await asked;
+    for (const { value: query } of read.mock.results) {
+      const { items }: ListPage = await query;
       const bytes = items.reduce((sum, item) => sum + item.value.length, 0);
       expect(bytes).toBeLessThanOrEqual((2 * PAGE_BYTES) / 4 + value.length);
     }
     read.mockRestore();
   });
 
-  it('over many shards reads of all together little more than of a few, and fills its page all the same', async () => {
+  it('reads only a share of the page from each of many shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 64 });
     const keys = Array.from({ length: 1_200 }, (_, i) => `key-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v')))));
     const read = vi.spyOn(KvStateMachine.prototype, 'listPage');
     const { items } = await page(cluster, 'n1', request());
     expect(items.map(({ key }) => String(key))).toEqual(keys.slice(0, 1_000));
-    const asked = read.mock.calls.map(([{ limit, maxBytes }]) => ({ limit, maxBytes }));
+    const query = read.mock.calls.map(([{ limit, maxBytes }]) => ({ limit, maxBytes }));
     read.mockRestore();
-    expect(asked).toHaveLength(64);
-    expect(asked.reduce((sum, { limit }) => sum + limit, 0)).toBeLessThanOrEqual(17 * 1_000);
-    expect(asked.reduce((sum, { maxBytes }) => sum + maxBytes, 0)).toBeLessThanOrEqual(2 * PAGE_BYTES);
-    // A hash tag has all keys in one shard: pages end early, and miss nothing.
+    expect(query).toHaveLength(64);
+    expect(query.reduce((sum, { limit }) => sum + limit, 0)).toBeLessThanOrEqual(17 * 1_000);
+    expect(query.reduce((sum, { maxBytes }) => sum + maxBytes, 0)).toBeLessThanOrEqual(2 * PAGE_BYTES);
+    // A hash tag puts all keys in one shard: pages end early but miss nothing.
     const tagged = Array.from({ length: 300 }, (_, i) => `{tag}-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(tagged.map((key) => cluster.send('n1', put(key, 'v')))));
     const listed: string[] = [];
@@ -79,7 +80,7 @@ describe('a list', () => {
     expect(listed).toEqual(tagged);
   });
 
-  it('has what a new shard has installed, also while the controller has no majority to say so', async () => {
+  it('includes installed slots while the controller has no quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
     const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
     for (const key of keys) await cluster.put('n1', key, 'v');
@@ -96,7 +97,7 @@ describe('a list', () => {
     for (const id of ['n1', 'n4']) expect((await page(cluster, id, request())).items).toHaveLength(keys.length);
   });
 
-  it('of keys only carries no values, whatever their size', async () => {
+  it('omits values if only keys are requested', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (let i = 0; i < 12; i++) await cluster.put('n1', `k${i}`, 'x'.repeat(MIB - 1));
     const { items, next } = await page(cluster, 'n2', request({ keysOnly: true }));
@@ -104,7 +105,7 @@ describe('a list', () => {
     expect(items.every((item) => item.value.length === 0)).toBe(true);
   });
 
-  it('takes no more than so many at a time', async () => {
+  it('is rejected beyond 256 concurrent lists', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const all = Array.from({ length: 300 }, () => cluster.node('n1').kv.list(request(), context));
@@ -115,24 +116,24 @@ describe('a list', () => {
     expect((await list(cluster, 'n1', request())).kind).toBe('page');
   });
 
-  it('keeps its bounds: start is in, end is out, and the next page begins where this one ended', async () => {
+  it('includes start, excludes end and resumes at the next key', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (const key of ['a', 'b', 'c', 'd', 'e']) await cluster.put('n1', key, key);
-    const asked = request({ start: Buffer.from('b'), end: Buffer.from('e'), limit: 2 });
-    const first = await page(cluster, 'n3', asked);
+    const query = request({ start: Buffer.from('b'), end: Buffer.from('e'), limit: 2 });
+    const first = await page(cluster, 'n3', query);
     expect([first.items.map(({ key }) => String(key)), String(first.next)]).toEqual([['b', 'c'], 'd']);
-    const second = await page(cluster, 'n1', { ...asked, start: first.next! });
+    const second = await page(cluster, 'n1', { ...query, start: first.next! });
     expect([second.items.map(({ key }) => String(key)), second.next]).toEqual([['d'], null]);
   });
 
-  it('that may be less stale than any replica can say of itself comes from the leader, whichever node is asked', async () => {
+  it('falls back to the leader if no replica is fresh enough', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'v');
-    const asked = request({ consistency: 'stale', maxStalenessMs: 1 });
-    for (const id of cluster.machines.keys()) expect((await page(cluster, id, asked)).items).toHaveLength(1);
+    const query = request({ consistency: 'stale', maxStalenessMs: 1 });
+    for (const id of cluster.machines.keys()) expect((await page(cluster, id, query)).items).toHaveLength(1);
   });
 
-  it('goes on past a replica that is cut off, and says which shard is missing if none answers', async () => {
+  it('fails over to another replica, and names the shard if none responds', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.put('n1', 'k', 'v');
     const follower = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
@@ -147,7 +148,7 @@ describe('a list', () => {
     });
   });
 
-  it('names one shard where several have no leader, and all of them in words', async () => {
+  it('names all leaderless shards in its error', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     for (const id of ['n2', 'n3']) cluster.kill(id);
     await cluster.scheduler.runFor(10_000);
@@ -157,10 +158,10 @@ describe('a list', () => {
     });
   });
 
-  it('names a shard that does not answer, though its leader is known; after seconds of silence nobody is', async () => {
+  it('fails with unavailable, then with no_leader once the leader hint expires', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const outside = [...cluster.machines.keys()].find((id) => cluster.node(id).host.get(1) === undefined)!;
-    // It passes the write on, and knows by that who leads.
+    // Forwarding a write caches the leader.
     await cluster.put(outside, 'k', 'v');
     for (const id of cluster.machines.keys()) if (id !== outside) cluster.kill(id);
     expect(await list(cluster, outside, request(), 2_000)).toMatchObject({

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
 
-it('F36: while the disks of all nodes are full, a key whose time is over is neither read nor listed', async () => {
+it('neither reads nor lists an expired key whose deletion cannot commit', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed: 36 });
   expect((await cluster.put('n1', 'session', 'secret', { ttlMs: 5_000 })).kind).toBe('stored');
   expect((await cluster.put('n1', 'other', 'v')).kind).toBe('stored');
@@ -14,7 +14,7 @@ it('F36: while the disks of all nodes are full, a key whose time is over is neit
   }
   await cluster.scheduler.runFor(60_000);
   for (const id of ['n1', 'n2', 'n3']) {
-    const error = { code: 'unavailable', detail: expect.stringContaining("the key's time is over") };
+    const error = { code: 'unavailable', detail: expect.stringContaining('key expired, but') };
     expect(await cluster.execute(id, get('session'))).toMatchObject({ kind: 'failed', error });
     expect(await cluster.execute(id, get('other'))).toMatchObject({ kind: 'found' });
     const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keysOnly: true } as const;

@@ -1,4 +1,4 @@
-/** A node that has no replica of a shard, and a leader that falls silent without breaking its connections. */
+/** A leader stops responding without closing its connections. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
@@ -6,7 +6,7 @@ const range = { kind: 'list', start: Buffer.alloc(0), end: null, limit: 10, keys
 const list = { ...range, consistency: 'linearizable', maxStalenessMs: null } as const;
 const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
 
-describe('a node without a replica, whose leader has just fallen silent', () => {
+describe('a node without a replica of the shard', () => {
   let cluster: SimCluster;
   let outside: string;
 
@@ -19,37 +19,34 @@ describe('a node without a replica, whose leader has just fallen silent', () => 
     cluster.isolate(cluster.leaderOf(1)!);
   });
 
-  it('has a write with an idempotency key carried out by the next one in time', async () => {
+  it('retries an idempotent write on the new leader', async () => {
     expect(await cluster.put(outside, 'k', '2', { token: 'a' })).toMatchObject({ kind: 'stored', version: 2 });
   });
 
-  it('answers a list in time', async () => {
+  it('completes a list on time', async () => {
     const listed = await cluster.settle(cluster.node(outside).kv.list(list, context));
     expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('1') }] });
   });
 
-  it('sends it no more writes once it has been silent for seconds', async () => {
+  it('stops forwarding to the old leader after a few seconds', async () => {
     await untilSilent();
     const sentMs = cluster.scheduler.nowMs;
     expect(await cluster.execute(outside, put('k', '2'))).toMatchObject({ kind: 'stored', version: 2 });
     expect(cluster.scheduler.nowMs - sentMs).toBeLessThan(1_000);
   });
 
-  it.each([0, 1, 2])(
-    'looks for the next one among those that are heard, whichever member fell silent (%i)',
-    async (member) => {
-      cluster.heal();
-      await cluster.until(() => cluster.leaderOf(1) !== null, 'a leader');
-      const silent = cluster.node(outside).maps.membersOf(1)[member]!;
-      await cluster.until(() => {
-        const leader = cluster.leaderOf(1);
-        if (leader !== null && leader !== silent) cluster.replica(leader, 1).transferLeader(silent);
-        return leader === silent;
-      }, 'the leadership to go to it');
-      expect(await cluster.put(outside, 'k', '2')).toMatchObject({ kind: 'stored' });
-      cluster.isolate(silent);
-      await untilSilent();
-      expect(await cluster.put(outside, 'k', '3')).toMatchObject({ kind: 'stored' });
-    },
-  );
+  it.each([0, 1, 2])('probes only reachable members (member %i isolated)', async (member) => {
+    cluster.heal();
+    await cluster.until(() => cluster.leaderOf(1) !== null, 'a leader');
+    const silent = cluster.node(outside).maps.membersOf(1)[member]!;
+    await cluster.until(() => {
+      const leader = cluster.leaderOf(1);
+      if (leader !== null && leader !== silent) cluster.replica(leader, 1).transferLeader(silent);
+      return leader === silent;
+    }, 'the leadership transfer');
+    expect(await cluster.put(outside, 'k', '2')).toMatchObject({ kind: 'stored' });
+    cluster.isolate(silent);
+    await untilSilent();
+    expect(await cluster.put(outside, 'k', '3')).toMatchObject({ kind: 'stored' });
+  });
 });

@@ -1,4 +1,4 @@
-/** Lines that carry less at once than clients would have them: what nodes need of each other goes first. */
+/** On a saturated link, Raft messages, heartbeats and small replies take priority. */
 import { expect, it } from 'vitest';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
@@ -6,7 +6,7 @@ import { slowLink } from '../../support/slow-link.js';
 
 const VALUE_BYTES = 1_000_000;
 
-it('F44: followers acknowledge in time, though their nodes pass on more than the line carries at once', async () => {
+it('commits promptly while forwarded writes saturate the links', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   for (const { id, transport, clock } of cluster.machines.values()) {
@@ -20,14 +20,14 @@ it('F44: followers acknowledge in time, though their nodes pass on more than the
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(500);
 });
 
-it('F44: a leader knows what time it is also while others pass on big writes to it for half a minute', async () => {
+it('keeps the clock synced while forwarded writes saturate the links', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const others = ['n1', 'n2', 'n3'].filter((id) => id !== leader);
-  let over = false;
+  let done = false;
   const outcomes = new Set<string>();
   const write = async (by: string, key: string): Promise<void> => {
-    while (!over) {
+    while (!done) {
       outcomes.add((await cluster.send(by, put(key, 'x'.repeat(100_000)), { timeoutMs: 30_000 })).kind);
     }
   };
@@ -38,36 +38,36 @@ it('F44: a leader knows what time it is also while others pass on big writes to 
   }
   await cluster.scheduler.runFor(35_000);
   expect([...outcomes]).toEqual(['stored']);
-  const lasts = await cluster.put(leader, 'lasts', 'v');
-  expect(lasts, JSON.stringify([lasts, leader, cluster.leaderOf(1), cluster.describe()])).toMatchObject({
+  const permanent = await cluster.put(leader, 'lasts', 'v');
+  expect(permanent, JSON.stringify([permanent, leader, cluster.leaderOf(1), cluster.describe()])).toMatchObject({
     kind: 'stored',
   });
-  const brief = await cluster.put(leader, 'brief', 'v', { ttlMs: 60_000 });
-  expect(brief, JSON.stringify(brief)).toMatchObject({ kind: 'stored' });
-  over = true;
+  const withTtl = await cluster.put(leader, 'brief', 'v', { ttlMs: 60_000 });
+  expect(withTtl, JSON.stringify(withTtl)).toMatchObject({ kind: 'stored' });
+  done = true;
 });
 
-it('F44: a line that carries 1 MB in 2 s serves a read of that size every 2.5 s', async () => {
+it('serves a 1 MB read every 2.5 s over a 0.5 MB/s link', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
   const members = cluster.node('n1').maps.membersOf(1);
-  const asked = ['n1', 'n2', 'n3'].find((id) => !members.includes(id))!;
+  const entryNode = ['n1', 'n2', 'n3'].find((id) => !members.includes(id))!;
   const leader = cluster.leaderOf(1)!;
   expect(await cluster.execute(leader, put('k', 'x'.repeat(VALUE_BYTES)))).toMatchObject({ kind: 'stored' });
-  const lines = members.map((id) => {
+  const links = members.map((id) => {
     const { transport, clock } = cluster.machine(id);
-    return slowLink(transport!, clock!, VALUE_BYTES / 2, [asked]);
+    return slowLink(transport!, clock!, VALUE_BYTES / 2, [entryNode]);
   });
   const reads: Promise<KvOutcome>[] = [];
   const took: number[] = [];
   for (let i = 0; i < 16; i++) {
     const fromMs = cluster.scheduler.nowMs;
-    const read = cluster.send(asked, get('k'), { timeoutMs: 10_000 });
+    const read = cluster.send(entryNode, get('k'), { timeoutMs: 10_000 });
     read.then(() => took.push(Math.round(cluster.scheduler.nowMs - fromMs)));
     reads.push(read);
     await cluster.scheduler.runFor(2_500);
   }
   const outcomes = await cluster.settle(Promise.all(reads));
-  const sent = lines.reduce((sum, { sentBytes }) => sum + sentBytes[1]!, 0) / VALUE_BYTES;
+  const sent = links.reduce((sum, { sentBytes }) => sum + sentBytes[1]!, 0) / VALUE_BYTES;
   expect(
     outcomes.map(({ kind }) => kind),
     `${sent} values sent; ${took} ms`,
@@ -75,25 +75,25 @@ it('F44: a line that carries 1 MB in 2 s serves a read of that size every 2.5 s'
   expect(sent).toBeLessThan(1.5 * reads.length);
 });
 
-it('F15: a node that stops gives its shard to a member that has the whole log', async () => {
+it('transfers leadership to an up-to-date member on shutdown', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
-  const [behind, heir] = cluster
+  const [behind, transferee] = cluster
     .replica(leader, 1)
     .members.map(({ node }) => node)
     .filter((node) => node !== leader) as [string, string];
   const { transport, clock } = cluster.machine(leader);
   slowLink(transport!, clock!, 500_000, [behind]);
-  for (let i = 0; i < 8; i++) await cluster.put(heir, `k${i}`, 'x'.repeat(500_000));
-  let over = false;
-  const handedOver = cluster.node(leader).transferLeaderships();
-  handedOver.then(() => {
-    over = true;
+  for (let i = 0; i < 8; i++) await cluster.put(transferee, `k${i}`, 'x'.repeat(500_000));
+  let done = false;
+  const transferred = cluster.node(leader).transferLeaderships();
+  transferred.then(() => {
+    done = true;
   });
   const fromMs = cluster.scheduler.nowMs;
-  const write = cluster.send(heir, put('during', 'v'));
-  await cluster.until(() => ![leader, null].includes(cluster.leaderOf(1)) || over, 'a new leader');
-  expect([cluster.leaderOf(1), over]).toEqual([heir, false]);
+  const write = cluster.send(transferee, put('during', 'v'));
+  await cluster.until(() => ![leader, null].includes(cluster.leaderOf(1)) || done, 'a new leader');
+  expect([cluster.leaderOf(1), done]).toEqual([transferee, false]);
   expect(await cluster.settle(write)).toMatchObject({ kind: 'stored' });
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(300);
 });

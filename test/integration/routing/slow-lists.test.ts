@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { put, SimCluster, slowDown } from '../../support/sim-cluster.js';
 
-it('a list is given the time that its caller has, not two seconds again and again', async () => {
+it('extends the attempt timeout of a list on slow disks', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 1 });
   let readMs = 0.1;
   for (const machine of cluster.machines.values()) {

@@ -1,5 +1,4 @@
-/** One deadline for all steps of a request about members. */
-
+/** All steps of a membership request share one deadline. */
 import { describe, expect, it } from 'vitest';
 import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
 import { memberHandlers } from '../../../src/kv/admin/member-handlers.js';
@@ -19,15 +18,15 @@ import { mapOf } from '../../shardctrl/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf } from '../../support/sim-cluster.js';
 
-/** Each call takes as long as `takesMs` says, in turn; one that is not given so long is not answered. */
-function world(takesMs: readonly number[]) {
+/** Successive calls take the times in `takesMs`; a call with a shorter timeout gets no response. */
+function setup(takesMs: readonly number[]) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const times = [...takesMs];
-  const asked: string[] = [];
+  const calls: string[] = [];
   const map = mapOf(['n1', 'n2', 'n3', 'n4'], [['n1', 'n2', 'n3']]);
   const after = <T>(what: string, timeoutMs: number, value: T): Promise<T | null> => {
-    asked.push(`${what} ${timeoutMs}`);
+    calls.push(`${what} ${timeoutMs}`);
     const timeMs = times.shift() ?? 0;
     return new Promise((resolve) =>
       clock.after(Math.min(timeMs, timeoutMs), () => resolve(timeMs > timeoutMs ? null : value)),
@@ -41,13 +40,13 @@ function world(takesMs: readonly number[]) {
     leader: 1,
     term: term(1),
   };
-  const orUnavailable = async <T>(answer: Promise<T | null>): Promise<T> => {
-    const value = await answer;
+  const orUnavailable = async <T>(response: Promise<T | null>): Promise<T> => {
+    const value = await response;
     if (value === null) throw new ShardUnavailable('no answer');
     return value;
   };
   const members: MembersResponse = { map, changes: [], settings: SETTINGS_DEFAULT };
-  const begun: ControllerOutcome = {
+  const started: ControllerOutcome = {
     kind: 'result',
     result: { kind: 'change_started', change: 7, epoch: 2 },
     report: null,
@@ -67,64 +66,64 @@ function world(takesMs: readonly number[]) {
     controller: {
       members: (timeoutMs: number) => after('members', timeoutMs, members),
       propose: async (_command: unknown, timeoutMs: number) =>
-        (await after<ControllerOutcome>('propose', timeoutMs, begun)) ?? { kind: 'unknown' },
+        (await after<ControllerOutcome>('propose', timeoutMs, started)) ?? { kind: 'unknown' },
     } as unknown as ControllerClient,
     hello: { state: () => 'healthy', isThere: () => true, away: () => '' } as unknown as NodeLiveness,
   } as Partial<Omit<AdminContext, 'shards'>> & { shards: Partial<AdminContext['shards']> } as AdminContext);
-  /** What it came to, and when. */
-  const run = async <T>(answer: Promise<T>): Promise<{ readonly value: T; readonly atMs: number }> => {
+  /** Returns the result and the time at which it arrived. */
+  const run = async <T>(response: Promise<T>): Promise<{ readonly value: T; readonly atMs: number }> => {
     let done: { readonly value: T; readonly atMs: number } | null = null;
-    void answer.then((value) => {
+    void response.then((value) => {
       done = { value, atMs: scheduler.nowMs };
     });
     await scheduler.runWhile(() => done === null, 60_000);
     return done!;
   };
-  return { admin, asked, run };
+  return { admin, calls, run };
 }
 
 const CHANGE = { add: ['n4'], remove: ['n3'] };
 
-describe('a request of several steps', () => {
-  it('gives each what those before it have left', async () => {
-    const { admin, asked, run } = world([300, 200, 250, 10]);
+describe('a multi-step request', () => {
+  it('gives each step the remaining time', async () => {
+    const { admin, calls, run } = setup([300, 200, 250, 10]);
     const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(value.ok).toBe(true);
-    expect(asked).toEqual(['members 1000', 'membership 700', 'propose 500', 'members 250']);
+    expect(calls).toEqual(['members 1000', 'membership 700', 'propose 500', 'members 250']);
     expect(atMs).toBe(760);
   });
 
-  it('has begun, even if there is no time left to look', async () => {
-    const { admin, run } = world([300, 300, 300, 5_000]);
+  it('succeeds if only the final status read times out', async () => {
+    const { admin, run } = setup([300, 300, 300, 5_000]);
     const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(value).toMatchObject({ ok: true, value: { joining: ['n4'], leaving: ['n3'] } });
     expect(atMs).toBe(1_000);
   });
 
-  it('changes nothing where time is over before it could begin', async () => {
-    const { admin, asked, run } = world([600, 400]);
+  it('proposes nothing after the deadline', async () => {
+    const { admin, calls, run } = setup([600, 400]);
     const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(errorOf(value)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('nothing changed') });
-    expect(asked).toEqual(['members 1000', 'membership 400']);
+    expect(calls).toEqual(['members 1000', 'membership 400']);
     expect(atMs).toBe(1_000);
   });
 
-  it('is in doubt only where it was sent', async () => {
-    const { admin, run } = world([100, 100, 5_000]);
+  it('has an unknown outcome if the proposal times out', async () => {
+    const { admin, run } = setup([100, 100, 5_000]);
     const { value, atMs } = await run(admin.changeMembers({ id: 's1', ...CHANGE }, 1_000));
     expect(errorOf(value).code).toBe('outcome_unknown');
     expect(atMs).toBe(1_000);
   });
 
-  it('ends in time also where a leadership does not come about', async () => {
-    const { admin, run } = world([100, 100]);
+  it('ends on time if a leadership transfer stalls', async () => {
+    const { admin, run } = setup([100, 100]);
     const { value, atMs } = await run(admin.transferLeader({ id: 's1', to: 'n2' }, 1_500));
     expect(errorOf(value)).toMatchObject({ code: 'outcome_unknown', detail: expect.stringContaining('n2') });
     expect(atMs).toBeLessThanOrEqual(1_500);
   });
 });
 
-it('a deadline is over when nothing that is needed fits in any more', async () => {
+it('a deadline expires when the needed time no longer fits', async () => {
   const scheduler = new SimScheduler();
   const deadline = new Deadline(new SimClock(scheduler), 100);
   expect([deadline.remainingMs, deadline.isExpired(), deadline.isExpired(100)]).toEqual([100, false, true]);

@@ -1,7 +1,4 @@
-/**
- * A hundred nodes and a thousand shards: a map takes milliseconds to pack and to read, all nodes without a replica of the controller want each
- * new one, and a plan makes dozens of them a second.
- */
+/** Bounds the cost of controller queries and map distribution in a large, long-lived cluster. */
 
 import { expect, it } from 'vitest';
 import { serveController } from '../../../src/kv/cluster/controller-service.js';
@@ -17,7 +14,7 @@ import { stubRpc } from '../rpc/stub-rpc.js';
 const NODES = 100;
 const failed = (error: unknown): never => expect.fail(String(error));
 
-/** How other nodes ask a leader of the controller that has this state. */
+/** Returns a function that sends a request to a controller replica with this state. */
 function leaderWith(machine: object): (from: string, request: Buffer) => Promise<Buffer> {
   const replica = { damage: null, machine, read: ({ ready }: { ready: () => void }) => ready() };
   let handler: Handler;
@@ -30,17 +27,17 @@ function leaderWith(machine: object): (from: string, request: Buffer) => Promise
   return (from, request) => new Promise((resolve) => handler(from, request, (reply) => resolve(reply as Buffer)));
 }
 
-it('who follows one plan is not sent all those of the years before', async () => {
+it('omits the history from a plan requested by id', async () => {
   const history = Array.from({ length: 10_000 }, (_, i) => ({ id: `p${i + 1}`, state: 'done', created_ms: i }));
   const plan = { id: 'p10000' };
-  const ask = leaderWith({ plan: () => plan, latestPlan: () => plan, batches: () => [], history: () => history });
-  const one = await ask('n2', pack({ op: 'plan', id: plan.id }));
+  const send = leaderWith({ plan: () => plan, latestPlan: () => plan, batches: () => [], history: () => history });
+  const one = await send('n2', pack({ op: 'plan', id: plan.id }));
   expect(unpack(one)).toMatchObject({ value: { plan } });
   expect(one.length).toBeLessThan(1_000);
-  expect(unpack(await ask('n2', pack({ op: 'plan', id: null })))).toMatchObject({ value: { plan, history } });
+  expect(unpack(await send('n2', pack({ op: 'plan', id: null })))).toMatchObject({ value: { plan, history } });
 });
 
-it('a map that all nodes ask for at once is packed once', async () => {
+it('encodes a map once for all nodes', async () => {
   const { map } = await MemoryController.cluster(NODES, 8);
   let packed = 0;
   const counted: ShardMap = {
@@ -50,23 +47,23 @@ it('a map that all nodes ask for at once is packed once', async () => {
       return map.clusterId;
     },
   };
-  const ask = leaderWith({ map: () => counted, retired: () => [] });
+  const send = leaderWith({ map: () => counted, retired: () => [] });
   const request = pack({ op: 'map', epoch: null });
-  const answers = await Promise.all(map.nodes.map(({ id }) => ask(id, request)));
-  for (const answer of answers) expect(unpack(answer)).toEqual({ ok: true, value: { map, retired: [] } });
+  const responses = await Promise.all(map.nodes.map(({ id }) => send(id, request)));
+  for (const response of responses) expect(unpack(response)).toEqual({ ok: true, value: { map, retired: [] } });
   expect(packed).toBe(1);
 });
 
-/** How many maps a node asks for in ten seconds of a plan that makes fifty a second, and how far behind it is then. */
-async function watched(nodes: number): Promise<{ asked: number; behind: number }> {
+/** Publishes 50 maps a second for 10 s. Returns the number of fetches and the final lag in epochs. */
+async function followPlan(nodes: number): Promise<{ fetches: number; behind: number }> {
   const { map } = await MemoryController.cluster(nodes, 8);
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const maps = new ShardMapCache();
-  let [epoch, asked] = [1, 0];
+  let [epoch, fetches] = [1, 0];
   const controller = {
     map: () => {
-      asked++;
+      fetches++;
       return new Promise((resolve) => clock.after(1, () => resolve({ map: { ...map, epoch }, retired: [] })));
     },
   };
@@ -81,13 +78,13 @@ async function watched(nodes: number): Promise<{ asked: number; behind: number }
   await scheduler.runFor(20_000);
   const behind = epoch - maps.epoch;
   watcher.close();
-  return { asked, behind };
+  return { fetches, behind };
 }
 
-it('a node of many does not read one map after the other while a plan runs, and has the last one', async () => {
-  const few = await watched(6);
+it('limits map fetches in a large cluster and still gets the last map', async () => {
+  const few = await followPlan(6);
   expect(few.behind).toBe(0);
-  const many = await watched(NODES);
+  const many = await followPlan(NODES);
   expect(many.behind).toBe(0);
-  expect(many.asked).toBeLessThan(30);
+  expect(many.fetches).toBeLessThan(30);
 });

@@ -11,16 +11,16 @@ const mapOf = (epoch: number, ...slots: SlotRanges[]): ShardMap =>
   }) as unknown as ShardMap;
 
 const SLOT = 5;
-/** Whom the keeper would ask for the slot, after each map in turn. */
+/** Returns the owner of `SLOT` after each map. */
 const ownersAfter = (maps: ShardMapCache, ...newer: ShardMap[]): number[] =>
   newer.map((map) => {
     maps.offer(map, []);
     return maps.ownerOf(SLOT);
   });
 
-describe('slots that have arrived before a map says so', () => {
+describe('an ownership hint', () => {
   const before = mapOf(4, [[0, 99]], [[100, 199]]);
-  const ahead = (): ShardMapCache => {
+  const hinted = (): ShardMapCache => {
     const maps = new ShardMapCache();
     maps.offer(before, []);
     maps.hintOwner([[0, 9]], 2, 4);
@@ -28,7 +28,7 @@ describe('slots that have arrived before a map says so', () => {
     return maps;
   };
 
-  it('are asked of their new owner, also when the next map is about others, and until one is about them', () => {
+  it('lasts until a map reassigns the slot', () => {
     const others = mapOf(5, [[0, 98]], [[99, 199]]);
     const published = mapOf(
       6,
@@ -38,15 +38,15 @@ describe('slots that have arrived before a map says so', () => {
         [99, 199],
       ],
     );
-    expect(ownersAfter(ahead(), others, published, { ...others, epoch: 7 })).toEqual([2, 2, 1]);
+    expect(ownersAfter(hinted(), others, published, { ...others, epoch: 7 })).toEqual([2, 2, 1]);
   });
 
-  it('F59: are as the map says where some were never seen: they may have come back', () => {
-    expect(ownersAfter(ahead(), mapOf(6, [[0, 99]], [[100, 199]]))).toEqual([1]);
-    expect(ownersAfter(ahead(), mapOf(9, [[0, 199]]))).toEqual([1]);
+  it('is dropped if an epoch is skipped', () => {
+    expect(ownersAfter(hinted(), mapOf(6, [[0, 99]], [[100, 199]]))).toEqual([1]);
+    expect(ownersAfter(hinted(), mapOf(9, [[0, 199]]))).toEqual([1]);
   });
 
-  it('F59: are as the map says where that is newer than the news, or knows no such shard', () => {
+  it('is ignored if it is outdated or names an unknown shard', () => {
     const maps = new ShardMapCache();
     maps.offer(before, []);
     maps.hintOwner([[0, 9]], 2, 3);
@@ -54,8 +54,8 @@ describe('slots that have arrived before a map says so', () => {
     expect(maps.ownerOf(SLOT)).toBe(1);
   });
 
-  it('are as the map says once the new owner refuses them', () => {
-    const maps = ahead();
+  it('is dropped if the hinted shard rejects the slot', () => {
+    const maps = hinted();
     maps.dropHint(SLOT, 1);
     expect(maps.ownerOf(SLOT)).toBe(2);
     maps.dropHint(SLOT, 2);

@@ -1,15 +1,16 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
+import { LocalExecutor } from '../../../src/kv/replica/local-executor.js';
 import {
   decodeForwardReply,
   decodeGetRequest,
   decodeWriteRequest,
   encodeGetRequest,
-  encodeRefusal,
+  encodeRejection,
   encodeResultReply,
   encodeWriteRequest,
-  REFUSALS,
+  REJECTIONS,
 } from '../../../src/kv/routing/forward-codec.js';
 import { ForwardService } from '../../../src/kv/routing/forward-service.js';
 import type { Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
@@ -22,29 +23,29 @@ import { CountedRequests } from '../load/counted-requests.js';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 64 }).map((array) => Buffer.from(array));
 
-describe('forwarded requests and answers', () => {
-  it('come out as they went in', () => {
+describe('the forwarding codec', () => {
+  it('round-trips requests and replies', () => {
     fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, ageMs, key) => {
         const command = Buffer.concat([Buffer.alloc(10), key]);
         expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({ shard, slot, command });
-        const asked = { shard, maxStaleness_ms: ageMs, key };
-        expect(decodeGetRequest(encodeGetRequest(asked))).toEqual(asked);
-        expect(decodeForwardReply(encodeResultReply(slot, key))).toEqual({ kind: 'result', clock_ms: slot, body: key });
+        const request = { shard, maxStalenessMs: ageMs, key };
+        expect(decodeGetRequest(encodeGetRequest(request))).toEqual(request);
+        expect(decodeForwardReply(encodeResultReply(slot, key))).toEqual({ kind: 'result', clockMs: slot, body: key });
       }),
       { seed: 5 },
     );
-    for (const reason of REFUSALS) {
-      expect(decodeForwardReply(encodeRefusal(reason, 'n2'))).toEqual({ kind: 'refused', reason, leader: 'n2' });
-      expect(decodeForwardReply(encodeRefusal(reason, null))).toEqual({ kind: 'refused', reason, leader: null });
+    for (const reason of REJECTIONS) {
+      expect(decodeForwardReply(encodeRejection(reason, 'n2'))).toEqual({ kind: 'rejected', reason, leader: 'n2' });
+      expect(decodeForwardReply(encodeRejection(reason, null))).toEqual({ kind: 'rejected', reason, leader: null });
     }
   });
 
-  it('that nobody understands are never taken for a refusal: a write may have been applied', () => {
+  it('never decodes a malformed reply as a rejection', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 8 }), (array) => {
         const reply = decodeForwardReply(Buffer.from(array));
-        if (reply.kind === 'refused') expect(array[0] === 1 && array[1]! < REFUSALS.length).toBe(true);
+        if (reply.kind === 'rejected') expect(array[0] === 1 && array[1]! < REJECTIONS.length).toBe(true);
         else expect(reply.kind).toBe('unknown');
       }),
       { seed: 5, numRuns: 1_000 },
@@ -52,11 +53,11 @@ describe('forwarded requests and answers', () => {
   });
 });
 
-/** The service in front of one replica, which keeps what it is asked. */
-function world(replica: Record<string, unknown> = {}, agreed = true) {
+/** A service with one fake replica that records proposals and reads. */
+function setup(replica: Record<string, unknown> = {}, synced = true) {
   const handlers = new Map<Method, Handler>();
   const proposed: { readonly data: Buffer; readonly waiter: ProposalWaiter }[] = [];
-  const holds = (write: Buffer): boolean => !agreed && hasTtl(write);
+  const mustDefer = (write: Buffer): boolean => !synced && hasTtl(write);
   const reads: ReadWaiter[] = [];
   const load = new CountedRequests();
   const fake = {
@@ -76,117 +77,128 @@ function world(replica: Record<string, unknown> = {}, agreed = true) {
       maxMessageAgeMs: () => 0,
     } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
-    stampOf: () => ({ next: () => 123, mustDefer: holds }) as unknown as ProposalClock,
-    load,
-    room: { acceptsWrites: () => true },
+    executor: new LocalExecutor({
+      proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
+      load,
+      diskGuard: { acceptsWrites: () => true },
+    }),
   });
-  const ask = (method: Method, body: Buffer): Buffer[] => {
-    const answers: Buffer[] = [];
-    handlers.get(method)!('n2', body, (answer) => answers.push(answer as Buffer));
-    return answers;
+  const send = (method: Method, body: Buffer): Buffer[] => {
+    const replies: Buffer[] = [];
+    handlers.get(method)!('n2', body, (response) => replies.push(response as Buffer));
+    return replies;
   };
-  return { ask, proposed, reads, counted: load.counted };
+  return { send, proposed, reads, counted: load.counted };
 }
 
 const NOT_SERVED = { kind: 'not_serving', slot: 5, state: 0, move: 0 };
 
 const command = (): Buffer => encodeCommand(put('k', 'v') as never, 0);
 
-describe('the other end of forwarding', () => {
-  it('takes any bytes a peer sends without falling', () => {
-    const { ask } = world();
+describe('ForwardService', () => {
+  it('does not throw on arbitrary bytes', () => {
+    const { send } = setup();
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (array) => {
         for (const body of [Buffer.from(array), Buffer.concat([Buffer.from([1, 0, 0, 0]), array])]) {
-          ask(Method.Write, body);
-          ask(Method.Get, body);
+          send(Method.Write, body);
+          send(Method.Get, body);
         }
       }),
       { seed: 6, numRuns: 500 },
     );
   });
 
-  it('stamps a copy: the frame it came in is shared with others', () => {
-    const { ask, proposed } = world();
+  it.each([Method.Write, Method.Get])('replies with an error to a truncated request (method %i)', (method) => {
+    expect(setup().send(method, Buffer.of(1))).toEqual([new Error('invalid request')]);
+  });
+
+  it('does not modify the received frame', () => {
+    const { send, proposed } = setup();
     const body = encodeWriteRequest(1, 5, command());
     const before = Buffer.from(body);
-    ask(Method.Write, body);
+    send(Method.Write, body);
     expect(body.equals(before)).toBe(true);
     expect(decodeCommand(proposed[0]!.data)).toMatchObject({ stampMs: 123 });
   });
 
   it.each([
-    ['not here', 2, {}, { kind: 'refused', reason: 'not_here', leader: null }],
-    ['damaged', 1, { damage: 'checksum' }, { kind: 'refused', reason: 'not_here', leader: null }],
-    ['no leader', 1, { isLeader: false, leaderNode: 'n3' }, { kind: 'refused', reason: 'not_leader', leader: 'n3' }],
-  ])('refuses a write for a replica that is %s', (_, shard, replica, reply) => {
-    const { ask, proposed } = world(replica);
-    const [answer] = ask(Method.Write, encodeWriteRequest(shard, 5, command()));
-    expect(decodeForwardReply(answer!)).toEqual(reply);
+    ['no replica', 2, {}, { kind: 'rejected', reason: 'no_replica', leader: null }],
+    ['damaged', 1, { damage: 'checksum' }, { kind: 'rejected', reason: 'no_replica', leader: null }],
+    [
+      'not the leader',
+      1,
+      { isLeader: false, leaderNode: 'n3' },
+      { kind: 'rejected', reason: 'not_leader', leader: 'n3' },
+    ],
+  ])('rejects a write: %s', (_, shard, replica, reply) => {
+    const { send, proposed } = setup(replica);
+    const [response] = send(Method.Write, encodeWriteRequest(shard, 5, command()));
+    expect(decodeForwardReply(response!)).toEqual(reply);
     expect(proposed).toEqual([]);
   });
 
-  it('takes no write with a ttl while the members have not said what time it is: it would end early (F13)', () => {
-    const { ask, proposed } = world({}, false);
-    const brief = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
-    const [answer] = ask(Method.Write, encodeWriteRequest(1, 5, brief));
-    expect(decodeForwardReply(answer!)).toEqual({ kind: 'refused', reason: 'clock_unsure', leader: null });
-    ask(Method.Write, encodeWriteRequest(1, 5, command()));
+  it('rejects a write with a TTL until the clock is synced', () => {
+    const { send, proposed } = setup({}, false);
+    const withTtl = encodeCommand(put('k', 'v', { ttlMs: 500 }) as never, 0);
+    const [response] = send(Method.Write, encodeWriteRequest(1, 5, withTtl));
+    expect(decodeForwardReply(response!)).toEqual({ kind: 'rejected', reason: 'clock_unsynced', leader: 'n1' });
+    send(Method.Write, encodeWriteRequest(1, 5, command()));
     expect(proposed).toHaveLength(1);
   });
 
-  it('tells a refusal, an unknown end and a result of the log apart', () => {
+  it('distinguishes rejected, unknown and applied writes', () => {
     const ends: [(waiter: ProposalWaiter) => void, object][] = [
-      [(waiter) => waiter.rejected('overloaded'), { kind: 'refused', reason: 'overloaded' }],
+      [(waiter) => waiter.rejected('overloaded'), { kind: 'rejected', reason: 'overloaded' }],
       [(waiter) => waiter.unknown(), { kind: 'unknown' }],
-      [(waiter) => waiter.applied({ kind: 'missing' }, 1 as never), { kind: 'result', clock_ms: 77 }],
+      [(waiter) => waiter.applied({ kind: 'missing' }, 1 as never), { kind: 'result', clockMs: 77 }],
     ];
     for (const [end, reply] of ends) {
-      const { ask, proposed } = world();
-      const answers = ask(Method.Write, encodeWriteRequest(1, 5, command()));
-      expect(answers).toEqual([]);
+      const { send, proposed } = setup();
+      const replies = send(Method.Write, encodeWriteRequest(1, 5, command()));
+      expect(replies).toEqual([]);
       end(proposed[0]!.waiter);
-      expect(answers.map(decodeForwardReply)).toMatchObject([reply]);
+      expect(replies.map(decodeForwardReply)).toMatchObject([reply]);
     }
   });
 
-  it('reads when the replica says it may, and a stale read only within its age', () => {
-    const { ask, reads } = world();
-    const get = { shard: 1, maxStaleness_ms: null, key: Buffer.from('k') };
-    const answers = ask(Method.Get, encodeGetRequest(get));
-    expect(answers).toEqual([]);
+  it('waits for the read barrier and enforces the maximum staleness', () => {
+    const { send, reads } = setup();
+    const get = { shard: 1, maxStalenessMs: null, key: Buffer.from('k') };
+    const replies = send(Method.Get, encodeGetRequest(get));
+    expect(replies).toEqual([]);
     reads[0]!.ready();
-    const reply = decodeForwardReply(answers[0]!);
+    const reply = decodeForwardReply(replies[0]!);
     expect(reply.kind === 'result' && decodeLookup(reply.body)).toEqual({ kind: 'missing' });
-    const old = world({ isLeader: false, stalenessMs: () => 600 });
-    const refused = old.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 500 }));
-    expect(decodeForwardReply(refused[0]!)).toMatchObject({ kind: 'refused', reason: 'too_old' });
-    expect(old.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 700 }))).toHaveLength(1);
-    // A leader can always be asked: then a quorum has to confirm it.
-    const leader = world({ stalenessMs: () => 600 });
-    const answered = leader.ask(Method.Get, encodeGetRequest({ ...get, maxStaleness_ms: 500 }));
-    expect([answered.length, leader.reads.length]).toEqual([0, 1]);
+    const old = setup({ isLeader: false, stalenessMs: () => 600 });
+    const rejected = old.send(Method.Get, encodeGetRequest({ ...get, maxStalenessMs: 500 }));
+    expect(decodeForwardReply(rejected[0]!)).toMatchObject({ kind: 'rejected', reason: 'too_stale' });
+    expect(old.send(Method.Get, encodeGetRequest({ ...get, maxStalenessMs: 700 }))).toHaveLength(1);
+    // A leader falls back to a linearizable read.
+    const leader = setup({ stalenessMs: () => 600 });
+    const deferred = leader.send(Method.Get, encodeGetRequest({ ...get, maxStalenessMs: 500 }));
+    expect([deferred.length, leader.reads.length]).toEqual([0, 1]);
     leader.reads[0]!.ready();
-    expect(decodeForwardReply(answered[0]!)).toMatchObject({ kind: 'result' });
+    expect(decodeForwardReply(deferred[0]!)).toMatchObject({ kind: 'result' });
   });
 
-  it('counts what its replica carries out, by slot and key, and nothing that it refuses', () => {
+  it('counts executed requests as load, but not rejected ones', () => {
     const slot = slotOfKey(Buffer.from('k'));
-    const { ask, proposed, reads, counted } = world();
-    for (let i = 0; i < 3; i++) ask(Method.Write, encodeWriteRequest(1, slot, command()));
+    const { send, proposed, reads, counted } = setup();
+    for (let i = 0; i < 3; i++) send(Method.Write, encodeWriteRequest(1, slot, command()));
     proposed[0]!.waiter.rejected('disk_full');
     proposed[1]!.waiter.applied(NOT_SERVED, 1 as never);
     proposed[2]!.waiter.applied({ kind: 'stored', created: true, revision: 7, version: 1 }, 2 as never);
-    ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: null, key: Buffer.from('k') }));
+    send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: null, key: Buffer.from('k') }));
     reads[0]!.ready();
     expect(counted).toEqual([`wrote ${slot} k`, `read ${slot} k`]);
-    const elsewhere = world({ isLeader: false, stalenessMs: () => 600 });
-    elsewhere.ask(Method.Write, encodeWriteRequest(1, slot, command()));
-    elsewhere.ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: 500, key: Buffer.from('k') }));
+    const follower = setup({ isLeader: false, stalenessMs: () => 600 });
+    follower.send(Method.Write, encodeWriteRequest(1, slot, command()));
+    follower.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, key: Buffer.from('k') }));
     const none = { clockMs: 77, serves: () => false, stateOf: () => 0, moveOf: () => 0, lookup: () => NOT_SERVED };
-    const gone = world({ machine: none });
-    gone.ask(Method.Write, encodeWriteRequest(1, slot, command()));
-    gone.ask(Method.Get, encodeGetRequest({ shard: 1, maxStaleness_ms: 500, key: Buffer.from('k') }));
-    expect([elsewhere.counted, gone.counted]).toEqual([[], []]);
+    const gone = setup({ machine: none });
+    gone.send(Method.Write, encodeWriteRequest(1, slot, command()));
+    gone.send(Method.Get, encodeGetRequest({ shard: 1, maxStalenessMs: 500, key: Buffer.from('k') }));
+    expect([follower.counted, gone.counted]).toEqual([[], []]);
   });
 });

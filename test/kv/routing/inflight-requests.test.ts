@@ -12,33 +12,33 @@ const operation = (): Operation =>
     () => undefined,
   );
 
-it('the roster holds exactly those that came and have not gone', () => {
-  const moves = fc.array(fc.record({ come: fc.boolean(), which: fc.nat(15) }), { maxLength: 200, size: 'max' });
+it('behaves like a set', () => {
+  const moves = fc.array(fc.record({ add: fc.boolean(), which: fc.nat(15) }), { maxLength: 200, size: 'max' });
   fc.assert(
     fc.property(moves, (steps) => {
       const operations = Array.from({ length: 16 }, operation);
-      const roster = new InflightRequests();
+      const inflight = new InflightRequests();
       const expected = new Set<Operation>();
-      for (const { come, which } of steps) {
-        const one = operations[which]!;
-        if (!come) expect(roster.delete(one)).toBe(expected.delete(one));
-        else if (!expected.has(one)) {
-          roster.add(one);
-          expected.add(one);
+      for (const { add, which } of steps) {
+        const entry = operations[which]!;
+        if (!add) expect(inflight.delete(entry)).toBe(expected.delete(entry));
+        else if (!expected.has(entry)) {
+          inflight.add(entry);
+          expected.add(entry);
         }
-        expect(roster.size).toBe(expected.size);
+        expect(inflight.size).toBe(expected.size);
       }
-      expect(new Set(roster.all())).toEqual(expected);
-      roster.clear();
-      expect(roster.size).toBe(0);
-      expect(operations.some((one) => roster.delete(one))).toBe(false);
+      expect(new Set(inflight.all())).toEqual(expected);
+      inflight.clear();
+      expect(inflight.size).toBe(0);
+      expect(operations.some((entry) => inflight.delete(entry))).toBe(false);
     }),
   );
 });
 
-it('an operation can be entered only once', () => {
-  const roster = new InflightRequests();
-  const one = operation();
-  roster.add(one);
-  expect(() => roster.add(one)).toThrow('invariant');
+it('throws if an operation is added twice', () => {
+  const inflight = new InflightRequests();
+  const entry = operation();
+  inflight.add(entry);
+  expect(() => inflight.add(entry)).toThrow('invariant');
 });

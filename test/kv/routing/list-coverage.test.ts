@@ -23,7 +23,7 @@ const itemOf = (key: Buffer, value = 'v'): ListItem => ({
   expires_ms: 0,
 });
 
-/** What a shard that serves `served` and holds all keys of it answers. */
+/** The page of a shard that serves these slots. */
 function pageOf(served: SlotRanges, start: Buffer, limit: number, value = 'v'): ListPage {
   const own = KEYS.filter((key) => key.compare(start) >= 0 && containsSlot(served, slotOfKey(key)));
   const next = own.length > limit ? own[limit]! : null;
@@ -31,38 +31,38 @@ function pageOf(served: SlotRanges, start: Buffer, limit: number, value = 'v'): 
 }
 
 const texts = (items: readonly ListItem[]): string[] => items.map(({ key }) => String(key));
-const NOWHERE = Buffer.alloc(0);
+const START = Buffer.alloc(0);
 
-describe('a page put together from the pages of shards', () => {
-  it('is complete only when every slot has been spoken for', () => {
+describe('ListCoverage', () => {
+  it('is complete only when every slot is covered', () => {
     const coverage = new ListCoverage();
     const half: SlotRanges = [[0, 8_191]];
-    coverage.add(pageOf(half, NOWHERE, 100));
+    coverage.add(pageOf(half, START, 100));
     expect([coverage.complete, coverage.missing]).toEqual([false, [[8_192, 16_383]]]);
-    coverage.add(pageOf(subtractSlots(ALL_SLOTS, half), NOWHERE, 100));
+    coverage.add(pageOf(subtractSlots(ALL_SLOTS, half), START, 100));
     expect(coverage.complete).toBe(true);
     expect(texts(coverage.merge(100, 1e6).items)).toEqual(KEYS.map(String));
   });
 
-  it('takes a slot that moved while it was asked for from the page that came first (F65)', () => {
+  it('takes a migrating slot from the first page that covers it', () => {
     const coverage = new ListCoverage();
-    coverage.add(pageOf([[0, 10_000]], NOWHERE, 100, 'first'));
-    coverage.add(pageOf([[5_000, 16_383]], NOWHERE, 100, 'second'));
+    coverage.add(pageOf([[0, 10_000]], START, 100, 'first'));
+    coverage.add(pageOf([[5_000, 16_383]], START, 100, 'second'));
     const { items } = coverage.merge(100, 1e6);
     expect(texts(items)).toEqual(KEYS.map(String));
     for (const { key, value } of items) expect(String(value)).toBe(slotOfKey(key) <= 10_000 ? 'first' : 'second');
   });
 
-  it('ends at the limit and at the bytes, but never without a first item', () => {
+  it('stops at the item or byte limit, but returns at least one item', () => {
     const coverage = new ListCoverage();
-    coverage.add(pageOf(ALL_SLOTS, NOWHERE, 100));
+    coverage.add(pageOf(ALL_SLOTS, START, 100));
     const byLimit = coverage.merge(2, 1e6);
     expect([texts(byLimit.items), String(byLimit.next)]).toEqual([KEYS.slice(0, 2).map(String), String(KEYS[2])]);
     const byBytes = coverage.merge(100, 1);
     expect([texts(byBytes.items), String(byBytes.next)]).toEqual([[String(KEYS[0])], String(KEYS[1])]);
   });
 
-  it('gives every key once, page after page, however slots are spread, overlap and come late (F65)', () => {
+  it('returns every key exactly once, however the pages overlap', () => {
     const slots = [...new Set(KEYS.map((key) => slotOfKey(key)))];
     const spread = fc.array(fc.subarray(slots), { minLength: 0, maxLength: 4 });
     fc.assert(
@@ -71,7 +71,7 @@ describe('a page put together from the pages of shards', () => {
         fc.integer({ min: 1, max: 20 }),
         (rounds, limit) => {
           const listed: string[] = [];
-          let start: Buffer | null = NOWHERE;
+          let start: Buffer | null = START;
           for (let page = 0; start !== null; page++) {
             const coverage = new ListCoverage();
             const early = rounds[page % rounds.length]!;

@@ -1,135 +1,257 @@
+/** RPC framing, delivery guarantees, typed methods and error replies. */
 import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
+import * as z from 'zod';
+import { installRpcRelay } from '../../../src/kv/peers/rpc-relay.js';
 import { type CallResult, type Reply, Rpc } from '../../../src/kv/rpc/rpc.js';
-import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import type { Channel, Clock, NodeId, PeerAddress, PeerEvent, Transport } from '../../../src/raft/index.js';
+import { defineMethod, Method } from '../../../src/kv/rpc/typed-rpc.js';
+import type { Channel, NodeId, PeerEvent, Transport } from '../../../src/raft/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
+import { SimRandom } from '../../support/random.js';
 
-/** Two nodes whose directions can be up or down apart from each other, as TCP streams can. */
-class Pair {
-  readonly #ends = new Map<NodeId, End>();
+const UP: PeerEvent = { kind: 'up', incarnation: 'i' };
 
-  end(self: NodeId): End {
-    const end = new End(self, this.#ends);
-    this.#ends.set(self, end);
-    return end;
-  }
-}
+/** A node whose outgoing connections the test controls. */
+class Peer {
+  readonly rpc: Rpc;
+  readonly results: string[] = [];
+  readonly errors: unknown[] = [];
+  readonly #up = new Set(['a', 'b', 'c']);
+  lastSent = Buffer.alloc(0);
+  receive!: (from: NodeId, frame: Buffer) => void;
+  #listener!: (peer: NodeId, event: PeerEvent) => void;
 
-class End implements Transport {
-  readonly self: NodeId;
-  readonly #ends: Map<NodeId, End>;
-  readonly #up = new Set<NodeId>();
-  #handler: ((from: NodeId, frame: Buffer) => void) | null = null;
-  #listener: ((peer: NodeId, event: PeerEvent) => void) | null = null;
-
-  constructor(self: NodeId, ends: Map<NodeId, End>) {
-    this.self = self;
-    this.#ends = ends;
+  constructor(self: NodeId, clock: SimClock, seed: number, deliver: (to: NodeId, frame: Buffer) => void) {
+    const transport: Partial<Transport> = {
+      self,
+      send: (to: NodeId, _channel: Channel, frame: Uint8Array) => {
+        if (!this.#up.has(to)) return false;
+        this.lastSent = Buffer.from(frame);
+        deliver(to, this.lastSent);
+        return true;
+      },
+      onFrame: (_channel, handler) => {
+        this.receive = handler;
+      },
+      onPeer: (listener) => {
+        this.#listener = listener;
+      },
+    };
+    this.rpc = new Rpc(transport as Transport, clock, new SimRandom(seed), (error) => this.errors.push(error));
   }
 
   event(peer: NodeId, event: PeerEvent): void {
     if (event.kind === 'up') this.#up.add(peer);
     else this.#up.delete(peer);
-    this.#listener?.(peer, event);
+    this.#listener(peer, event);
   }
 
-  send(to: NodeId, _channel: Channel, frame: Uint8Array): boolean {
-    if (!this.#up.has(to)) return false;
-    this.#ends.get(to)?.arrived(this.self, Buffer.from(frame));
-    return true;
+  /** Makes a raw call whose result goes to `results`. Returns the request frame. */
+  call(to = 'b', method: number = Method.Get, then = () => {}): Buffer {
+    this.rpc.call(to, method as Method, Buffer.from('ping'), 300, (result) => {
+      this.results.push(summarize(result));
+      then();
+    });
+    return this.lastSent;
   }
-
-  arrived(from: NodeId, frame: Buffer): void {
-    this.#handler?.(from, frame);
-  }
-
-  onFrame(_channel: Channel, handler: (from: NodeId, frame: Buffer) => void): void {
-    this.#handler = handler;
-  }
-
-  onPeer(listener: (peer: NodeId, event: PeerEvent) => void): void {
-    this.#listener = listener;
-  }
-
-  setPeers(_peers: ReadonlyMap<NodeId, PeerAddress>): void {}
-
-  async discover(): Promise<null> {
-    return null;
-  }
-
-  async close(): Promise<void> {}
 }
 
-const clock: Clock = {
-  monotonicMs: () => 0,
-  wallMs: () => 0,
-  after: () => ({ cancel: () => undefined }),
-  soon: (task) => task(),
+function summarize(result: CallResult): string {
+  if (result.kind === 'reply') return String(result.body);
+  return result.kind === 'error' ? `error: ${result.message}` : result.kind;
+}
+
+function setup(seed = 1) {
+  const scheduler = new SimScheduler();
+  const clock = new SimClock(scheduler);
+  const peer = (self: NodeId): Peer =>
+    new Peer(self, clock, seed, (to, frame) => clock.soon(() => peers[to as 'a'].receive(self, frame)));
+  const peers = { a: peer('a'), b: peer('b'), c: peer('c') };
+  const settle = async <T>(promise: Promise<T>): Promise<T> => {
+    await scheduler.runFor(1_000);
+    return promise;
+  };
+  return { ...peers, scheduler, settle };
+}
+
+function replyTo(request: Buffer, kind = 1): Buffer {
+  const frame = Buffer.concat([request.subarray(0, 11), Buffer.from('pong')]);
+  frame[1] = kind;
+  return frame;
+}
+
+const echo = (from: NodeId, body: Buffer, reply: Reply): void => reply(Buffer.from(`${body} from ${from}`));
+const fail = (): never => {
+  throw new Error('boom');
 };
-const UP: PeerEvent = { kind: 'up', incarnation: 'i' };
 
-function setup() {
-  const pair = new Pair();
-  const asker = pair.end('a');
-  const answerer = pair.end('b');
-  let seed = 0;
-  const random = { next: () => ++seed / 10 };
-  const a = new Rpc(asker, clock, random, () => {});
-  const b = new Rpc(answerer, clock, random, () => {});
-  b.handle(Method.Hello, (_from, body, reply) => reply(Buffer.from(`heard ${body}`)));
-  const results: CallResult[] = [];
-  const ask = (): void => a.call('b', Method.Hello, Buffer.from('x'), 1_000, (result) => results.push(result));
-  return { a, b, asker, answerer, results, ask };
-}
-
-const replies = (results: readonly CallResult[]): string[] =>
-  results.map((result) => (result.kind === 'reply' ? String(result.body) : result.kind));
-
-describe('calls between nodes', () => {
-  it('says that a call was never sent where there is no connection', () => {
-    const { results, ask } = setup();
-    ask();
-    expect(replies(results)).toEqual(['unsent']);
+describe('a raw call', () => {
+  it('completes once despite duplicate replies', () => {
+    const { a } = setup();
+    const request = a.call();
+    for (let i = 0; i < 3; i++) a.receive('b', replyTo(request));
+    a.event('b', { kind: 'lost' });
+    expect(a.results).toEqual(['pong']);
   });
 
-  it('keeps the answer until the way back is connected', () => {
-    const { asker, answerer, results, ask } = setup();
-    asker.event('b', UP);
-    ask();
-    expect(replies(results)).toEqual([]);
-    answerer.event('a', UP);
-    expect(replies(results)).toEqual(['heard x']);
-    answerer.event('a', { kind: 'lost' });
-    ask();
-    ask();
-    answerer.event('a', UP);
-    expect(replies(results)).toEqual(['heard x', 'heard x', 'heard x']);
+  it('is reported as unsent, asynchronously, if there is no connection', async () => {
+    const { a, scheduler } = setup();
+    a.event('b', { kind: 'lost' });
+    a.call();
+    expect(a.results).toEqual([]);
+    await scheduler.runFor(5_000);
+    expect(a.results).toEqual(['unsent']);
   });
 
-  it('forgets answers to a process that has ended, and calls are lost with the connection', () => {
-    const { asker, answerer, results, ask } = setup();
-    asker.event('b', UP);
-    ask();
-    answerer.event('a', { kind: 'gone' });
-    answerer.event('a', UP);
-    expect(replies(results)).toEqual([]);
-    asker.event('b', { kind: 'lost' });
-    expect(replies(results)).toEqual(['lost']);
+  it.each(['lost', 'gone'] as const)('is lost if its own connection is %s', (kind) => {
+    const { a } = setup();
+    const [toB, toC] = [a.call('b'), a.call('c')];
+    a.event('b', { kind });
+    expect(a.results).toEqual(['lost']);
+    a.receive('b', replyTo(toB));
+    a.receive('c', replyTo(toC));
+    expect(a.results).toEqual(['lost', 'pong']);
   });
 
-  it('answers what came before the node could, as soon as it can', () => {
-    const { a, b, asker, answerer, results } = setup();
-    asker.event('b', UP);
-    answerer.event('a', UP);
-    a.call('b', Method.Write, Buffer.from('early'), 1_000, (result) => results.push(result));
-    expect(replies(results)).toEqual([]);
-    b.handle(Method.Write, (from, body, reply) => reply(Buffer.from(`${body} of ${from}`)));
-    expect(replies(results)).toEqual(['early of a']);
+  it('is not failed together with the call that it retries', () => {
+    const { a } = setup();
+    a.call('b', Method.Get, () => {
+      a.event('b', UP);
+      a.call();
+    });
+    a.event('b', { kind: 'lost' });
+    expect(a.results).toEqual(['lost']);
+    a.receive('b', replyTo(a.lastSent));
+    expect(a.results).toEqual(['lost', 'pong']);
+  });
+
+  it('is lost at its deadline', async () => {
+    const { a, scheduler } = setup();
+    a.call();
+    await scheduler.runFor(299);
+    expect(a.results).toEqual([]);
+    await scheduler.runFor(100);
+    expect(a.results).toEqual(['lost']);
+    expect(scheduler.idle).toBe(true);
+  });
+
+  it('ignores frames of another session, peer, version or kind, and truncated ones', () => {
+    const { a } = setup();
+    const request = a.call();
+    a.receive('b', replyTo(setup(2).a.call()));
+    a.receive('c', replyTo(request));
+    a.receive('b', replyTo(request).fill(2, 0, 1));
+    a.receive('b', replyTo(request, 3));
+    a.receive('b', replyTo(request).subarray(0, 10));
+    expect(a.results).toEqual([]);
+    a.receive('b', replyTo(request));
+    expect(a.results).toEqual(['pong']);
+  });
+
+  it('is lost on close, and unsent afterwards', async () => {
+    const { a, scheduler } = setup();
+    const request = a.call();
+    a.rpc.close();
+    a.call();
+    await scheduler.runFor(1);
+    expect(a.results).toEqual(['lost', 'unsent']);
+    expect(a.lastSent).toBe(request);
+  });
+
+  it.each([
+    ['delivered', 'lost', ['ping from a', 'ping from a']],
+    ['discarded', 'gone', []],
+  ] as const)('has its queued reply %s after the return connection was %s', async (_, kind, expected) => {
+    const { a, b, scheduler } = setup();
+    b.rpc.handle(Method.Get, echo);
+    b.event('a', { kind: 'lost' });
+    a.call();
+    a.call();
+    await scheduler.runFor(1);
+    expect(a.results).toEqual([]);
+    b.event('a', { kind });
+    b.event('a', UP);
+    await scheduler.runFor(1);
+    expect(a.results).toEqual(expected);
+  });
+
+  it('waits for its handler to be registered', async () => {
+    const { a, b, scheduler } = setup();
+    a.call();
+    await scheduler.runFor(1);
+    expect(a.results).toEqual([]);
+    b.rpc.handle(Method.Get, echo);
+    await scheduler.runFor(1);
+    expect(a.results).toEqual(['ping from a']);
+  });
+
+  it.each([
+    [99, 'unknown method 99'],
+    [Method.Get, 'handler failed: boom'],
+  ])('to method %i gets the error "%s" in a frame kind that older nodes ignore', async (method, message) => {
+    const { a, b, scheduler } = setup();
+    b.rpc.handle(Method.Get, fail);
+    a.call('b', method);
+    await scheduler.runFor(1);
+    expect(a.results).toEqual([`error: ${message}`]);
+    expect([...b.lastSent.subarray(0, 3)]).toEqual([1, 2, method]);
   });
 });
 
-/** What minor collections move to the old generation during `work`, where all that exists before it is old. */
+describe('a typed request', () => {
+  const double = defineMethod(Method.Load, z.object({ op: z.literal('double'), n: z.number() }), z.number());
+  const caller = defineMethod(Method.Load, z.object({ op: z.literal('caller') }), z.string());
+
+  describe.each([
+    ['this node', 'a'],
+    ['a peer', 'b'],
+    ['a relayed peer', 'c'],
+  ] as const)('to %s', (_, to) => {
+    function setupWithRelay() {
+      const nodes = setup();
+      const liveness = { relaysTo: (node: NodeId) => (node === 'c' ? ['b'] : []) };
+      for (const { rpc } of [nodes.a, nodes.b]) installRpcRelay({ rpc, liveness, host: { maxMessageAgeMs: () => 0 } });
+      const request = () => nodes.settle(nodes.a.rpc.request(to, double, { op: 'double', n: 2 }, 300));
+      return { server: nodes[to], request };
+    }
+
+    it('reaches its own handler among those that share a number', async () => {
+      const { server, request } = setupWithRelay();
+      server.rpc.serve(caller, (_request, from) => from);
+      server.rpc.serve(double, ({ n }) => 2 * n);
+      expect(await request()).toEqual({ kind: 'reply', value: 4 });
+    });
+
+    it.each([fail, async () => fail()])('reports a handler exception on both sides (%#)', async (handler) => {
+      const { server, request } = setupWithRelay();
+      server.rpc.serve(double, handler);
+      expect(await request()).toEqual({ kind: 'error', message: 'handler failed: boom' });
+      expect(server.errors).toEqual([new Error('boom')]);
+    });
+
+    it('is lost if the handler never responds', async () => {
+      const { server, request } = setupWithRelay();
+      server.rpc.serve(double, () => new Promise(() => {}));
+      expect(await request()).toEqual({ kind: 'lost' });
+    });
+  });
+
+  it('fails if the request or the response is invalid', async () => {
+    const { a, b, settle } = setup();
+    b.rpc.serve(caller, () => 1 as never);
+    const results = [
+      a.rpc.request('b', double, { op: 'double', n: 2 }, 300),
+      a.rpc.request('b', caller, { op: 'caller' }, 300),
+    ];
+    expect(await settle(Promise.all(results))).toEqual([
+      { kind: 'error', message: 'invalid request' },
+      { kind: 'error', message: 'invalid response' },
+    ]);
+  });
+});
+
+/** Returns the bytes that minor GCs promote during `work`, starting from a heap in which everything is old. */
 function promotedBy(work: () => void): number {
   collectGarbage();
   collectGarbage();
@@ -147,19 +269,16 @@ function promotedBy(work: () => void): number {
   );
 }
 
-it('what waited for a call that has been answered does not live on until a major collection', () => {
+it('does not retain completed calls until a major GC', () => {
   const CALLS = 20_000;
   const REQUEST_BYTES = 16_384;
-  const { a, b, asker, answerer } = setup();
-  asker.event('b', UP);
-  answerer.event('a', UP);
-  const waiting: Reply[] = [];
-  b.handle(Method.Hello, (_from, _body, reply) => waiting.push(reply));
+  const pending: Buffer[] = [];
+  const a = new Peer('a', new SimClock(new SimScheduler()), 1, (_to, frame) => pending.push(frame));
   const promotedBytes = promotedBy(() => {
     for (let i = 0; i < CALLS; i++) {
       const request = Buffer.alloc(REQUEST_BYTES).toString('latin1');
-      a.call('b', Method.Hello, Buffer.of(), 1_000, () => request);
-      if (waiting.length === 8) for (const reply of waiting.splice(0)) reply(Buffer.of());
+      a.rpc.call('b', Method.Hello, Buffer.of(), 1_000, () => request);
+      if (pending.length === 8) for (const frame of pending.splice(0)) a.receive('b', replyTo(frame));
     }
   });
   expect(promotedBytes / (CALLS * REQUEST_BYTES)).toBeLessThan(0.1);

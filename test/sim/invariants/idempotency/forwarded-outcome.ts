@@ -63,7 +63,7 @@ export class UnknownStaysUnknown {
           if (
             write.mayHaveEffect &&
             !(answer instanceof Error) &&
-            decodeForwardReply(Buffer.from(answer)).kind === 'refused'
+            decodeForwardReply(Buffer.from(answer)).kind === 'rejected'
           )
             this.#failed(`unknown stays unknown: ${from} is told that a write was refused which may be in the log`);
           reply(answer);
