@@ -2,7 +2,7 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
+import type { ApiError, GetRequest, KvOutcome, KvRequest, ListRangeRequest, RequestContext } from '../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
@@ -25,7 +25,7 @@ const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or r
 const MAX_STALENESS_MS = 10_000;
 
 /** Returns how stale the result of a read may be in milliseconds, or null for a linearizable read. */
-export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
+export function stalenessBound({ consistency, maxStalenessMs }: GetRequest | ListRangeRequest): number | null {
   return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
 }
 

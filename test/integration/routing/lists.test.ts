@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
 import { KvStateMachine, type ListPage } from '../../../src/kv/store/index.js';
 import { without } from '../../support/raft-frames.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
 
 const MIB = 1024 * 1024;
 const PAGE_BYTES = 4 * MIB;
@@ -173,4 +173,58 @@ describe('a list', () => {
       error: { code: 'no_leader', detail: 'no leader for s1', shard: 's1' },
     });
   });
+});
+
+it('completes many lists on time under overload', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 1 });
+  let readMs = 0;
+  for (const machine of cluster.machines.values()) {
+    // Serve reads sequentially, like a single disk.
+    let freeMs = 0;
+    slowDown(machine, (operation, nowMs) => {
+      if (operation !== 'read') return 0.1;
+      freeMs = Math.max(freeMs, nowMs) + readMs;
+      return freeMs - nowMs;
+    });
+    await cluster.start(machine.id);
+  }
+  await cluster.untilHealthy();
+  for (let i = 0; i < 30; i++) await cluster.execute('n1', put(`k${i}`, 'x'.repeat(128 * 1024)));
+  readMs = 30;
+  const query = request({ limit: 100 });
+  const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
+  const { kv } = cluster.node('n1');
+  const beganMs = cluster.scheduler.nowMs;
+  await cluster.settle(kv.list(query, context));
+  const aloneMs = cluster.scheduler.nowMs - beganMs;
+  const listed = await cluster.settle(Promise.all(Array.from({ length: 100 }, () => kv.list(query, context))));
+  const answered = listed.filter(({ kind }) => kind === 'page').length;
+  // At least half of one node's capacity.
+  expect([aloneMs, answered]).toEqual([aloneMs, expect.toSatisfy((n: number) => n >= 8_000 / aloneMs / 2)]);
+});
+
+it('extends the attempt timeout of a list on slow disks', async () => {
+  const cluster = new SimCluster({ nodes: 3, shards: 1 });
+  let readMs = 0.1;
+  for (const machine of cluster.machines.values()) {
+    slowDown(machine, (operation) => (operation === 'read' ? readMs : 0.1));
+    await cluster.start(machine.id);
+  }
+  await cluster.untilHealthy();
+  await cluster.execute('n1', put('k', 'v'));
+  readMs = 3_000;
+  const query = request({ limit: 10 });
+  const context = { timeoutMs: 60_000, noForward: false, requestId: 'test' };
+  const listed = await cluster.settle(cluster.node('n1').kv.list(query, context), 100_000);
+  expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('v') }] });
+});
+
+it('backs off while every replica fails with an exception', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const read = vi.spyOn(KvStateMachine.prototype, 'listPage').mockRejectedValue(new TypeError('boom'));
+  const outcome = await list(cluster, 'n1', request(), 2_000);
+  const attempts = read.mock.calls.length;
+  read.mockRestore();
+  expect(outcome).toMatchObject({ kind: 'failed', error: { code: 'unavailable' } });
+  expect(attempts).toBeLessThanOrEqual(8);
 });

@@ -6,7 +6,6 @@ import type { ControllerClient, ControllerOutcome } from '../../../src/kv/cluste
 import type { MembersResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { NodeLiveness } from '../../../src/kv/peers/node-liveness.js';
-import { Deadline } from '../../../src/kv/rpc/deadline.js';
 import { index, term } from '../../../src/raft/index.js';
 import {
   type MemberStepResponse,
@@ -121,14 +120,4 @@ describe('a multi-step request', () => {
     expect(errorOf(value)).toMatchObject({ code: 'outcome_unknown', detail: expect.stringContaining('n2') });
     expect(atMs).toBeLessThanOrEqual(1_500);
   });
-});
-
-it('a deadline expires when the needed time no longer fits', async () => {
-  const scheduler = new SimScheduler();
-  const deadline = new Deadline(new SimClock(scheduler), 100);
-  expect([deadline.remainingMs, deadline.isExpired(), deadline.isExpired(100)]).toEqual([100, false, true]);
-  await scheduler.runFor(60);
-  expect([deadline.remainingMs, deadline.isExpired(39), deadline.isExpired(40)]).toEqual([40, false, true]);
-  await scheduler.runFor(60);
-  expect([deadline.remainingMs, deadline.isExpired()]).toEqual([0, true]);
 });

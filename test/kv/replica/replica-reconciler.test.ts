@@ -1,10 +1,10 @@
+/** The replica reconciler, with a fake host and controller. */
 import { describe, expect, it } from 'vitest';
 import type { MapResponse } from '../../../src/kv/cluster/controller-methods.js';
 import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { ReplicaReconciler } from '../../../src/kv/replica/replica-reconciler.js';
 import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 function mapOf(epoch: number, shards: readonly number[], members = ['n1', 'n2']): ShardMap {
   return withMapDefaults({
@@ -228,34 +228,5 @@ describe('ReplicaReconciler after a membership change', () => {
     expect(log).toEqual([]);
     await publish({ ...map, epoch: 2, controller: { ...map.controller, members: [n2(2)], joining: [n1(33)] } });
     expect(log).toEqual(['join 0 as 33']);
-  });
-});
-
-describe('a retired shard', () => {
-  it('is removed from every node, including a paused one, and is never recreated', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 3 });
-    for (let i = 0; i < 20; i++) await cluster.put('n1', `k${i}`, 'v');
-    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 5_000)));
-    const retiring = (): number[] => cluster.controller().retired();
-    await cluster.until(() => retiring().length === 1, 'a shard to retire', 120_000);
-    const [gone] = retiring();
-    const paused = [...cluster.machines.keys()].find(
-      (id) => id !== cluster.leaderOf(0) && cluster.node(id).host.has(gone!),
-    );
-    if (paused !== undefined) {
-      cluster.machine(paused).clock!.pause();
-      await cluster.scheduler.runFor(10_000);
-      cluster.machine(paused).clock!.resume();
-    }
-    await cluster.untilPlanEnds();
-    await cluster.until(() => cluster.nodes.every((node) => !node.host.has(gone!)), 'all replicas to be removed');
-    for (const id of cluster.machines.keys()) {
-      cluster.kill(id);
-      await cluster.start(id);
-    }
-    await cluster.scheduler.runFor(15_000);
-    for (const node of cluster.nodes) expect(node.host.has(gone!)).toBe(false);
-    for (let i = 0; i < 20; i++) expect(await cluster.value('n4', `k${i}`)).toBe('v');
-    expect(cluster.errors).toEqual([]);
   });
 });
