@@ -1,41 +1,37 @@
 /**
- * The source's half of a copy: reads the slots page by page out of its state and hands each page to the destination,
- * which confirms it once it is committed there. Repeating a page, or all of them, changes nothing: at the destination a
- * record wins only by a higher revision, and a removal is remembered.
+ * Reads slots from the source's state and sends them to the destination in pages. Resending pages is harmless: the
+ * destination keeps the higher revision of each record, and tombstones for deletions.
  */
 import type { MoveId, SlotRanges, SlotResponse } from '../../shardctrl/index.js';
 import { type ExportCursor, type ExportPage, encodeCommand, type KvStateMachine } from '../store/index.js';
 
-/** Small: a page is applied in one go, at every replica of the destination, and what else they serve waits for it. */
+/** Small, because other requests wait while a page is applied on each replica of the destination. */
 export const COPY_PAGE_BYTES = 32 * 1024;
 
 export interface CopyJob {
   readonly move: MoveId;
   readonly slots: SlotRanges;
   readonly machine: KvStateMachine;
-  /** null: all records. Else what has changed since the note of this number. */
+  /** Copies the changes after this sequence number, or all records if null (a bulk copy). */
   readonly since: number | null;
-  /** It ends with the page after which more keys have changed than this; null: it goes on to its end. */
+  /** Stops early once more keys than this are dirty. Null for no limit. */
   readonly maxDirtyKeys: number | null;
   /** Resolves when everything applied so far can be read through the engine. */
   readonly settled: () => Promise<void>;
-  /** Sends one page command until the destination answers it; rejects with `ShardUnavailable` when it must give up. */
+  /** Resolves once the destination has applied the page. Rejects with `ShardUnavailable`. */
   readonly send: (page: Buffer) => Promise<SlotResponse>;
-  /** How many pages may be on their way now; the first goes alone, since it may be refused. */
+  /** The current limit on pages in flight. The first page is sent alone, since it may be rejected. */
   readonly maxInflight: () => number;
-  /** Asked after a copy of all records: resolves when it is a good time to go on. Rejects as `send` does. */
+  /** Called after a bulk copy to postpone the cutover. Rejects like `send`. */
   readonly awaitLowLoad: () => Promise<void>;
-  /** null: nothing is to be installed. */
+  /** Set only for the final copy of a cutover. */
   readonly install: Installer | null;
 }
 
-export interface Installer {
-  /** It would take too long by now: pages go on as if nothing was to be installed. */
+interface Installer {
+  /** True if the pause budget is used up. The copy then completes without an install. */
   readonly isLate: () => boolean;
-  /**
-   * Sends the last page (null: there is none) and Install behind it, once all others are confirmed; resolves with the
-   * answer to Install, or to a page that was not taken.
-   */
+  /** Sends the last page, if any, followed by the install. Called once all earlier pages are confirmed. */
   readonly send: (page: Buffer | null) => Promise<SlotResponse>;
 }
 
@@ -44,19 +40,19 @@ export type CopyResult =
       readonly kind: 'copied';
       readonly records: number;
       readonly bytes: number;
-      /** What changed after this note may not have been sent: where the next copy goes on. */
+      /** The sequence number from which the next copy continues. */
       readonly upTo: number;
-      /** How many keys and idempotency records that is now. More than `notesMax`: not all has been copied. */
+      /** Records changed after `upTo`. If this exceeds `maxDirtyKeys`, the copy may be incomplete. */
       readonly left: number;
     }
   | { readonly kind: 'refused'; readonly answer: SlotResponse }
-  | { readonly kind: 'answered'; readonly answer: SlotResponse };
+  | { readonly kind: 'install_sent'; readonly answer: SlotResponse };
 
-/** The first page of a copy of all records goes even if it is empty: it opens the import. Other empty pages do not. */
+/** Skips empty pages, except for the first page of a bulk copy, which opens the import. */
 export async function copySlots(job: CopyJob): Promise<CopyResult> {
   const { machine, slots, since } = job;
-  // Before anything is read: what changes from here on is noted under a higher number. After a copy of all records every note
-  // since BeginExport has to follow: an earlier attempt may have brought a key that went before this one began.
+  // Taken before reading, so that concurrent changes get higher numbers. A bulk copy must be followed by all changes
+  // since `begin_export`, because an earlier attempt may have copied a key that was deleted before this one started.
   const upTo = since === null ? 0 : machine.changeSequence;
   if (since === null) await job.settled();
   const dirtyKeys = (): number => machine.changesAfter(slots, upTo);
@@ -72,7 +68,7 @@ export async function copySlots(job: CopyJob): Promise<CopyResult> {
       : null;
     if (page.next === null && job.install !== null && !job.install.isLate()) {
       await pages.drainTo(0);
-      if (pages.rejection === null) return { kind: 'answered', answer: await job.install.send(command) };
+      if (pages.rejection === null) return { kind: 'install_sent', answer: await job.install.send(command) };
     } else if (command !== null) {
       await pages.send(command, bytes === 0 ? 1 : job.maxInflight());
       records += page.records.length;
@@ -90,7 +86,7 @@ export async function copySlots(job: CopyJob): Promise<CopyResult> {
   return { kind: 'copied', records, bytes, upTo, left: dirtyKeys() };
 }
 
-/** Pages on their way to the destination, in any order: each holds other records. */
+/** Pages hold disjoint records, so they may be applied in any order. */
 class InflightPages {
   readonly #send: CopyJob['send'];
   readonly #inflight = new Set<Promise<void>>();
@@ -101,7 +97,7 @@ class InflightPages {
     this.#send = send;
   }
 
-  /** Resolves when there is room for the next one, `atOnce` being on their way at most. Rejects as `send` does. */
+  /** Resolves when fewer than `maxInflight` pages are in flight. */
   async send(page: Buffer, maxInflight: number): Promise<void> {
     const delivery = this.#send(page)
       .then(
@@ -119,7 +115,7 @@ class InflightPages {
     await this.drainTo(maxInflight - 1);
   }
 
-  /** Resolves when no more than so many are on their way; after a failure when none is, for nobody must be left behind. */
+  /** Waits until at most `count` pages are in flight. After a failure, waits for all of them and then rejects. */
   async drainTo(count: number): Promise<void> {
     while (this.#inflight.size > (this.#failure === null ? count : 0)) await Promise.race(this.#inflight);
     if (this.#failure !== null) throw this.#failure;

@@ -1,7 +1,9 @@
 /**
- * Moves whose driver is gone. Slots that were frozen or copied when the controller lost its majority would stay so until it is back: refused to
- * clients, or noted by every replica at each change. What the driver does next anyhow may be done by anybody, for the destination's
- * word decides, and each step is fenced by move and round; so the leader of the source goes on by itself. The driver finds it done.
+ * Recovers moves whose driver is gone, for example because the controller lost its quorum. Otherwise frozen slots would
+ * stay unavailable, and exporting slots would accumulate dirty keys, until the controller returns.
+ *
+ * The source leader can safely take the driver's next step itself: the destination's log decides the outcome, and every
+ * command is fenced by move id and round. See docs/design/migration.md.
  */
 import type { Clock, GroupId } from '../../raft/index.js';
 import {
@@ -9,76 +11,77 @@ import {
   eachSlot,
   type MoveId,
   ShardUnavailable,
-  type SlotCommand,
   type SlotResponse,
   SlotState,
   slotsOf,
 } from '../../shardctrl/index.js';
+import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { ShardClient } from '../replica/shard-client.js';
-import type { CopyRequest, OwnershipHint } from '../replica/shard-methods.js';
+import type { MaintenanceTask } from '../replica/shard-maintenance.js';
+import type { CopyRequest } from '../replica/shard-methods.js';
 import { delay } from '../rpc/waiting.js';
-import { encodeCommand, type KvStateMachine } from '../store/index.js';
+import { encodeCommand } from '../store/index.js';
+import type { LocalShards } from './local-shards.js';
+import type { OwnershipHints } from './ownership-hints.js';
 
-/** So long the controller's driver has for what follows a cut-over; then whoever froze the slots goes on by itself, and looks as often. */
+/** How long the driver gets to follow up on a cutover. Also the polling interval of recovery. */
 const RECOVERY_INTERVAL_MS = 2_000;
-/** Nobody has asked for a copy for so long: the driver has gone, and there is no other. */
+/** An export is abandoned this long after the deadline of its last copy request. */
 const ABANDONED_AFTER_MS = 120_000;
-/** Above those of all drivers, so that nobody ever installs it. */
+/** Higher than any round that a driver uses, so it is never installed. */
 const LAST_ROUND = 1_000_000;
-/** Of shards that may be the destination: many may have no leader, and each is waited for. */
+/** Shards are probed in parallel, because each one without a leader costs a full timeout. */
 const PROBE_CONCURRENCY = 16;
-/** For what one shard says of one command: with disks that are slow or busy a commit takes longer than a second, and is asked for again. */
+/** Long enough for a commit on a slow or busy disk. */
 const COMMAND_TIMEOUT_MS = 5_000;
 
-export interface OrphanedMovesOptions {
+interface OrphanedMovesOptions {
   readonly clock: Clock;
-  readonly caller: ShardClient;
-  /** The state of a shard that is led here; undefined: it is not. */
-  readonly led: (shard: GroupId) => KvStateMachine | undefined;
-  /** Into the log of a shard that is led here. */
-  readonly slotCommand: (shard: GroupId, command: SlotCommand) => Promise<unknown>;
-  /** Of this node's map. */
-  readonly epoch: () => number;
-  /** Another shard serves these slots now, which this node's replica has given. */
-  readonly arrived: (news: OwnershipHint) => void;
+  readonly maps: Pick<ShardMapCache, 'epoch'>;
+  readonly shards: Pick<LocalShards, 'leaderMachine' | 'slotCommand'>;
+  readonly shardClient: ShardClient;
+  readonly hints: Pick<OwnershipHints, 'broadcast'>;
   readonly failed: (error: unknown) => void;
 }
 
 type FrozenRound = Pick<CutoverRequest, 'from' | 'to' | 'move' | 'round' | 'slots'>;
-/** Whoever has frozen or copied them knew for which shard. */
+/** A move begun under a previous leader. The source's replicated state does not record the destination. */
 type Orphan = Omit<FrozenRound, 'to'>;
 
 const roundKey = ({ move, round }: Pick<FrozenRound, 'move' | 'round'>): string => `${move}/${round}`;
 
 export class OrphanedMoves {
+  readonly adoptionTask: MaintenanceTask = {
+    isDue: ({ machine }) => machine.countIn(SlotState.Exporting) + machine.countIn(SlotState.Frozen) > 0,
+    run: ({ id }) => this.adopt(id),
+  };
   readonly #options: OrphanedMovesOptions;
-  /** Rounds that were frozen here, or by an earlier leader, and are seen to here. */
   readonly #watchedRounds = new Set<string>();
-  /** By move that is exported here: from when on its driver is missed (monotonic). */
+  /** For each exporting move, the monotonic time at which it counts as abandoned. */
   readonly #driverDeadlinesMs = new Map<MoveId, number>();
 
   constructor(options: OrphanedMovesOptions) {
     this.#options = options;
   }
 
-  /** The driver is there, and has so long for the copy that it asks for. */
+  /** Records that the driver is alive, and aborts the move if no further request follows. */
   watchCopy({ from, to, move, slots, timeout_ms: timeoutMs }: CopyRequest): void {
     const isWatched = this.#driverDeadlinesMs.has(move);
     this.#extendDriverDeadline(move, timeoutMs);
     if (!isWatched) this.#abortWhenAbandoned({ from, move, slots }, to).catch(this.#options.failed);
   }
 
-  /** `cutOver` freezes slots: what follows comes about with or without a driver. */
-  async watchCutover<T extends { readonly ok: boolean }>(order: FrozenRound, cutover: () => Promise<T>): Promise<T> {
-    const key = roundKey(order);
+  /** Runs `cutover`, and recovers the round if the driver does not follow up. */
+  async watchCutover<T extends { readonly ok: boolean }>(round: FrozenRound, cutover: () => Promise<T>): Promise<T> {
+    const key = roundKey(round);
     this.#watchedRounds.add(key);
     const response = await cutover();
-    if (response.ok) this.#watchRound(order, this.#recoverFrozen(order));
+    if (response.ok) this.#watchRound(round, this.#recoverFrozen(round));
     else this.#watchedRounds.delete(key);
     return response;
   }
 
-  /** Whoever comes to lead again later is an heir like any other. */
+  /** The round is dropped when the work ends, so that it can be adopted again after a leader change. */
   #watchRound(round: Orphan, work: Promise<void>): void {
     const key = roundKey(round);
     this.#watchedRounds.add(key);
@@ -86,8 +89,8 @@ export class OrphanedMoves {
   }
 
   /**
-   * Whoever has frozen or copied slots may have gone together with the driver. Each round is seen to by itself: of several one may wait
-   * for a destination that is away, or be installed, and stay frozen until the controller is back.
+   * Takes over the moves of previous leaders. Each is recovered independently, since one may be blocked on an
+   * unreachable destination, or be installed and stay frozen until the controller returns.
    */
   async adopt(from: GroupId): Promise<void> {
     const frozen = (): Orphan[] =>
@@ -102,10 +105,9 @@ export class OrphanedMoves {
     }
   }
 
-  /** Whose slots are in this state here. */
   #movesIn(from: GroupId, state: SlotState): Orphan[] {
-    const machine = this.#options.led(from);
-    if (machine === undefined) return [];
+    const machine = this.#options.shards.leaderMachine(from);
+    if (machine === null) return [];
     const all = [...eachSlot(machine.slotsInState(state))];
     return [...new Set(all.map((slot) => machine.moveOf(slot)))].map((move) => {
       const slots = all.filter((slot) => machine.moveOf(slot) === move);
@@ -120,11 +122,11 @@ export class OrphanedMoves {
   }
 
   /**
-   * Bar means something only to the shard that imports the slots, and is `stale` to all others. `silent`: who might know of it does not
-   * answer, and is asked again later.
+   * Sends `bar` to the other shards; all but the destination respond `stale`. Returns `unknown` if no destination was
+   * found and some shard did not respond.
    */
-  async #findDestination({ from, move, round, slots }: Orphan): Promise<GroupId | 'nobody' | 'silent'> {
-    const others = this.#options.caller.othersThan(from);
+  async #findDestination({ from, move, round, slots }: Orphan): Promise<GroupId | 'none' | 'unknown'> {
+    const others = this.#options.shardClient.othersThan(from);
     const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
     let anyUnreachable = false;
     for (let at = 0; at < others.length; at += PROBE_CONCURRENCY) {
@@ -134,57 +136,56 @@ export class OrphanedMoves {
       if (found !== undefined) return found;
       anyUnreachable ||= outcomes.includes(null);
     }
-    return anyUnreachable ? 'silent' : 'nobody';
+    return anyUnreachable ? 'unknown' : 'none';
   }
 
   /**
-   * Bar, and only then Thaw; or Unfreeze, once the import is known to be aborted. Where the slots are installed, no map says so before
-   * the controller is back: nodes that have missed the news, or have started since, are told again.
+   * Fences the round at the destination, then resumes serving. If the slots were installed instead, repeats the
+   * ownership hint for nodes that missed it, because no map will show the new owner until the controller returns.
    */
   async #recoverFrozen({ from, to, move, round, slots }: FrozenRound): Promise<void> {
-    const { clock, slotCommand } = this.#options;
+    const { clock, shards } = this.#options;
     const fence = encodeCommand({ kind: 'bar', move, round, slots }, 0);
     for (;;) {
       await delay(clock, RECOVERY_INTERVAL_MS);
-      const machine = this.#options.led(from);
+      const machine = shards.leaderMachine(from);
       const slot = slots[0]![0];
       if (machine?.stateOf(slot) !== SlotState.Frozen || machine.moveOf(slot) !== move) return;
       if (machine.freezeRoundOf(slot) !== round) return;
-      // While they are frozen here they have gone no further than to the destination.
-      const epoch = this.#options.epoch();
+      // While the slots are frozen here, they cannot have moved beyond the destination.
+      const epoch = this.#options.maps.epoch;
       const outcome = await this.#sendCommand(to, fence);
-      if (outcome === 'ok') await slotCommand(from, { kind: 'thaw', move, round, slots });
-      else if (outcome === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
-      else if (outcome === 'installed') this.#options.arrived({ slots, shard: to, epoch });
+      if (outcome === 'ok') await shards.slotCommand(from, { kind: 'thaw', move, round, slots });
+      else if (outcome === 'aborted') await shards.slotCommand(from, { kind: 'unfreeze', move, slots });
+      else if (outcome === 'installed') this.#options.hints.broadcast({ slots, shard: to, epoch });
       else if (outcome !== null) return;
     }
   }
 
   /**
-   * The same where nothing is frozen: as long as slots are exported, every replica here notes what changes in them, and nobody may come to
-   * fetch it for days. They are served meanwhile, so there is no hurry, and a driver that was only slow tries again. Nor does it need the
-   * destination, which may be what everybody waits for.
+   * Aborts an export once its driver has missed its deadline. The slots are still served, so this is not urgent, and a
+   * driver that was merely slow starts a new move.
    */
   async #abortWhenAbandoned({ from, move, slots }: Omit<Orphan, 'round'>, known: GroupId | null): Promise<void> {
-    const { clock, slotCommand } = this.#options;
+    const { clock, shards } = this.#options;
     const abort = encodeCommand({ kind: 'abort_import', move, slots }, 0);
     const slot = slots[0]![0];
     for (let to = known; ; ) {
-      const machine = this.#options.led(from);
+      const machine = shards.leaderMachine(from);
       if (machine?.moveOf(slot) !== move) break;
       const state = machine.stateOf(slot);
       if (state !== SlotState.Exporting && state !== SlotState.Frozen) break;
       if (state === SlotState.Exporting && clock.monotonicMs() >= this.#driverDeadlinesMs.get(move)!) {
-        // What is exported is in no round that could be barred any more: this one is over, or 0.
+        // Fencing this round is harmless: it has already ended, or is 0.
         const found = to ?? (await this.#findDestination({ from, move, round: machine.freezeRoundOf(slot), slots }));
-        if (found === 'nobody') {
-          // Nothing has been copied yet: a driver may keep to the rate of its plan.
+        if (found === 'none') {
+          // Nothing has been copied yet. The driver may be waiting to stay within the plan's rate limit.
           this.#extendDriverDeadline(move, 0);
           continue;
         }
-        if (found !== 'silent') to = found;
+        if (found !== 'unknown') to = found;
         const outcome = to === null ? null : await this.#sendCommand(to, abort);
-        if (outcome === 'aborted') await slotCommand(from, { kind: 'unfreeze', move, slots });
+        if (outcome === 'aborted') await shards.slotCommand(from, { kind: 'unfreeze', move, slots });
         else if (outcome === null) await this.#abortWithoutDestination({ from, move, slots });
       }
       await delay(clock, RECOVERY_INTERVAL_MS);
@@ -193,26 +194,26 @@ export class OrphanedMoves {
   }
 
   /**
-   * Without the destination's word. A driver may freeze the slots at any moment, and have them installed; but Freeze is refused where another
-   * round is frozen. Where it is not, all rounds before were barred, this one is nobody's, and none comes after it.
+   * Freezes with `LAST_ROUND`, then unfreezes. The freeze fails if a driver has frozen another round meanwhile. If it
+   * succeeds, all earlier rounds were fenced and no later one can start, so no install is possible.
    */
   async #abortWithoutDestination({ from, move, slots }: Omit<Orphan, 'round'>): Promise<void> {
-    const { led, slotCommand } = this.#options;
+    const { shards } = this.#options;
     const slot = slots[0]![0];
-    await slotCommand(from, { kind: 'freeze', move, round: LAST_ROUND, slots });
-    const machine = led(from);
+    await shards.slotCommand(from, { kind: 'freeze', move, round: LAST_ROUND, slots });
+    const machine = shards.leaderMachine(from);
     if (machine?.moveOf(slot) !== move || machine.freezeRoundOf(slot) !== LAST_ROUND) return;
-    await slotCommand(from, { kind: 'unfreeze', move, slots });
+    await shards.slotCommand(from, { kind: 'unfreeze', move, slots });
   }
 
   #extendDriverDeadline(move: MoveId, withinMs: number): void {
     this.#driverDeadlinesMs.set(move, this.#options.clock.monotonicMs() + withinMs + ABANDONED_AFTER_MS);
   }
 
-  /** null: it does not answer. */
+  /** Returns null if the shard does not respond. */
   async #sendCommand(shard: GroupId, command: Buffer): Promise<SlotResponse['kind'] | null> {
     try {
-      return (await this.#options.caller.page(shard, [command], COMMAND_TIMEOUT_MS)).kind;
+      return (await this.#options.shardClient.page(shard, [command], COMMAND_TIMEOUT_MS)).kind;
     } catch (error) {
       if (error instanceof ShardUnavailable) return null;
       throw error;

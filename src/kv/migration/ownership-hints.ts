@@ -1,6 +1,6 @@
 /**
- * Slots that have arrived at another shard: the leader of the one that gave them tells all nodes at once, so that requests
- * which wait for these slots need not wait for the next map, too. Told once, and no answer is waited for: the map will say it anyway.
+ * Tells all nodes about a completed cutover, so that requests waiting for the slots can proceed before the controller
+ * publishes the next map. Delivery is best effort.
  */
 
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
@@ -9,10 +9,10 @@ import type { Rpc } from '../rpc/rpc.js';
 
 const TIMEOUT_MS = 1_000;
 
-export interface OwnershipHintsOptions {
+interface OwnershipHintsOptions {
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
-  /** What waits for slots may go on. */
+  /** Wakes requests that are waiting for a slot. */
   readonly onSlotsChanged: () => void;
 }
 
@@ -21,8 +21,7 @@ export class OwnershipHints {
 
   constructor(options: OwnershipHintsOptions) {
     this.#options = options;
-    const { rpc } = options;
-    rpc.serve(shardMethods.ownershipHint, (hint) => this.#apply(hint));
+    options.rpc.serve(shardMethods.ownershipHint, (hint) => this.#apply(hint));
   }
 
   broadcast(hint: OwnershipHint): void {

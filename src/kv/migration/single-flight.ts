@@ -1,6 +1,6 @@
 /**
- * The last work for each shard, under way or done. Asked for again under the same name it is the same work: the answer may have got lost.
- * What did not come to an answer here is begun anew with the next question.
+ * Caches the latest operation of each shard, in flight or completed, so that a retried request with the same key gets
+ * the same result. Failures and "not the leader" responses are not cached.
  */
 import type { GroupId } from '../../raft/index.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';

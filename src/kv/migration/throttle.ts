@@ -1,111 +1,75 @@
 /**
- * How hard the bulk of a copy works. Beside clients: one page at a time, and then a rest, as long as the page took where the node
- * has time to spare, and many times as long where it has none; a page that waits behind what clients ask for takes long
- * anyway, so what was measured is how busy the node was since the last page, whoever kept it busy. Where nobody asks for
- * anything: several pages at once, without a rest. And never more bytes than the plan's rate allows.
+ * Limits slot migration to a share of the node's time, so that client latency stays bounded. It paces bulk work, pauses
+ * that work during cutovers, and postpones cutovers during load spikes. There is one throttle per node.
  */
-import type { Clock } from '../../raft/index.js';
+import type { Clock, GroupId, ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP, SlotState } from '../../shardctrl/index.js';
+import { kvMachineOf } from '../replica/state-access.js';
+import { delay } from '../rpc/waiting.js';
+import { type NodeActivity, Pacer } from './pacer.js';
 
-/** So many times as long as a page took, where the node is at work for half of its time. */
-const RESTS_AT_HALF = 8;
-const RESTS_MAX = 30;
-const REST_MS_MAX = 500;
-/**
- * Half of the time that a copy is given is for resting, and of what is left of that no rest takes more than this share: whoever
- * has many pages rests less and less, and comes to an end.
- */
-const RESTING_SHARE = 1 / 2;
-const REST_SHARE_MAX = 1 / 10;
-/** Long enough to tell how busy a node is. */
-export const LOOK_MS = 100;
-/** Of 32 KiB each. */
-const PAGES_AT_ONCE = 4;
+/** Bounded, because slots whose driver is gone can stay frozen for a long time. */
+const MAX_YIELD_MS = 100;
+const FROZEN_POLL_MS = 5;
+/** Above this event loop utilization, commits take several times as long as usual. */
+const SATURATED_UTILIZATION = 0.85;
+const LOAD_POLL_MS = 100;
+/** Enough for LevelDB to compact half a million keys. Longer saturation is steady load, so waiting would not help. */
+const MAX_SPIKE_MS = 4_000;
+/** After this long without a load check, saturation counts as a new spike. */
+const SPIKE_EXPIRY_MS = 15_000;
+/** Reserved before a copy's deadline, because a late response makes the driver repeat the whole copy. */
+const RESPONSE_MARGIN_MS = 2_000;
 
-/** What a node is asked for, and what it does. */
-export interface NodeWork {
-  /** How many requests of clients it has taken. */
-  readonly requests: () => number;
-  /** For how long its event loop has been at work, milliseconds. */
-  readonly busyMs: () => number;
-}
+export class MigrationThrottle {
+  readonly #clock: Clock;
+  readonly #host: Pick<ReplicaHost, 'get' | 'groups'>;
+  readonly #activity: NodeActivity;
+  #saturatedSinceMs: number | null = null;
+  #lastLoadCheckMs = Number.NEGATIVE_INFINITY;
 
-export interface CopyPaceOptions extends NodeWork {
-  readonly clock: Clock;
-  /** Bytes a second; null: no limit. */
-  readonly maxRate: number | null;
-  /** Monotonic: when it has to be done; Infinity: when it is done. */
-  readonly deadlineMs: number;
-}
-
-export class CopyPace {
-  readonly #options: CopyPaceOptions;
-  readonly #beganMs: number;
-  #sentBytes = 0;
-  #requests: number;
-  #lookedMs: number;
-  #busyMs: number;
-  #restLeftMs: number;
-  #alone = false;
-  /** Of the node between the last two looks, from 0 to 1. */
-  #utilization = 0;
-
-  constructor(options: CopyPaceOptions) {
-    this.#options = options;
-    this.#beganMs = this.#lookedMs = options.clock.monotonicMs();
-    this.#requests = options.requests();
-    this.#busyMs = options.busyMs();
-    this.#restLeftMs = (options.deadlineMs - this.#beganMs) * RESTING_SHARE;
-  }
-
-  /** How many pages may be on their way. */
-  get atOnce(): number {
-    return this.#alone && this.#options.maxRate === null ? PAGES_AT_ONCE : 1;
+  constructor(clock: Clock, host: Pick<ReplicaHost, 'get' | 'groups'>, activity: NodeActivity) {
+    this.#clock = clock;
+    this.#host = host;
+    this.#activity = activity;
   }
 
   /**
-   * How long to rest after a page of so many bytes that was begun then and has been confirmed. `fullness`: its part of a whole page; how long a
-   * page took that holds next to nothing only says how long things wait there.
+   * Starts pacing one copy or purge.
+   * @param maxRate bytes per second, or null for no limit
+   * @param deadlineMs monotonic time by which the work must finish
    */
-  restMs(bytes: number, pageBeganMs: number, fullness: number): number {
-    const { clock, maxRate } = this.#options;
-    const nowMs = clock.monotonicMs();
-    this.#look(nowMs);
-    this.#sentBytes += bytes;
-    const rests = 1 + (restsAt(this.#utilization) - 1) * Math.min(1, fullness);
-    const mostMs = Math.min(REST_MS_MAX, this.#restLeftMs * REST_SHARE_MAX);
-    const fairMs = this.#alone ? 0 : Math.min(rests * (nowMs - pageBeganMs), mostMs);
-    this.#restLeftMs -= fairMs;
-    if (maxRate === null) return fairMs;
-    const dueMs = this.#beganMs + (this.#sentBytes * 1000) / maxRate;
-    return Math.max(fairMs, dueMs - nowMs);
+  createPacer(maxRate: number | null = null, deadlineMs = Number.POSITIVE_INFINITY): Pacer {
+    return new Pacer(this.#clock, this.#activity, maxRate, deadlineMs);
+  }
+
+  /** Waits briefly while any local replica has frozen slots, for which clients may be waiting. */
+  async yieldToCutovers(): Promise<void> {
+    const deadlineMs = this.#clock.monotonicMs() + MAX_YIELD_MS;
+    while (this.#host.groups().some((group) => this.#hasFrozenSlots(group)) && this.#clock.monotonicMs() < deadlineMs) {
+      await delay(this.#clock, FROZEN_POLL_MS);
+    }
+  }
+
+  #hasFrozenSlots(group: GroupId): boolean {
+    const replica = this.#host.get(group);
+    if (group === CONTROLLER_GROUP || replica === undefined || replica.damage !== null) return false;
+    return kvMachineOf(replica).countIn(SlotState.Frozen) > 0;
   }
 
   /**
-   * For what share of its time the node is at work; null: it has no clients. As of the last page, or of the time since where that is long enough
-   * to tell.
+   * Waits at the end of a bulk copy for a load spike, usually a LevelDB compaction, to pass. A cutover during the spike
+   * would exceed its pause budget, whereas waiting delays no client.
    */
-  load(): number | null {
-    const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#lookedMs >= LOOK_MS / 2) this.#look(nowMs);
-    return this.#alone ? null : this.#utilization;
+  async awaitLowLoad(pacer: Pacer, sleep: (delayMs: number) => Promise<unknown>): Promise<void> {
+    for (let load = pacer.load(); load !== null; load = pacer.load()) {
+      const nowMs = this.#clock.monotonicMs();
+      if (nowMs - this.#lastLoadCheckMs > SPIKE_EXPIRY_MS) this.#saturatedSinceMs = null;
+      this.#lastLoadCheckMs = nowMs;
+      this.#saturatedSinceMs = load > SATURATED_UTILIZATION ? (this.#saturatedSinceMs ?? nowMs) : null;
+      if (this.#saturatedSinceMs === null) return;
+      if (nowMs >= Math.min(this.#saturatedSinceMs + MAX_SPIKE_MS, pacer.deadlineMs - RESPONSE_MARGIN_MS)) return;
+      await sleep(LOAD_POLL_MS);
+    }
   }
-
-  #look(nowMs: number): void {
-    const [requests, busyMs] = [this.#options.requests(), this.#options.busyMs()];
-    const passedMs = nowMs - this.#lookedMs;
-    this.#alone = requests === this.#requests;
-    this.#utilization = passedMs <= 0 ? 0 : (busyMs - this.#busyMs) / passedMs;
-    this.#requests = requests;
-    this.#busyMs = busyMs;
-    this.#lookedMs = nowMs;
-  }
-}
-
-/**
- * How many times as long as the page took. Of a server that is busy for the share u of its time, u / (1 - u) requests wait or are served (M/M/1):
- * what a page adds to their waiting is taken to grow with the square of that.
- */
-function restsAt(utilization: number): number {
-  const queue = utilization / Math.max(0, 1 - utilization);
-  return Math.min(RESTS_MAX, Math.max(1, RESTS_AT_HALF * queue ** 2));
 }

@@ -136,10 +136,9 @@ export class ClusterNode {
       rpc,
       maps,
       controller,
-      caller: shardClient,
+      shardClient,
       shards,
-      views: this.#shards.scans,
-      down: isDown,
+      isDown,
       event,
       failed,
     });

@@ -1,6 +1,6 @@
 /**
- * The chores of the controller's leader: the first entry of a new cluster, nodes whose addresses have changed, and the
- * driver of the plan. All of it stops with the leadership; what matters is in the controller's log.
+ * Runs the controller leader's background work: cluster bootstrap, node address updates, and the plan, membership and
+ * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
 import type { Clock, EventSink, NodeId, Random, Replica, ReplicaHost, Timer } from '../../raft/index.js';
@@ -25,16 +25,17 @@ import { describeBalance } from '../load/balance-view.js';
 import type { DuplicateNodeDetector } from '../peers/duplicate-node-detector.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { readBarrier } from '../rpc/waiting.js';
+import type { BootstrapSpec } from './node-options.js';
 
 const TICK_MS = 100;
 const READ_BARRIER_TIMEOUT_MS = 2_000;
-/** How long a node has been there again before leaderships come back to it. */
+/** How long a node must have been healthy before leaderships are moved back to it. */
 const STABLE_AFTER_MS = 10_000;
 
 const BOOTSTRAP_MISMATCH_HINT =
-  'Give all of them the same, empty the data_dir of those that began with others, and start these again';
+  'Use the same value on all nodes, then empty the data_dir of those that differed and restart them';
 
-export interface ControllerLeaderTasksOptions {
+interface ControllerLeaderTasksOptions {
   readonly self: NodeEntry;
   readonly clock: Clock;
   readonly random: Random;
@@ -43,12 +44,8 @@ export interface ControllerLeaderTasksOptions {
   readonly shards: ShardPort;
   readonly loads: LoadPort;
   readonly liveness: NodeLiveness;
-  readonly bootstrap: {
-    readonly nodes: ReadonlyMap<NodeId, string>;
-    readonly shards: number;
-    readonly replicas: number | null;
-  } | null;
-  /** The members of the controller with which this node has begun it. */
+  readonly bootstrap: BootstrapSpec | null;
+  /** The voters that the local controller replica was created with. */
   readonly initialVoters: () => readonly NodeId[];
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly event: EventSink;
@@ -61,9 +58,8 @@ export class ControllerLeaderTasks {
   #members: MemberDriver | null = null;
   #balance: BalanceDriver | null = null;
   #driverTerm = 0;
-  /** The first entry that the controller refused: it would refuse the same again. */
+  /** The bootstrap parameters that the controller last rejected, so that they are not proposed again. */
   #rejectedBootstrap: string | null = null;
-  /** What was told of nodes that do not agree on who founds the cluster. */
   #loggedMismatch: string | null = null;
   #busy = false;
   #closed = false;
@@ -77,7 +73,7 @@ export class ControllerLeaderTasks {
     this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
   }
 
-  /** null: this node does not lead the controller. */
+  /** Null unless this node leads the controller. */
   get balance(): BalanceDriver | null {
     return this.#balance;
   }
@@ -88,7 +84,7 @@ export class ControllerLeaderTasks {
     this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
   }
 
-  /** Called when leadership may have changed, and now and then. */
+  /** Starts or stops the work to match the current leadership. Also runs periodically. */
   check(): void {
     const replica = this.#options.host.get(CONTROLLER);
     if (this.#closed || replica === undefined || !replica.isReadyLeader) {
@@ -125,14 +121,14 @@ export class ControllerLeaderTasks {
     }
   }
 
-  /** Not from an earlier word: others may have led since, and have heard a later one. */
+  /** Ignores old heartbeats: another leader may have recorded newer addresses since. */
   #currentEntry(node: NodeId): NodeEntry | undefined {
     const { self, liveness } = this.#options;
     if (node === self.id) return self;
     return liveness.state(node) === 'healthy' ? liveness.lastHeartbeat(node)?.node : undefined;
   }
 
-  /** Waits until every node has said who it is: their incarnations go into the first entry (F24, F25). */
+  /** Proposes the first map once every initial member has sent a heartbeat, because the map pins their incarnations. */
   async #bootstrap(replica: Replica): Promise<void> {
     const { bootstrap, self, liveness, random } = this.#options;
     if (bootstrap === null) return;
@@ -140,7 +136,7 @@ export class ControllerLeaderTasks {
     for (const id of [...bootstrap.nodes.keys()].sort()) {
       const heartbeat = liveness.lastHeartbeat(id);
       const node = id === self.id ? self : heartbeat?.node;
-      // A node that is part of a cluster already is none of a new one (F28).
+      // A node that already belongs to a cluster cannot be part of a new one.
       if (node === undefined || (id !== self.id && heartbeat?.clusterId !== null)) return;
       nodes.push(node);
     }
@@ -150,19 +146,23 @@ export class ControllerLeaderTasks {
     if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
     const proposed = await this.#propose(replica, { kind: 'init', clusterId, nodes, shards, replicas });
-    // Not in the log, or nobody knows: a later round sees whether there is a map by then.
+    // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;
     const { result } = proposed;
-    if (result.kind === 'initialised') this.#options.event('info', 'a new cluster was made', { clusterId });
+    if (result.kind === 'initialised') this.#options.event('info', 'cluster created', { clusterId });
     const reason = bootstrapFailure(result);
     if (reason === null) return;
     this.#rejectedBootstrap = attempt;
-    this.#options.event('error', 'no cluster can be made as bootstrap says', { reason, shards, replicas });
+    this.#options.event('error', 'cannot create the cluster with these bootstrap settings', {
+      reason,
+      shards,
+      replicas,
+    });
   }
 
   /**
-   * Who counts other voters needs another majority: two leaders could decide at the same time. Configurations may differ from host to
-   * host, and a node keeps the voters that it began with when its configuration is put right.
+   * Nodes with different voter sets count different majorities and could elect two leaders. Correcting a node's
+   * configuration is not enough, because its log keeps the voters that it started with.
    */
   #hasVoterMismatch(nodes: readonly NodeEntry[]): boolean {
     const { self, liveness, initialVoters, event } = this.#options;
@@ -170,16 +170,16 @@ export class ControllerLeaderTasks {
     const expected = voters.join(', ');
     const others = nodes.flatMap(({ id }) => {
       const actual = id === self.id ? initialVoters() : (liveness.lastHeartbeat(id)?.founders ?? voters);
-      // Who joins gets a map like others, but a founder that joins would never begin its replica.
+      // A non-voter may use `join` instead, but a voter that did so would never create its replica.
       const agrees = actual.join(', ') === expected || (actual.length === 0 && !voters.includes(id));
       return agrees ? [] : [`${id} has ${actual.length === 0 ? 'none' : actual.join(', ')}`];
     });
     const mismatch = others.length === 0 ? null : others.join('; ');
     if (mismatch !== null && mismatch !== this.#loggedMismatch) {
-      const reason = `the controller's members would be ${expected}, but ${mismatch}`;
+      const reason = `expected controller members ${expected}, but ${mismatch}`;
       event(
         'error',
-        `no cluster can be made: nodes were started with different bootstrap.nodes. ${BOOTSTRAP_MISMATCH_HINT}`,
+        `cannot create the cluster: nodes were started with different bootstrap.nodes. ${BOOTSTRAP_MISMATCH_HINT}`,
         { reason },
       );
     }
@@ -246,7 +246,7 @@ export class ControllerLeaderTasks {
   }
 }
 
-/** null: there is a cluster. */
+/** Returns null if the cluster exists. */
 function bootstrapFailure(result: ControllerResult): string | null {
   switch (result.kind) {
     case 'initialised':
@@ -257,7 +257,7 @@ function bootstrapFailure(result: ControllerResult): string | null {
     case 'refused':
       return result.reason;
     default:
-      return `the controller answers ${result.kind}`;
+      return `unexpected controller result: ${result.kind}`;
   }
 }
 

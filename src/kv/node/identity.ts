@@ -1,14 +1,11 @@
 /**
- * Who this node is: id, incarnation and cluster, kept in `node.json` of its data directory from its first start on
- * (architecture decision 10). Adapter: the only place that reads and writes that file.
+ * Reads and writes `node.json`, which holds a node's identity and its last known peers:
  *
  *   { "format": 1, "id": "n4", "incarnation": "<32 hex digits>", "cluster_id": null or text,
  *     "peers": { "n1": "host:port", … }, "incarnations": { "n1": "<32 hex digits>", … } }
  *
- * `peers` is where the cluster's other nodes were heard of last: by it a node that once joined finds the cluster again though
- * nobody listens any more at the addresses it joined by. A hint, not the truth: that is the map. `incarnations` are those that a map has
- * named: a node that has restarted, and has no map yet, must not take a peer whose disk was lost meanwhile for the one that it was
- * (F25). Both are left out while there are none.
+ * A restarted node has no shard map at first. `peers` lets it find the cluster even if its join addresses are gone, and
+ * `incarnations` lets it reject a peer that has lost its disk meanwhile. Both are omitted when empty.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -32,7 +29,7 @@ const identitySchema = z.strictObject({
   format: z.literal(FORMAT),
   id: z.string().min(1),
   incarnation: z.string().regex(/^[0-9a-f]{32}$/),
-  /** null until the cluster has been made. */
+  /** Null until the node has bootstrapped or joined a cluster. */
   cluster_id: z.string().nullable(),
   peers: z.record(z.string().min(1), z.string().min(1)).optional(),
   incarnations: z.record(z.string().min(1), z.string().min(1)).optional(),
@@ -42,7 +39,6 @@ export interface Identity {
   readonly id: string;
   readonly incarnation: string;
   readonly clusterId: string | null;
-  /** By node; addresses are `host:port`. */
   readonly peers: ReadonlyMap<string, PeerAddress>;
 }
 
@@ -50,16 +46,14 @@ function createIdentity(dataDir: string, id: string): Identity {
   try {
     mkdirSync(dataDir, { recursive: true });
   } catch (error) {
-    throw new Error(
-      `data_dir ${dataDir} is no directory and cannot be made one (${(error as Error).message}): name another`,
-    );
+    throw new Error(`cannot create data_dir ${dataDir}: ${(error as Error).message}`);
   }
   const fresh: Identity = { id, incarnation: randomBytes(16).toString('hex'), clusterId: null, peers: new Map() };
   saveIdentity(dataDir, fresh);
   return fresh;
 }
 
-/** Throws with one line that says what is wrong and what to do. */
+/** Loads the identity, or creates it on the first start. Throws if the file is invalid or belongs to another node. */
 export function openIdentity(dataDir: string, id: string): Identity {
   const file = join(dataDir, 'node.json');
   if (!existsSync(file)) return createIdentity(dataDir, id);
@@ -67,12 +61,12 @@ export function openIdentity(dataDir: string, id: string): Identity {
   try {
     parsed = identitySchema.parse(JSON.parse(readFileSync(file, 'utf8')));
   } catch {
-    throw new Error(`${file} is not the identity of a node that this version understands; put the original back`);
+    throw new Error(`${file} is corrupt or has an unsupported format; restore the original file`);
   }
   if (parsed.id !== id) {
-    // A start that was refused has left it, perhaps for a slip in the id.
+    // Left by a failed first start, perhaps with a mistyped id.
     if (parsed.cluster_id === null && !hasLog(join(dataDir, 'log'))) return createIdentity(dataDir, id);
-    throw new Error(`${dataDir} belongs to node ${parsed.id}, not to ${id}: set id or data_dir right`);
+    throw new Error(`${dataDir} belongs to node ${parsed.id}, not to ${id}: check id and data_dir`);
   }
   const { peers: addresses = {}, incarnations = {} } = parsed;
   const known = Object.entries(addresses).map(
@@ -82,11 +76,11 @@ export function openIdentity(dataDir: string, id: string): Identity {
   return { id, incarnation: parsed.incarnation, clusterId: parsed.cluster_id, peers };
 }
 
-/** Whether a log's directory has anything in it but the lock that keeps a second process out. */
+/** True if the log directory contains anything besides its lock. */
 export const hasLog = (directory: string): boolean =>
   existsSync(directory) && readdirSync(directory).some((name) => name !== 'lock');
 
-/** Durable when it returns; the old file or the new one, never a half. */
+/** Replaces the file atomically and durably. */
 export function saveIdentity(dataDir: string, identity: Identity): void {
   const file = join(dataDir, 'node.json');
   const { id, incarnation, clusterId, peers } = identity;
@@ -100,7 +94,7 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   const text = `${JSON.stringify({ format: FORMAT, id, incarnation, cluster_id: clusterId, ...known }, null, 2)}\n`;
   const fd = openSync(`${file}.new`, 'w');
   try {
-    // Not `writeSync`: that may write a part, and say nothing, where the disk is full.
+    // `writeSync` may silently write only a part if the disk is full.
     writeFileSync(fd, text);
     fsyncSync(fd);
   } finally {
@@ -115,7 +109,7 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   }
 }
 
-/** The identity with these peers, durable when it returns. Touches the disk only where they are others than before. */
+/** Saves the peers if they have changed, and returns the updated identity. */
 export function savePeers(dataDir: string, identity: Identity, peers: ReadonlyMap<string, PeerAddress>): Identity {
   const known = identity.peers;
   const isKnown = (node: string, { address, incarnation }: PeerAddress): boolean => {
@@ -128,7 +122,10 @@ export function savePeers(dataDir: string, identity: Identity, peers: ReadonlyMa
   return changed;
 }
 
-/** The same; unchanged where the disk is full. Peers are a hint, which the next map gives again: no reason to end a node that still serves reads (F36). */
+/**
+ * Like `savePeers`, but a full disk leaves the identity unchanged: the node can still serve reads, and the next map
+ * triggers another attempt.
+ */
 export function savePeersUnlessDiskFull(
   dataDir: string,
   identity: Identity,

@@ -1,62 +1,45 @@
-/** What this node does for shards, its own and others', beside the requests of clients: moves, members, verification, chores. */
-
-import type { GroupId } from '../../raft/index.js';
-import { intersectSlots, type SlotRanges, SlotState } from '../../shardctrl/index.js';
-import type { NodeWork } from '../migration/index.js';
+/** Wires the shard-level services: migration, membership changes, verification scans and background maintenance. */
+import { importPage } from '../migration/destination.js';
+import { LocalShards } from '../migration/local-shards.js';
+import { OrphanedMoves } from '../migration/orphaned-moves.js';
 import { OwnershipHints } from '../migration/ownership-hints.js';
+import type { NodeActivity } from '../migration/pacer.js';
+import { purgeTask } from '../migration/purge-task.js';
 import { ShardPortAdapter } from '../migration/shard-port-adapter.js';
-import { ShardService } from '../migration/shard-service.js';
+import { serveShardQueries } from '../migration/shard-queries.js';
+import { MigrationSource } from '../migration/source.js';
+import { MigrationThrottle } from '../migration/throttle.js';
+import { expiryTask } from '../replica/expiry-task.js';
+import { initialSlotsTask } from '../replica/initial-slots-task.js';
 import { serveMembers } from '../replica/members-service.js';
 import { ShardMaintenance } from '../replica/shard-maintenance.js';
-import type { KvStateMachine } from '../store/index.js';
+import { shardMethods } from '../replica/shard-methods.js';
 import { ScanService } from '../verify/scan-service.js';
 import type { NodeContext } from './node-context.js';
 
 export class ShardServices {
   readonly port: ShardPortAdapter;
-  readonly scans: ScanService;
-  readonly #context: NodeContext;
+  readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
 
-  constructor(context: NodeContext, work: NodeWork, onSlotsChanged: () => void) {
-    this.#context = context;
-    const { self, clock, host, rpc, maps, shardClient, diskGuard, proposalClockOf, isDown, failed } = context;
+  /** @param onSlotsChanged wakes requests that are waiting for a slot */
+  constructor(context: NodeContext, activity: NodeActivity, onSlotsChanged: () => void) {
+    const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
+    const throttle = new MigrationThrottle(clock, host, activity);
+    const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
-    const service: ShardService = new ShardService({
-      host,
-      rpc,
-      clock,
-      stampOf: proposalClockOf,
-      caller: shardClient,
-      room: diskGuard,
-      work,
-      failed,
-      slotsChanged: onSlotsChanged,
-      epoch: () => maps.epoch,
-      arrived: (hint) => hints.broadcast(hint),
-      reclaiming: (shard) => this.scans.abortForReclaim(shard),
-    });
-    this.scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => service.nothingFrozen() });
-    this.port = new ShardPortAdapter({
-      self,
-      clock,
-      host,
-      rpc,
-      maps,
-      caller: shardClient,
-      room: diskGuard,
-      down: isDown,
-    });
-    this.#maintenance = new ShardMaintenance({
-      clock,
-      host,
-      stampOf: proposalClockOf,
-      work,
-      failed,
-      leaving: (shard) => service.goOnAsHeir(shard),
-      undisturbed: () => service.nothingFrozen(),
-      firstSlots: (shard, machine) => this.#firstSlots(shard, machine),
-    });
+    const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
+    const source = new MigrationSource({ self, clock, host, maps, shards, shardClient, throttle, hints, orphans });
+    const tasks = [initialSlotsTask(maps, controller), purgeTask(clock, throttle), expiryTask, orphans.adoptionTask];
+    this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
+    this.#scans = new ScanService({ clock, host, rpc, yieldToCutovers: () => throttle.yieldToCutovers() });
+    this.port = new ShardPortAdapter({ self, clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
+
+    rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
+    rpc.serve(shardMethods.copy, (request) => source.copy(request));
+    rpc.serve(shardMethods.cutOver, (request) => source.cutOver(request));
+    rpc.serve(shardMethods.page, (request) => importPage({ shards, diskGuard, onSlotsChanged }, request));
+    serveShardQueries({ rpc, host, shards, beforeReclaim: (shard) => this.#scans.abortForReclaim(shard) });
     serveMembers({ host, clock, rpc });
   }
 
@@ -65,20 +48,7 @@ export class ShardServices {
   }
 
   close(): void {
-    this.scans.close();
+    this.#scans.close();
     this.#maintenance.close();
-  }
-
-  async #firstSlots(shard: GroupId, machine: KvStateMachine): Promise<SlotRanges | null> {
-    const { maps, controller } = this.#context;
-    // What a shard has not taken yet the map still gives it: the controller need not be asked by every shard at every start.
-    const entry = maps.shard(shard);
-    if (entry === undefined) return null;
-    if (intersectSlots(entry.slots, machine.slotsInState(SlotState.None)).length === 0) return [];
-    const first = await controller.map(1, 1_000);
-    if (first === null || first === 'missing') return null;
-    // What is left of a retired shard must never serve again what the shard was once given.
-    if (first.retired.includes(shard)) return [];
-    return first.map.shards.find(({ id }) => id === shard)?.slots ?? [];
   }
 }

@@ -1,8 +1,8 @@
-/** The real clock and real chance: adapters of the runtime's ports. */
+/** The real implementations of the clock, randomness and event loop ports. */
 import { performance } from 'node:perf_hooks';
 import type { Clock, Random, Timer } from '../../raft/index.js';
 
-/** `setTimeout` takes more for 1 ms. The time that a copy is given doubles with each failure, and gets there. */
+/** `setTimeout` treats a longer delay as 1 ms. Copy timeouts double after each failure and can exceed this. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 function after(delayMs: number, run: () => void): Timer {
@@ -25,7 +25,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Since the process began to wait for events. */
+/** Total time that the event loop has been busy. */
 export const systemBusyMs = (): number => performance.eventLoopUtilization().active;
 
 export const systemRandom: Random = { next: () => Math.random() };

@@ -1,13 +1,10 @@
-/**
- * What the transport reports again and again (a refused peer dials every second, for days) is let through once a minute.
- */
+/** Limits each distinct transport event to one log line a minute. A rejected peer may redial every second for days. */
 import type { TransportEvent } from '../../raft/index.js';
 
 const INTERVAL_MS = 60_000;
-/** Reasons may hold what a peer sent: however many differ, memory stays bounded. */
+/** Bounds memory use, since reasons can contain text sent by a peer. */
 const MAX_TRACKED_EVENTS = 1_000;
 
-/** The ports of a peer's connections differ each time; what matters is who, and why. */
 export class LogRateLimiter {
   readonly #nowMs: () => number;
   readonly #lastLoggedMs = new Map<string, number>();
@@ -16,7 +13,7 @@ export class LogRateLimiter {
     this.#nowMs = nowMs;
   }
 
-  /** True: this is new, or it was last let through more than a minute ago. */
+  /** Returns true if the event should be logged. Ignores the address, whose port differs for each connection. */
   allow({ name, node, reason }: TransportEvent): boolean {
     const key = `${name} ${node} ${reason}`;
     const now = this.#nowMs();

@@ -1,11 +1,11 @@
 /**
- * `ApiMetrics` over OpenTelemetry's API. Requests are counted in plain numbers and read when a reader collects: the SDK's
- * own `add` hashes its attributes on every call, which a handler of tens of thousands of requests a second would feel. The
- * histogram of durations has no such form, so of the hot operations every eighth request is recorded; its counts are a
- * sample, the counter's are exact.
+ * Records HTTP request metrics with OpenTelemetry.
  *
- *   quorate_http_requests{operation,status}           counter
- *   quorate_http_request_duration{operation}  (ms)    histogram
+ *   quorate_http_requests{operation,status}           counter, exact
+ *   quorate_http_request_duration{operation}  (ms)    histogram, sampled for single-key operations
+ *
+ * The SDK hashes the attributes on every call, which is too slow for the request path. Requests are therefore counted
+ * in plain numbers that are read at collection time. Histograms have no such form, hence the sampling.
  */
 import type { Attributes, Meter } from '@opentelemetry/api';
 import type { ApiMetrics, ApiOperation } from '../api/request-observers.js';
@@ -21,11 +21,11 @@ export function createOtelApiMetrics(meter: Meter): ApiMetrics {
   const byOperation = new Map<ApiOperation, Map<number, Counter>>();
   const durationAttributes = new Map<ApiOperation, Attributes>();
   const durations = meter.createHistogram('quorate_http_request_duration', {
-    description: 'Time from a parsed request to its answer; one in eight of the hot operations',
+    description: 'Time from parsed request to response; single-key operations are sampled 1 in 8',
     unit: 'ms',
     advice: { explicitBucketBoundaries: [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 8_000] },
   });
-  const requests = meter.createObservableCounter('quorate_http_requests', { description: 'Requests answered' });
+  const requests = meter.createObservableCounter('quorate_http_requests', { description: 'HTTP requests completed' });
   requests.addCallback((result) => {
     for (const byStatus of byOperation.values()) {
       for (const { count, attributes } of byStatus.values()) result.observe(count, attributes);

@@ -1,13 +1,10 @@
-/**
- * Tells the node's log what `readyz` would say: who leads the groups that it hosts, what has no leader, and that it has found no
- * cluster. Each once, when it has changed and stayed so for a while: what an election takes is no news.
- */
+/** Logs changes in the `readyz` checks, such as a new or missing leader. Ignores brief states like an election. */
 import type { EventSink } from '../../raft/index.js';
 import type { ReadinessView } from '../api/index.js';
 
 type Check = ReadinessView['checks'][number];
 
-/** As often as `look` has to find the same before it is told. */
+/** Consecutive identical observations required before a change is logged. */
 const STABLE_POLLS = 3;
 
 export class ReadinessLogger {
@@ -18,7 +15,7 @@ export class ReadinessLogger {
     this.#event = event;
   }
 
-  /** To be called once a second. */
+  /** Call once a second. */
   observe({ checks }: ReadinessView): void {
     for (const check of checks) this.#observeCheck(check);
     const names = new Set(checks.map(({ name }) => name));
@@ -26,7 +23,7 @@ export class ReadinessLogger {
   }
 
   #observeCheck({ name, ok, detail: full }: Check): void {
-    // Epochs come and go with every step of a plan.
+    // Ignore the epoch, which changes with every step of a plan.
     const detail = name === 'map' && ok ? 'known' : full;
     const seen = this.#seen.get(name) ?? { detail, polls: 0, logged: '' };
     seen.polls = seen.detail === detail ? seen.polls + 1 : 1;

@@ -1,13 +1,12 @@
 /**
- * Pure comparisons of what replicas of one shard have value of the same mark. Where most of them agree, the others are named;
- * where no majority of those that answered agrees, all are, since nobody can say which of them is right.
+ * Pure functions that compare what a shard's replicas report for the same checkpoint. If a majority agrees, a
+ * difference names the other replicas; otherwise it names all of them.
  */
 import { type SlotRanges, type SlotTotals, slotsOf } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 import type { CheckpointReport, Finding, ListedRecord, RecordListing } from '../store/index.js';
 import { difference, formatNodeList } from './difference.js';
 
-/** What the replica on a node has value. */
 export interface NodeValue<T> {
   readonly node: string;
   readonly value: T;
@@ -18,13 +17,12 @@ export type NodeReport = NodeValue<CheckpointReport>;
 const SLOTS_IN_BLOCK = 256;
 
 interface Disagreement {
-  /** Nodes that say the same, the largest group first. */
+  /** Groups of nodes with equal values, largest first. */
   readonly groups: readonly (readonly string[])[];
-  /** Whom the difference is about. */
   readonly outliers: readonly string[];
 }
 
-/** null: all say the same. */
+/** Returns null if all values have the same text. */
 export function findDisagreement<T>(all: readonly NodeValue<T>[], textOf: (value: T) => string): Disagreement | null {
   const byText = new Map<string, string[]>();
   for (const { node, value } of all) {
@@ -38,28 +36,28 @@ export function findDisagreement<T>(all: readonly NodeValue<T>[], textOf: (value
 }
 
 /** `n3 differs from n1 and n2`. */
-const describeDisagreement = ({ groups, outliers: odd }: Disagreement): string =>
-  odd.length < groups.flat().length
-    ? `${formatNodeList(odd)} ${odd.length === 1 ? 'differs' : 'differ'} from ${formatNodeList(groups[0]!)}`
+const describeDisagreement = ({ groups, outliers }: Disagreement): string =>
+  outliers.length < groups.flat().length
+    ? `${formatNodeList(outliers)} ${outliers.length === 1 ? 'differs' : 'differ'} from ${formatNodeList(groups[0]!)}`
     : `${groups.map(formatNodeList).join(' against ')}, and no majority agrees`;
 
-/** What each replica has found within itself. */
+/** Returns the inconsistencies that a replica found in its own data. */
 export function findingsOf({ node, value }: NodeReport): VerifyDifference[] {
   const found = value.findings.map((finding: Finding) => difference({ ...finding, nodes: [node] }));
   const more = value.findingCount - value.findings.length;
   return more === 0 ? found : [...found, difference({ kind: 'more', nodes: [node], detail: `and ${more} more` })];
 }
 
-export interface ReportComparison {
+interface ReportComparison {
   readonly differences: readonly VerifyDifference[];
-  /** Blocks of slots that have to be looked at slot by slot. */
+  /** Blocks of slots that differ and must be compared slot by slot. */
   readonly blocks: readonly number[];
 }
 
 const sumsText = ({ keys, bytes, digest, idempotencyRecords }: SlotTotals): string =>
   `${keys}/${bytes}/${idempotencyRecords}/${digest}`;
 
-/** Reports of one index. */
+/** All reports must be for the same log index. */
 export function compareReports(all: readonly NodeReport[]): ReportComparison {
   const differences: VerifyDifference[] = [];
   const hashes = findDisagreement(all, (report) => report.stateHash);
@@ -68,7 +66,7 @@ export function compareReports(all: readonly NodeReport[]): ReportComparison {
       difference({
         kind: 'replicas',
         nodes: hashes.outliers,
-        detail: `the states in memory: ${describeDisagreement(hashes)}`,
+        detail: `in-memory state: ${describeDisagreement(hashes)}`,
       }),
     );
   }
@@ -80,7 +78,7 @@ export function compareReports(all: readonly NodeReport[]): ReportComparison {
   return { differences, blocks };
 }
 
-/** The slots of one block. Slots in which the same replicas part in the same way are one difference. */
+/** Compares one block. Slots on which the replicas split into the same groups are reported as one difference. */
 export function compareSlots(
   block: number,
   all: readonly NodeValue<readonly SlotTotals[]>[],
@@ -110,19 +108,17 @@ export function compareSlots(
 }
 
 function slotDetail(slot: number, all: readonly NodeValue<readonly SlotTotals[]>[], i: number): string {
-  const value = all.map(({ node, value: sums }) => {
+  const descriptions = all.map(({ node, value: sums }) => {
     const { keys, bytes, idempotencyRecords, digest } = sums[i]!;
     const more = idempotencyRecords === 0 ? '' : ` and ${idempotencyRecords} idempotency records`;
     return `${node} has ${keys} keys${more}, ${bytes} bytes, digest ${digest.slice(0, 8)}`;
   });
-  return `in slot ${slot} ${value.join('; ')}`;
+  return `in slot ${slot} ${descriptions.join('; ')}`;
 }
-
-// ---------------------------------------------------------------------------------------------------------- by key
 
 const recordId = ({ key, token }: ListedRecord): string => `${Buffer.from(key).toString('latin1')} ${token}`;
 
-/** In the order in which listings have keys; null: all of them are there. */
+/** The last key covered by every listing, or null if none is truncated. */
 function commonEndKey(all: readonly NodeValue<RecordListing>[]): Buffer | null {
   let endKey: Buffer | null = null;
   for (const { value } of all) {
@@ -134,7 +130,7 @@ function commonEndKey(all: readonly NodeValue<RecordListing>[]): Buffer | null {
   return endKey;
 }
 
-/** Keys of which replicas have different records, or some none. Beyond what all of them have listed nothing is value. */
+/** Reports records that differ, are missing or are corrupt, within the key range that all listings cover. */
 export function compareListings(all: readonly NodeValue<RecordListing>[]): readonly VerifyDifference[] {
   const endKey = commonEndKey(all);
   const within = ({ key, token }: ListedRecord): boolean =>
@@ -146,11 +142,11 @@ export function compareListings(all: readonly NodeValue<RecordListing>[]): reado
     return { node, value: records };
   });
   return [...byName].flatMap(([name, record]) => {
-    const value = recordsByNode.map(({ node, value: records }) => ({ node, value: records.get(name) }));
-    const disagreement = findDisagreement(value, recordText);
-    return disagreement === null && value.every(({ value: one }) => one?.state === 'present')
+    const versions = recordsByNode.map(({ node, value: records }) => ({ node, value: records.get(name) }));
+    const disagreement = findDisagreement(versions, recordText);
+    return disagreement === null && versions.every(({ value: one }) => one?.state === 'present')
       ? []
-      : [recordDifference(record, value, disagreement)];
+      : [recordDifference(record, versions, disagreement)];
   });
 }
 
@@ -162,11 +158,11 @@ function recordDifference(
   all: readonly NodeValue<ListedRecord | undefined>[],
   disagreement: Disagreement | null,
 ): VerifyDifference {
-  const value = all.map(({ node, value: record }) => `${node} ${describeRecord(record)}`);
-  const what = token === '' ? '' : `idempotency record ${token}: `;
+  const descriptions = all.map(({ node, value: record }) => `${node} ${describeRecord(record)}`);
+  const prefix = token === '' ? '' : `idempotency record ${token}: `;
   const slots: SlotRanges = [[slot, slot]];
   const nodes = disagreement?.outliers ?? all.map(({ node }) => node);
-  return difference({ kind: 'record', nodes, slots, key, detail: `${what}${value.join('; ')}` });
+  return difference({ kind: 'record', nodes, slots, key, detail: `${prefix}${descriptions.join('; ')}` });
 }
 
 function describeRecord(record: ListedRecord | undefined): string {
@@ -176,10 +172,10 @@ function describeRecord(record: ListedRecord | undefined): string {
     case 'present':
       return `has ${revision}`;
     case 'rotten':
-      return 'has one that is not what was written';
+      return 'has a corrupt record';
     case 'unlisted':
-      return `has ${revision}, which its index does not know`;
+      return `has ${revision}, but no index entry`;
     case 'missing':
-      return 'has none, though its index knows it';
+      return 'has an index entry, but no record';
   }
 }

@@ -1,9 +1,9 @@
-/** Differences in the shape of http-api.md. */
+/** Builds the differences that the verification API returns (docs/api.md). */
 import { isUtf8 } from 'node:buffer';
 import { formatSlots, type SlotRanges } from '../../shardctrl/index.js';
 import type { VerifyDifference } from '../api/index.js';
 
-export interface DifferenceFields {
+interface DifferenceFields {
   readonly kind: VerifyDifference['kind'];
   readonly nodes: readonly string[];
   readonly slots?: SlotRanges;

@@ -1,6 +1,6 @@
 /**
- * The verification of a plan: its receipts, page by page, and whether what they prove still holds. Slots must not move
- * meanwhile: then nobody could tell what is on its way from what was left behind.
+ * Verifies a finished plan: its receipts, the current slot owners, and that the sources hold no moved data. The last
+ * two checks require that no slots move meanwhile, since data in transit looks like leftover data.
  */
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import {
@@ -30,10 +30,14 @@ const RETRY_DELAY_MS = 200;
 export interface PlanVerificationOptions {
   readonly clock: Clock;
   readonly controller: Pick<ControllerClient, 'audit' | 'auditedReceipts'>;
-  readonly remains: (shard: GroupId, members: readonly ShardMember[], timeoutMs: number) => Promise<LeftoverReplicas>;
+  readonly leftoverReplicas: (
+    shard: GroupId,
+    members: readonly ShardMember[],
+    timeoutMs: number,
+  ) => Promise<LeftoverReplicas>;
 }
 
-/** A plan that is there and over, while no other one is under way. */
+/** An audit of a finished plan, taken while no plan was running. */
 export type AuditedPlan = PlanAudit & {
   readonly plan: NonNullable<PlanAudit['plan']>;
   readonly map: NonNullable<PlanAudit['map']>;
@@ -58,7 +62,7 @@ export class PlanVerification {
     return this.#differences;
   }
 
-  /** All that can be value of a plan has been. */
+  /** True if every check could be performed. */
   get complete(): boolean {
     return this.#result !== null && this.#unchecked.length === 0;
   }
@@ -67,7 +71,7 @@ export class PlanVerification {
     this.#cancelled = true;
   }
 
-  /** Slots of which nothing must be left in a shard. */
+  /** Slots for which the shard must hold no data. Available after `readReceipts`. */
   slotsMovedFrom(shard: GroupId): SlotRanges {
     return this.#result?.vacatedSlots.get(shard) ?? NO_SLOTS;
   }
@@ -104,69 +108,66 @@ export class PlanVerification {
       await delay(clock, RETRY_DELAY_MS);
     }
     this.#unchecked.push(
-      `receipts from number ${first} on: the controller did not answer for ${RETRY_BUDGET_MS / 1_000} s`,
+      `receipts from number ${first} on: the controller did not respond for ${RETRY_BUDGET_MS / 1_000} s`,
     );
     return null;
   }
 
-  /** What was a source and is gone as a whole must be gone from the disks of all that had it. */
+  /** Checks that the former members of each retired source shard have deleted their replicas. */
   async #checkRetiredShards(): Promise<void> {
     const { plan, map, retired } = this.#initial;
     const sources = new Set(plan.moves.map(({ from }) => from));
     for (const { shard, members } of retired) {
       if (!sources.has(shard) || map.shards.some(({ id }) => id === shard)) continue;
-      const { hosting, silent } = await this.#options.remains(shard, members, REQUEST_TIMEOUT_MS);
+      const { hosting, silent } = await this.#options.leftoverReplicas(shard, members, REQUEST_TIMEOUT_MS);
       if (hosting.length > 0) {
-        const detail = `${shardName(shard)} is gone, but ${formatNodeList(hosting)} still ${hosting.length === 1 ? 'has' : 'have'} its data`;
+        const detail = `${shardName(shard)} is retired, but its data is still on ${formatNodeList(hosting)}`;
         this.#differences.push(difference({ kind: 'remains', nodes: hosting, detail }));
       }
       const unreachable = silent.filter((node) => this.#isMember(node));
       if (unreachable.length > 0)
-        this.#unchecked.push(
-          `that the data of ${shardName(shard)} is gone: ${formatNodeList(unreachable)} did not answer`,
-        );
+        this.#unchecked.push(`deletion of ${shardName(shard)}: ${formatNodeList(unreachable)} did not respond`);
     }
   }
 
-  /** A node that has left for good holds nothing that anybody could ask it for. */
   #isMember(node: NodeId): boolean {
     return this.#initial.map.nodes.some(({ id }) => id === node);
   }
 
-  /** What the replicas of a shard have value, against the map and the receipts. */
+  /** Checks the replicas' reports against the map and the receipts. */
   checkShard(shard: GroupId, reports: readonly NodeReport[]): void {
     const owned = this.#initial.map.shards.find(({ id }) => id === shard)?.slots ?? NO_SLOTS;
     const reached = this.#result?.highestIndexes.get(shard) ?? 0;
-    for (const { node, value } of reports) {
+    for (const { node, value: report } of reports) {
       const name = shardName(shard);
-      if (!equalSlots(value.served, owned)) {
-        const slots = unionSlots(subtractSlots(value.served, owned), subtractSlots(owned, value.served));
-        const detail = `the replica of ${name} on ${node} does not serve what the map gives to ${name}`;
+      if (!equalSlots(report.served, owned)) {
+        const slots = unionSlots(subtractSlots(report.served, owned), subtractSlots(owned, report.served));
+        const detail = `the replica of ${name} on ${node} serves different slots than the map assigns to it`;
         this.#differences.push(difference({ kind: 'owner', nodes: [node], slots, detail }));
       }
-      if (value.index < reached) {
-        const detail = `the log of ${name} is at ${value.index} on ${node}, a receipt names index ${reached}`;
+      if (report.index < reached) {
+        const detail = `the log of ${name} on ${node} is at index ${report.index}, but a receipt refers to ${reached}`;
         this.#differences.push(difference({ kind: 'receipt', nodes: [node], detail }));
       }
     }
   }
 
-  /** After all: whether slots have begun to move meanwhile. Then what was found of remains and owners means nothing. */
+  /** Call last. If slots may have moved meanwhile, discards the ownership and leftover findings and returns false. */
   async confirmNoSlotsMoved(): Promise<boolean> {
     const now = await this.#options.controller.audit(this.#initial.plan.id, RETRY_BUDGET_MS);
     const known = new Set(this.#initial.later.map(({ id }) => id));
-    // One with nothing to do moves no slots.
+    // An empty plan moves no slots.
     const started = now?.later.find(({ id, forgotten, moves }) => !known.has(id) && (forgotten || moves.length > 0));
     const reason =
       now === null
-        ? 'the controller does not answer, so that a plan may have begun'
+        ? 'the controller did not respond, so a plan may have started'
         : started === undefined
           ? null
-          : `plan ${started.id} has begun`;
+          : `plan ${started.id} has started`;
     if (reason === null) return true;
     const kept = this.#differences.filter(({ kind }) => kind === 'receipt');
     this.#differences.splice(0, this.#differences.length, ...kept);
-    this.#unchecked.push(`where slots are and what was left behind: ${reason}; verify again once no slots move`);
+    this.#unchecked.push(`slot ownership and leftover data: ${reason}; verify again when no plan is running`);
     return false;
   }
 

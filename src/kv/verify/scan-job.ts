@@ -1,9 +1,9 @@
 /**
- * What one node does for the verification of one shard: waits for the mark, reads the view that it fixes, and keeps what it
- * has found until it is told to let go.
+ * One replica's part in a verification: waits for the checkpoint, scans the engine snapshot taken there, and keeps the
+ * result until it is released.
  *
- *   waiting ──mark──► reading ──► read ──► listing ──► listed
- *      └────────────────┴──► failed: no view, or one that was open for too long
+ *   waiting ──checkpoint──► reading ──► read ──► listing ──► listed
+ *      └──────────────────────┴──► failed
  */
 
 import type { Clock, Replica, ReplicaHost } from '../../raft/index.js';
@@ -13,7 +13,7 @@ import type { Checkpoint, CheckpointReport, KvStateMachine, RecordListing, ScanT
 import { ScanRateLimiter } from './scan-rate-limiter.js';
 import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
-export interface ScanJobOptions {
+interface ScanJobOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
   readonly yieldToCutovers: () => Promise<void>;
@@ -30,7 +30,7 @@ type State =
   | { readonly kind: 'released' };
 
 interface OpenSnapshot {
-  readonly view: Checkpoint;
+  readonly checkpoint: Checkpoint;
   readonly replica: Replica;
   readonly machine: KvStateMachine;
   readonly openedMs: number;
@@ -59,41 +59,41 @@ export class ScanJob {
     return this.#options.request.shard;
   }
 
-  /** Waits for the mark at the state as it is now: a snapshot of the leader may bring another one. */
+  /** Registers with the current state machine. Must be repeated if a Raft snapshot replaces it. */
   #awaitCheckpoint(): void {
     const replica = this.#options.host.get(this.shard);
     const unavailable = this.#unavailableReason(replica);
     if (replica === undefined || unavailable !== null)
-      return this.#fail(unavailable ?? 'it hosts no replica of the shard');
+      return this.#fail(unavailable ?? 'node hosts no replica of the shard');
     const machine = kvMachineOf(replica);
-    const stop = machine.expectCheckpoint(this.token, (view) => this.#onCheckpoint(view, replica, machine));
+    const stop = machine.expectCheckpoint(this.token, (checkpoint) => this.#onCheckpoint(checkpoint, replica, machine));
     this.#state = { kind: 'waiting', replica, machine, stop };
   }
 
   #unavailableReason(replica: Replica | undefined): string | null {
     const damaged = this.#options.host.damaged(this.shard);
-    if (damaged !== undefined) return `its replica is damaged: ${damaged.reason}`;
-    return replica === undefined ? 'it hosts no replica of the shard' : null;
+    if (damaged !== undefined) return `replica is corrupt: ${damaged.reason}`;
+    return replica === undefined ? 'node hosts no replica of the shard' : null;
   }
 
-  #onCheckpoint(view: Checkpoint | null, replica: Replica, machine: KvStateMachine): void {
-    if (this.#state.kind !== 'waiting' || view === null) {
-      void view?.close().catch(() => undefined);
-      // Else whoever looks next finds out why.
+  #onCheckpoint(checkpoint: Checkpoint | null, replica: Replica, machine: KvStateMachine): void {
+    if (this.#state.kind !== 'waiting' || checkpoint === null) {
+      void checkpoint?.close().catch(() => undefined);
+      // The next status request determines why there is no snapshot.
       return;
     }
-    const { keys, bytes } = view.expected;
-    this.#snapshot = { view, replica, machine, openedMs: this.#options.clock.monotonicMs(), keys, bytes };
+    const { keys, bytes } = checkpoint.expected;
+    this.#snapshot = { checkpoint, replica, machine, openedMs: this.#options.clock.monotonicMs(), keys, bytes };
     this.#state = { kind: 'reading' };
     const { records, gone } = this.#options.request;
     const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
-    this.#runScan(this.#snapshot, (pace) => view.read({ records, gone }, pace), done);
+    this.#runScan(this.#snapshot, (throttle) => checkpoint.read({ records, gone }, throttle), done);
   }
 
-  /** `work` is null where it was ended: then the state says so already. */
+  /** `scan` resolves to null if it was aborted, in which case the state is already set. */
   #runScan<T>(
     snapshot: OpenSnapshot,
-    scan: (pace: ScanThrottle) => Promise<T | null>,
+    scan: (throttle: ScanThrottle) => Promise<T | null>,
     done: (result: T) => State,
   ): void {
     this.#rateLimiter = new ScanRateLimiter(this.#options.clock, this.#options.request.bytesPerS);
@@ -104,7 +104,7 @@ export class ScanJob {
       (error: unknown) => {
         if (this.#snapshot !== snapshot) return;
         const detail = error instanceof Error ? error.message : String(error);
-        this.#fail(this.#invalidationReason(snapshot) ?? `its rows could not be read: ${detail}`);
+        this.#fail(this.#invalidationReason(snapshot) ?? `scan failed: ${detail}`);
       },
     );
   }
@@ -116,10 +116,9 @@ export class ScanJob {
     await yieldToCutovers();
     if (this.#snapshot !== snapshot) return false;
     if (!this.#isExpired(snapshot)) return true;
-    const read = `${snapshot.view.bytesRead} of ${snapshot.bytes} bytes read`;
-    this.#fail(
-      `given up after ${Math.round(request.giveUp_ms / 1_000)} s with ${read}: as long as a view is open, LevelDB gives back no space`,
-    );
+    const seconds = Math.round(request.giveUp_ms / 1_000);
+    const read = `${snapshot.checkpoint.bytesRead} of ${snapshot.bytes} bytes read`;
+    this.#fail(`aborted after ${seconds} s with ${read}: an open scan prevents LevelDB from reclaiming space`);
     return false;
   }
 
@@ -128,22 +127,22 @@ export class ScanJob {
     return clock.monotonicMs() - openedMs >= request.giveUp_ms;
   }
 
-  /** A view that waits for others to be read is not held for ever either; what was found in it stays. */
+  /** Enforces the time limit while waiting for other replicas. The report stays available. */
   closeSnapshotIfExpired(): void {
     if (this.#state.kind === 'read' && this.#snapshot !== null && this.#isExpired(this.#snapshot))
       this.#closeSnapshot();
   }
 
-  /** Why the state that was viewed is not this node's any more; null: it is. */
+  /** Returns why the state is no longer this node's current one, or null if it is. */
   #invalidationReason({ replica, machine }: Pick<OpenSnapshot, 'replica' | 'machine'>): string | null {
     const current = this.#options.host.get(this.shard);
     const unavailable = this.#unavailableReason(current);
     if (unavailable !== null) return unavailable;
-    if (current !== replica) return 'its replica was removed and made anew';
-    return replica.machine === machine ? null : 'its state was replaced by a snapshot of the leader';
+    if (current !== replica) return 'replica was rebuilt';
+    return replica.machine === machine ? null : 'state was replaced by a snapshot from the leader';
   }
 
-  /** `index`: of the mark, as far as whoever asks knows it. */
+  /** `index` is the checkpoint's log index, or null if the coordinator does not know it yet. */
   status(index: number | null): ScanResponse {
     if (this.#state.kind === 'waiting') this.#checkMissedCheckpoint(this.#state, index);
     const state = this.#state;
@@ -151,13 +150,13 @@ export class ScanJob {
       case 'waiting':
         return { kind: 'waiting', applied: state.replica.applied };
       case 'reading': {
-        const { view, keys, bytes } = this.#snapshot!;
+        const { checkpoint, keys, bytes } = this.#snapshot!;
         return {
           kind: 'reading',
-          index: view.index,
+          index: checkpoint.index,
           keys,
           bytes,
-          read: Math.min(bytes, view.bytesRead),
+          read: Math.min(bytes, checkpoint.bytesRead),
           pages: this.#pages,
         };
       }
@@ -168,7 +167,7 @@ export class ScanJob {
     }
   }
 
-  /** The mark may have passed by a state that nobody waits at any more, or before anybody did. */
+  /** The checkpoint may have been applied before this job registered, or by a different state machine. */
   #checkMissedCheckpoint(state: Extract<State, { kind: 'waiting' }>, index: number | null): void {
     const invalidated = this.#invalidationReason(state);
     if (invalidated !== null) {
@@ -179,13 +178,13 @@ export class ScanJob {
     const { replica, machine, stop } = this.#state;
     if (index === null || replica.applied < index || !machine.expectsCheckpoint(this.token)) return;
     stop();
-    this.#fail(`it was past the mark before it could look: ${invalidated ?? 'it was away, or has just started'}`);
+    this.#fail(`missed the checkpoint: ${invalidated ?? 'node was unreachable or has just restarted'}`);
   }
 
   slots(block: number): ScanResponse {
     return this.#snapshot === null || this.#state.kind !== 'read'
       ? { kind: 'unknown' }
-      : { kind: 'slots', slots: [...this.#snapshot.view.slotsOf(block)] };
+      : { kind: 'slots', slots: [...this.#snapshot.checkpoint.slotsOf(block)] };
   }
 
   list(slots: SlotRanges): ScanResponse {
@@ -194,7 +193,7 @@ export class ScanJob {
       this.#state = { kind: 'listing' };
       this.#runScan(
         snapshot,
-        (pace) => snapshot.view.list(slots, pace),
+        (throttle) => snapshot.checkpoint.list(slots, throttle),
         (listing) => ({ kind: 'listed', listing }),
       );
     }
@@ -206,7 +205,7 @@ export class ScanJob {
     this.#state = { kind: 'failed', detail };
   }
 
-  /** Ends what is under way; the space that the view held may be given back. */
+  /** Fails the job and closes its snapshot. */
   abort(reason: string): void {
     if (this.#state.kind === 'waiting') this.#state.stop();
     if (this.#state.kind !== 'failed') this.#fail(reason);
@@ -220,6 +219,6 @@ export class ScanJob {
   #closeSnapshot(): void {
     const snapshot = this.#snapshot;
     this.#snapshot = null;
-    void snapshot?.view.close().catch(() => undefined);
+    void snapshot?.checkpoint.close().catch(() => undefined);
   }
 }

@@ -1,11 +1,11 @@
 /**
- * How fast a view is read: no faster than asked for, and never more than half of the time, so that a node whose rows are small
- * and many still has the other half for its clients.
+ * Limits a verification scan to the requested byte rate and to half of the node's time. The second limit protects
+ * clients when records are small and numerous.
  */
 import type { Clock } from '../../raft/index.js';
 import { delay } from '../rpc/waiting.js';
 
-/** A single page may have waited long for the disk: that is no work of this process. */
+/** A page that takes longer was waiting for the disk, not using the CPU. */
 const MAX_YIELD_MS = 100;
 
 export class ScanRateLimiter {
@@ -19,7 +19,7 @@ export class ScanRateLimiter {
     this.#resumedMs = clock.monotonicMs();
   }
 
-  /** Resolves when the next page may be read after one of so many bytes. What a slow disk costs is not made up for. */
+  /** Resolves when the next page may be read. Time lost to a slow disk is not made up later. */
   async afterPage(bytes: number): Promise<void> {
     const workedMs = this.#clock.monotonicMs() - this.#resumedMs;
     const earlyMs = bytes / this.#bytesPerMs - workedMs;

@@ -1,4 +1,4 @@
-/** What a verification asks of each replica's node (method View), and what it is answered. */
+/** The RPC between a verification's coordinator and the replicas. Names and tags are part of the peer protocol. */
 
 import * as z from 'zod';
 import { isNormalized, type SlotRanges, type SlotTotals } from '../../shardctrl/index.js';
@@ -9,16 +9,16 @@ const count = z.number().int().nonnegative();
 const slots = z.custom<SlotRanges>(
   (value) => Array.isArray(value) && value.every((range) => Array.isArray(range)) && isNormalized(value),
 );
-/** Names one verification of one shard; the mark in the shard's log carries it. */
+/** Identifies one verification of one shard. The checkpoint entry carries it. */
 const token = z.string().regex(/^[\x21-\x7e]{1,200}$/);
 
 const prepare = z.object({
   op: z.literal('prepare'),
   token,
   shard: z.number().int().positive(),
-  /** Read every record; else only what the state keeps beside them. */
+  /** Whether to scan every record, or only the slot metadata. */
   records: z.boolean(),
-  /** Slots of which nothing must be left. */
+  /** Slots for which the replica must hold no data. */
   gone: slots,
   bytesPerS: z.number().positive(),
   giveUp_ms: z.number().positive(),
@@ -27,9 +27,9 @@ export type PrepareRequest = z.infer<typeof prepare>;
 
 const scanRequestSchema = z.discriminatedUnion('op', [
   prepare,
-  /** `index`: of the mark, once it is known. */
+  /** Requests the status. `index` is the checkpoint's log index, once known. */
   z.object({ op: z.literal('look'), token, index: count.nullable() }),
-  /** Hold on to what is there. */
+  /** Resets the idle timeout. */
   z.object({ op: z.literal('keep'), token }),
   z.object({ op: z.literal('slots'), token, block: count.max(63) }),
   z.object({ op: z.literal('list'), token, slots }),
@@ -78,27 +78,26 @@ const listing: z.ZodType<RecordListing> = z.object({
 });
 
 const scanResponseSchema = z.discriminatedUnion('kind', [
-  /** Nobody has prepared this here, or it has been released. */
+  /** The token was never prepared on this node, or has been released. */
   z.object({ kind: z.literal('unknown') }),
   z.object({ kind: z.literal('ready') }),
-  /** `by`: the verification that this node is at. */
+  /** `by` is the token of the scan that occupies the node. */
   z.object({ kind: z.literal('busy'), by: z.string() }),
   z.object({ kind: z.literal('waiting'), applied: count }),
-  /** `bytes` and `keys`: all that there should be. `read`: bytes of records so far; `pages`: of all rows, so that it is seen to go on. */
+  /** `keys` and `bytes` are expected totals. `read` counts record bytes; `pages` also shows progress on other rows. */
   z.object({
     kind: z.literal('reading'),
     index: count,
     keys: count,
     bytes: count,
     read: count,
-    /** Nodes of earlier builds do not say. */
+    /** Older versions omit this. */
     pages: count.default(0),
   }),
   z.object({ kind: z.literal('read'), keys: count, bytes: count, report }),
   z.object({ kind: z.literal('slots'), slots: z.array(sums) }),
   z.object({ kind: z.literal('listing') }),
   z.object({ kind: z.literal('listed'), listing }),
-  /** It will never have an answer. */
   z.object({ kind: z.literal('failed'), detail: z.string() }),
 ]);
 export type ScanResponse = z.infer<typeof scanResponseSchema>;

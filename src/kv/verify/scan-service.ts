@@ -1,22 +1,17 @@
-/**
- * The views that this node takes for verifications, one at a time, whoever asks. A verification that does not ask any more has
- * ended, or its node has: its view is let go.
- */
+/** Serves verification scans, one at a time per node. Releases a scan whose coordinator has stopped polling. */
 
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { ScanJob } from './scan-job.js';
 import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 
-/** So long nobody may ask for a view before it is let go. */
 const IDLE_TIMEOUT_MS = 30_000;
 const SWEEP_INTERVAL_MS = 1_000;
 
-export interface ScanServiceOptions {
+interface ScanServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'damaged'>;
   readonly rpc: Rpc;
-  /** Resolves when this node has nothing to do that must not wait. */
   readonly yieldToCutovers: () => Promise<void>;
 }
 
@@ -30,23 +25,23 @@ export class ScanService {
 
   constructor(options: ScanServiceOptions) {
     this.#options = options;
-    options.rpc.serve(scanMethod, (call) => this.answer(call));
+    options.rpc.serve(scanMethod, (request) => this.#handle(request));
   }
 
-  answer(call: ScanRequest): ScanResponse {
-    if (call.op === 'prepare') return this.#prepare(call);
+  #handle(request: ScanRequest): ScanResponse {
+    if (request.op === 'prepare') return this.#prepare(request);
     const job = this.#job;
-    if (job === null || job.token !== call.token) return UNKNOWN;
+    if (job === null || job.token !== request.token) return UNKNOWN;
     this.#lastRequestMs = this.#options.clock.monotonicMs();
-    switch (call.op) {
+    switch (request.op) {
       case 'look':
-        return job.status(call.index);
+        return job.status(request.index);
       case 'keep':
         return { kind: 'ready' };
       case 'slots':
-        return job.slots(call.block);
+        return job.slots(request.block);
       case 'list':
-        return job.list(call.slots);
+        return job.list(request.slots);
       case 'release':
         this.#release();
         return UNKNOWN;
@@ -73,10 +68,9 @@ export class ScanService {
     else this.#sweeper = clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
   }
 
-  /** Space of the shard is to be given back, which an open view would prevent. */
+  /** Aborts the shard's scan, whose snapshot would prevent compaction from freeing space. */
   abortForReclaim(shard: number): void {
-    if (this.#job?.shard === shard)
-      this.#job.abort('slots have moved away meanwhile, and their space had to be given back: verify again');
+    if (this.#job?.shard === shard) this.#job.abort('aborted to reclaim the space of moved slots; verify again');
   }
 
   #release(): void {

@@ -1,10 +1,9 @@
 /**
- * The verification of one shard: its members are told to wait for a mark, the leader puts it into the log, each member reads
- * what it has at that index, and what they say is compared. Nothing here has to be undone: a member that is not asked any more
- * lets go by itself, and a mark that nobody waits for does nothing.
+ * Coordinates the verification of one shard: prepares its members, has the leader append a checkpoint, waits for each
+ * member to scan its state at that index, and compares the reports.
  *
- * A change of leaders in between changes nothing either: once the mark is committed it is the same index for all, and each
- * member reads for itself.
+ * No step needs a rollback: an idle scan releases itself, and an unexpected checkpoint is a no-op. Leader changes do
+ * not matter either, because a committed checkpoint has the same index on every replica.
  */
 import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 import { firstSlots, ShardUnavailable, type SlotRanges, shardName, unionSlots } from '../../shardctrl/index.js';
@@ -23,25 +22,26 @@ import { difference } from './difference.js';
 import type { ScanRequest, ScanResponse } from './scan-schemas.js';
 
 const REQUEST_TIMEOUT_MS = 2_000;
-/** A member that does not answer may have let a message fall, or be about to connect. */
+/** How long to wait for an unresponsive member before proposing the checkpoint without it. */
 const PREPARE_TIMEOUT_MS = 5_000;
 const CHECKPOINT_TIMEOUT_MS = 15_000;
-/** So long a member may show no progress before it counts as one that did not answer. */
+/** A member that makes no progress for this long is reported as `unanswered`. */
 const STALL_TIMEOUT_MS = 60_000;
 const KEEP_ALIVE_INTERVAL_MS = 5_000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 1_000;
-/** What is looked at more closely where replicas differ: enough to see what it is. */
+/** Limits on the detailed inspection of differences. */
 const MAX_INSPECTED_BLOCKS = 8;
 const MAX_LISTED_SLOTS = 16;
+const NO_RESPONSE = 'no response';
 
 export interface ShardTask {
   readonly shard: GroupId;
   readonly nodes: readonly NodeId[];
   readonly token: string;
-  /** Read all records. */
+  /** Whether to scan every record. */
   readonly records: boolean;
-  /** Slots of which nothing must be left. */
+  /** Slots for which the shard must hold no data. */
   readonly gone: SlotRanges;
   readonly bytesPerS: number;
   readonly giveUpMs: number;
@@ -49,11 +49,10 @@ export interface ShardTask {
 
 export interface ShardVerificationOptions {
   readonly clock: Clock;
-  /** null: no answer. */
+  /** Resolves to null if the node does not respond. */
   readonly send: (node: NodeId, request: ScanRequest, timeoutMs: number) => Promise<ScanResponse | null>;
-  /** The index of the mark. Rejects with `ShardUnavailable`. */
+  /** Resolves to the checkpoint's log index. Rejects with `ShardUnavailable`. */
   readonly proposeCheckpoint: (shard: GroupId, token: string, timeoutMs: number) => Promise<number>;
-  /** The node has been silent for so long that nobody should wait for it. */
   readonly isDown: (node: NodeId) => boolean;
 }
 
@@ -66,7 +65,7 @@ interface Member {
   keys: number | null;
   bytes: number | null;
   read: number;
-  /** What it value last, and when that was something else than before. */
+  /** Serialized. A change counts as progress. */
   lastResponse: string;
   lastProgressMs: number;
 }
@@ -105,7 +104,7 @@ export class ShardVerification {
     return this.#differences;
   }
 
-  /** All members have been compared. */
+  /** True if all members were compared. */
   get complete(): boolean {
     return this.#state === 'done' && this.#members.every(({ state }) => state === 'read');
   }
@@ -118,7 +117,6 @@ export class ShardVerification {
     this.#cancelled = true;
   }
 
-  /** What was found of this kind turns out to mean nothing. */
   discardDifferences(kind: VerifyDifference['kind']): void {
     this.#differences = this.#differences.filter((found) => found.kind !== kind);
   }
@@ -152,9 +150,7 @@ export class ShardVerification {
     return this.#members.filter(({ state }) => state === 'waiting' || state === 'reading');
   }
 
-  // ------------------------------------------------------------------------------------------------ prepare and mark
-
-  /** Every member that answers waits for the mark, or says why it cannot. Those that are silent may still come in time. */
+  /** Registers the checkpoint with each member. Unresponsive members get another chance in `#awaitScans`. */
   async #prepareAll(): Promise<void> {
     const startedMs = this.#nowMs;
     await this.#poll(async (member) => {
@@ -190,34 +186,32 @@ export class ShardVerification {
       return true;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
-      const reason = `${shardName(this.task.shard)} has no leader that could put a mark into its log: ${error.message}`;
+      const reason = `${shardName(this.task.shard)} has no leader to commit the checkpoint: ${error.message}`;
       for (const member of this.#pending) this.#finish(member, 'unanswered', reason);
       return false;
     }
   }
 
-  // ------------------------------------------------------------------------------------------------------------ read
-
-  /** Until each member has been read, has failed, or has shown nothing new for too long. */
+  /** Polls until each member has finished, failed or stalled. */
   #awaitScans(): Promise<void> {
     return this.#poll(async (member) => {
       const response = await this.#send(member.node, { op: 'look', token: this.task.token, index: this.#index });
-      // It was away when the others were told, or has started since: it may not have got to the mark yet.
+      // The member missed the prepare step or has restarted. It may not have applied the checkpoint yet.
       if (response?.kind === 'unknown') await this.#prepare(member);
       else this.#recordResponse(member, response);
       return false;
     });
   }
 
-  /** Asks all that are open again and again, until `ask` says of each that it is enough, or it is open no more. */
-  async #poll(ask: (member: Member) => Promise<boolean>): Promise<void> {
+  /** Calls `step` for each pending member, with backoff, until it returns true or the member is no longer pending. */
+  async #poll(step: (member: Member) => Promise<boolean>): Promise<void> {
     const finished = new Set<Member>();
     for (let delayMs = MIN_POLL_MS; ; delayMs = Math.min(delayMs * 1.5, MAX_POLL_MS)) {
       const remaining = this.#pending.filter((member) => !finished.has(member));
       if (remaining.length === 0 || this.#cancelled) return;
       await Promise.all([
         ...remaining.map(async (member) => {
-          if (await ask(member)) finished.add(member);
+          if (await step(member)) finished.add(member);
           else this.#checkProgress(member);
         }),
         this.#keepAlive(),
@@ -226,7 +220,7 @@ export class ShardVerification {
     }
   }
 
-  /** Those that are prepared or have been read wait for the others, and let go if nobody asks for them. */
+  /** Keeps members that are waiting for the others from releasing their scan as idle. */
   async #keepAlive(): Promise<void> {
     if (this.#nowMs - this.#lastKeepAliveMs < KEEP_ALIVE_INTERVAL_MS) return;
     this.#lastKeepAliveMs = this.#nowMs;
@@ -237,15 +231,15 @@ export class ShardVerification {
   }
 
   #recordResponse(member: Member, response: ScanResponse | null): void {
-    const value = response === null ? NO_RESPONSE : JSON.stringify(response.kind === 'read' ? 'read' : response);
-    if (value !== member.lastResponse && response !== null) member.lastProgressMs = this.#nowMs;
-    member.lastResponse = value;
+    const serialized = response === null ? NO_RESPONSE : JSON.stringify(response.kind === 'read' ? 'read' : response);
+    if (serialized !== member.lastResponse && response !== null) member.lastProgressMs = this.#nowMs;
+    member.lastResponse = serialized;
     switch (response?.kind) {
       case 'busy':
-        member.detail = `${member.node} is at another verification: ${response.by}`;
+        member.detail = `${member.node} is busy with another verification: ${response.by}`;
         break;
       case 'waiting':
-        member.detail = `it is at index ${response.applied}`;
+        member.detail = `applied index is ${response.applied}`;
         break;
       case 'reading':
         member.state = 'reading';
@@ -271,24 +265,23 @@ export class ShardVerification {
     if (member.state !== 'waiting' && member.state !== 'reading') return;
     if (this.#options.isDown(member.node)) return this.#finish(member, 'unanswered', `${member.node} is down`);
     if (this.#nowMs - member.lastProgressMs < STALL_TIMEOUT_MS) return;
+    const detail = member.detail === null ? '' : `: ${member.detail}`;
     const waited = `for ${STALL_TIMEOUT_MS / 1_000} s`;
     const reason =
       member.lastResponse === NO_RESPONSE
-        ? `${member.node} has not answered ${waited}`
-        : `${member.node} has come no further ${waited}${member.detail === null ? '' : `: ${member.detail}`}${this.#checkpointSuffix()}`;
+        ? `${member.node} has not responded ${waited}`
+        : `${member.node} has made no progress ${waited}${detail}${this.#checkpointSuffix()}`;
     this.#finish(member, 'unanswered', reason);
   }
 
   #checkpointSuffix(): string {
-    return this.#index === null ? '' : `, the mark is at ${this.#index}`;
+    return this.#index === null ? '' : `, the checkpoint is at ${this.#index}`;
   }
 
   #finish(member: Member, state: 'read' | 'unanswered' | 'failed', detail: string | null): void {
     member.state = state;
     member.detail = detail;
   }
-
-  // --------------------------------------------------------------------------------------------------------- compare
 
   async #compare(): Promise<void> {
     this.#excludeLaterCheckpoints();
@@ -301,25 +294,25 @@ export class ShardVerification {
     if (blocks.length > MAX_INSPECTED_BLOCKS) found.push(this.#moreBlocks(blocks.length));
     this.#differences = found;
     if (!this.task.records) return;
-    const odd = reports.reduce((all, { value }) => unionSlots(all, value.odd), slots);
-    this.#differences = [...found, ...(await this.#compareKeys(firstSlots(odd, MAX_LISTED_SLOTS)))];
+    const suspect = reports.reduce((all, { value }) => unionSlots(all, value.odd), slots);
+    this.#differences = [...found, ...(await this.#compareKeys(firstSlots(suspect, MAX_LISTED_SLOTS)))];
   }
 
-  /** The mark was put in twice, and somebody who came late has only seen the second one: that is another state. */
+  /** A retry can append the checkpoint twice. A member that saw only the second has scanned a different state. */
   #excludeLaterCheckpoints(): void {
     const indexes = this.reports.map(({ value }) => value.index);
     const first = Math.min(...indexes);
     for (const member of this.#members) {
       if (member.report === null || member.report.index === first) continue;
       member.report = null;
-      this.#finish(member, 'unanswered', 'it was not there when the others looked, and has looked at a later state');
+      this.#finish(member, 'unanswered', 'missed the checkpoint and scanned a later state');
     }
     if (indexes.length > 0) this.#index = first;
   }
 
   #moreBlocks(count: number): VerifyDifference {
     const nodes = this.reports.map(({ node }) => node);
-    const detail = `replicas differ in ${count} of 64 blocks of slots; the first ${MAX_INSPECTED_BLOCKS} were looked at`;
+    const detail = `replicas differ in ${count} of 64 slot blocks; only the first ${MAX_INSPECTED_BLOCKS} were inspected`;
     return difference({ kind: 'more', nodes, detail });
   }
 
@@ -327,32 +320,32 @@ export class ShardVerification {
     let slots: SlotRanges = [];
     const differences: VerifyDifference[] = [];
     for (const block of blocks) {
-      const value = await this.#collect({ op: 'slots', token: this.task.token, block }, (response) =>
+      const stats = await this.#collect({ op: 'slots', token: this.task.token, block }, (response) =>
         response.kind === 'slots' ? response.slots : null,
       );
-      const compared = compareSlots(block, value);
+      const compared = compareSlots(block, stats);
       differences.push(...compared.differences);
       slots = unionSlots(slots, compared.slots);
     }
     return { differences, slots };
   }
 
-  /** What those that were read answer to the same question. */
+  /** Sends the request to every member that has reported, and returns the usable responses. */
   async #collect<T>(
     request: ScanRequest,
     read: (response: ScanResponse) => T | null,
   ): Promise<readonly NodeValue<T>[]> {
-    const value = await Promise.all(
+    const values = await Promise.all(
       this.reports.map(async ({ node }): Promise<readonly NodeValue<T>[]> => {
         const response = await this.#send(node, request);
         const value = response === null ? null : read(response);
         return value === null ? [] : [{ node, value }];
       }),
     );
-    return value.flat();
+    return values.flat();
   }
 
-  /** Reads all records once more, to name the keys: only where something is wrong. */
+  /** Scans the records again to identify the differing keys in `slots`. */
   async #compareKeys(slots: SlotRanges): Promise<readonly VerifyDifference[]> {
     if (slots.length === 0) return [];
     const listed = new Map<NodeId, RecordListing | null>();
@@ -373,8 +366,6 @@ export class ShardVerification {
     else if (response !== null || this.#options.isDown(node)) listed.set(node, null);
   }
 
-  // ------------------------------------------------------------------------------------------------------------ view
-
   view(): VerifyShardView {
     return {
       id: shardName(this.task.shard),
@@ -386,8 +377,6 @@ export class ShardVerification {
     };
   }
 }
-
-const NO_RESPONSE = 'silent';
 
 function replicaView({ node, state, detail, report, keys, bytes, read }: Member): VerifyReplicaView {
   const { index = null, stateHash = null } = report ?? {};

@@ -1,9 +1,8 @@
 /**
- * One verification from its beginning to its end: first the receipts of a plan, where one is asked for, then shards, as many at
- * a time as have no node in common. It lives in the memory of the node that was asked for it, and ends with that node:
- * nothing is lost by that but the work, for nothing has been changed.
+ * One verification run: checks a plan's receipts if requested, then the shards. Shards with no node in common run in
+ * parallel. A run changes no data, so its state is kept only in the coordinating node's memory.
  */
-import type { Clock, GroupId, NodeId } from '../../raft/index.js';
+import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMap } from '../../shardctrl/index.js';
 import type { VerifyRequest, VerifySummary, VerifyView } from '../api/index.js';
 import { type AuditedPlan, PlanVerification, type PlanVerificationOptions } from './plan-verification.js';
@@ -11,17 +10,14 @@ import { type ShardTask, ShardVerification, type ShardVerificationOptions } from
 
 const MIB = 1024 * 1024;
 
-export interface VerifyRunOptions extends ShardVerificationOptions, PlanVerificationOptions {
-  readonly clock: Clock;
-}
+type VerifyRunOptions = ShardVerificationOptions & PlanVerificationOptions;
 
-export interface VerifySpec {
+interface VerifySpec {
   readonly id: string;
   readonly request: VerifyRequest;
   readonly map: ShardMap;
-  /** Shards whose records are read. */
+  /** Shards whose records are scanned. */
   readonly shards: readonly GroupId[];
-  /** null: none is asked for. */
   readonly plan: AuditedPlan | null;
 }
 
@@ -67,7 +63,7 @@ export class VerifyRun {
     const plan = this.#plan;
     if (plan !== null) {
       await plan.readReceipts();
-      // What must be gone is known only now.
+      // Recreate the tasks, now that the receipts show which slots have left each shard.
       this.#shards = this.#tasks().map((task) => new ShardVerification(task, this.#options));
     }
     await this.#verifyShards();
@@ -76,7 +72,7 @@ export class VerifyRun {
     if (!(await plan.confirmNoSlotsMoved())) for (const shard of this.#shards) shard.discardDifferences('remains');
   }
 
-  /** For a plan every shard is looked at: each slot must have one owner. */
+  /** Verifying a plan involves every shard, to check that each slot has exactly one owner. */
   #tasks(): readonly ShardTask[] {
     const { id, request, map, shards, plan } = this.#spec;
     return map.shards
@@ -113,7 +109,7 @@ export class VerifyRun {
     await Promise.allSettled(running);
   }
 
-  /** What is under way lets go; no effect once it is over. */
+  /** Has no effect on a finished run. */
   cancel(): void {
     if (this.finished) return;
     this.#state = 'cancelled';

@@ -1,8 +1,7 @@
 /**
- * What operators ask of verifications. A run lives on the node that was asked to begin it, and its id tells which one that is:
- * any other node passes questions on. A node carries on one of its own at a time, and remembers the last ones until it ends.
+ * Starts, shows, lists and cancels verifications. The node that starts a run coordinates it and is named in its id, so
+ * other nodes can forward requests. Each node coordinates one run at a time and keeps recent results in memory.
  */
-
 import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../raft/index.js';
 import { parseShardName, type ShardMap, type ShardPort } from '../../shardctrl/index.js';
@@ -17,12 +16,12 @@ import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
 import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
-import type { ScanService } from './scan-service.js';
 import { VerifyRun } from './verify-run.js';
 
 const MAX_RETAINED_RUNS = 20;
 const LIST_TIMEOUT_MS = 1_000;
-/** A node's name, and what its runs have been numbered with. */
+const CHECKPOINT_ATTEMPT_MS = 3_000;
+/** The coordinator's node id, followed by a random suffix. */
 const RUN_ID = /^(.+)-([0-9a-z]{8})$/;
 
 /** Responds with the run in the API's shape, or null if there is no such run. */
@@ -38,32 +37,29 @@ const listMethod = defineMethod(
 );
 type Request = RequestOf<typeof runMethod>;
 
-export interface VerifyServiceOptions {
+interface VerifyServiceOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly random: Random;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
   readonly controller: ControllerClient;
-  readonly caller: ShardClient;
+  readonly shardClient: ShardClient;
   readonly shards: Pick<ShardPort, 'leftoverReplicas'>;
-  /** Of this node. */
-  readonly views: ScanService;
-  readonly down: (node: NodeId) => boolean;
+  readonly isDown: (node: NodeId) => boolean;
   readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
 
 const CONTROLLER_UNAVAILABLE = fail(
   'unavailable',
-  'the controller did not answer in time: a majority of its members may be away',
+  'the controller did not respond in time; it may have lost its quorum',
 );
 
 export class VerifyService {
   readonly #options: VerifyServiceOptions;
-  /** The oldest first. */
+  /** Oldest first. */
   readonly #runs: VerifyRun[] = [];
-  /** A run is being begun: another one must not be. */
   #starting = false;
 
   constructor(options: VerifyServiceOptions) {
@@ -72,13 +68,11 @@ export class VerifyService {
     options.rpc.serve(listMethod, () => this.#summaries());
   }
 
-  // ----------------------------------------------------------------------------------------------------------- begin
-
   async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
     const active = this.#runs.find((run) => !run.finished);
     if (active !== undefined || this.#starting) {
-      const which = active === undefined ? 'one that is just being begun' : active.id;
-      return fail('conflict', `${this.#options.self} is at a verification already: ${which}; one at a time`);
+      const which = active === undefined ? 'starting' : active.id;
+      return fail('conflict', `${this.#options.self} is already running a verification (${which})`);
     }
     this.#starting = true;
     try {
@@ -103,14 +97,14 @@ export class VerifyService {
     const shards = shardsToScan(request, map);
     if (!shards.ok) return shards;
     const spec = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
-    const { clock, controller, shards: port, down } = this.#options;
+    const { clock, controller, shards: port, isDown } = this.#options;
     const run = new VerifyRun(spec, {
       clock,
       controller,
-      isDown: down,
-      send: (node, call, limitMs) => this.#ask(node, call, limitMs),
-      proposeCheckpoint: (shard, token, limitMs) => this.#mark(shard, token, limitMs),
-      remains: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
+      isDown,
+      send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
+      proposeCheckpoint: (shard, token, limitMs) => this.#proposeCheckpoint(shard, token, limitMs),
+      leftoverReplicas: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
     });
     return { ok: true, value: run };
   }
@@ -121,45 +115,35 @@ export class VerifyService {
     return `${self}-${name}`;
   }
 
-  /** Nothing may be said of slots that are on their way. */
   async #loadPlan(id: string, timeoutMs: number): Promise<Result<AuditedPlan>> {
     const audit = await this.#options.controller.audit(id, timeoutMs);
     if (audit === null) return CONTROLLER_UNAVAILABLE;
     const { plan, map, running } = audit;
-    if (plan === null || map === null) return fail('not_found', `there is no plan ${id}`);
-    if (plan.forgotten) return fail('not_found', `plan ${id} is so old that its receipts are no longer kept`);
+    if (plan === null || map === null) return fail('not_found', `plan ${id} not found`);
+    if (plan.forgotten) return fail('not_found', `the receipts of plan ${id} are no longer retained`);
     if (running !== null) {
-      const detail = `plan ${running} is not over: receipts are verified while no slots move`;
+      const detail = `plan ${running} is still running: receipts cannot be verified while slots are moving`;
       return fail('conflict', detail);
     }
     return { ok: true, value: { ...audit, plan, map } };
   }
 
-  async #ask(node: NodeId, call: ScanRequest, timeoutMs: number): Promise<ScanResponse | null> {
-    const { self, rpc, views } = this.#options;
-    if (node === self) return views.answer(call);
-    const called = await rpc.request(node, scanMethod, call, timeoutMs);
-    return called.kind === 'reply' ? called.value : null;
+  async #sendScan(node: NodeId, scan: ScanRequest, timeoutMs: number): Promise<ScanResponse | null> {
+    const result = await this.#options.rpc.request(node, scanMethod, scan, timeoutMs);
+    return result.kind === 'reply' ? result.value : null;
   }
 
-  #mark(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
-    return this.#options.caller.call(
-      shard,
-      shardMethods.mark,
-      { kind: 'mark', shard, token },
-      timeoutMs,
-      MARK_ATTEMPT_MS,
-    );
+  #proposeCheckpoint(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
+    const request = { kind: 'mark', shard, token } as const;
+    return this.#options.shardClient.call(shard, shardMethods.mark, request, timeoutMs, CHECKPOINT_ATTEMPT_MS);
   }
 
   #logResult(run: VerifyRun): void {
     const { id, state, result } = run.summary;
     const level = result === 'differences' ? 'error' : result === 'clean' ? 'info' : 'warn';
     const first = firstProblem(run.view());
-    this.#options.event(level, 'a verification has ended', { verification: id, state, result, ...first });
+    this.#options.event(level, 'verification finished', { verification: id, state, result, ...first });
   }
-
-  // ------------------------------------------------------------------------------------------------------- afterwards
 
   show(id: string, timeoutMs: number): Promise<Result<VerifyView>> {
     return this.#callCoordinator({ op: 'show', id }, timeoutMs);
@@ -173,36 +157,36 @@ export class VerifyService {
     const { self, rpc, maps } = this.#options;
     const { id } = request;
     const node = RUN_ID.exec(id)?.[1];
-    if (node === undefined) return fail('not_found', `there is no verification ${id}`);
+    if (node === undefined) return fail('not_found', `verification ${id} not found`);
     if (node === self) return toResult(id, node, this.#handle(request));
     if (maps.map?.nodes.some((known) => known.id === node) !== true) {
-      return fail('not_found', `${node}, which carried on verification ${id}, is no node of the cluster`);
+      return fail('not_found', `${node}, which ran verification ${id}, is not in the cluster`);
     }
-    const called = await rpc.request(node, runMethod, request, timeoutMs);
-    if (called.kind !== 'reply') {
+    const result = await rpc.request(node, runMethod, request, timeoutMs);
+    if (result.kind !== 'reply') {
       return fail(
         'unavailable',
-        `${node}, which carries on verification ${id}, does not answer; if it has ended, verify again`,
+        `${node}, which runs verification ${id}, did not respond; if it has stopped, verify again`,
       );
     }
-    return toResult(id, node, called.value);
+    return toResult(id, node, result.value);
   }
 
-  /** Of all nodes. */
+  /** Lists the runs of all nodes, newest first. */
   async list(timeoutMs: number): Promise<Result<VerifyRunsView>> {
-    const { self, rpc, maps, down } = this.#options;
+    const { self, rpc, maps, isDown } = this.#options;
     const silent: NodeId[] = [];
     const others = (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
-    const said = await Promise.all(
+    const remote = await Promise.all(
       others.map(async (node) => {
         const limitMs = Math.min(LIST_TIMEOUT_MS, timeoutMs);
-        const called = down(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
-        if (called?.kind === 'reply') return called.value;
+        const result = isDown(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
+        if (result?.kind === 'reply') return result.value;
         silent.push(node);
         return [];
       }),
     );
-    const runs = [this.#summaries(), ...said].flat();
+    const runs = [this.#summaries(), ...remote].flat();
     runs.sort((a, b) => (a.started < b.started ? 1 : -1));
     return { ok: true, value: { runs, silent: silent.sort() } };
   }
@@ -223,9 +207,7 @@ export class VerifyService {
   }
 }
 
-const MARK_ATTEMPT_MS = 3_000;
-
-/** What whoever reads the node's log should see at once. */
+/** Log fields for the first difference and the first check that could not be performed. */
 function firstProblem({ shards, plan }: VerifyView): Readonly<Record<string, unknown>> {
   const [difference] = [...(plan?.differences ?? []), ...shards.flatMap((shard) => shard.differences)];
   const missed = shards.flatMap(({ id, replicas }) =>
@@ -237,10 +219,10 @@ function firstProblem({ shards, plan }: VerifyView): Readonly<Record<string, unk
 
 function toResult(id: string, node: NodeId, view: VerifyView | null): Result<VerifyView> {
   if (view !== null) return { ok: true, value: view };
-  return fail('not_found', `${node} knows no verification ${id}: it has started again since, or has forgotten it`);
+  return fail('not_found', `verification ${id} not found on ${node}: the node has restarted or discarded it`);
 }
 
-/** Those whose records are read; with a plan, none but those that are named. */
+/** The shards whose records are scanned. Defaults to all shards, or to none when verifying a plan. */
 function shardsToScan({ shards, plan }: VerifyRequest, map: ShardMap): Result<readonly GroupId[]> {
   const known = map.shards.map(({ id }) => id);
   if (shards.length === 0) return { ok: true, value: plan === null ? known : [] };

@@ -1,7 +1,7 @@
 /** Copying slots while they are served: however it is broken off and begun again, the destination has what the source froze. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copySlots } from '../../../src/kv/migration/index.js';
+import { copySlots } from '../../../src/kv/migration/copy-slots.js';
 import {
   ShardUnavailable,
   type SlotRanges,

@@ -1,6 +1,6 @@
 /** How much of the engine is read for a page. */
 import { expect, it, vi } from 'vitest';
-import { copySlots } from '../../../src/kv/migration/index.js';
+import { copySlots } from '../../../src/kv/migration/copy-slots.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from './support/commands.js';
 import { Machine } from './support/machine.js';

@@ -1,5 +1,5 @@
 /** The moment of a move that is too short to be met by a timer. */
-import { ShardService } from '../../../../src/kv/migration/shard-service.js';
+import { MigrationSource } from '../../../../src/kv/migration/source.js';
 import type { CutoverRequest } from '../../../../src/shardctrl/index.js';
 import { before, withStandIns } from '../../common/spy.js';
 
@@ -7,7 +7,7 @@ import { before, withStandIns } from '../../common/spy.js';
 export function atFirstCutOver<T>(strike: (order: CutoverRequest) => void, run: () => Promise<T>): Promise<T> {
   let struck = false;
   return withStandIns(run, [
-    before(ShardService.prototype, 'cutOver', (order) => {
+    before(MigrationSource.prototype, 'cutOver', (order) => {
       if (struck) return;
       struck = true;
       strike(order);

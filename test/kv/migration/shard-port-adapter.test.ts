@@ -18,13 +18,13 @@ it('a source that has a leader only after a while is told what is left of the ti
   };
   const rpc = stubRpc({ clock });
   rpc.serve(shardMethods.copy, copy as never);
-  const caller = new ShardClient({
+  const shardClient = new ShardClient({
     rpc,
     clock,
     maps: { replicasOf: () => ['n1'] },
     leaders: { candidate: () => 'n1', invalidate: () => {} },
   } as unknown as ShardClientOptions);
-  const port = new ShardPortAdapter({ clock, caller, rpc } as unknown as ShardPortOptions);
+  const port = new ShardPortAdapter({ clock, shardClient, rpc } as unknown as ShardPortOptions);
   const copied = port.copy(
     { from: 1, to: 2, move: 7, slots: [[0, 9]], since: null, maxRate: null, notesMax: null },
     10_000,

@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { ProposalClock } from '../../../src/kv/cluster/proposal-clock.js';
+import { purgeTask } from '../../../src/kv/migration/purge-task.js';
+import { MigrationThrottle } from '../../../src/kv/migration/throttle.js';
+import { expiryTask } from '../../../src/kv/replica/expiry-task.js';
 import { ShardMaintenance } from '../../../src/kv/replica/shard-maintenance.js';
 import { decodeCommand, type KvCommand } from '../../../src/kv/store/index.js';
 import type { Replica, ReplicaHost } from '../../../src/raft/index.js';
@@ -24,17 +26,17 @@ async function withLeftovers(): Promise<Machine> {
 }
 
 /** Keeps the shard until nothing is left to do; `whileSettling` is called whenever it waits for the engine. Says what it proposed. */
-async function kept(
+async function maintain(
   shard: Machine,
   whileSettling: () => Promise<void>,
-  undisturbed = () => Promise.resolve(),
+  onYield = () => Promise.resolve(),
 ): Promise<readonly KvCommand['kind'][]> {
   const scheduler = new SimScheduler();
   const proposed: KvCommand['kind'][] = [];
   const errors: unknown[] = [];
   const replica = {
     group: 1,
-    leads: true,
+    isReadyLeader: true,
     machine: shard.machine,
     get applied() {
       return shard.index;
@@ -47,18 +49,20 @@ async function kept(
       applied(shard.applyBytes(data), 1);
     },
   };
-  const keeper = new ShardMaintenance({
-    clock: new SimClock(scheduler),
-    host: { groups: () => [1], get: () => replica as unknown as Replica } as unknown as ReplicaHost,
-    stampOf: () => ({ next: () => shard.nowMs }) as unknown as ProposalClock,
-    firstSlots: async () => [],
-    work: { requests: () => 0, busyMs: () => 0 },
-    undisturbed,
-    leaving: () => Promise.resolve(),
+  const clock = new SimClock(scheduler);
+  const host = { groups: () => [1], get: () => replica as unknown as Replica } as unknown as ReplicaHost;
+  const throttle = new MigrationThrottle(clock, host, { requests: () => 0, busyMs: () => 0 });
+  throttle.yieldToCutovers = onYield;
+  const maintenance = new ShardMaintenance({
+    clock,
+    host,
+    proposalClockOf: () => ({ next: () => shard.nowMs }),
+    tasks: [purgeTask(clock, throttle), expiryTask],
     failed: (error) => errors.push(error),
   });
+  maintenance.start();
   await scheduler.runFor(1_000);
-  keeper.close();
+  maintenance.close();
   expect(errors).toEqual([]);
   return proposed;
 }
@@ -66,27 +70,27 @@ async function kept(
 describe('the chores of a shard', () => {
   it('are to purge what an aborted import has left', async () => {
     const shard = await withLeftovers();
-    expect(await kept(shard, async () => {})).toEqual(['forget', 'purge']);
+    expect(await maintain(shard, async () => {})).toEqual(['forget', 'purge']);
     expect(shard.machine.purged(SLOTS)).toBe(true);
   });
 
   it('cost next to nothing where there are none: whether slots are frozen anywhere on the node is not looked up for each shard', async () => {
     const shard = await withLeftovers();
-    await kept(shard, async () => {});
-    let looks = 0;
-    const proposed = await kept(
+    await maintain(shard, async () => {});
+    let yields = 0;
+    const proposed = await maintain(
       shard,
       async () => {},
-      async () => void looks++,
+      async () => void yields++,
     );
-    expect([proposed, looks]).toEqual([[], 0]);
+    expect([proposed, yields]).toEqual([[], 0]);
   });
 
   it('do not count twice what somebody else has purged, and the engine does not know yet', async () => {
     const shard = await withLeftovers();
     const other = (await shard.machine.scanForPurge(7, SLOTS).next(4))!;
     let settlings = 0;
-    await kept(shard, async () => {
+    await maintain(shard, async () => {
       if (settlings++ === 0) shard.apply(other);
       else await shard.endRound();
     });
@@ -99,7 +103,7 @@ describe('the chores of a shard', () => {
     const shard = await Machine.create();
     await shard.run({ kind: 'init', slots: EVERYTHING });
     const left: number[] = [];
-    await kept(shard, async () => {
+    await maintain(shard, async () => {
       await shard.endRound();
       if (left.length === 10) return;
       left.push(shard.machine.servedTotals().keys);

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { CopyPace } from '../../../src/kv/migration/index.js';
+import { Pacer } from '../../../src/kv/migration/pacer.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
-interface Course {
+interface Workload {
   readonly maxRate?: number;
   readonly pages: number;
   readonly pageMs: number;
@@ -11,7 +11,7 @@ interface Course {
   /** Of the node all the while; default: it has nothing else to do. */
   readonly utilization?: number;
   /** For all of it; default: as long as it takes. */
-  readonly time_ms?: number;
+  readonly timeoutMs?: number;
   /** How full each page is; default: as full as can be. */
   readonly fullness?: number;
 }
@@ -23,44 +23,44 @@ async function durationMs({
   pageMs,
   requests,
   utilization = 0,
-  time_ms: timeMs,
+  timeoutMs,
   fullness = 1,
-}: Course): Promise<number> {
+}: Workload): Promise<number> {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  let asked = 0;
-  const pace = new CopyPace({
+  let received = 0;
+  const activity = { requests: () => received, busyMs: () => utilization * clock.monotonicMs() };
+  const pacer = new Pacer(
     clock,
-    maxRate: maxRate ?? null,
-    requests: () => asked,
-    busyMs: () => utilization * clock.monotonicMs(),
-    deadlineMs: clock.monotonicMs() + (timeMs ?? Number.POSITIVE_INFINITY),
-  });
-  const beganMs = clock.monotonicMs();
+    activity,
+    maxRate ?? null,
+    clock.monotonicMs() + (timeoutMs ?? Number.POSITIVE_INFINITY),
+  );
+  const startedMs = clock.monotonicMs();
   for (let i = 0; i < pages; i++) {
-    const pageBeganMs = clock.monotonicMs();
-    asked += requests;
+    const pageStartedMs = clock.monotonicMs();
+    received += requests;
     await scheduler.runFor(pageMs);
-    await scheduler.runFor(pace.restMs(1_000, pageBeganMs, fullness));
+    await scheduler.runFor(pacer.delayAfterPage(1_000, pageStartedMs, fullness));
   }
-  return clock.monotonicMs() - beganMs;
+  return clock.monotonicMs() - startedMs;
 }
 
-describe('the pace of a copy', () => {
+describe('the pacer of a copy', () => {
   it('leaves half of the time to clients, and does not sleep long after one slow page', async () => {
     expect(await durationMs({ pages: 10, pageMs: 20, requests: 1 })).toBe(400);
     expect(await durationMs({ pages: 1, pageMs: 5_000, requests: 1 })).toBe(5_500);
   });
 
   it('leaves more of it the busier the node is, and most of it where it has no time to spare', async () => {
-    const course = { pages: 10, pageMs: 20, requests: 1 };
-    expect(await durationMs({ ...course, utilization: 0.25 })).toBe(400);
-    expect(await durationMs({ ...course, utilization: 0.5 })).toBeCloseTo(1_800);
-    expect(await durationMs({ ...course, utilization: 0.6 })).toBeCloseTo(3_800);
-    for (const utilization of [0.7, 1, 1.01]) expect(await durationMs({ ...course, utilization })).toBeCloseTo(5_200);
-    expect(await durationMs({ ...course, utilization: 1, requests: 0 })).toBe(200);
+    const workload = { pages: 10, pageMs: 20, requests: 1 };
+    expect(await durationMs({ ...workload, utilization: 0.25 })).toBe(400);
+    expect(await durationMs({ ...workload, utilization: 0.5 })).toBeCloseTo(1_800);
+    expect(await durationMs({ ...workload, utilization: 0.6 })).toBeCloseTo(3_800);
+    for (const utilization of [0.7, 1, 1.01]) expect(await durationMs({ ...workload, utilization })).toBeCloseTo(5_200);
+    expect(await durationMs({ ...workload, utilization: 1, requests: 0 })).toBe(200);
     // A page of next to nothing took its time by waiting, not by work.
-    expect(await durationMs({ ...course, utilization: 1, fullness: 0 })).toBe(400);
+    expect(await durationMs({ ...workload, utilization: 1, fullness: 0 })).toBe(400);
   });
 
   it('has no cliff: a twentieth more of the time at work never makes a copy twice as slow', async () => {
@@ -70,10 +70,10 @@ describe('the pace of a copy', () => {
   });
 
   it('rests less and less where its time is short, and so comes to an end within it', async () => {
-    const course = { pageMs: 10, requests: 1, utilization: 1, time_ms: 10_000 };
-    const few = await durationMs({ ...course, pages: 32 });
+    const workload = { pageMs: 10, requests: 1, utilization: 1, timeoutMs: 10_000 };
+    const few = await durationMs({ ...workload, pages: 32 });
     expect([few > 32 * 60, few < 5_500]).toEqual([true, true]);
-    expect(await durationMs({ ...course, pages: 500 })).toBeLessThan(10_000);
+    expect(await durationMs({ ...workload, pages: 500 })).toBeLessThan(10_000);
   });
 
   it('does not rest where nobody asks for anything', async () => {
@@ -88,14 +88,14 @@ describe('the pace of a copy', () => {
 
   it('sends several pages at once only where it is alone and has no rate', () => {
     const clock = new SimClock(new SimScheduler());
-    let asked = 0;
-    const free = new CopyPace({ clock, maxRate: null, requests: () => asked, busyMs: () => 0, deadlineMs: 1e9 });
-    const held = new CopyPace({ clock, maxRate: 1_000_000, requests: () => asked, busyMs: () => 0, deadlineMs: 1e9 });
-    expect([free.atOnce, held.atOnce]).toEqual([1, 1]);
-    for (const pace of [free, held]) pace.restMs(1, 0, 1);
-    expect([free.atOnce, held.atOnce]).toEqual([4, 1]);
-    asked++;
-    free.restMs(1, 0, 1);
-    expect(free.atOnce).toBe(1);
+    let received = 0;
+    const unlimited = new Pacer(clock, { requests: () => received, busyMs: () => 0 }, null, 1e9);
+    const limited = new Pacer(clock, { requests: () => received, busyMs: () => 0 }, 1_000_000, 1e9);
+    expect([unlimited.maxInflight, limited.maxInflight]).toEqual([1, 1]);
+    for (const pacer of [unlimited, limited]) pacer.delayAfterPage(1, 0, 1);
+    expect([unlimited.maxInflight, limited.maxInflight]).toEqual([4, 1]);
+    received++;
+    unlimited.delayAfterPage(1, 0, 1);
+    expect(unlimited.maxInflight).toBe(1);
   });
 });

@@ -9,7 +9,7 @@ import { SimClock, SimScheduler } from '../../support/clock.js';
 const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 
 /** Slot 1 is frozen by move 7 for s2, slot 2 by move 8 for s3, whose commits take so long. */
-function world(s2: SlotResponse | null, commitMs = 0) {
+function setup(s2: SlotResponse | null, commitMs = 0) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const states = new Map([1, 2].map((slot) => [slot, SlotState.Frozen as SlotState]));
@@ -21,50 +21,55 @@ function world(s2: SlotResponse | null, commitMs = 0) {
     slotsInState: (state: SlotState) =>
       [...states].filter(([, other]) => other === state).map(([slot]) => [slot, slot]),
   };
-  const caller = {
+  const shardClient = {
     othersThan: () => [2, 3],
     page: async (shard: number, [data]: readonly Buffer[], timeoutMs: number): Promise<SlotResponse> => {
       if (timeoutMs < commitMs) throw new ShardUnavailable('not in time');
       if (commandOf(data!).move !== shard + 5) return { kind: 'stale' };
       if (shard === 3) return { kind: 'ok' };
-      if (s2 === null) throw new ShardUnavailable('s2 is away');
+      if (s2 === null) throw new ShardUnavailable('s2 is unreachable');
       return s2;
     },
   };
   const moves = new OrphanedMoves({
     clock,
-    caller: caller as unknown as ShardClient,
-    led: () => machine as unknown as KvStateMachine,
-    slotCommand: async (_shard, { slots }) => states.set(slots[0]![0], SlotState.Exporting),
-    arrived: () => undefined,
-    epoch: () => 3,
+    maps: { epoch: 3 },
+    shardClient: shardClient as unknown as ShardClient,
+    shards: {
+      leaderMachine: () => machine as unknown as KvStateMachine,
+      slotCommand: async (_shard, { slots }) => {
+        states.set(slots[0]![0], SlotState.Exporting);
+        return { ok: true, value: { kind: 'ok' } };
+      },
+    },
+    hints: { broadcast: () => undefined },
     failed: (error) => {
       throw error;
     },
   });
   /** As the keeper does. */
-  const keep = async (): Promise<void> => {
+  const maintain = async (): Promise<void> => {
     for (;;) {
       await moves.adopt(1);
       await new Promise<void>((resolve) => clock.after(100, resolve));
     }
   };
-  return { scheduler, states, keep };
+  return { scheduler, states, maintain };
 }
 
 it.each([
   ['has installed', { kind: 'installed', index: 4, sums } as SlotResponse],
   ['does not answer', null],
 ])('thaws slots although the destination of others that are frozen %s', async (_, s2) => {
-  const { scheduler, states, keep } = world(s2);
-  void keep();
+  const { scheduler, states, maintain } = setup(s2);
+  void maintain();
   await scheduler.runFor(20_000);
   expect([...states.values()]).toEqual([SlotState.Frozen, SlotState.Exporting]);
 });
 
 it('thaws slots also where the destination needs seconds for a commit', async () => {
-  const { scheduler, states, keep } = world({ kind: 'ok' }, 3_000);
-  void keep();
+  const { scheduler, states, maintain } = setup({ kind: 'ok' }, 3_000);
+  void maintain();
   await scheduler.runFor(20_000);
   expect([...states.values()]).toEqual([SlotState.Exporting, SlotState.Exporting]);
 });

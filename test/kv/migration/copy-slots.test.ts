@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type CopyJob, type CopyResult, copySlots } from '../../../src/kv/migration/index.js';
+import { type CopyJob, type CopyResult, copySlots } from '../../../src/kv/migration/copy-slots.js';
 import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../src/kv/store/index.js';
 import { ShardUnavailable, type SlotRanges, type SlotResponse } from '../../../src/shardctrl/index.js';
 
@@ -21,15 +21,15 @@ function sourceOf(pages: number): KvStateMachine {
 
 class Destination {
   /** Resolvers of the pages on their way, oldest first. */
-  readonly flying: { readonly answer: (answer: SlotResponse) => void; readonly fail: (error: Error) => void }[] = [];
+  readonly inflight: { readonly answer: (answer: SlotResponse) => void; readonly fail: (error: Error) => void }[] = [];
   sent = 0;
-  most = 0;
+  peak = 0;
 
   readonly send = (): Promise<SlotResponse> => {
     this.sent++;
     return new Promise((resolve, reject) => {
-      this.flying.push({ answer: resolve, fail: reject });
-      this.most = Math.max(this.most, this.flying.length);
+      this.inflight.push({ answer: resolve, fail: reject });
+      this.peak = Math.max(this.peak, this.inflight.length);
     });
   };
 
@@ -43,7 +43,7 @@ class Destination {
     over.catch(() => {});
     while (!ended) {
       await new Promise((resolve) => setImmediate(resolve));
-      this.flying.shift()?.answer(answer(++answered));
+      this.inflight.shift()?.answer(answer(++answered));
     }
     return over;
   }
@@ -75,7 +75,7 @@ describe('a copy of many pages', () => {
     await new Promise((resolve) => setImmediate(resolve));
     expect(to.sent).toBe(1);
     expect(await to.serve(copy)).toMatchObject({ kind: 'copied', records: 12 });
-    expect([to.sent, to.most, to.flying.length]).toEqual([12, 3, 0]);
+    expect([to.sent, to.peak, to.inflight.length]).toEqual([12, 3, 0]);
   });
 
   it('sends no more once one is refused, and says how', async () => {
@@ -83,21 +83,21 @@ describe('a copy of many pages', () => {
     const copied = await to.serve(start(to, 12, 3), (number) => ({ kind: number === 4 ? 'stale' : 'ok' }));
     expect(copied).toEqual({ kind: 'refused', answer: { kind: 'stale' } });
     expect(to.sent).toBeLessThan(9);
-    expect(to.flying).toHaveLength(0);
+    expect(to.inflight).toHaveLength(0);
   });
 
   it('F52: installs behind the last page, and not before all others have arrived', async () => {
     const to = new Destination();
-    const story: unknown[] = [];
+    const atInstall: unknown[] = [];
     const send = async (page: Buffer | null): Promise<SlotResponse> => {
-      story.push(to.sent, to.flying.length, page?.length);
+      atInstall.push(to.sent, to.inflight.length, page?.length);
       return { kind: 'mismatch', sums: { keys: 1, bytes: 2, digest: '', idempotencyRecords: 0 } };
     };
     expect(await to.serve(start(to, 12, 3, { isLate: () => false, send }))).toMatchObject({
-      kind: 'answered',
+      kind: 'install_sent',
       answer: { kind: 'mismatch' },
     });
-    expect(story).toEqual([11, 0, expect.any(Number)]);
+    expect(atInstall).toEqual([11, 0, expect.any(Number)]);
   });
 
   it('F52: installs nothing behind a page that was refused', async () => {
@@ -122,12 +122,12 @@ describe('a copy of many pages', () => {
       ended = true;
     });
     await new Promise((resolve) => setImmediate(resolve));
-    to.flying.shift()!.answer({ kind: 'ok' });
-    while (to.flying.length < 3) await new Promise((resolve) => setImmediate(resolve));
-    to.flying.shift()!.fail(new ShardUnavailable('away'));
+    to.inflight.shift()!.answer({ kind: 'ok' });
+    while (to.inflight.length < 3) await new Promise((resolve) => setImmediate(resolve));
+    to.inflight.shift()!.fail(new ShardUnavailable('unreachable'));
     for (let i = 0; i < 3; i++) await new Promise((resolve) => setImmediate(resolve));
     expect(ended).toBe(false);
-    for (const page of to.flying.splice(0)) page.answer({ kind: 'ok' });
-    await expect(copy).rejects.toThrow('away');
+    for (const page of to.inflight.splice(0)) page.answer({ kind: 'ok' });
+    await expect(copy).rejects.toThrow('unreachable');
   });
 });

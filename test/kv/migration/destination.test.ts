@@ -1,0 +1,69 @@
+import { describe, expect, it } from 'vitest';
+import { importPage } from '../../../src/kv/migration/destination.js';
+import { LocalShards } from '../../../src/kv/migration/local-shards.js';
+import { decodeCommand, encodeCommand } from '../../../src/kv/store/index.js';
+import type { ReplicaHost } from '../../../src/raft/index.js';
+import type { SlotResponse } from '../../../src/shardctrl/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+
+describe('a page and Install in one breath', () => {
+  const encoded = [
+    encodeCommand({ kind: 'page', move: 7, slots: [[0, 9]], records: [] }, 0),
+    encodeCommand({ kind: 'bar', move: 7, slots: [[0, 9]], round: 1 }, 0),
+  ].map((bytes) => new Uint8Array(bytes));
+
+  /** Answers of the log, in the order in which they were proposed. */
+  async function responseTo(...results: (SlotResponse | 'rejected')[]) {
+    const proposed: Buffer[] = [];
+    const later: (() => void)[] = [];
+    const replica = {
+      isReadyLeader: true,
+      leaderNode: 'n2',
+      machine: { clockMs: 5 },
+      propose: (data: Buffer, to: { applied: (result: SlotResponse, index: number) => void; rejected: () => void }) => {
+        const result = results[proposed.push(data) - 1]!;
+        later.push(() => (result === 'rejected' ? to.rejected() : to.applied(result, 1)));
+      },
+    };
+    let changes = 0;
+    const onSlotsChanged = () => changes++;
+    const shards = new LocalShards({
+      host: { get: () => replica } as unknown as ReplicaHost,
+      clock: new SimClock(new SimScheduler()),
+      proposalClockOf: () => ({ next: () => 6 }),
+      onSlotsChanged,
+    });
+    const diskGuard = { acceptsWrites: () => true };
+    const response = importPage({ shards, diskGuard, onSlotsChanged }, { shard: 2, commands: encoded });
+    // Both before anything is awaited: they go into one batch of the log.
+    expect(proposed.map((data) => (decodeCommand(data) as { command: { kind: string } }).command.kind)).toEqual([
+      'page',
+      'bar',
+    ]);
+    for (const settle of later) settle();
+    return [await response, changes];
+  }
+  const sums = { keys: 1, bytes: 1, digest: '0'.repeat(32), idempotencyRecords: 0 };
+  const installed: SlotResponse = { kind: 'installed', index: 4, sums };
+
+  it('are answered as Install is', async () => {
+    expect(await responseTo({ kind: 'ok' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
+    expect(await responseTo({ kind: 'ok' }, { kind: 'mismatch', sums })).toMatchObject([
+      { value: { kind: 'mismatch' } },
+      0,
+    ]);
+  });
+
+  it('F56: are answered as Install is also where it was carried out before, and takes no page any more', async () => {
+    expect(await responseTo({ kind: 'stale' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
+  });
+
+  it('are answered as a page that is not taken', async () => {
+    expect(await responseTo({ kind: 'busy' }, { kind: 'stale' })).toEqual([{ ok: true, value: { kind: 'busy' } }, 0]);
+  });
+
+  it('are asked for again where either was not carried out for certain', async () => {
+    expect(await responseTo('rejected', { kind: 'mismatch', sums })).toEqual([{ ok: false, leader: 'n2' }, 0]);
+    expect(await responseTo({ kind: 'ok' }, 'rejected')).toEqual([{ ok: false, leader: 'n2' }, 0]);
+  });
+});
