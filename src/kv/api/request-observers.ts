@@ -2,6 +2,7 @@
  * What the API needs of its surroundings beside the services: somewhere to log and something that counts. Both are small
  * enough that pino and an OpenTelemetry meter fit without this room knowing either SDK.
  */
+import type { KvRequest } from './keys.js';
 
 /** A pino logger fits as it is. */
 export interface RequestLog {
@@ -12,7 +13,7 @@ export interface RequestLog {
 }
 
 /** What a request was, as metrics and logs name it. */
-export type ApiOperation = 'get' | 'head' | 'put' | 'delete' | 'list' | 'admin' | 'probe' | 'invalid';
+export type ApiOperation = KvRequest['kind'] | 'head' | 'list' | 'admin' | 'probe' | 'invalid';
 
 export interface ApiMetrics {
   /** Called once per answered request, on the hot path: must be cheap and must not throw. */

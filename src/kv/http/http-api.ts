@@ -125,7 +125,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
 
   return {
     server,
-    inflightBytes: () => listener.inflight_bytes,
+    inflightBytes: () => listener.inflightBytes,
     close: (graceMs = GRACE_MS) => {
       responder.beginClosing();
       return connections.close(graceMs);

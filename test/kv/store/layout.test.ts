@@ -162,8 +162,8 @@ describe('a record', () => {
   it('gives back what it was made of', () => {
     expect(recordFault(AB, row)).toBeNull();
     expect(contentFault(row)).toBeNull();
-    const { slot, ...rest } = fields;
-    expect(decodeRecord(row)).toEqual({ ...rest, value: Buffer.from('hello') });
+    const { slot, expiresMs, ...rest } = fields;
+    expect(decodeRecord(row)).toEqual({ ...rest, expires_ms: expiresMs, value: Buffer.from('hello') });
     expect([slotOf(row), revisionOf(row), versionOf(row), expiresOf(row)]).toEqual([slot, 258, 2, 1_000_000]);
   });
 

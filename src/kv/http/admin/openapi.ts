@@ -3,8 +3,17 @@ import * as z from 'zod';
 import type { Route } from '../../api/admin/route.js';
 import { ADMIN_ROUTES } from '../../api/admin/routes.js';
 import { components } from '../../api/admin/schemas.js';
-import { keyPaths } from './openapi-keys.js';
-import { componentUri, embedded, enc, json, parameters, problem, SCHEMA_OPTIONS, timeout } from './openapi-parts.js';
+import { keyPaths } from '../keys/openapi.js';
+import {
+  componentUri,
+  embedded,
+  enc,
+  json,
+  parameters,
+  problem,
+  SCHEMA_OPTIONS,
+  timeout,
+} from '../server/openapi-parts.js';
 import { hasKeyParameter } from './route-input.js';
 
 let document: object | undefined;

@@ -1,6 +1,5 @@
 /**
- * The data part of the API without a socket: the same parsing and rendering as the listener's, for the simulator's clients
- * and for tests.
+ * Runs key and list requests independently of sockets. The listener and the simulator's clients share this code.
  */
 import type { KvOutcome, KvService } from '../../api/index.js';
 import {
@@ -12,12 +11,12 @@ import {
 } from '../server/response.js';
 import { type ListHead, parseListHead } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
-import { EMPTY_BODY, KV_PATH, type KvHead, kvRequestOf, parseKvHead, valueTooLarge } from './request.js';
-import { renderKvOutcome } from './response.js';
+import { parseKvHead, renderKvOutcome } from './operations.js';
+import { EMPTY_BODY, KV_PATH, type KvHead, valueTooLarge } from './request.js';
 
 export interface Exchange {
   readonly method: string;
-  /** Origin form: path and query, exactly as they would stand in the request line. */
+  /** The path and query, as in the request line. */
   readonly url: string;
   /** Names in any case. */
   readonly headers: Readonly<Record<string, string | undefined>>;
@@ -35,7 +34,6 @@ export interface ExchangeOptions {
   readonly valueBytes: number;
 }
 
-/** What the path of a request target is for. */
 export type TargetKind = 'key' | 'list' | 'other';
 
 export function targetKind(target: string): TargetKind {
@@ -46,9 +44,11 @@ export function targetKind(target: string): TargetKind {
   return code === 0x3f ? 'list' : 'other';
 }
 
-/** Runs a request whose head is parsed and whose body is whole. `done` is called exactly once, perhaps at once. */
+/** Executes a parsed request. Calls `done` exactly once, possibly synchronously. */
 export function runKv(kv: KvService, head: KvHead, body: Buffer, done: (response: HttpResponse) => void): void {
-  kv.execute(kvRequestOf(head, body), head.context, (outcome: KvOutcome) => {
+  const request = head.operation.request(head, body);
+  if ('error' in request) return done(rejectionResponse(request, kv.epoch()));
+  kv.execute(request, head.context, (outcome: KvOutcome) => {
     done(renderKvOutcome(head, outcome, kv.epoch()));
   });
 }
@@ -61,7 +61,7 @@ export async function runList(kv: KvService, head: ListHead): Promise<HttpRespon
   return renderListOutcome(head, outcome, kv.epoch());
 }
 
-/** `/v1/kv/{key}`. Synchronous as far as the service is. */
+/** Handles a request to `/v1/kv/{key}`. */
 export function handleKv(
   kv: KvService,
   exchange: Exchange,
@@ -76,14 +76,14 @@ export function handleKv(
   const head = parseKvHead(exchange.method, exchange.url, lowerCaseNames(exchange.headers));
   if (!head.ok) {
     finish(rejectionResponse(head, kv.epoch()));
-  } else if (head.method === 'PUT' && exchange.body.length > options.valueBytes) {
+  } else if (head.operation.hasBody && exchange.body.length > options.valueBytes) {
     finish(rejectionResponse(valueTooLarge(options.valueBytes), kv.epoch()));
   } else {
-    runKv(kv, head, head.method === 'PUT' ? exchange.body : EMPTY_BODY, finish);
+    runKv(kv, head, head.operation.hasBody ? exchange.body : EMPTY_BODY, finish);
   }
 }
 
-/** `/v1/kv/{key}` and the list. Rejects only if the service's list does. */
+/** Handles a key or list request. Rejects only if `KvService.list` does. */
 export function handleApi(
   kv: KvService,
   exchange: Exchange,
@@ -94,12 +94,12 @@ export function handleApi(
   }
   const head: ListHead | Rejection = parseListHead(exchange.method, exchange.url, lowerCaseNames(exchange.headers));
   const response = head.ok ? runList(kv, head) : Promise.resolve(rejectionResponse(head, kv.epoch()));
-  return response.then((answer) => exchangeResponse(exchange.method, answer));
+  return response.then((resolved) => exchangeResponse(exchange.method, resolved));
 }
 
 export function noSuchPath(kv: KvService, target: string): HttpResponse {
   const path = target.split('?', 1)[0]!;
-  return problemResponse({ code: 'not_found', detail: `there is no path ${path.slice(0, 200)}` }, kv.epoch());
+  return problemResponse({ code: 'not_found', detail: `no such path: ${path.slice(0, 200)}` }, kv.epoch());
 }
 
 function lowerCaseNames(headers: Exchange['headers']): Record<string, string | undefined> {

@@ -1,7 +1,4 @@
-/**
- * Keys on their way in (percent-encoded or base64url) and out (JSON text with its encoding).
- */
-
+/** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { fail } from '../../api/result.js';
@@ -14,10 +11,7 @@ export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
 
 const BASE64URL = /^([A-Za-z0-9_-]*)(={0,2})$/;
 
-/**
- * RFC 4648 section 5. Padding may be there, as many encoders write it, or not; but what is there must be right, and no bits
- * may be astray.
- */
+/** Decodes canonical base64url (RFC 4648 section 5) with optional padding. Returns null for anything else. */
 export function decodeBase64url(text: string): Buffer | null {
   const match = BASE64URL.exec(text);
   if (match === null) return null;
@@ -29,7 +23,7 @@ export function decodeBase64url(text: string): Buffer | null {
 
 export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
-/** `base64url`: the bytes behind the percent-encoding are base64url text. `what` names the part in errors. */
+/** Percent-decodes `text[from..to)`, then base64url-decodes it if requested. `what` names the input in errors. */
 export function decodeKey(
   text: string,
   from: number,
@@ -41,7 +35,7 @@ export function decodeKey(
     readonly bytesMax: number;
   },
 ): KeyDecoding {
-  // Three characters an escape, four for each three bytes (begun) of base64url, any of which may be escaped: longer is too long for sure.
+  // The longest encoding, fully escaped base64url, takes four characters per byte plus padding.
   if (to - from > source.bytesMax * 4 + 8) return tooLarge(source.what, source.bytesMax);
   let key = decodePercent(text, from, to, source.plusIsSpace);
   if (key === null) {
@@ -59,13 +53,13 @@ function tooLarge(what: string, bytesMax: number): Rejection {
   return fail('key_too_large', `${what} is longer than ${bytesMax} bytes`);
 }
 
-/** `"key":…,"key_encoding":…` without braces. */
+/** Returns `"key":…,"key_encoding":…` without braces. */
 export function keyMembers(key: Buffer): string {
   if (isUtf8(key)) return `"key":${JSON.stringify(key.toString('utf8'))},"key_encoding":"utf8"`;
   return `"key":"${key.toString('base64')}","key_encoding":"base64"`;
 }
 
-/** `"value":…,"encoding":…` without braces. */
+/** Returns `"value":…,"encoding":…` without braces. */
 export function valueMembers(value: Buffer): string {
   if (isUtf8(value)) return `"value":${JSON.stringify(value.toString('utf8'))},"encoding":"utf8"`;
   return `"value":"${value.toString('base64')}","encoding":"base64"`;

@@ -1,7 +1,8 @@
 /**
- * The hot path: `/v1/kv` straight on `node:http`, in front of Express, which answers six times fewer small requests a second
- * (architecture.md, decision 5). Per request: one parsed head, one callback, one array of headers, one write.
+ * Serves `/v1/kv` directly on `node:http`. This is the hot path, and Express handles only a sixth as many small requests
+ * per second.
  */
+
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { KvService } from '../../api/index.js';
 import type { ApiOperation } from '../../api/request-observers.js';
@@ -19,14 +20,8 @@ import type { Call, Responder } from '../server/responder.js';
 import { type HttpResponse, problemResponse, type Rejection, rejectionResponse } from '../server/response.js';
 import { runKv, runList } from './exchange.js';
 import { parseListHead } from './list-request.js';
-import { EMPTY_BODY, type KvHead, parseKvHead, valueTooLarge } from './request.js';
-
-const OPERATIONS: Readonly<Record<KvHead['method'], ApiOperation>> = {
-  GET: 'get',
-  HEAD: 'head',
-  PUT: 'put',
-  DELETE: 'delete',
-};
+import { parseKvHead } from './operations.js';
+import { EMPTY_BODY, type KvHead, valueTooLarge } from './request.js';
 
 export class KvListener {
   readonly #kv: KvService;
@@ -41,55 +36,55 @@ export class KvListener {
     this.#budget = new BodyBudget(config.inflightBytes);
   }
 
-  get inflight_bytes(): number {
+  get inflightBytes(): number {
     return this.#budget.inflightBytes;
   }
 
   onKey(req: IncomingMessage, res: ServerResponse, target: string): void {
-    const beganMs = performance.now();
+    const startMs = performance.now();
     const head = parseKvHead(req.method ?? '', target, req.headers);
     if (!head.ok) {
-      this.#refuse(callOf(req, res, 'invalid', beganMs), head);
+      this.#reject(callOf(req, res, 'invalid', startMs), head);
       return;
     }
     const call: Call = {
       req,
       res,
-      operation: OPERATIONS[head.method],
+      operation: head.operation.name,
       requestId: head.context.requestId,
-      startMs: beganMs,
+      startMs,
     };
-    if (head.method === 'PUT') this.#put(call, head);
+    if (head.operation.hasBody) this.#readAndRun(call, head);
     else this.#run(call, head, EMPTY_BODY, null);
   }
 
   onList(req: IncomingMessage, res: ServerResponse, target: string): void {
-    const beganMs = performance.now();
+    const startMs = performance.now();
     const head = parseListHead(req.method ?? '', target, req.headers);
     if (!head.ok) {
-      this.#refuse(callOf(req, res, 'invalid', beganMs), head);
+      this.#reject(callOf(req, res, 'invalid', startMs), head);
       return;
     }
-    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, startMs: beganMs };
+    const call: Call = { req, res, operation: 'list', requestId: head.context.requestId, startMs };
     runList(this.#kv, head).then(
       (response) => this.#responder.send(call, response),
       (error: unknown) => this.#failed(call, error),
     );
   }
 
-  #refuse(call: Call, refusal: Rejection): void {
-    this.#responder.sendBeforeBody(call, rejectionResponse(refusal, this.#kv.epoch()), this.#valueBytes);
+  #reject(call: Call, rejection: Rejection): void {
+    this.#responder.sendBeforeBody(call, rejectionResponse(rejection, this.#kv.epoch()), this.#valueBytes);
   }
 
-  #put(call: Call, head: KvHead): void {
+  #readAndRun(call: Call, head: KvHead): void {
     const valueBytes = this.#valueBytes;
     const budget = this.#budget;
     const shard = this.#kv.shardOf(head.key);
     const declaredBytes = declaredLength(call.req);
     if (declaredBytes !== null && declaredBytes > valueBytes) {
-      this.#refuse(call, valueTooLarge(valueBytes));
+      this.#reject(call, valueTooLarge(valueBytes));
     } else if (declaredBytes !== null && !budget.fits(declaredBytes, shard)) {
-      this.#refuse(call, OVERLOADED);
+      this.#reject(call, OVERLOADED);
     } else {
       if (expectsContinue(call.req)) call.res.writeContinue();
       readBody(call.req, declaredBytes, { valueBytes, budget, shard }, (result) =>
@@ -102,16 +97,16 @@ export class KvListener {
     if (result.kind === 'whole') {
       this.#run(call, head, result.body, shard);
     } else if (result.kind !== 'aborted') {
-      const refusals = { too_large: valueTooLarge(this.#valueBytes), overloaded: OVERLOADED, stalled: STALLED };
-      this.#responder.sendAndLinger(call, rejectionResponse(refusals[result.kind], this.#kv.epoch()));
+      const rejections = { too_large: valueTooLarge(this.#valueBytes), overloaded: OVERLOADED, stalled: STALLED };
+      this.#responder.sendAndLinger(call, rejectionResponse(rejections[result.kind], this.#kv.epoch()));
     }
   }
 
   #run(call: Call, head: KvHead, body: Buffer, shard: Shard): void {
-    let answered = false;
-    const answer = (response: HttpResponse): void => {
-      if (answered) throw new Error('invariant: a request was answered twice');
-      answered = true;
+    let responded = false;
+    const respond = (response: HttpResponse): void => {
+      if (responded) throw new Error('invariant: a request got two responses');
+      responded = true;
       if (body.length > 0) this.#budget.release(body.length, shard);
       try {
         this.#responder.send(call, response);
@@ -120,11 +115,11 @@ export class KvListener {
       }
     };
     try {
-      runKv(this.#kv, head, body, answer);
+      runKv(this.#kv, head, body, respond);
     } catch (error) {
-      if (answered) throw error;
+      if (responded) throw error;
       this.#responder.logFailure(call, error);
-      answer(this.#internal());
+      respond(this.#internal());
     }
   }
 
@@ -135,22 +130,19 @@ export class KvListener {
 
   #internal(): HttpResponse {
     return problemResponse(
-      { code: 'internal', detail: 'this node failed; its log has the request id' },
+      { code: 'internal', detail: 'internal error; search the node log for the request id' },
       this.#kv.epoch(),
     );
   }
 }
 
-const OVERLOADED = fail(
-  'overloaded',
-  'this node holds as many bytes of unfinished writes as it may, in all or for this shard; retry a little later',
-);
+const OVERLOADED = fail('overloaded', 'limits.inflight_bytes is exhausted for this node or shard; retry later');
 
 const STALLED = fail(
   'overloaded',
-  'the value came so slowly that its room was given to other writes: this node holds as many bytes of unfinished ones as it may',
+  'upload aborted: request body stalled while limits.inflight_bytes was exhausted; retry',
 );
 
-function callOf(req: IncomingMessage, res: ServerResponse, operation: ApiOperation, beganMs: number): Call {
-  return { req, res, operation, requestId: requestIdOf(req.headers), startMs: beganMs };
+function callOf(req: IncomingMessage, res: ServerResponse, operation: ApiOperation, startMs: number): Call {
+  return { req, res, operation, requestId: requestIdOf(req.headers), startMs };
 }

@@ -1,11 +1,13 @@
 /**
- * `/v1/kv/{key}` from what HTTP says to what `KvService` takes, in two steps: all that can be known before the body has
- * come (so that a bad request is refused before a byte of it is read), then the body.
+ * Parses the request line and headers of `/v1/kv/{key}`, so that an invalid request is rejected before its body is read.
  */
+
 import { createHash } from 'node:crypto';
+import type * as z from 'zod';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
-import type { Consistency, KvRequest, RequestContext } from '../../api/index.js';
-import type { Condition, Idempotency } from '../../api/keys.js';
+import type { KvRequest, RequestContext } from '../../api/index.js';
+import type { Condition, Idempotency, ReadMode } from '../../api/keys.js';
+import type { ApiOperation } from '../../api/request-observers.js';
 import { fail } from '../../api/result.js';
 import {
   durationParameter,
@@ -34,58 +36,78 @@ import { methodNotAllowed, type Rejection } from '../server/response.js';
 import { decodeKey } from './key-text.js';
 
 export const KV_PATH = '/v1/kv/';
-export const KV_ALLOW = 'GET, HEAD, PUT, DELETE';
-export type KvMethod = 'GET' | 'HEAD' | 'PUT' | 'DELETE';
 
-/** All of a request but the body. */
-export interface KvHead {
+/** One HTTP method on a key. The operations are listed in operations.ts. */
+export interface KeyOperation {
+  readonly method: string;
+  /** The `operation` label in metrics and logs. */
+  readonly name: ApiOperation;
+  readonly summary: string;
+  /** A write accepts conditions and an idempotency key. */
+  readonly isWrite: boolean;
+  /** Whether the request body is read. Otherwise it is ignored. */
+  readonly hasBody?: boolean;
+  /** The accepted query parameters. The schemas serve only OpenAPI: for speed, values are parsed by hand. */
+  readonly query: Record<string, z.ZodType>;
+  /** The OpenAPI responses other than errors, by status. */
+  responses(): Record<number, object>;
+  /** Builds the service request, taking ownership of `body`. Parses any parameter that `KvHead` does not cover. */
+  request(head: KvHead, body: Buffer): KvRequest | Rejection;
+}
+
+/** A parsed request without its body. */
+export interface KvHead extends ReadMode {
   readonly ok: true;
-  readonly method: KvMethod;
+  readonly operation: KeyOperation;
   readonly key: Buffer;
+  readonly query: Query;
   readonly context: RequestContext;
-  readonly consistency: Consistency;
-  readonly maxStalenessMs: number | null;
-  /** Of a read, as it came. */
+  /** The raw header of a read. */
   readonly ifNoneMatch: string | null;
   readonly condition: Condition;
   readonly idempotencyKey: string | null;
   readonly contentType: string;
-  /** 0: never expires. */
+  /** 0 if no `ttl` was given. */
   readonly ttlMs: number;
 }
 
 const NO_CONDITION: Condition = { kind: 'none' };
-const READ_PARAMETERS: ReadonlySet<string> = new Set(['enc', 'timeout', 'consistency', 'max_staleness']);
-const PUT_PARAMETERS: ReadonlySet<string> = new Set(['enc', 'timeout', 'ttl']);
-const DELETE_PARAMETERS: ReadonlySet<string> = new Set(['enc', 'timeout']);
-const PARAMETERS: Readonly<Record<KvMethod, ReadonlySet<string>>> = {
-  GET: READ_PARAMETERS,
-  HEAD: READ_PARAMETERS,
-  PUT: PUT_PARAMETERS,
-  DELETE: DELETE_PARAMETERS,
-};
 
-function isKvMethod(method: string): method is KvMethod {
-  return method === 'GET' || method === 'PUT' || method === 'HEAD' || method === 'DELETE';
+/** `target` is the path and query exactly as received, without normalization. */
+type HeadParser = (method: string, target: string, headers: RequestHeaders) => KvHead | Rejection;
+
+/** Creates a parser that selects among `operations` by HTTP method. */
+export function createHeadParser(operations: readonly KeyOperation[]): HeadParser {
+  const routes = new Map(
+    operations.map((operation) => [operation.method, { operation, parameters: new Set(Object.keys(operation.query)) }]),
+  );
+  const allow = [...routes.keys()].join(', ');
+  return (method, target, headers) => {
+    const route = routes.get(method);
+    if (route === undefined) return methodNotAllowed(method, allow);
+    return parseHead(route.operation, route.parameters, target, headers);
+  };
 }
 
-/** `target` in origin form (`/v1/kv/…?…`), exactly as it came: nothing is normalised. */
-export function parseKvHead(method: string, target: string, headers: RequestHeaders): KvHead | Rejection {
-  if (!isKvMethod(method)) return methodNotAllowed(method, KV_ALLOW);
+function parseHead(
+  operation: KeyOperation,
+  parameters: ReadonlySet<string>,
+  target: string,
+  headers: RequestHeaders,
+): KvHead | Rejection {
   const end = pathEnd(target);
-  const query = parseQuery(target, end, PARAMETERS[method]);
+  const query = parseQuery(target, end, parameters);
   if (!query.ok) return query;
   const base64url = encodingParameter(query.value);
   if (!base64url.ok) return base64url;
   const source = base64url.value ? KEY_BASE64URL : KEY_LITERAL;
   const decoded = decodeKey(target, KV_PATH.length, end, source);
   if (!decoded.ok) return decoded;
-  if (decoded.key.length === 0) return fail('invalid_key', 'the key is empty; a key is 1 to 1,024 bytes');
+  if (decoded.key.length === 0) return fail('invalid_key', 'the key is empty; it must be 1 to 1,024 bytes');
   const context = parseContext(query.value, headers);
   if (!context.ok) return context;
-  return method === 'GET' || method === 'HEAD'
-    ? parseRead(method, decoded.key, query.value, headers, context.value)
-    : parseWrite(method, decoded.key, query.value, headers, context.value);
+  const parse = operation.isWrite ? parseWrite : parseRead;
+  return parse(operation, decoded.key, query.value, headers, context.value);
 }
 
 const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: KEY_BYTES_MAX };
@@ -103,11 +125,6 @@ export function parseContext(query: Query, headers: RequestHeaders): Parsed<Requ
   return { ok: true, value: { timeoutMs, noForward: noForward.value, requestId: requestIdOf(headers) } };
 }
 
-export interface ReadMode {
-  readonly consistency: Consistency;
-  readonly maxStalenessMs: number | null;
-}
-
 const LINEARIZABLE: Parsed<ReadMode> = { ok: true, value: { consistency: 'linearizable', maxStalenessMs: null } };
 
 export function parseReadMode(query: Query): Parsed<ReadMode> {
@@ -121,18 +138,18 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
       return { ok: true, value: { consistency: 'stale', maxStalenessMs: staleness.value } };
     case 'lease':
     case 'session':
-      return fail('not_implemented', `consistency=${level.value} is not implemented; linearizable and stale are`);
+      return fail('not_implemented', `consistency=${level.value} is not implemented; use linearizable or stale`);
     case null:
     case 'linearizable':
       if (staleness.value === null) return LINEARIZABLE;
-      return fail('invalid_argument', 'max_staleness goes with consistency=stale only');
+      return fail('invalid_argument', 'max_staleness requires consistency=stale');
     default:
-      return fail('invalid_argument', 'consistency is linearizable, lease, session or stale');
+      return fail('invalid_argument', 'consistency must be linearizable, lease, session or stale');
   }
 }
 
 function parseRead(
-  method: 'GET' | 'HEAD',
+  operation: KeyOperation,
   key: Buffer,
   query: Query,
   headers: RequestHeaders,
@@ -141,12 +158,13 @@ function parseRead(
   const mode = parseReadMode(query);
   if (!mode.ok) return mode;
   if (headers['if-match'] !== undefined) {
-    return fail('invalid_argument', 'If-Match is for PUT and DELETE; a read takes If-None-Match');
+    return fail('invalid_argument', 'If-Match applies only to writes; use If-None-Match for reads');
   }
   return {
     ok: true,
-    method,
+    operation,
     key,
+    query,
     context,
     consistency: mode.value.consistency,
     maxStalenessMs: mode.value.maxStalenessMs,
@@ -159,14 +177,14 @@ function parseRead(
 }
 
 function parseWrite(
-  method: 'PUT' | 'DELETE',
+  operation: KeyOperation,
   key: Buffer,
   query: Query,
   headers: RequestHeaders,
   context: RequestContext,
 ): KvHead | Rejection {
-  const refusal = method === 'PUT' ? checkBodyHeaders(headers) : null;
-  if (refusal !== null) return refusal;
+  const rejection = operation.hasBody ? checkBodyHeaders(headers) : null;
+  if (rejection !== null) return rejection;
   const ttl = durationParameter(query, 'ttl', TTL_MS_MAX, '36500d');
   if (!ttl.ok) return ttl;
   const condition = parseCondition(headers);
@@ -177,8 +195,9 @@ function parseWrite(
   if (!contentType.ok) return contentType;
   return {
     ok: true,
-    method,
+    operation,
     key,
+    query,
     context,
     consistency: 'linearizable',
     maxStalenessMs: null,
@@ -191,47 +210,21 @@ function parseWrite(
 }
 
 /**
- * What an idempotency key stands for. Not in it: the KV key (the record's scope), `timeout` (how long to wait is no part of
- * what is asked) and `enc` (a way to write the KV key).
+ * Returns the request's idempotency key and fingerprint, or null if it has no key. `payload` must hold all arguments of
+ * the operation other than TTL, condition and content type. Fingerprints are stored, so their input must not change.
  */
-function idempotencyOf(head: KvHead, body: Buffer): Idempotency | null {
+export function idempotencyOf(head: KvHead, payload: Buffer | string): Idempotency | null {
   if (head.idempotencyKey === null) return null;
   const { condition } = head;
   const revision = condition.kind === 'revision' ? condition.revision : '';
-  // A JSON array delimits its parts: no two requests share a text.
-  const text = JSON.stringify([head.method, head.ttlMs, condition.kind, revision, head.contentType]);
-  const digest = createHash('sha256').update(text).update(body).digest();
+  // JSON keeps the boundaries between the fields unambiguous.
+  const text = JSON.stringify([head.operation.method, head.ttlMs, condition.kind, revision, head.contentType]);
+  const digest = createHash('sha256').update(text).update(payload).digest();
   return { key: head.idempotencyKey, fingerprint: new Uint8Array(digest.subarray(0, 16)) };
-}
-
-/** `body` belongs to the request from here on. It is empty but for PUT: a body of other methods has no meaning here. */
-export function kvRequestOf(head: KvHead, body: Buffer): KvRequest {
-  switch (head.method) {
-    case 'GET':
-    case 'HEAD':
-      return { kind: 'get', key: head.key, consistency: head.consistency, maxStalenessMs: head.maxStalenessMs };
-    case 'PUT':
-      return {
-        kind: 'put',
-        key: head.key,
-        value: body,
-        contentType: head.contentType,
-        ttlMs: head.ttlMs,
-        condition: head.condition,
-        idempotency: idempotencyOf(head, body),
-      };
-    case 'DELETE':
-      return {
-        kind: 'delete',
-        key: head.key,
-        condition: head.condition,
-        idempotency: idempotencyOf(head, EMPTY_BODY),
-      };
-  }
 }
 
 export const EMPTY_BODY = Buffer.alloc(0);
 
 export function valueTooLarge(valueBytes: number): Rejection {
-  return fail('value_too_large', `a value is at most ${valueBytes} bytes`);
+  return fail('value_too_large', `the value must be at most ${valueBytes} bytes`);
 }

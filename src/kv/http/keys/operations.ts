@@ -1,13 +1,86 @@
 /**
- * From a `KvOutcome` to the answer that http-api.md promises.
+ * Defines the HTTP operations on `/v1/kv/{key}` and renders their outcomes (see docs/api.md). Routing, the `Allow`
+ * header, metric labels and the OpenAPI document derive from `KEY_OPERATIONS`.
  */
+import * as z from 'zod';
+import { component, keyEncoding } from '../../api/admin/schemas.js';
 import type { KvOutcome } from '../../api/index.js';
+import { duration, enc, json, timeout } from '../server/openapi-parts.js';
 import { CONTENT_TYPE_DEFAULT, matchesRevision } from '../server/request-headers.js';
 import { epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers } from './key-text.js';
-import { EMPTY_BODY, type KvHead } from './request.js';
+import { createHeadParser, EMPTY_BODY, idempotencyOf, type KeyOperation, type KvHead } from './request.js';
 
-/** Types that a browser would run or render with scripts: the API shares its origin with the administration. */
+export const keyFields = {
+  key: z.string(),
+  key_encoding: keyEncoding,
+  revision: z
+    .string()
+    .regex(/^[0-9]+$/)
+    .describe('A string, because it may exceed 2^53'),
+};
+const stored = component('Stored', { ...keyFields, version: z.int(), shard: z.string() });
+const deleted = component('Deleted', { ...keyFields, deleted: z.literal(true) });
+const NOT_MODIFIED = { description: 'If-None-Match matches' };
+
+export const READ_QUERY = {
+  enc,
+  timeout,
+  consistency: z.enum(['linearizable', 'stale']).default('linearizable'),
+  max_staleness: duration.describe('Maximum staleness, with consistency=stale'),
+};
+
+const get: KeyOperation = {
+  method: 'GET',
+  name: 'get',
+  summary: 'Read a key',
+  isWrite: false,
+  query: READ_QUERY,
+  responses: () => ({
+    200: { description: 'The value, with its stored Content-Type', content: { '*/*': {} } },
+    304: NOT_MODIFIED,
+  }),
+  request: ({ key, consistency, maxStalenessMs }) => ({ kind: 'get', key, consistency, maxStalenessMs }),
+};
+
+export const KEY_OPERATIONS: readonly KeyOperation[] = [
+  get,
+  {
+    ...get,
+    method: 'HEAD',
+    name: 'head',
+    summary: "Read a key's metadata",
+    responses: () => ({ 200: { description: 'The key exists' }, 304: NOT_MODIFIED }),
+  },
+  {
+    method: 'PUT',
+    name: 'put',
+    summary: 'Store a value',
+    isWrite: true,
+    hasBody: true,
+    query: { enc, timeout, ttl: duration.describe('Time to live; default: no expiry') },
+    responses: () => ({ 200: json('Replaced', stored), 201: json('Created', stored) }),
+    request(head, value) {
+      const { key, contentType, ttlMs, condition } = head;
+      return { kind: 'put', key, value, contentType, ttlMs, condition, idempotency: idempotencyOf(head, value) };
+    },
+  },
+  {
+    method: 'DELETE',
+    name: 'delete',
+    summary: 'Delete a key',
+    isWrite: true,
+    query: { enc, timeout },
+    responses: () => ({ 200: json('Deleted', deleted) }),
+    request(head) {
+      return { kind: 'delete', key: head.key, condition: head.condition, idempotency: idempotencyOf(head, '') };
+    },
+  },
+];
+
+export const parseKvHead = createHeadParser(KEY_OPERATIONS);
+
+/** Content types that can run scripts in a browser. They are sandboxed because the admin API shares this origin. */
 const ACTIVE_CONTENT = /html|xml|svg/i;
 
 export function renderKvOutcome(head: KvHead, outcome: KvOutcome, epoch: number): HttpResponse {
