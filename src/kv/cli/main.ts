@@ -1,17 +1,17 @@
 #!/usr/bin/env node
 import { ExitCode } from './common/errors.js';
 import { info } from './common/output.js';
-/** The program `quorate`. */
+/** Entry point of the `quorate` executable. */
 import { run } from './program.js';
 
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  // A reader that has seen enough (`quorate list | head`) is no failure.
+  // A closed pipe (`quorate list | head`) is not a failure.
   if (error.code === 'EPIPE') process.exit();
-  info(`quorate: the answer cannot be written: ${error.message}`);
+  info(`quorate: cannot write to stdout: ${error.message}`);
   process.exit(ExitCode.Failed);
 });
 
-// What is said there is said beside the work: a full disk must not end a node for it (F36).
+// A node must keep running when its diagnostics cannot be written, for example on a full disk.
 process.stderr.on('error', () => undefined);
 
 process.exitCode = await run(process.argv.slice(2), process.env);

@@ -1,7 +1,4 @@
-/**
- * All commands under one parser. Command modules are small and load what they need when they run, so that `quorate put`
- * does not pay for `quorate dev`.
- */
+/** Builds the yargs parser and runs a command line. Commands import heavy modules lazily, to keep startup fast. */
 
 import { readFileSync } from 'node:fs';
 import yargs, { type Argv } from 'yargs';
@@ -69,8 +66,8 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
   checkShortFlags(args);
   const bare = yargs(markLiterals(joinRepeated(args, REPEATED)))
     .scriptName('quorate')
-    .usage('$0 <command>\n\nA sharded key-value store that does not lose data.')
-    // Keys and values are taken as they are typed: no number is parsed out of 0042, no object out of a.b.
+    .usage('Usage: $0 <command> [options]\n\nQuorate is a sharded, strongly consistent key-value store.')
+    // Keep arguments verbatim: 0042 is not a number and a.b is not an object path.
     .parserConfiguration({
       'dot-notation': false,
       'parse-numbers': false,
@@ -88,13 +85,13 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
   let all = withGlobalOptions(bare, env);
   for (const command of COMMANDS) all = command(all);
   return all
-    .completion('completion', 'print a script for the shell: quorate completion >> ~/.bashrc')
-    .demandCommand(1, 'name a command')
+    .completion('completion', 'Print a shell completion script')
+    .demandCommand(1, 'missing command')
     .strict()
     .fail((message, error) => {
-      // A handler's own error comes through here too; only what yargs itself found is wrong usage.
+      // Handler errors arrive here too. Only errors from yargs itself are usage errors.
       if (error !== undefined && error.name !== 'YError') throw error;
-      throw new UsageError(withoutMarks(message ?? error?.message ?? 'wrong usage'));
+      throw new UsageError(withoutMarks(message ?? error?.message ?? 'invalid usage'));
     });
 }
 

@@ -1,4 +1,4 @@
-/** Reads a node's YAML file into plain data; says in one line what is wrong with it, and where. */
+/** Reads a YAML configuration file. Errors are one line, with the file name and line number. */
 import { readFileSync } from 'node:fs';
 import { parseDocument } from 'yaml';
 
@@ -6,24 +6,24 @@ export type ConfigFile =
   | { readonly ok: true; readonly data: Readonly<Record<string, unknown>> }
   | { readonly ok: false; readonly error: string };
 
-/** An empty file is an empty configuration. YAML 1.2, one document, no repeated fields. */
-export function parseConfigText(name: string, text: string): ConfigFile {
+/** Accepts one YAML 1.2 document without duplicate keys. An empty file is an empty configuration. */
+function parseConfigText(name: string, text: string): ConfigFile {
   const document = parseDocument(text, { prettyErrors: true, uniqueKeys: true });
   const problem = document.errors[0] ?? document.warnings[0];
   if (problem !== undefined) {
     const line = problem.linePos?.[0].line;
     const what = (problem.message.split('\n')[0] ?? '').replace(/ at line \d+, column \d+:?$/, '');
-    return { ok: false, error: `${name}${line === undefined ? '' : `:${line}`}: no valid YAML: ${what}` };
+    return { ok: false, error: `${name}${line === undefined ? '' : `:${line}`}: invalid YAML: ${what}` };
   }
   let data: unknown;
   try {
     data = document.toJS({ maxAliasCount: 100 });
   } catch (error) {
-    return { ok: false, error: `${name}: no valid YAML: ${error instanceof Error ? error.message : String(error)}` };
+    return { ok: false, error: `${name}: invalid YAML: ${error instanceof Error ? error.message : String(error)}` };
   }
   if (data === null || data === undefined) return { ok: true, data: {} };
   if (typeof data !== 'object' || Array.isArray(data)) {
-    return { ok: false, error: `${name}: must hold fields like "id: n1", not a single value or a list` };
+    return { ok: false, error: `${name}: must be a mapping, such as "id: n1"` };
   }
   return { ok: true, data: data as Record<string, unknown> };
 }
@@ -34,8 +34,8 @@ export function readConfigFile(file: string): ConfigFile {
     text = readFileSync(file, 'utf8');
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? String(error);
-    const why = code === 'ENOENT' ? 'there is no such file' : code === 'EISDIR' ? 'is a directory' : code;
-    return { ok: false, error: `cannot read the configuration ${file}: ${why}` };
+    const why = code === 'ENOENT' ? 'no such file' : code === 'EISDIR' ? 'is a directory' : code;
+    return { ok: false, error: `cannot read configuration file ${file}: ${why}` };
   }
   return parseConfigText(file, text);
 }

@@ -1,14 +1,13 @@
 /**
- * What a node's configuration may say. The shape and each field's range are checked by zod; what no single field can
- * know (two fields that exclude each other) by `checkCombinations`. Either way the answer is one line that begins with
- * the name of the field.
+ * Validates node configuration: single fields with zod, cross-field rules in `checkCombinations`. Every error is one
+ * line that starts with the field name.
  */
 
 import * as z from 'zod';
 import { parseAddress } from '../../raft/transport/address.js';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX, NODE_ID } from '../api/cluster-limits.js';
 
-export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
+const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 const MAX_VALUE_BYTES = 16 * 1024 * 1024;
@@ -24,7 +23,7 @@ const nodeId = z.string().regex(NODE_ID, {
 });
 const integer = (min: number, max: number) =>
   z
-    .int({ error: (issue) => (issue.code === 'invalid_type' ? undefined : 'must be a whole number') })
+    .int({ error: (issue) => (issue.code === 'invalid_type' ? undefined : 'must be an integer') })
     .min(min, { error: `must be at least ${min}` })
     .max(max, { error: `must be at most ${max}` });
 
@@ -34,10 +33,10 @@ const origin = z.string().refine((text) => text === '*' || (URL.canParse(text) &
 
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
-/** The shape of the file, before defaults. Everything else (environment, flags) is laid over it first. */
+/** Applied to the file's content after environment variables and flags are merged into it. */
 export const configSchema = z.strictObject({
   id: nodeId,
-  data_dir: z.string().min(1, { error: 'must name a directory' }),
+  data_dir: z.string().min(1, { error: 'must be a directory path' }),
   listen: addressPair.prefault({}),
   advertise: addressPair.prefault({}),
   labels: z.record(shortText, shortText).prefault({}),
@@ -50,7 +49,7 @@ export const configSchema = z.strictObject({
     .optional(),
   join: z
     .array(address)
-    .max(MAX_JOIN_ADDRESSES, { error: `must name at most ${MAX_JOIN_ADDRESSES} addresses` })
+    .max(MAX_JOIN_ADDRESSES, { error: `must have at most ${MAX_JOIN_ADDRESSES} addresses` })
     .prefault([]),
   raft: z
     .strictObject({
@@ -72,24 +71,22 @@ export const configSchema = z.strictObject({
 export type CheckedConfig = z.output<typeof configSchema>;
 
 const typeName = (value: unknown): string => {
-  if (value === null) return 'nothing';
+  if (value === null) return 'null';
   if (Array.isArray(value)) return 'a list';
   switch (typeof value) {
     case 'object':
-      return 'a group of fields';
-    case 'undefined':
-      return 'nothing';
+      return 'a mapping';
     default:
       return `${JSON.stringify(value)}`;
   }
 };
 
 const EXPECTED: Readonly<Record<string, string>> = {
-  string: 'text',
-  number: 'a whole number',
-  int: 'a whole number',
-  object: 'a group of fields',
-  record: 'a group of name: value',
+  string: 'a string',
+  number: 'an integer',
+  int: 'an integer',
+  object: 'a mapping',
+  record: 'a mapping',
   array: 'a list',
   boolean: 'true or false',
 };
@@ -99,20 +96,21 @@ function unknownField(path: string, keys: readonly string[]): string {
   return `${field}: unknown field`;
 }
 
-/** One line, `field: what is wrong`. */
+/** Formats a zod issue as `field: problem`. */
 export function describeIssue(issue: z.core.$ZodIssue): string {
   const path = issue.path.join('.');
   switch (issue.code) {
     case 'unrecognized_keys':
       return unknownField(path, issue.keys);
-    case 'invalid_type':
-      return issue.input === undefined
-        ? `${path}: is missing`
-        : `${path || 'the configuration'}: must be ${EXPECTED[issue.expected] ?? issue.expected}, not ${typeName(issue.input)}`;
+    case 'invalid_type': {
+      if (issue.input === undefined) return `${path}: is required`;
+      const expected = EXPECTED[issue.expected] ?? issue.expected;
+      return `${path || 'configuration'}: must be ${expected}, not ${typeName(issue.input)}`;
+    }
     case 'invalid_value':
       return `${path}: must be one of ${issue.values.join(', ')}, not ${typeName(issue.input)}`;
     case 'invalid_key':
-      return `${path}: ${issue.issues[0]?.message ?? 'is no valid name'}`;
+      return `${path}: ${issue.issues[0]?.message ?? 'invalid name'}`;
     default:
       return `${path}: ${issue.message}${typeof issue.input === 'object' ? '' : `, not ${typeName(issue.input)}`}`;
   }
@@ -123,7 +121,7 @@ const isWildcard = (text: string): boolean => {
   return host === '0.0.0.0' || host === '::';
 };
 
-/** The section in force. One that names no nodes is none where the node joins: a file may serve both. */
+/** Returns the effective `bootstrap` section. With `join`, one without nodes is ignored, so nodes can share a file. */
 export function bootstrapOf(config: CheckedConfig): CheckedConfig['bootstrap'] {
   const { bootstrap, join } = config;
   const empty = bootstrap !== undefined && Object.keys(bootstrap.nodes).length === 0;
@@ -132,7 +130,7 @@ export function bootstrapOf(config: CheckedConfig): CheckedConfig['bootstrap'] {
 
 function checkJoin(config: CheckedConfig): string | null {
   const { join } = config;
-  if (join.length > 0 && bootstrapOf(config) !== undefined) return 'join: excludes bootstrap';
+  if (join.length > 0 && bootstrapOf(config) !== undefined) return 'join: cannot be combined with bootstrap';
   const duplicate = join.findIndex((peer, i) => join.indexOf(peer) !== i);
   return duplicate === -1
     ? null
@@ -143,9 +141,9 @@ function checkBootstrap(config: CheckedConfig): string | null {
   const bootstrap = bootstrapOf(config);
   if (bootstrap === undefined) return null;
   const ids = Object.keys(bootstrap.nodes);
-  if (ids.length < 2) return `bootstrap.nodes: names ${ids.length} node(s), but a shard needs at least two nodes`;
+  if (ids.length < 2) return `bootstrap.nodes: must list at least two nodes, not ${ids.length}`;
   if (bootstrap.nodes[config.id] === undefined) {
-    return `bootstrap.nodes: must contain this node's id ${config.id}; it names ${ids.join(', ')}`;
+    return `bootstrap.nodes: must contain this node's id ${config.id}; found ${ids.join(', ')}`;
   }
   const seen = new Map<string, string>();
   for (const [id, peer] of Object.entries(bootstrap.nodes)) {
@@ -155,14 +153,14 @@ function checkBootstrap(config: CheckedConfig): string | null {
   }
   const { replicas } = bootstrap;
   if (replicas === undefined) return null;
-  if (replicas < 2) return `bootstrap.replicas: must be at least 2, so that each shard lives on at least two nodes`;
+  if (replicas < 2) return 'bootstrap.replicas: must be at least 2';
   if (replicas > ids.length) {
-    return `bootstrap.replicas: is ${replicas}, but bootstrap.nodes names only ${ids.length} nodes`;
+    return `bootstrap.replicas: ${replicas} exceeds the number of nodes (${ids.length})`;
   }
   return null;
 }
 
-/** What is impossible although each field alone is fine; null if nothing is. `advertise` is resolved already. */
+/** Returns the first violated cross-field rule, or null. `listen` and `advertise` have their defaults applied. */
 export function checkCombinations(
   config: CheckedConfig,
   listen: { readonly http: string; readonly peer: string },
@@ -182,7 +180,7 @@ export function checkCombinations(
   return checkJoin(config) ?? checkBootstrap(config);
 }
 
-/** How many replicas each shard of the new cluster begins with. */
+/** The initial number of replicas per shard. */
 export const replicasOf = (bootstrap: {
   readonly nodes: Readonly<Record<string, string>>;
   readonly replicas: number | null;

@@ -1,50 +1,49 @@
 /**
- * The table of a node's settings: one line for each value that can be set. It is the one place that says how a setting is
- * called in the file (`raft.heartbeat_ms`), in the environment (`QUORATE_RAFT_HEARTBEAT_MS`) and as a flag
- * (`--raft-heartbeat-ms`), and how its text form is read.
+ * Lists the node settings and parses their text form. The path in the file (`raft.heartbeat_ms`) determines the
+ * variable (`QUORATE_RAFT_HEARTBEAT_MS`) and the flag (`--raft-heartbeat-ms`).
  */
 
-/** `list`: `a,b`; `map`: `k=v,k=v`. */
+/** As text, a list is `a,b` and a map is `k=v,k=v`. */
 export type SettingKind = 'text' | 'integer' | 'list' | 'map';
 
 export interface Setting {
-  /** Path in the file, fields joined by dots. */
+  /** Dotted path in the file. */
   readonly path: string;
   readonly kind: SettingKind;
   readonly describe: string;
 }
 
 export const SETTINGS: readonly Setting[] = [
-  { path: 'id', kind: 'text', describe: 'name of this node, unique in the cluster' },
-  { path: 'data_dir', kind: 'text', describe: 'directory of all data of this node' },
-  { path: 'listen.http', kind: 'text', describe: 'host:port for clients' },
-  { path: 'listen.peer', kind: 'text', describe: 'host:port for other nodes' },
+  { path: 'id', kind: 'text', describe: 'Node ID, unique in the cluster' },
+  { path: 'data_dir', kind: 'text', describe: 'Data directory' },
+  { path: 'listen.http', kind: 'text', describe: 'Listen address for clients (host:port)' },
+  { path: 'listen.peer', kind: 'text', describe: 'Listen address for peers (host:port)' },
   {
     path: 'advertise.http',
     kind: 'text',
-    describe: 'host:port by which clients reach this node (default: listen.http)',
+    describe: 'Address advertised to clients (default: listen.http)',
   },
-  { path: 'advertise.peer', kind: 'text', describe: 'host:port by which nodes reach this node (default: listen.peer)' },
-  { path: 'labels', kind: 'map', describe: 'where the node stands, e.g. zone=a,host=h1' },
-  { path: 'bootstrap.nodes', kind: 'map', describe: 'peer addresses of the nodes of a new cluster, n1=host:port,…' },
-  { path: 'bootstrap.shards', kind: 'integer', describe: 'shards of a new cluster' },
+  { path: 'advertise.peer', kind: 'text', describe: 'Address advertised to peers (default: listen.peer)' },
+  { path: 'labels', kind: 'map', describe: 'Placement labels, e.g. zone=a,host=h1' },
+  { path: 'bootstrap.nodes', kind: 'map', describe: 'Initial nodes of a new cluster, e.g. n1=host:port,n2=host:port' },
+  { path: 'bootstrap.shards', kind: 'integer', describe: 'Initial number of shards' },
   {
     path: 'bootstrap.replicas',
     kind: 'integer',
-    describe: 'replicas of each shard of a new cluster (default: 3, or one a node)',
+    describe: 'Replicas per shard (default: 3, or 2 with two nodes)',
   },
   {
     path: 'join',
     kind: 'list',
-    describe: 'peer addresses of a running cluster to join instead of bootstrap, host:port,…',
+    describe: 'Comma-separated peer addresses of a cluster to join',
   },
-  { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'how often a leader is heard from' },
-  { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'silence after which a follower campaigns' },
-  { path: 'raft.snapshot_log_bytes', kind: 'integer', describe: 'log kept for a replica before it needs a snapshot' },
-  { path: 'limits.value_bytes', kind: 'integer', describe: 'largest value' },
-  { path: 'limits.inflight_bytes', kind: 'integer', describe: 'requests in progress before new ones get 429' },
-  { path: 'cors.origins', kind: 'list', describe: 'web origins that may call the API' },
-  { path: 'log.level', kind: 'text', describe: 'fatal, error, warn, info, debug, trace or silent' },
+  { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
+  { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
+  { path: 'raft.snapshot_log_bytes', kind: 'integer', describe: 'Log retained for a lagging replica' },
+  { path: 'limits.value_bytes', kind: 'integer', describe: 'Maximum value size' },
+  { path: 'limits.inflight_bytes', kind: 'integer', describe: 'Maximum bytes in flight before requests get 429' },
+  { path: 'cors.origins', kind: 'list', describe: 'Comma-separated allowed CORS origins' },
+  { path: 'log.level', kind: 'text', describe: 'Log level: fatal, error, warn, info, debug, trace or silent' },
 ];
 
 export const environmentName = (path: string): string => `QUORATE_${path.replaceAll('.', '_').toUpperCase()}`;
@@ -52,13 +51,13 @@ export const environmentName = (path: string): string => `QUORATE_${path.replace
 /** Without the leading dashes. */
 export const flagName = (path: string): string => path.replaceAll(/[._]/g, '-');
 
-/** Variables of the same prefix that are not settings of a node. */
+/** `QUORATE_*` variables that are not node settings. */
 const OTHER_VARIABLES = new Set(['QUORATE_ENDPOINTS', 'QUORATE_CONFIG', 'QUORATE_OUTPUT', 'QUORATE_DEV_CHILD']);
 
-/** Kubernetes and Docker links set these for a service called `quorate…` without being asked. */
+/** Kubernetes and Docker links inject these for services named `quorate*`. */
 const SERVICE_LINK = /^QUORATE_(?:[A-Z0-9_]+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_.*)?|PORT(?:_.*)?)$/;
 
-/** A `QUORATE_*` variable that nothing reads: most likely a typing error, and then silence would be wrong. */
+/** Returns the first unrecognized `QUORATE_*` variable, which is probably a typo, or null. */
 export function unknownVariable(env: Readonly<Record<string, string | undefined>>): string | null {
   const known = new Set(SETTINGS.map((setting) => environmentName(setting.path)));
   for (const name of Object.keys(env).sort()) {
@@ -78,7 +77,7 @@ const splitList = (text: string): string[] =>
     .map((item) => item.trim())
     .filter((item) => item !== '');
 
-/** Reads a setting from the environment or a flag. Ranges and shapes are the schema's business, not this function's. */
+/** Parses the value of a variable or flag. The schema checks ranges later. */
 export function parseSettingText(kind: SettingKind, text: string): ParsedText {
   switch (kind) {
     case 'text':
@@ -86,16 +85,17 @@ export function parseSettingText(kind: SettingKind, text: string): ParsedText {
     case 'integer':
       return /^-?[0-9]+$/.test(text.trim())
         ? { ok: true, value: Number(text) }
-        : { ok: false, error: `must be a whole number, not ${JSON.stringify(text)}` };
+        : { ok: false, error: `must be an integer, not ${JSON.stringify(text)}` };
     case 'list':
       return { ok: true, value: splitList(text) };
     case 'map': {
       const entries: [string, string][] = [];
       for (const item of splitList(text)) {
         const at = item.indexOf('=');
-        if (at < 1) return { ok: false, error: `must look like name=value,name=value, not ${JSON.stringify(text)}` };
+        if (at < 1)
+          return { ok: false, error: `must have the form name=value,name=value, not ${JSON.stringify(text)}` };
         const name = item.slice(0, at);
-        if (entries.some(([other]) => other === name)) return { ok: false, error: `names ${name} twice` };
+        if (entries.some(([other]) => other === name)) return { ok: false, error: `${name} is listed twice` };
         entries.push([name, item.slice(at + 1)]);
       }
       return { ok: true, value: Object.fromEntries(entries) };

@@ -1,7 +1,6 @@
 /**
- * A node's configuration: what a flag says comes before the environment, the environment before the file, the file before
- * the default, value by value; where each value came from is kept for `quorate config print`. Anything wrong stops the
- * start with one line that names the field.
+ * Loads node configuration. Precedence per setting: flag, environment, file, default. Records the source of each value
+ * for `quorate config print`. See docs/configuration.md.
  */
 import { readConfigFile } from './config-file.js';
 import {
@@ -25,10 +24,10 @@ export interface AddressPair {
 }
 
 export interface BootstrapConfig {
-  /** Peer addresses `host:port` by node id; holds this node's own. */
+  /** Peer address (`host:port`) by node ID, including this node. */
   readonly nodes: Readonly<Record<string, string>>;
   readonly shards: number;
-  /** Of each shard. null: three, or as many as there are nodes, and up to three later when nodes join. */
+  /** Replicas per shard. Null means min(3, nodes), growing to three as nodes join. */
   readonly replicas: number | null;
 }
 
@@ -38,9 +37,9 @@ export interface NodeConfig {
   readonly listen: AddressPair;
   readonly advertise: AddressPair;
   readonly labels: Readonly<Record<string, string>>;
-  /** How to found a cluster; ignored once `dataDir` holds one. null: `dataDir` holds one, or this node joins one. */
+  /** Describes a new cluster; ignored once `dataDir` is initialized. Null if not configured. */
   readonly bootstrap: BootstrapConfig | null;
-  /** Peer addresses `host:port` of a running cluster to join; none next to `bootstrap`. */
+  /** Peer addresses of a running cluster. Empty if `bootstrap` is set. */
   readonly join: readonly string[];
   readonly raft: {
     readonly heartbeatMs: number;
@@ -54,13 +53,13 @@ export interface NodeConfig {
 
 export type ConfigSource = 'flag' | 'environment' | 'file' | 'default';
 
-/** One value in force. */
+/** An effective setting and its source. */
 export interface ConfigValue {
-  /** As in the file: `raft.heartbeat_ms`. */
+  /** Dotted path, such as `raft.heartbeat_ms`. */
   readonly path: string;
   readonly value: unknown;
   readonly source: ConfigSource;
-  /** `--raft-heartbeat-ms`, `QUORATE_RAFT_HEARTBEAT_MS`, the file's name; empty for a default. */
+  /** The flag, variable or file name. Empty for a default. */
   readonly origin: string;
 }
 
@@ -72,7 +71,7 @@ export interface ConfigSources {
   /** Path of the YAML file. */
   readonly file?: string | undefined;
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** By path (`raft.heartbeat_ms`), as text. */
+  /** Unparsed values by dotted path. */
   readonly flags: Readonly<Record<string, string | undefined>>;
 }
 
@@ -90,7 +89,7 @@ function read(tree: Fields, path: string): unknown {
   return at;
 }
 
-/** A group in the way that is no group stays: the schema will name it. */
+/** Does nothing if a parent is not a mapping; the schema reports that. */
 function write(tree: Fields, path: string, value: unknown): void {
   const fields = path.split('.');
   const last = fields.pop() ?? path;
@@ -109,7 +108,7 @@ interface Overlay {
   readonly error: string | null;
 }
 
-/** Lays environment and flags over the file's fields. */
+/** Merges environment variables and flags into `tree`. */
 function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
   const sources: Overlay['sources'] = new Map();
   for (const { path, kind } of SETTINGS) {
@@ -155,14 +154,14 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
   };
 }
 
-/** The file's names for what is in force. */
+/** Returns the effective configuration under the file's field names. */
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise } = config;
   const bootstrap = config.bootstrap === null ? {} : { ...config.bootstrap, replicas: replicasOf(config.bootstrap) };
   return { ...checked, listen, advertise, bootstrap };
 }
 
-/** Never throws; never more than one line of error. */
+/** Returns the validated configuration, or a one-line error that names the field. Never throws. */
 export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
   const file = sources.file === undefined ? { ok: true as const, data: {} } : readConfigFile(sources.file);
   if (!file.ok) return file;
@@ -176,7 +175,7 @@ export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
   const checked = configSchema.safeParse(tree, { reportInput: true });
   if (!checked.success) {
     const issue = checked.error.issues[0];
-    if (issue === undefined) throw new Error('invariant: a refusal of the schema has an issue');
+    if (issue === undefined) throw new Error('invariant: a failed parse has an issue');
     return { ok: false, error: describeIssue(issue) };
   }
   const config = toNodeConfig(checked.data);

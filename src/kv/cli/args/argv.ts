@@ -1,23 +1,23 @@
 /**
- * Arguments that stand for themselves: those behind `--`, a lone `-`, and `help` as a key or a value. yargs keeps what follows `--`
- * from a command's positionals, reads a lone `-` as the empty text, and takes a last `help` for a wish to be helped; each would store another
- * value than the one that was typed, or none, and end with 0. So each is marked before yargs sees it, which then takes it for a word like any
- * other, and the mark is taken off before a command does. The mark is the one character that no argument of a process can hold.
+ * Prepares raw arguments for yargs, which would otherwise misread some keys and values and still exit with 0.
+ *
+ * yargs drops positionals after `--`, reads `-` as an empty string and treats a trailing `help` as `--help`. Such
+ * literals are prefixed with NUL, which no real argument can contain, and a middleware removes the prefix.
  */
 import { UsageError } from '../common/errors.js';
 import { shorten } from '../render/format.js';
 
 const MARK = '\0';
-/** As yargs' completion script asks. */
+/** Passed by the shell completion script. */
 const COMPLETIONS = '--get-yargs-completions';
-/** Commands whose words are keys and values. */
+/** Commands whose positionals are keys and values. */
 const KEY_COMMANDS: ReadonlySet<string> = new Set(['put', 'get', 'del', 'list', 'locate']);
 
 const beforeSeparator = (args: readonly string[]) => (args.includes('--') ? args.slice(0, args.indexOf('--')) : args);
 
-/** The same arguments without the first `--`, with every one that is literal marked. */
+/** Removes the first `--` and marks every literal argument. */
 export function markLiterals(args: readonly string[]): string[] {
-  // The shell asks what may stand where a half-typed `--` is: that is no end of flags.
+  // During completion `--` is a partly typed flag, not a separator.
   if (args[0] === COMPLETIONS) return [...args];
   const flags = beforeSeparator(args);
   const literals = args.slice(flags.length + 1);
@@ -34,17 +34,14 @@ const unmarked = (value: unknown): unknown => {
   return Array.isArray(value) ? value.map(unmarked) : value;
 };
 
-/** In place, as yargs wants it of a middleware: under every name that an argument goes by. */
+/** yargs middleware that removes the marks in place. */
 export function unmarkArguments(args: Record<string, unknown>): void {
   for (const [name, value] of Object.entries(args)) args[name] = unmarked(value);
 }
 
 const QUOTED_ARGUMENT_WIDTH = 40;
 
-/**
- * The same arguments with the values of a flag that is given several times joined by commas: yargs, which is told to take
- * everything as it is typed, would keep the last one only.
- */
+/** Joins the values of repeated `flags` with commas. As configured, yargs would keep only the last one. */
 export function joinRepeated(args: readonly string[], flags: readonly string[]): string[] {
   const joined: string[] = [];
   const positions = new Map<string, number>();
@@ -66,27 +63,20 @@ export function joinRepeated(args: readonly string[], flags: readonly string[]):
   return joined;
 }
 
-/**
- * Refuses `--dry-run=1` and `--dry-run=yes`: yargs takes anything but `true` for false there, and what was only to be shown would
- * begin. `parsed`: what yargs has made of `args`.
- */
+/** Rejects `--dry-run=1` and `--dry-run=yes`. yargs reads anything but `true` as false, which would start the plan. */
 export function checkBooleanFlags(args: readonly string[], parsed: Readonly<Record<string, unknown>>): void {
   for (const arg of beforeSeparator(args)) {
     const [, name = '', value] = /^--([^=]+)=(.*)$/s.exec(arg) ?? [];
     if (value === undefined || value === 'true' || value === 'false' || typeof parsed[name] !== 'boolean') continue;
-    throw new UsageError(`--${name}: is given without a value, or with true or false, not ${JSON.stringify(value)}`);
+    throw new UsageError(`--${name}: must be true or false, not ${JSON.stringify(value)}`);
   }
 }
 
-/**
- * Refuses `-hello` and `- the end`: to yargs they are flags of one letter each, `-h` among them. It would show help and end with 0, and what was
- * to be stored would not be.
- */
+/** Rejects values such as `-hello`. yargs would find `-h` in them, print help and exit with 0 without writing. */
 export function checkShortFlags(args: readonly string[]): void {
   for (const arg of beforeSeparator(args)) {
     if (!/^-(?!-).*h/s.test(arg) || /^-[hlo]+$/.test(arg)) continue;
-    throw new UsageError(
-      `${JSON.stringify(shorten(arg, QUOTED_ARGUMENT_WIDTH))} is no flag; a key or value that begins with - goes behind --`,
-    );
+    const quoted = JSON.stringify(shorten(arg, QUOTED_ARGUMENT_WIDTH));
+    throw new UsageError(`unknown flag ${quoted}; put keys and values that start with - after --`);
   }
 }

@@ -14,32 +14,32 @@ export interface GlobalOptions {
 const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003';
 const FORMATS: readonly OutputFormat[] = ['table', 'json', 'yaml'];
 
-/** To `quorate` itself; commands inherit them. */
+/** Adds the options that every command inherits. */
 export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   const endpoints = env['QUORATE_ENDPOINTS'];
   return yargs
     .option('endpoints', {
       type: 'string',
       requiresArg: true,
-      describe: 'nodes to talk to, separated by commas (QUORATE_ENDPOINTS)',
+      describe: 'Comma-separated node URLs (env: QUORATE_ENDPOINTS)',
       default: endpoints === undefined || endpoints === '' ? DEFAULT_ENDPOINTS : endpoints,
     })
     .option('output', {
       alias: 'o',
       choices: FORMATS,
       requiresArg: true,
-      describe: 'how to print answers',
+      describe: 'Output format',
       default: 'table' as OutputFormat,
     })
     .option('timeout', {
       type: 'string',
       requiresArg: true,
-      describe: 'for each request with its retries',
+      describe: 'Timeout per request, including retries',
       default: '10s',
     });
 }
 
-/** Of a command with subcommands, which would inherit them otherwise: `reshard cancel --dry-run` would be taken, and cancel. */
+/** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */
 export function localOptions<O extends Readonly<Record<string, Options>>>(options: O): O {
   const own = Object.entries(options).map(([name, option]) => [name, { ...option, global: false }]);
   return Object.fromEntries(own) as O;
@@ -58,14 +58,13 @@ export const IDEMPOTENCY_KEY_OPTION = valueOption('Token that makes it safe to r
 export const ENC_OPTION = {
   choices: ['utf8', 'b64url'] as const,
   requiresArg: true,
-  describe: 'how the key is written on the command line',
+  describe: 'Encoding of keys on the command line',
   default: 'utf8' as 'utf8' | 'b64url',
 };
 
-/** What both kinds of plans may be held to. */
 export const PLAN_LIMIT_OPTIONS = {
-  'max-pause': valueOption('the pause to aim at; some slots may take longer'),
-  'max-rate': valueOption('what its copies may send each second, like 10MiB'),
+  'max-pause': valueOption('Target write pause per batch, e.g. 50ms (best effort)'),
+  'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
 } as const;
 
 export interface PlanLimits {
@@ -75,7 +74,7 @@ export interface PlanLimits {
 
 const RATE_BYTES_MIN = 1024;
 
-/** Of `PLAN_LIMIT_OPTIONS`: only what was said. */
+/** Parses `PLAN_LIMIT_OPTIONS`. The result contains only the limits that were given. */
 export function parsePlanLimits(args: {
   readonly maxPause: string | undefined;
   readonly maxRate: string | undefined;
@@ -83,7 +82,7 @@ export function parsePlanLimits(args: {
   const { maxPause, maxRate } = args;
   const rateBytes = maxRate === undefined ? undefined : parseByteSize('--max-rate', maxRate);
   if (rateBytes !== undefined && rateBytes < RATE_BYTES_MIN) {
-    throw new UsageError(`--max-rate: must be 1KiB or more, not ${JSON.stringify(maxRate)}`);
+    throw new UsageError(`--max-rate: must be at least 1KiB, not ${JSON.stringify(maxRate)}`);
   }
   return {
     ...(maxPause === undefined ? {} : { maxPauseMs: parseDuration('--max-pause', maxPause) }),

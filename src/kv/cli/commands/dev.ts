@@ -1,3 +1,4 @@
+/** `quorate dev`: parses the options. The supervisor in `../dev/` is loaded only when the command runs. */
 import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/cluster-limits.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
@@ -14,21 +15,21 @@ const optional = (flag: string, text: string | undefined, min: number, max: numb
 export const devCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'dev',
-    'run a whole cluster on this machine',
+    'Run a local development cluster',
     (command) =>
       command
-        .option('nodes', valueOption('nodes of a new cluster [default: 3]'))
-        .option('shards', valueOption('shards of a new cluster [default: 2]'))
-        .option('replicas', valueOption('replicas of each shard [default: 3]'))
+        .option('nodes', valueOption('Number of nodes in a new cluster (default: 3)'))
+        .option('shards', valueOption('Number of shards in a new cluster (default: 2)'))
+        .option('replicas', valueOption('Replicas per shard in a new cluster (default: 3)'))
         .option('data', {
           type: 'string',
           requiresArg: true,
           default: './.quorate',
-          describe: 'where the data is kept',
+          describe: 'Data directory',
         })
-        .option('port', valueOption("the first node's HTTP port [default: 7001]"))
-        .option('fresh', booleanOption('throw earlier data of the directory away'))
-        .option('restart', booleanOption('start a node that dies again (--no-restart: do not)', true)),
+        .option('port', valueOption('HTTP port of the first node (default: 7001)'))
+        .option('fresh', booleanOption('Delete existing data before starting'))
+        .option('restart', booleanOption('Restart nodes that exit (disable with --no-restart)', true)),
     async (args) => {
       const options = {
         nodes: optional('--nodes', args.nodes, 0, NODES_MAX),

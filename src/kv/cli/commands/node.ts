@@ -1,3 +1,4 @@
+/** `quorate node` and `quorate config print`, which take the same configuration flags. */
 import type { Argv } from 'yargs';
 import type { ConfigValue } from '../../config/config.js';
 import type { GlobalOptions } from '../args/options.js';
@@ -6,7 +7,7 @@ import { loadConfig, withConfigFlags } from '../node/config-flags.js';
 import { renderTable } from '../render/table.js';
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command('node', 'run one node in the foreground', withConfigFlags, async (args) => {
+  yargs.command('node', 'Run a node in the foreground', withConfigFlags, async (args) => {
     const loaded = await loadConfig(args);
     const { runNode } = await import('../node/run-node.js');
     await runNode(loaded.config);
@@ -21,20 +22,20 @@ function render(colors: Colors, values: readonly ConfigValue[]): Promise<string>
     valueText(value),
     origin === '' ? colors.dim(source) : `${source} ${origin}`,
   ]);
-  return renderTable(colors, [{ title: 'FIELD' }, { title: 'VALUE' }, { title: 'FROM' }], rows);
+  return renderTable(colors, [{ title: 'FIELD' }, { title: 'VALUE' }, { title: 'SOURCE' }], rows);
 }
 
 export const configCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command('config', "a node's configuration", (command) =>
+  yargs.command('config', 'Inspect node configuration', (command) =>
     command
       .command(
         'print',
-        'the configuration in force, and where each value came from',
+        'Print the effective configuration and the source of each value',
         (sub) => withConfigFlags(sub),
         async (args) => {
           const loaded = await loadConfig(args);
           await print(args.output, loaded.provenance, (colors) => render(colors, loaded.provenance));
         },
       )
-      .demandCommand(1, 'name what to do: print'),
+      .demandCommand(1, 'missing subcommand: print'),
   );

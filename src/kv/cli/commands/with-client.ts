@@ -1,4 +1,4 @@
-/** A client for the time of one command. Loaded only where a command really talks to nodes: start-up time is felt. */
+/** Provides a client for the duration of a command. Imports it lazily, to keep `--help` and usage errors fast. */
 import type { QuorateClient } from '../../client/index.js';
 import type { GlobalOptions } from '../args/options.js';
 import { parseDuration, parseEndpoints } from '../args/values.js';
@@ -9,7 +9,7 @@ export async function withClient<T>(globals: GlobalOptions, use: (client: Quorat
   const endpoints = parseEndpoints(globals.endpoints);
   const timeoutMs = Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', globals.timeout));
   const { QuorateClient } = await import('../../client/index.js');
-  // One request at a time gains nothing from the map: any node passes it on.
+  // Fetching the shard map does not pay off for a few requests: any node forwards them.
   const client = new QuorateClient({ endpoints, timeoutMs, failFast: true, direct: false });
   try {
     return await use(client);

@@ -1,7 +1,4 @@
-/**
- * How a command ends: 0 done, 1 refused or failed, 2 wrong usage, 3 outcome unknown; and one line on stderr that says why and
- * what to do.
- */
+/** Maps errors to an exit code and a one-line message with a hint on what to do. */
 import type { ErrorCode, QuorateError } from '../../client/index.js';
 
 export const ExitCode = { Ok: 0, Failed: 1, Usage: 2, OutcomeUnknown: 3 } as const;
@@ -29,27 +26,27 @@ function hintOf(error: QuorateError): string {
   switch (error.code) {
     case 'unavailable':
       return error.status === 0
-        ? "start a cluster with 'quorate dev', or name a running one with --endpoints"
-        : "try again; 'quorate status' tells more";
+        ? "check --endpoints, or start a cluster with 'quorate dev'"
+        : "retry, or see 'quorate status'";
     case 'no_leader':
     case 'slot_moving':
-      return "nothing was changed, try again; 'quorate status' tells more";
+      return "nothing was changed; retry, or see 'quorate status'";
     case 'overloaded':
-      return 'nothing was changed, try again later';
+      return 'nothing was changed; retry later';
     case 'outcome_unknown':
-      return 'look before you try again';
+      return 'check the result before retrying';
     case 'conflict':
-      return "'quorate reshard status' shows what is in progress";
+      return "see 'quorate reshard status'";
     default:
       return '';
   }
 }
 
-// By name, not by class: the class comes with the client, which a wrong flag should not have to load.
+// `instanceof` would require loading the client even for a usage error.
 const isQuorateError = (error: Error): error is QuorateError =>
   error.name === 'QuorateError' || error.name === 'OutcomeUnknown';
 
-/** What client or node call malformed was wrong on the command line: it would be refused at any time, by any cluster. */
+/** A malformed request is a usage error even if only the server detects it. */
 function exitCodeOf({ code }: QuorateError): ExitCode {
   switch (code) {
     case 'outcome_unknown':
@@ -64,17 +61,14 @@ function exitCodeOf({ code }: QuorateError): ExitCode {
   }
 }
 
-/**
- * Says what to do in a command's own words where a node refuses the call with one of these codes. There is something to do
- * about the cluster then, so it is no wrong usage.
- */
+/** Runs `call`, adding a command-specific hint to errors with the given codes. These never count as usage errors. */
 export async function withHints<T>(hints: Partial<Record<ErrorCode, string>>, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
     if (!(error instanceof Error && isQuorateError(error))) throw error;
     const hint = hints[error.code];
-    // Where nobody answers at all, what to do is the same for all commands.
+    // An unreachable cluster gets the same hint for every command.
     const unreachable = error.code === 'unavailable' && error.status === 0;
     if (hint === undefined || unreachable) throw error;
     throw new CliError(
@@ -84,17 +78,17 @@ export async function withHints<T>(hints: Partial<Record<ErrorCode, string>>, ca
   }
 }
 
-/** Of writes: on a key nothing else is in conflict. */
-export const WRITE_HINTS: Partial<Record<ErrorCode, string>> = { conflict: 'give another --idempotency-key' };
+/** A key write conflicts only when an idempotency key is reused for a different request. */
+export const WRITE_HINTS: Partial<Record<ErrorCode, string>> = { conflict: 'use a different --idempotency-key' };
 
-/** Joined lines and no control characters: details may quote what a server sent. */
+/** Removes line breaks and control characters, since a message may quote a server response. */
 const oneLine = (text: string): string => text.replaceAll(/\s*[\n\r]\s*/g, ' ').replaceAll(/\p{Cc}/gu, '?');
 
-/** What to do where the system refuses a node something, by its code. */
+/** Hints for system errors at node startup. */
 const SYSTEM_HINTS: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'another program listens there: end it, or set listen.http and listen.peer',
-  EADDRNOTAVAIL: 'this machine has no such address: set listen.http and listen.peer',
-  EACCES: 'run it as a user who may do that, or name another place',
+  EADDRINUSE: 'stop the process using that port, or change listen.http and listen.peer',
+  EADDRNOTAVAIL: 'set listen.http and listen.peer to addresses of this host',
+  EACCES: 'check permissions, or use a different path or port',
 };
 
 function systemHint(error: Error): string {

@@ -1,6 +1,6 @@
 /**
- * A directory with those above it, made one after the other. Node's own `recursive` tries for ever, and hears no signal, where
- * the one above is there and takes no directories, as `/proc`.
+ * Creates a directory and its parents. Node's `recursive` option loops forever, ignoring signals, under a parent such
+ * as `/proc` that exists but accepts no subdirectories.
  */
 
 import { existsSync, mkdirSync } from 'node:fs';
@@ -14,8 +14,8 @@ export function makeDirectory(path: string): void {
   try {
     mkdirSync(directory);
   } catch (error) {
-    // Somebody else may have been faster.
+    // Another process may have created it.
     if (existsSync(directory)) return;
-    throw new CliError(`cannot make the directory ${directory} (${(error as Error).message}); name another one`);
+    throw new CliError(`cannot create directory ${directory}: ${(error as Error).message}`);
   }
 }

@@ -1,13 +1,11 @@
 /**
- * The directory of a development cluster:
+ * Manages the data directory of a development cluster.
  *
- * ```
- * DIR/quorate-dev.json   what the cluster was made of; also the mark by which the directory is known as ours
- * DIR/dev.pid            who runs it now
- * DIR/n1/node.yaml       written at every start
- * DIR/n1/data/           the node's data
- * DIR/n1/node.log        what it says; the previous one is node.log.1
- * ```
+ *     quorate-dev.json   initial topology; also marks the directory as safe to wipe
+ *     dev.pid            lock file: PID and start time of the supervisor
+ *     n1/node.yaml       rewritten at every start
+ *     n1/data/           node data
+ *     n1/node.log        node output, rotated to node.log.1
  */
 
 import {
@@ -39,11 +37,11 @@ const markerSchema = z.strictObject({
   nodes: z.int().min(2),
   shards: z.int().min(1),
   replicas: z.int().min(2),
-  /** Of the first node's HTTP when the directory was made; peers know each other by ports counted from it. */
+  /** The first node's original HTTP port. Peer ports are derived from it and never change. */
   port: z.int().min(1),
 });
 
-/** What a cluster is made of; fixed when its directory is made. */
+/** Fixed when the directory is created. */
 export interface Topology {
   readonly nodes: number;
   readonly shards: number;
@@ -62,14 +60,12 @@ export interface NodeFiles {
 
 const HOST = '127.0.0.1';
 
-/** null: nothing is there yet. Throws where something is that is not ours, or of a version that we do not know. */
+/** Returns null for an empty or missing directory. Throws on unrelated files or an unsupported format. */
 export function readTopology(directory: string): Topology | null {
   const file = join(directory, MARKER);
   if (!existsSync(file)) {
     if (existsSync(directory) && readdirSync(directory).some((name) => name !== LOCK)) {
-      throw new CliError(
-        `${directory} holds something else than a development cluster; name another directory with --data`,
-      );
+      throw new CliError(`${directory} is not empty and is not a dev cluster; use a different --data`);
     }
     return null;
   }
@@ -77,11 +73,11 @@ export function readTopology(directory: string): Topology | null {
   try {
     parsed = JSON.parse(readFileSync(file, 'utf8'));
   } catch {
-    throw new CliError(`${file} is damaged; --fresh throws the directory's data away and starts anew`);
+    throw new CliError(`${file} is corrupt; use --fresh to delete the data and start over`);
   }
   const marker = markerSchema.safeParse(parsed);
   if (!marker.success) {
-    throw new CliError(`${file} is of a version that this program does not know; use another directory with --data`);
+    throw new CliError(`${file} has an unsupported format; use a different --data`);
   }
   const { nodes, shards, replicas, port } = marker.data;
   return { nodes, shards, replicas, port };
@@ -92,15 +88,15 @@ export function writeTopology(directory: string, topology: Topology): void {
   writeFileSync(join(directory, MARKER), `${JSON.stringify({ format: FORMAT, ...topology }, null, 2)}\n`);
 }
 
-/** Throws the data away. Refuses a directory that does not bear our mark. The lock must be held, and stays. */
+/** Deletes everything but the lock, which the caller must hold. Throws if the marker file is missing. */
 export function wipe(directory: string): void {
   if (!existsSync(directory)) return;
   const found = readdirSync(directory).filter((name) => name !== LOCK);
   if (found.length === 0) return;
   if (!found.includes(MARKER)) {
-    throw new CliError(`--fresh: ${directory} does not look like a development cluster, so nothing in it was touched`);
+    throw new CliError(`--fresh: ${directory} is not a dev cluster; nothing was deleted`);
   }
-  // The mark goes last: a wipe that was cut off can be repeated.
+  // Delete the marker last, so that an interrupted wipe can be repeated.
   for (const name of found) if (name !== MARKER) rmSync(join(directory, name), { recursive: true, force: true });
   rmSync(join(directory, MARKER));
 }
@@ -120,7 +116,7 @@ export function filesOf(directory: string, topology: Topology, httpPort: number)
   });
 }
 
-/** Written anew at every start, so that a new version's needs are met; settings are tuned by `QUORATE_*`. */
+/** Runs at every start, so that the files always match the installed version. */
 export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology): void {
   const peers = Object.fromEntries(nodes.map((node) => [node.id, `${HOST}:${node.peerPort}`]));
   for (const node of nodes) {
@@ -141,26 +137,23 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
 export const baseUrl = (node: NodeFiles): string => `http://${HOST}:${node.httpPort}`;
 
 export interface DirectoryLock {
-  /** True: whoever held it before died without giving it back, so its nodes may still be ending. */
+  /** True if the previous holder died without unlocking. Its nodes may still be shutting down. */
   readonly wasStale: boolean;
   release(): void;
 }
 
-/**
- * When a process began, in the kernel's ticks since boot (field 22 of /proc/PID/stat); empty where that cannot be seen.
- * Tells a process from a later one that was given the same id.
- */
+/** Returns the start time of a process (field 22 of /proc/PID/stat), or '' if unavailable. Detects PID reuse. */
 function startTimeOf(pid: number): string {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The name in the second field may hold anything, parentheses too.
+    // The command name in field 2 may itself contain parentheses.
     return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19] ?? '';
   } catch {
     return '';
   }
 }
 
-/** `PID BEGINNING`, as the lock file has it. */
+/** `owner` is the content of the lock file. */
 function isRunning(owner: string): boolean {
   const [pidText, startTime] = owner.trim().split(' ');
   const pid = Number.parseInt(pidText ?? '', 10);
@@ -174,13 +167,13 @@ function isRunning(owner: string): boolean {
   return now === '' || startTime === undefined || startTime === now;
 }
 
-/** A directory that nothing was put into goes as it came. */
+/** Also removes the directory if nothing was written to it. */
 function unlock(directory: string, file: string): void {
   rmSync(file, { force: true });
   if (readdirSync(directory).length === 0) rmdirSync(directory);
 }
 
-/** One `dev` a directory. Throws where another one runs. */
+/** Takes the lock, replacing a stale one. Throws if another supervisor holds it. */
 export function lockDirectory(directory: string): DirectoryLock {
   const file = join(directory, LOCK);
   makeDirectory(directory);
@@ -197,10 +190,10 @@ export function lockDirectory(directory: string): DirectoryLock {
     const owner = readFileSync(file, 'utf8');
     if (isRunning(owner)) {
       const pid = owner.split(' ')[0];
-      throw new CliError(`another quorate dev (process ${pid}) runs on ${directory}; stop it, or use another --data`);
+      throw new CliError(`${directory} is in use by quorate dev (pid ${pid}); stop it or use a different --data`);
     }
     wasStale = true;
     unlinkSync(file);
   }
-  throw new CliError(`cannot take ${file}: another quorate dev is starting on ${directory}`);
+  throw new CliError(`cannot lock ${file}: another quorate dev is starting on ${directory}`);
 }

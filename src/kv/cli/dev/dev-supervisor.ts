@@ -1,6 +1,4 @@
-/**
- * A whole cluster on this machine: a process for each node, watched over until somebody ends it all.
- */
+/** Starts the node processes of a development cluster, waits for readiness and stops them. */
 
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +11,7 @@ import { probeCluster } from './readiness.js';
 const POLL_MS = 150;
 const REMINDER_INTERVAL_MS = 15_000;
 const STOP_GRACE_MS = 5_000;
-/** A node that dies so often before the cluster is up will not come up. */
+/** Startup fails once a node has crashed this many times. */
 const STARTUP_CRASHES_MAX = 3;
 
 export interface SupervisorOptions {
@@ -47,18 +45,18 @@ export class DevSupervisor {
     const { restart } = this.#options;
     if (node.crashes < STARTUP_CRASHES_MAX && (restart || !allDown)) return;
     this.#startupError ??= new CliError(
-      `${node.files.id} does not start: ${lastLogLine(node.files)}; see ${node.files.log}`,
+      `${node.files.id} failed to start: ${lastLogLine(node.files)}; see ${node.files.log}`,
     );
   }
 
-  /** The cluster once every shard has a leader and every node that runs is ready; null where it was stopped before. */
+  /** Waits until every node is ready and every shard has a leader. Returns null if stopped first. */
   async ready(): Promise<ClusterView | null> {
     const { send, report } = this.#options;
     let reminderMs = performance.now() + REMINDER_INTERVAL_MS;
     for (;;) {
       if (this.#stopped) return null;
       if (this.#startupError !== null) throw this.#startupError;
-      // A node that stays dead is nobody to wait for.
+      // With --no-restart, skip nodes that have exited.
       const awaited = this.#processes.filter((node) => this.#options.restart || node.running);
       const state = await probeCluster(
         awaited.map((node) => baseUrl(node.files)),
@@ -67,7 +65,7 @@ export class DevSupervisor {
       if (state.ready) return state.view;
       if (performance.now() > reminderMs) {
         reminderMs += REMINDER_INTERVAL_MS;
-        if (!this.#stopped) report(`still waiting: ${state.waitingFor}; the nodes' logs: ${this.#logs()}`);
+        if (!this.#stopped) report(`still waiting: ${state.waitingFor}; logs: ${this.#logs()}`);
       }
       await sleep(POLL_MS);
     }
@@ -77,25 +75,25 @@ export class DevSupervisor {
     return this.#processes.map((node) => node.files.log).join(' ');
   }
 
-  /** Resolves when no node is left. */
+  /** Stops all nodes gracefully and waits for them to exit. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#processes.map((node) => node.stop(STOP_GRACE_MS)));
   }
 
-  /** At once, without asking. */
+  /** Sends SIGKILL to all nodes. */
   kill(): void {
     this.#stopped = true;
     for (const node of this.#processes) node.kill();
   }
 }
 
-/** The last line a node wrote: most often why it died. */
+/** The last log line usually gives the reason for a crash. */
 function lastLogLine({ log }: NodeFiles): string {
   try {
     const lines = readFileSync(log, 'utf8').trimEnd().split('\n');
-    return lines.at(-1)?.slice(0, 300) ?? 'it said nothing';
+    return lines.at(-1)?.slice(0, 300) ?? 'no output';
   } catch {
-    return 'it said nothing';
+    return 'no output';
   }
 }

@@ -1,6 +1,4 @@
-/**
- * One node's process under `dev`: started, started again with growing pauses when it dies, stopped in the end.
- */
+/** Runs one node as a child process and restarts it with exponential backoff. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, renameSync, statSync } from 'node:fs';
@@ -9,11 +7,11 @@ import { DEV_CHILD_VARIABLE, NODE_ENVIRONMENT } from '../node/runtime-flags.js';
 import type { NodeFiles } from './dev-directory.js';
 
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
-/** A node that has run so long starts afresh with the shortest pause. */
+/** Uptime after which the backoff and crash count reset. */
 const STABLE_UPTIME_MS = 30_000;
 const LOG_BYTES_MAX = 16 * 1024 * 1024;
 
-/** What makes one node differ from the next: taken from its own file, never from the environment of all. */
+/** Removed from the child's environment, where they would override its configuration file. */
 const PER_NODE_VARIABLES = [
   'id',
   'data_dir',
@@ -29,11 +27,11 @@ const PER_NODE_VARIABLES = [
 
 export interface NodeProcessOptions {
   readonly files: NodeFiles;
-  /** Program and first arguments; `node --config FILE` follows. */
+  /** Executable and leading arguments. `node --config FILE` is appended. */
   readonly program: readonly string[];
   readonly restart: boolean;
   readonly report: (line: string) => void;
-  /** Called after each death that was not asked for. */
+  /** Called after each unexpected exit. */
   readonly onCrash: (node: NodeProcess) => void;
 }
 
@@ -49,7 +47,6 @@ export class NodeProcess {
   #timer: NodeJS.Timeout | null = null;
   #stopping = false;
   #backoffMs: number = BACKOFF_MS.first;
-  /** Deaths since it last ran steadily. */
   #crashes = 0;
   #exited: Promise<void> = Promise.resolve();
 
@@ -72,12 +69,12 @@ export class NodeProcess {
   start(): void {
     const { files, program } = this.#options;
     const [command, ...args] = program;
-    if (command === undefined) throw new Error('invariant: a program has a name');
+    if (command === undefined) throw new Error('invariant: program is not empty');
     if (existsSync(files.log) && statSync(files.log).size > LOG_BYTES_MAX) renameSync(files.log, `${files.log}.1`);
     const log = openSync(files.log, 'a');
     const startedMs = performance.now();
-    // A session of its own: Ctrl-C reaches `dev` alone, which then stops its nodes in order. The channel tells a node when
-    // `dev` has ended, however that came about.
+    // Detached, so that Ctrl-C reaches only the supervisor. The IPC channel lets the node detect the supervisor's exit,
+    // even by SIGKILL.
     const child = spawn(command, [...args, 'node', '--config', files.config], {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
@@ -108,15 +105,15 @@ export class NodeProcess {
     if (restart) {
       const delayMs = this.#backoffMs;
       this.#backoffMs = Math.min(BACKOFF_MS.max, delayMs * 2);
-      report(`${files.id} died (${cause}); starting it again in ${delayMs / 1_000} s; its log: ${files.log}`);
+      report(`${files.id} exited (${cause}); restarting in ${delayMs / 1_000}s; log: ${files.log}`);
       this.#timer = setTimeout(() => this.start(), delayMs);
     } else {
-      report(`${files.id} died (${cause}) and stays dead (--no-restart); its log: ${files.log}`);
+      report(`${files.id} exited (${cause}); not restarting (--no-restart); log: ${files.log}`);
     }
     onCrash(this);
   }
 
-  /** SIGTERM, and SIGKILL to whoever has not ended after `grace_ms`. */
+  /** Sends SIGTERM, then SIGKILL after `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     if (this.#timer !== null) clearTimeout(this.#timer);

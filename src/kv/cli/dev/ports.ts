@@ -1,4 +1,4 @@
-/** Whether the ports a cluster needs are free, before anything is started on them. */
+/** Checks that the ports of a development cluster are free before starting it. */
 
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -7,7 +7,7 @@ import { CliError } from '../common/errors.js';
 const HOST = '127.0.0.1';
 const RETRY_MS = 100;
 
-/** Resolves with the code of why not, or null if the port can be had. */
+/** Returns the bind error code, or null if the port is free. */
 function probe(port: number): Promise<string | null> {
   return new Promise((resolve) => {
     const server = createServer();
@@ -16,10 +16,7 @@ function probe(port: number): Promise<string | null> {
   });
 }
 
-/**
- * Throws with a line that names the first port that is taken. `patienceMs`: how long to wait for ports that are being
- * given up.
- */
+/** Throws for the first port that is still unavailable after `waitMs`. */
 export async function checkPorts(ports: readonly number[], waitMs: number): Promise<void> {
   const endMs = performance.now() + waitMs;
   for (const port of ports) {
@@ -30,8 +27,8 @@ export async function checkPorts(ports: readonly number[], waitMs: number): Prom
         await sleep(RETRY_MS);
         continue;
       }
-      const why = code === 'EADDRINUSE' ? 'is taken' : `cannot be had (${code})`;
-      throw new CliError(`port ${port} ${why}; end what uses it, or choose other ports with --port`);
+      const why = code === 'EADDRINUSE' ? 'is already in use' : `is unavailable (${code})`;
+      throw new CliError(`port ${port} ${why}; free it or use a different --port`);
     }
   }
 }

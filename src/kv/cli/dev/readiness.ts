@@ -1,4 +1,4 @@
-/** Whether a whole development cluster can take requests: every node ready, every shard and the controller led. */
+/** Checks that every node of a development cluster is ready and every Raft group has a leader. */
 import { type ClusterView, type HttpResponse, type HttpSend, QuorateClient } from '../../client/index.js';
 
 const PROBE_MS = 1_000;
@@ -11,12 +11,12 @@ const waitingFor = (what: string): Readiness => ({ ready: false, waitingFor: wha
 
 function checkLeaders(view: ClusterView): Readiness {
   if (view.controller.leader === null) return waitingFor('the controller has no leader');
-  if (view.shards.length === 0) return waitingFor('there is no shard yet');
+  if (view.shards.length === 0) return waitingFor('no shards exist yet');
   const leaderless = view.shards.find((shard) => shard.leader === null);
   return leaderless === undefined ? { ready: true, view } : waitingFor(`shard ${leaderless.id} has no leader`);
 }
 
-/** As the node says; nothing where it does not. */
+/** Returns `: <detail>` from an error response, or '' if it has none. */
 function detailSuffix({ body }: HttpResponse): string {
   try {
     const { detail } = JSON.parse(body.toString('utf8')) as { readonly detail?: unknown };
@@ -26,7 +26,7 @@ function detailSuffix({ body }: HttpResponse): string {
   }
 }
 
-/** Asks each node of `bases` in turn; never throws. */
+/** Probes each base URL in turn. Never throws. */
 export async function probeCluster(bases: readonly string[], send: HttpSend): Promise<Readiness> {
   let last: Readiness = waitingFor('no node is running');
   for (const base of bases) {
@@ -37,7 +37,7 @@ export async function probeCluster(bases: readonly string[], send: HttpSend): Pr
       last = checkLeaders(await client.cluster());
       if (!last.ready) return last;
     } catch {
-      return waitingFor(`${base} does not answer`);
+      return waitingFor(`${base} is unreachable`);
     }
   }
   return last;

@@ -1,4 +1,4 @@
-/** `quorate dev`: from flags to a running cluster, and to its end. */
+/** Implements `quorate dev`: prepares the directory, starts the cluster and runs until a signal arrives. */
 
 import { resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
@@ -21,7 +21,7 @@ import {
 import { DevSupervisor } from './dev-supervisor.js';
 import { checkPorts } from './ports.js';
 
-/** undefined: not given. */
+/** A field is undefined if its flag was not given. */
 export interface DevOptions {
   readonly nodes: number | undefined;
   readonly shards: number | undefined;
@@ -31,31 +31,29 @@ export interface DevOptions {
   readonly fresh: boolean;
   readonly restart: boolean;
   readonly output: OutputFormat;
-  /** How to run this program again: interpreter, its flags, the program's file. */
+  /** Command line that runs this CLI: the Node executable, its flags and the script. */
   readonly program: readonly string[];
 }
 
 const DEFAULTS: Topology = { nodes: 3, shards: 2, replicas: 3, port: 7001 };
-/** Nodes of a `dev` that was killed need a moment to notice. */
+/** Time for the nodes of a killed supervisor to release their ports. */
 const STALE_LOCK_WAIT_MS = 6_000;
 
 function newTopology(options: DevOptions): Topology {
   const nodes = options.nodes ?? DEFAULTS.nodes;
   const replicas = options.replicas ?? Math.min(DEFAULTS.replicas, nodes);
-  if (nodes < 2) throw new UsageError('--nodes: a cluster needs at least two nodes, so that a shard lives on two');
-  if (replicas > nodes) throw new UsageError(`--replicas: is ${replicas}, but there are only ${nodes} nodes`);
+  if (nodes < 2) throw new UsageError('--nodes: a cluster needs at least two nodes');
+  if (replicas > nodes) throw new UsageError(`--replicas: ${replicas} exceeds the number of nodes (${nodes})`);
   return { nodes, replicas, shards: options.shards ?? DEFAULTS.shards, port: options.port ?? DEFAULTS.port };
 }
 
-/** Flags that shape a new cluster do nothing to one that exists; that is said once. */
+/** Warns about topology flags that differ from the existing cluster. */
 function warnIgnored(options: DevOptions, topology: Topology, directory: string): void {
   const ignored = (['nodes', 'shards', 'replicas'] as const)
     .filter((name) => options[name] !== undefined && options[name] !== topology[name])
-    .map((name) => `--${name} ${options[name]} (it has ${topology[name]})`);
+    .map((name) => `--${name} ${options[name]} (created with ${topology[name]})`);
   if (ignored.length === 0) return;
-  warn(
-    `${directory} holds a cluster already: ignoring ${ignored.join(', ')}; 'quorate reshard' changes shards, --fresh starts anew`,
-  );
+  warn(`${directory} already has a cluster: ignoring ${ignored.join(', ')}; use 'quorate reshard' or --fresh`);
 }
 
 interface Prepared {
@@ -65,21 +63,19 @@ interface Prepared {
 
 async function prepare(options: DevOptions, directory: string, lock: DirectoryLock): Promise<Prepared> {
   const found = options.fresh ? null : readTopology(directory);
-  // Flags that shape a new cluster are looked at only where there is none, and before anything is thrown away for it.
+  // Validate the flags before --fresh deletes anything.
   const topology = found ?? newTopology(options);
   if (options.fresh) wipe(directory);
   if (found !== null) warnIgnored(options, topology, directory);
   const httpPort = options.port ?? topology.port;
   if (httpPort !== topology.port) {
     const first = topology.port + PEER_PORT_OFFSET;
-    warn(
-      `the nodes of ${directory} know each other by the peer ports from ${first} on, which stay; HTTP goes to ${httpPort}`,
-    );
+    warn(`HTTP ports now start at ${httpPort}; peer ports cannot change and still start at ${first}`);
   }
   const nodes = filesOf(directory, topology, httpPort);
   const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort]);
   const highest = Math.max(...ports);
-  if (highest > 65_535) throw new UsageError(`--port: the last of the ports needed would be ${highest}, beyond 65535`);
+  if (highest > 65_535) throw new UsageError(`--port: the cluster would need port ${highest}, above 65535`);
   if (new Set(ports).size < ports.length) throw new UsageError('--port: HTTP ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
   if (found === null) writeTopology(directory, topology);
@@ -103,12 +99,12 @@ function announce(options: DevOptions, directory: string, { topology, nodes }: P
       '',
       ...curls,
       '',
-      'Ctrl-C stops all of it',
+      'Press Ctrl-C to stop',
     ].join('\n'),
   );
 }
 
-/** Resolves when all nodes have been stopped as asked. Throws where the cluster could not start. */
+/** Resolves after a signal has stopped all nodes. Throws if the cluster fails to start. */
 export async function runDev(options: DevOptions): Promise<void> {
   const directory = resolve(options.data);
   const lock = lockDirectory(directory);
@@ -122,7 +118,7 @@ export async function runDev(options: DevOptions): Promise<void> {
     try {
       const view = await Promise.race([supervisor.ready(), signalled]);
       if (view !== null) {
-        // By what is there: members may have changed since the cluster was made.
+        // Use the live view: membership may have changed since bootstrap.
         const warning = twoReplicaWarning(view.shards);
         if (warning !== null) warn(warning);
         await announce(options, directory, prepared);

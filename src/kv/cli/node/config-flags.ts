@@ -1,4 +1,4 @@
-/** The flags that set a node's configuration, for `node` and `config print`: one for each setting, and the file. */
+/** Defines `--config` and one flag per node setting, and loads the configuration from them. */
 
 import type { Argv } from 'yargs';
 import type { ConfigSources } from '../../config/config.js';
@@ -7,7 +7,7 @@ import { valueOption } from '../args/options.js';
 import { CliError } from '../common/errors.js';
 
 export function withConfigFlags<T>(yargs: Argv<T>): Argv<T & { config: string | undefined }> {
-  const withFile = yargs.option('config', valueOption('the YAML file (QUORATE_CONFIG)'));
+  const withFile = yargs.option('config', valueOption('YAML configuration file (env: QUORATE_CONFIG)'));
   for (const { path, describe } of SETTINGS) {
     withFile.option(flagName(path), { type: 'string', requiresArg: true, describe, group: 'Settings:' });
   }

@@ -1,6 +1,4 @@
-/**
- * The life of a node's process: up to a signal, the end of its supervisor, or a reason why it cannot go on.
- */
+/** Runs a node until a signal arrives, its dev supervisor exits or a fatal error occurs. */
 
 import type { NodeConfig } from '../../config/config.js';
 import { startNode } from '../../node/index.js';
@@ -9,14 +7,14 @@ import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
 import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 
-/** How long a node may take to stop when nobody is left to kill it. */
+/** Shutdown deadline when no supervisor is left to send SIGKILL. */
 const ORPHAN_GRACE_MS = 4_000;
-/** 128 + SIGINT or SIGTERM, as shells count. */
+/** Shell convention: 128 + signal number. */
 const SIGNAL_EXIT = { SIGINT: 130, SIGTERM: 143 } as const;
 
 type StopReason = { readonly kind: 'signal' } | { readonly kind: 'orphaned' };
 
-/** Resolves at the first reason to leave; a second signal ends the process at once. */
+/** Resolves when the node should shut down. A second signal exits immediately. */
 function waitForStop(): Promise<StopReason> {
   return new Promise((resolve) => {
     let signalled = false;
@@ -27,14 +25,14 @@ function waitForStop(): Promise<StopReason> {
         resolve({ kind: 'signal' });
       });
     }
-    // Nodes of `quorate dev` end with it, however it ends: the kernel closes the channel between them.
+    // The kernel closes the IPC channel when `quorate dev` exits, even by SIGKILL.
     if (process.env[DEV_CHILD_VARIABLE] !== '1' || process.channel === undefined) return;
     if (!process.connected) resolve({ kind: 'orphaned' });
     process.on('disconnect', () => resolve({ kind: 'orphaned' }));
   });
 }
 
-/** The channel to a supervisor would keep a process alive whose node never came up. */
+/** Exits explicitly, because an open IPC channel would keep the process alive. */
 function exitOnStartupError(error: unknown): never {
   const { exitCode, line } = describeError(error);
   info(`quorate: ${line}`);
@@ -46,13 +44,13 @@ async function start(config: NodeConfig): ReturnType<typeof startNode> {
   return startNode(config);
 }
 
-/** Ends the process: 0 when the node has stopped as asked, 1 where it could not start or go on. */
+/** Exits with 0 after a graceful shutdown, or 1 after a startup failure or fatal error. */
 export async function runNode(config: NodeConfig): Promise<never> {
   const stopRequested = waitForStop();
-  // A signal during the start ends it: nothing has been promised to anybody yet.
+  // It is safe to exit during startup: no request has been acknowledged yet.
   const started = await Promise.race([start(config).catch(exitOnStartupError), stopRequested.then(() => null)]);
   if (started === null) process.exit(0);
-  info(`node ${config.id} listens on ${started.http}`);
+  info(`node ${config.id} listening on ${started.http}`);
   const end = await Promise.race([
     stopRequested,
     started.closed.then(
@@ -61,12 +59,12 @@ export async function runNode(config: NodeConfig): Promise<never> {
     ),
   ]);
   if (end.kind === 'failed') {
-    // Nothing more may be written or promised: not even an orderly end (F33).
-    info(`quorate: node ${config.id} cannot go on: ${describeError(end.error).line}`);
+    // After a failed write or fsync the disk state is unknown. Skip the graceful shutdown, which would write more.
+    info(`quorate: node ${config.id} failed: ${describeError(end.error).line}`);
     process.exit(1);
   }
   if (end.kind === 'orphaned') setTimeout(() => process.exit(1), ORPHAN_GRACE_MS).unref();
   await started.close();
-  // Whatever else would keep the process alive (the channel to the supervisor) no longer matters.
+  // The IPC channel would keep the process alive.
   process.exit(0);
 }

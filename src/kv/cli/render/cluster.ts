@@ -1,4 +1,4 @@
-/** Nodes of a cluster as a table, for `status` and `nodes`. */
+/** Renders the node table and warnings about reduced redundancy. */
 import type { ClusterView, NodeView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { labelText } from './format.js';
@@ -12,14 +12,14 @@ const COLUMNS: readonly Column[] = [
   { title: 'NODE' },
   { title: 'STATE' },
   { title: 'REPLICAS', right: true },
-  { title: 'LEADS', right: true },
+  { title: 'LEADERS', right: true },
   { title: 'HTTP' },
   { title: 'PEER' },
   { title: 'LABELS' },
   { title: 'SINCE' },
 ];
 
-/** `view`: what the nodes carry; null where that is not known. */
+/** Without `view`, the replica and leader counts show as `-`. */
 export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: ClusterView | null): Promise<string> {
   const rows = nodes.map(({ id, state, http, peer, labels, since }) => {
     const load = view === null ? null : replicasOn(id, view);
@@ -30,7 +30,7 @@ export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: Cl
 }
 
 interface NodeReplicas {
-  /** Ids of shards, in the cluster's order. */
+  /** Shard IDs. */
   readonly replicas: readonly string[];
   readonly leads: readonly string[];
   readonly controller: boolean;
@@ -47,20 +47,17 @@ export function replicasOn(node: string, { shards, controller }: ClusterView): N
 
 type Missing = ClusterView['missing_replicas'][number];
 
-/** `s1, s2 lack a replica: n3 is down since …; rebuild is not allowed`. */
+/** Describes missing replicas, one line per node and reason. */
 export function missingReplicaLines(missing: readonly Missing[]): string[] {
   const groups = new Map<string, string[]>();
   for (const { group, node, since, reason } of missing) {
-    const cause = `${node} is down since ${since}; ${reason}`;
-    const name = group === 'controller' ? 'the controller' : group;
-    groups.set(cause, [...(groups.get(cause) ?? []), name]);
+    const cause = `${node} down since ${since}; ${reason}`;
+    groups.set(cause, [...(groups.get(cause) ?? []), group]);
   }
-  return [...groups].map(
-    ([cause, names]) => `${names.join(', ')} ${names.length === 1 ? 'lacks' : 'lack'} a replica: ${cause}`,
-  );
+  return [...groups].map(([cause, names]) => `missing replica of ${names.join(', ')}: ${cause}`);
 }
 
-/** null: there are none. */
+/** Returns null if no shard has exactly two replicas. */
 export function twoReplicaWarning(
   shards: readonly { readonly id: string; readonly members: readonly unknown[] }[],
 ): string | null {

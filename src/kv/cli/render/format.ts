@@ -1,9 +1,9 @@
-/** Values in the words of people. */
+/** Formats keys, sizes, durations and other values for display. Unknown (null) values show as `-`. */
 
 import { isUtf8 } from 'node:buffer';
 import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
 
-/** Bytes as JSON shows them: text where they are UTF-8, else base64. */
+/** Encodes bytes for JSON: as text if they are valid UTF-8, otherwise as base64. */
 export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return isUtf8(buffer)
@@ -11,7 +11,7 @@ export function encodedBytes(bytes: Uint8Array): { readonly text: string; readon
     : { text: buffer.toString('base64'), encoding: 'base64' };
 }
 
-/** Fit for a terminal: control characters (which could move its cursor or worse) and bytes that are no text are escaped. */
+/** Escapes control characters and invalid UTF-8, so that stored data cannot inject terminal escape sequences. */
 export function printable(bytes: Uint8Array): string {
   const { text, encoding } = encodedBytes(bytes);
   if (encoding === 'utf8') {
@@ -36,7 +36,7 @@ export const shorten = (text: string, length: number): string =>
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
-/** `1.5 MiB`; `-` for what is not known. */
+/** Formats a size as `1.5 MiB`. */
 export function byteText(bytes: number | null): string {
   if (bytes === null) return '-';
   let value = bytes;
@@ -50,7 +50,7 @@ export function byteText(bytes: number | null): string {
 
 export const countText = (count: number | null): string => (count === null ? '-' : String(count));
 
-/** `850ms`, `12.3s`, `4m10s`, `3h05m`; `-` for what is not known. */
+/** Formats a duration as `850ms`, `12.3s`, `4m10s` or `3h05m`. */
 export function durationText(durationMs: number | null): string {
   if (durationMs === null) return '-';
   if (durationMs < 1_000) return `${Math.round(durationMs)}ms`;
@@ -65,7 +65,7 @@ export function labelText(labels: Readonly<Record<string, string>>): string {
   return pairs.length === 0 ? '-' : pairs.join(',');
 }
 
-/** Weights are shown where somebody has given one. */
+/** True if any shard has a non-default weight. */
 export const hasWeights = (shards: readonly { readonly weight?: number }[]): boolean =>
   shards.some(({ weight = 1 }) => weight !== 1);
 

@@ -1,4 +1,4 @@
-/** Which slots and keys are asked for most, in tables. */
+/** Renders the request rates of shards and of the hottest slots and keys. */
 import type { HotView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { percentText, printable, shorten } from './format.js';
@@ -21,7 +21,7 @@ const KEYS: readonly Column[] = [
   { title: '±', right: true },
 ];
 
-/** Few digits: more would say more than is known. */
+/** Rates are estimates, so more digits would mislead. */
 const rateText = (rate: number): string => rate.toFixed(rate < 10 ? 1 : 0);
 
 interface Load {
@@ -52,8 +52,8 @@ export async function renderHot(colors: Colors, view: HotView): Promise<string> 
   ]);
   const unresponsive = [...view.silent_nodes, ...view.silent_shards.map((shard) => `the leader of ${shard}`)];
   return [
-    `requests a second, of late (each counts for half after ${view.half_life_s} s)`,
-    ...(unresponsive.length === 0 ? [] : [colors.yellow(`without ${unresponsive.join(', ')}: no answer`)]),
+    `requests per second (moving average, half-life ${view.half_life_s}s)`,
+    ...(unresponsive.length === 0 ? [] : [colors.yellow(`incomplete: no response from ${unresponsive.join(', ')}`)]),
     '',
     await renderTable(colors, SHARDS, shards),
     ...(slots.length === 0 ? [] : ['', await renderTable(colors, SLOTS, slots)]),

@@ -1,4 +1,4 @@
-/** What a plan would bring, for people: shares before and after, where new shards go, how long it takes. */
+/** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
 import type { PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
@@ -34,27 +34,27 @@ function renderBalance(colors: Colors, plan: PlanView): Promise<string> {
   return renderTable(colors, BALANCE_COLUMNS, rows);
 }
 
-/** `new shard s3 on n1 (zone a, host h1, leads), n2 (zone b, host h2)`. */
+/** Example: `new shard s3 on n1 (zone a, host h1, leader), n2 (zone b, host h2)`. */
 function newShardText({ id, members, placement }: NewShard): string {
   const places = placement?.map(({ node, zone, host, leads }) => {
-    const traits = [zone === null ? '' : `zone ${zone}`, host === null ? '' : `host ${host}`, leads ? 'leads' : ''];
+    const traits = [zone === null ? '' : `zone ${zone}`, host === null ? '' : `host ${host}`, leads ? 'leader' : ''];
     const text = traits.filter((trait) => trait !== '').join(', ');
     return text === '' ? node : `${node} (${text})`;
   });
   return `new shard ${id} on ${(places ?? members).join(', ')}`;
 }
 
-/** What is evened out and who takes no part; empty where nothing was said. */
+/** Lists the non-default reshard options. Empty if there are none. */
 function specText({ by = 'slots', excluded_shards = [], excluded_nodes = [] }: PlanView): string {
   const parts = [
-    by === 'slots' ? '' : `shares of ${by}`,
-    excluded_shards.length === 0 ? '' : `neither give nor take: ${excluded_shards.join(', ')}`,
-    excluded_nodes.length === 0 ? '' : `get no replica of a new shard: ${excluded_nodes.join(', ')}`,
+    by === 'slots' ? '' : `balanced by ${by}`,
+    excluded_shards.length === 0 ? '' : `excluded shards: ${excluded_shards.join(', ')}`,
+    excluded_nodes.length === 0 ? '' : `excluded nodes: ${excluded_nodes.join(', ')}`,
   ];
   return parts.filter((part) => part !== '').join('; ');
 }
 
-/** Empty where the plan says nothing of it. */
+/** Empty if the plan has no estimate. */
 function predictedText({ predicted }: PlanView): string {
   if (predicted === undefined) return '';
   const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
@@ -82,25 +82,23 @@ export function planSummary(plan: PlanView): string {
   return plan.moves.length === 0 ? 'nothing to move' : `${plural(plan.moves.length, 'move')}, ${plural(slots, 'slot')}`;
 }
 
-/** What is going to move where, and what will be there afterwards. */
 export async function renderPlan(colors: Colors, plan: PlanView): Promise<string> {
   const spec = specText(plan);
   const lines = [colors.bold(planSummary(plan) + (spec === '' ? '' : `; ${spec}`))];
   if (plan.moves.length > 0) lines.push(await renderPlanned(colors, plan));
   for (const shard of plan.new_shards ?? []) lines.push(newShardText(shard));
   const retired = plan.retired_shards ?? [];
-  if (retired.length > 0) lines.push(`retired afterwards: ${retired.join(', ')}`);
+  if (retired.length > 0) lines.push(`shards to retire: ${retired.join(', ')}`);
   const shares = Object.entries(plan.shares ?? {});
-  if (shares.length > 0) lines.push(`slots afterwards: ${shares.map(([id, count]) => `${id} ${count}`).join(', ')}`);
+  if (shares.length > 0) lines.push(`resulting slots: ${shares.map(([id, count]) => `${id} ${count}`).join(', ')}`);
   if ((plan.balance ?? []).length > 0) lines.push(await renderBalance(colors, plan));
   const predicted = predictedText(plan);
   if (predicted !== '') lines.push(predicted);
   return lines.join('\n');
 }
 
-/** With keys and bytes where it is known what the slots hold. */
 function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
-  // Of a plan that runs they are what has moved so far.
+  // Once a plan runs, `keys` and `bytes` count progress instead of size.
   const hasSizes = plan.state === 'planned' && plan.moves.some((move) => move.keys !== null);
   const rows = plan.moves.map((move) => [
     move.id,

@@ -1,4 +1,4 @@
-/** A plan on a terminal: a bar per move, with its rate and how long it will take. */
+/** Shows the progress of a running plan, as one bar per move or as log lines. */
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import { info } from '../common/output.js';
 import { amountText, rateAndEtaText } from './plan-status.js';
@@ -8,14 +8,14 @@ export interface PlanProgress {
   end(): void;
 }
 
-/** What bars need of a terminal. 0: it does not tell its size. */
+/** `rows` is 0 or absent if the terminal does not report its size. */
 export type BarStream = NodeJS.WritableStream & { readonly rows?: number };
 
 const ROWS_DEFAULT = 24;
 
 const hasStarted = ({ phase }: PlanMoveView): boolean => phase !== 'waiting' && phase !== 'planned';
 
-/** How far moves are, in percent: what has passed against what the controller says is left. */
+/** Estimates the progress of each move from the elapsed time and the controller's ETA. */
 class ProgressEstimator {
   readonly #sinceMs = new Map<string, number>();
   readonly #shown = new Map<string, number>();
@@ -28,14 +28,14 @@ class ProgressEstimator {
     const elapsedMs = nowMs - sinceMs;
     const estimate =
       move.phase === 'purging' ? 99 : move.eta_ms === null ? 0 : (100 * elapsedMs) / (elapsedMs + move.eta_ms + 1);
-    // An estimate may fall, a bar never does.
+    // Never move a bar backwards.
     const percent = Math.min(99, Math.max(this.#shown.get(move.id) ?? 0, Math.floor(estimate)));
     this.#shown.set(move.id, percent);
     return percent;
   }
 }
 
-/** What is most worth a line: moves under way, then those to come, then those that are done. In the order of the plan. */
+/** Selects up to `lines` moves, preferring active over waiting over finished ones. Keeps the plan's order. */
 function visibleMoves(moves: readonly PlanMoveView[], lines: number): readonly PlanMoveView[] {
   const rank = (move: PlanMoveView): number => (move.phase === 'done' ? 2 : hasStarted(move) ? 0 : 1);
   const chosen = new Set([...moves].sort((a, b) => rank(a) - rank(b)).slice(0, lines));
@@ -48,21 +48,21 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
     {
       format: '{move}  {way}  {bar} {percentage}%  {phase}  {numbers}',
       barsize: 24,
-      // Nothing of the terminal has to be restored, and so Ctrl-C need not be caught but ends the watching.
+      // These options leave the terminal modes unchanged, so Ctrl-C needs no handler.
       gracefulExit: false,
       linewrap: true,
       stream,
     },
     Presets.shades_classic,
   );
-  // Bars are drawn over the last ones: a line that has left the screen cannot be, and all would scroll by, for ever. One is the cursor's.
+  // Lines that scroll off the screen cannot be redrawn. One row is reserved for the cursor.
   const lines = Math.max(1, (stream.rows || ROWS_DEFAULT) - 1);
   const estimator = new ProgressEstimator();
   const bars: ReturnType<typeof multi.create>[] = [];
   return {
     show(plan) {
       if (bars.length === 0 && plan.moves.length > lines) {
-        info(`${plan.moves.length} moves, more than this terminal has lines: those under way are shown first`);
+        info(`${plan.moves.length} moves do not fit on the screen; showing active moves first`);
       }
       const percent = new Map(plan.moves.map((move) => [move, estimator.percentOf(move)]));
       visibleMoves(plan.moves, lines).forEach((move, line) => {
@@ -70,7 +70,7 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
           move: move.id.padEnd(4),
           way: `${move.from}→${move.to}`.padEnd(8),
           phase: move.phase.padEnd(8),
-          // What a line has no room for is cut off: in 80 columns rate and ETA are there, which nothing else tells.
+          // Rate and ETA come first, so that they survive truncation at 80 columns.
           numbers: `${rateAndEtaText(move)}, ${amountText(move)}`,
         };
         bars[line] ??= multi.create(100, 0, payload);

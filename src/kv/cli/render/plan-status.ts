@@ -1,4 +1,4 @@
-/** A plan in tables: what it would do before it starts, and what it proves when it has ended (the receipts). */
+/** Renders a started plan: the state of its moves, their outcome after a cancellation, and batch receipts. */
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, shorten } from './format.js';
@@ -23,11 +23,9 @@ const rateText = (move: PlanMoveView): string => (move.rate === null ? '-' : `${
 
 export const amountText = ({ keys, bytes }: PlanMoveView): string => `${countText(keys)} keys, ${byteText(bytes)}`;
 
-/** How fast it goes, and how long it will take, if that is known. */
 export const rateAndEtaText = (move: PlanMoveView): string =>
   `${rateText(move)}${move.eta_ms === null ? '' : `, ETA ${durationText(move.eta_ms)}`}`;
 
-/** Every move as it stands; of finished ones this is the receipt. */
 function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.map((move) => [
     move.id,
@@ -55,8 +53,8 @@ const OUTCOME_COLUMNS: readonly Column[] = [
   { title: 'FORWARD', right: true },
   { title: 'UNDOING', right: true },
   { title: 'UNDONE', right: true },
-  { title: 'NOT BEGUN', right: true },
-  { title: 'WHY' },
+  { title: 'NOT STARTED', right: true },
+  { title: 'REASON' },
 ];
 
 const OUTCOME_COLOR: Readonly<Record<Outcome, 'green' | 'yellow' | 'red'>> = {
@@ -67,7 +65,7 @@ const OUTCOME_COLOR: Readonly<Record<Outcome, 'green' | 'yellow' | 'red'>> = {
 
 const hasOutcomes = (plan: PlanView): boolean => plan.moves.some(({ ending }) => ending !== undefined);
 
-/** In slots. */
+/** For a cancelled or failed plan: how many slots of each move were completed or rolled back. */
 function renderOutcomes(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.flatMap(({ id, from, to, ending }) => {
     if (ending === undefined) return [];
@@ -87,7 +85,7 @@ const STATE_COLOR: Readonly<Record<PlanView['state'], 'green' | 'yellow' | 'red'
   cancelled: 'red',
 };
 
-/** `plan 5 done`, with the reason where there is one. */
+/** Example: `plan p5 failed: <reason>`. */
 export function planHeadline(colors: Colors, plan: PlanView): string {
   const reason = plan.reason === undefined ? '' : `: ${plan.reason}`;
   return `plan ${plan.id} ${colors[STATE_COLOR[plan.state]](plan.state)}${reason}`;
@@ -101,14 +99,13 @@ export async function renderStatus(colors: Colors, plan: PlanView): Promise<stri
   return lines.join('\n');
 }
 
-/** What was asked to end, and what becomes of it move by move. */
 export async function renderCancellation(colors: Colors, plan: PlanView): Promise<string> {
   const head = planHeadline(colors, plan);
   return hasOutcomes(plan) ? `${head}\n${await renderOutcomes(colors, plan)}` : head;
 }
 
 const BATCH_COLUMNS: readonly Column[] = [
-  { title: 'NO' },
+  { title: 'BATCH' },
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
@@ -122,7 +119,7 @@ const BATCH_COLUMNS: readonly Column[] = [
 
 const BATCH_SLOTS_WIDTH = 20;
 
-/** What each batch has proved, and above it the pauses of all. */
+/** Renders pause percentiles, followed by one row per batch. */
 export async function renderReceipts(colors: Colors, id: string, receipts: readonly ReceiptView[]): Promise<string> {
   if (receipts.length === 0) return `plan ${id} has no receipts yet`;
   const rows = receipts.map((receipt) => [
@@ -139,7 +136,9 @@ export async function renderReceipts(colors: Colors, id: string, receipts: reado
   ]);
   const pauses = receipts.flatMap(({ pause_ms: pauseMs }) => pauseMs ?? []).sort((a, b) => a - b);
   const percentile = (share: number): string => durationText(pauses[Math.ceil(pauses.length * share) - 1] ?? null);
-  const head = `plan ${id}: ${receipts.length} ${receipts.length === 1 ? 'batch' : 'batches'}, pauses: median ${percentile(0.5)}, p99 ${percentile(0.99)}, longest ${percentile(1)}`;
+  const batches = `${receipts.length} ${receipts.length === 1 ? 'batch' : 'batches'}`;
+  const stats = `median ${percentile(0.5)}, p99 ${percentile(0.99)}, longest ${percentile(1)}`;
+  const head = `plan ${id}: ${batches}, pauses: ${stats}`;
   return `${colors.bold(head)}\n${await renderTable(colors, BATCH_COLUMNS, rows)}`;
 }
 

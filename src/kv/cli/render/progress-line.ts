@@ -1,20 +1,17 @@
-/**
- * One line on a terminal that says where something is that is waited for, with a bar where its length is known. It is gone
- * once the waiting ends. Elsewhere there is none: an answer is all that a script waits for.
- */
+/** A temporary status line on stderr, with an optional progress bar. Shown only on a terminal. */
 import { info } from '../common/output.js';
 
 export interface ProgressLine {
-  /** `done`: of `total`. */
+  /** `done` ranges from 0 to `total`. */
   show(text: string, done?: number): void;
-  /** A line that stays, on a terminal or not. */
+  /** Prints a permanent line, even without a terminal. */
   note(line: string): void;
   end(): void;
 }
 
 const NONE: ProgressLine = { show() {}, note: info, end() {} };
 
-/** `total` null: no bar. */
+/** Pass null for text without a bar. */
 export async function progressLine(total: number | null): Promise<ProgressLine> {
   if (process.stderr.isTTY !== true) return NONE;
   const { Presets, SingleBar } = (await import('cli-progress')).default;
@@ -23,7 +20,7 @@ export async function progressLine(total: number | null): Promise<ProgressLine> 
       format: total === null ? '{text}' : '{bar} {text}',
       barsize: 24,
       clearOnComplete: true,
-      // The terminal is left as it is: nothing has to be restored, and so Ctrl-C need not be caught but ends the waiting.
+      // These options leave the terminal modes unchanged, so Ctrl-C needs no handler.
       gracefulExit: false,
       linewrap: true,
       stream: process.stderr,

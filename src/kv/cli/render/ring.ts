@@ -1,7 +1,4 @@
-/**
- * The map as a picture, so that a person sees the balance: the slots by shard, then the share and the members of each shard,
- * then what each node carries.
- */
+/** Renders `quorate map --ring`: the slot space as a bar with one letter per shard, then shard and node tables. */
 
 import { countSlots, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/model/slot-ranges.js';
 import type { ClusterView, MapView } from '../../client/index.js';
@@ -14,10 +11,10 @@ const CELL_SLOTS = SLOT_COUNT / CELLS;
 
 const LETTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
 const UNOWNED = '.';
-/** Four marks: each stands under the first slot of a quarter. */
+/** The scale labels the first slot of each quarter. */
 const QUARTERS = 4;
 
-/** With more shards than letters they begin again: neighbours still differ. */
+/** Letters repeat when there are more shards than letters. */
 const letterOf = (index: number): string => LETTERS[index % LETTERS.length] ?? UNOWNED;
 
 function shardColor(colors: Colors, index: number, text: string): string {
@@ -25,7 +22,7 @@ function shardColor(colors: Colors, index: number, text: string): string {
   return palette[index % palette.length]?.(text) ?? text;
 }
 
-/** For each cell the index of the shard that has most of it, or null: nobody has any. The first of equals. */
+/** Returns, per cell, the index of the shard that owns most of its slots (the first on a tie), or null if unowned. */
 export function cellOwners(shards: readonly SlotRanges[]): (number | null)[] {
   const maxCounts = new Array<number>(CELLS).fill(0);
   const owners = new Array<number | null>(CELLS).fill(null);
@@ -43,7 +40,7 @@ export function cellOwners(shards: readonly SlotRanges[]): (number | null)[] {
   return owners;
 }
 
-/** Two lines: the bar, and the slots below it. */
+/** Renders the bar with its scale below. */
 function slotBar(colors: Colors, shards: readonly SlotRanges[]): string {
   const bar = cellOwners(shards)
     .map((owner) => (owner === null ? colors.dim(UNOWNED) : shardColor(colors, owner, letterOf(owner))))
@@ -53,7 +50,7 @@ function slotBar(colors: Colors, shards: readonly SlotRanges[]): string {
   return `${bar}\n${colors.dim(scale.trimEnd())}`;
 }
 
-/** Shard ids to the nodes that lead them; null: at that epoch nobody knows any more. */
+/** Leader node by shard ID. Null for a past epoch. */
 type Leaders = ReadonlyMap<string, string> | null;
 
 export const leadersOf = (view: ClusterView): Leaders =>
@@ -61,7 +58,7 @@ export const leadersOf = (view: ClusterView): Leaders =>
 
 const SHARDS_WIDTH = 80;
 
-/** `4 to 6`, or `5` where all are equal. */
+/** Returns `4 to 6`, or `5` if all counts are equal. */
 function rangeText(counts: readonly number[]): string {
   if (counts.length === 0) return '-';
   const [min, max] = [Math.min(...counts), Math.max(...counts)];
@@ -94,7 +91,7 @@ function renderShards(colors: Colors, { shards }: MapView, leaders: Leaders): Pr
 const NODE_COLUMNS: readonly Column[] = [
   { title: 'NODE' },
   { title: 'REPLICAS', right: true },
-  { title: 'LEADS', right: true },
+  { title: 'LEADERS', right: true },
   { title: 'SHARDS' },
 ];
 
@@ -121,19 +118,18 @@ function renderNodes(colors: Colors, hosted: readonly NodeShards[], leaders: Lea
   return renderTable(colors, NODE_COLUMNS, rows);
 }
 
-/** One line that says what the tables show. */
 function summaryLine({ shards }: MapView, hosted: readonly NodeShards[], leaders: Leaders): string {
   const slots = rangeText(shards.map((shard) => countSlots(slotRanges(shard.slots))));
   const replicas = rangeText(hosted.map((each) => each.shards.length));
-  const leads = leaders === null ? '' : `; leaders a node: ${rangeText(hosted.map((each) => each.leads.size))}`;
-  return `slots a shard: ${slots}; replicas a node: ${replicas}${leads}`;
+  const leads = leaders === null ? '' : `; leaders per node: ${rangeText(hosted.map((each) => each.leads.size))}`;
+  return `slots per shard: ${slots}; replicas per node: ${replicas}${leads}`;
 }
 
 export async function renderRing(colors: Colors, view: MapView, leaders: Leaders): Promise<string> {
   const hosted = shardsByNode(view, leaders);
-  const star = leaders === null ? '' : ', * leads';
+  const star = leaders === null ? '' : ', * = leader';
   return [
-    `cluster ${view.cluster_id}  epoch ${view.epoch}  (a cell is ${CELL_SLOTS} slots${star})`,
+    `cluster ${view.cluster_id}  epoch ${view.epoch}  (${CELL_SLOTS} slots per cell${star})`,
     '',
     slotBar(
       colors,

@@ -1,4 +1,4 @@
-/** Borderless tables. */
+/** Renders borderless tables that are easy to process with awk. */
 import type { Colors } from '../common/output.js';
 
 export interface Column {
@@ -24,10 +24,9 @@ const NO_BORDERS = {
   middle: '  ',
 };
 
-/** cli-table3 looks through all earlier rows for each cell: thousands at once take minutes. */
+/** cli-table3 takes quadratic time in the number of rows, so large tables are rendered in chunks. */
 const ROWS_PER_CHUNK = 100;
 
-/** Columns without borders: read by people, cut by awk. */
 export async function renderTable(
   colors: Colors,
   columns: readonly Column[],

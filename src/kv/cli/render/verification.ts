@@ -1,4 +1,4 @@
-/** A verification in tables: what was compared, and what differs; and what to do about it. */
+/** Renders a verification: the replicas compared, the differences found and the suggested repair. */
 import type {
   VerifyDifference,
   VerifyPlanView,
@@ -50,7 +50,6 @@ function replicaRows(colors: Colors, shard: VerifyShardView): string[][] {
   ]);
 }
 
-/** Escaped: a key must not take over the terminal. */
 function keyText({ key, key_encoding }: VerifyDifference): string {
   return key === null ? '-' : printable(Buffer.from(key, key_encoding === 'base64' ? 'base64' : 'utf8'));
 }
@@ -78,7 +77,7 @@ export function verifyHeadline(colors: Colors, { id, state, result, reason }: Ve
 function planLines(plan: VerifyPlanView): string[] {
   const { id, state, checked, receipts, keys, bytes, unchecked } = plan;
   return [
-    `plan ${id} (${state}): ${checked} of ${receipts} receipts checked, of ${keys} keys and ${byteText(bytes)}`,
+    `plan ${id} (${state}): ${checked} of ${receipts} receipts checked (${keys} keys, ${byteText(bytes)})`,
     ...unchecked.map((reason) => `not checked: ${reason}`),
   ];
 }
@@ -95,17 +94,17 @@ export async function renderVerification(colors: Colors, view: VerifyView): Prom
   return lines.join('\n');
 }
 
-/** One line that says what is wrong and what to do; null: nothing is. */
+/** Returns a one-line error message with a remedy, or null if the verification is clean. */
 export function verifyFailure(view: VerifyView): string | null {
   const { id, state, result } = view;
   if (result === 'differences') return `verification ${id} found differences: ${whereText(view)}; ${remedyOf(view)}`;
-  if (state === 'cancelled') return `verification ${id} was cancelled before it was done`;
-  if (state === 'failed') return `verification ${id} failed: ${view.reason ?? 'no reason was given'}; verify again`;
+  if (state === 'cancelled') return `verification ${id} was cancelled`;
+  if (state === 'failed') return `verification ${id} failed: ${view.reason ?? 'unknown reason'}; run it again`;
   if (result !== 'incomplete') return null;
-  return `verification ${id} found no difference, but could not compare everything: ${uncheckedText(view)}; verify again when that is better`;
+  return `verification ${id} is incomplete (no differences found); not checked: ${uncheckedText(view)}; run it again`;
 }
 
-/** `s1 on n3, plan p5`. */
+/** Example: `s1 on n3; plan p5`. */
 function whereText({ shards, plan }: VerifyView): string {
   const parts = shards.flatMap(({ id, differences }) => {
     const nodes = [...new Set(differences.flatMap((difference) => difference.nodes))].sort();
@@ -115,17 +114,17 @@ function whereText({ shards, plan }: VerifyView): string {
   return parts.join('; ');
 }
 
-/** Where one replica of a shard is to blame and the others are sound, it is made anew; else a person has to look first. */
+/** Suggests a rebuild only if exactly one replica differs. Anything else needs investigation. */
 function remedyOf({ shards, plan }: VerifyView): string {
   const affected = shards.filter(({ differences }) => differences.length > 0);
   const [shard] = affected;
   const nodes = new Set(shard?.differences.flatMap((difference) => difference.nodes) ?? []);
   const [node] = nodes;
   if (affected.length !== 1 || nodes.size !== 1 || (plan?.differences.length ?? 0) > 0) {
-    return 'keep a copy of the data directories before you change anything, and report it';
+    return 'back up the data directories before changing anything, and report a bug';
   }
   const members = `quorate shards members ${shard!.id}`;
-  return `make that replica anew from the others: '${members} --remove ${node}', then '${members} --add ${node}'`;
+  return `rebuild the replica with '${members} --remove ${node}', then '${members} --add ${node}'`;
 }
 
 function uncheckedText({ shards, plan }: VerifyView): string {

@@ -1,3 +1,4 @@
+/** `quorate map`: shows slot ownership. */
 import type { Argv } from 'yargs';
 import { countSlots } from '../../../../shardctrl/model/slot-ranges.js';
 import type { MapView } from '../../../client/index.js';
@@ -41,19 +42,19 @@ async function render(colors: Colors, view: MapView): Promise<string> {
 export const mapCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'map',
-    'which shard owns which slots, now or at an earlier epoch',
+    'Show which shard owns which slots',
     (command) =>
       command
-        .option('epoch', valueOption('the map as it was then'))
-        .option('ring', booleanOption('as a picture: slots, shards and nodes'))
-        .example('$0 map --ring', 'see how evenly slots, replicas and leaders are spread'),
+        .option('epoch', valueOption('Show the map at an earlier epoch'))
+        .option('ring', booleanOption('Draw the distribution of slots, replicas and leaders'))
+        .example('$0 map --ring', 'Check how evenly the cluster is laid out'),
     async (args) => {
       const epoch =
         args.epoch === undefined ? undefined : parseInteger('--epoch', args.epoch, 0, Number.MAX_SAFE_INTEGER);
       const ring = args.ring && args.output === 'table';
       const { view, leaders } = await withClient(args, async (client) => ({
         view: await client.map(epoch === undefined ? {} : { epoch }),
-        // The map says who is a member; who leads is another question, and nobody remembers it.
+        // Leaders are not part of the map, so they are known only for the current epoch.
         leaders: ring && epoch === undefined ? leadersOf(await client.cluster()) : null,
       }));
       await print(args.output, view, (colors) => (ring ? renderRing(colors, view, leaders) : render(colors, view)));

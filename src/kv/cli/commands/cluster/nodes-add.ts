@@ -1,3 +1,4 @@
+/** `quorate nodes add`: adds a node and waits until it is healthy. */
 import type { Argv } from 'yargs';
 import { parseAddress } from '../../../../raft/transport/address.js';
 import type { ClusterView, NodeView, QuorateClient } from '../../../client/index.js';
@@ -10,21 +11,20 @@ import { progressLine } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 
 const HINTS = {
-  unavailable: 'is the node started, with join in its configuration, and is this the address of its peer port?',
-  outcome_unknown: "'quorate nodes list' shows whether it has; adding it again does no harm",
-  conflict: "'quorate nodes list' shows who belongs to the cluster",
+  unavailable: 'check that the node is running with join configured and that this is its peer address',
+  outcome_unknown: "check 'quorate nodes list'; it is safe to retry",
+  conflict: "see 'quorate nodes list'",
 };
 
 interface Added {
   readonly node: NodeView;
-  /** null: it was not waited for. */
+  /** Null with `--no-wait`. */
   readonly view: ClusterView | null;
 }
 
-/** The cluster as it is once it shows the node as healthy. */
 async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): Promise<Added> {
   const find = (view: ClusterView) => view.nodes.find((node) => node.id === id);
-  const state = (view: ClusterView) => find(view)?.state ?? 'not known to all nodes yet';
+  const state = (view: ClusterView) => find(view)?.state ?? 'not yet visible';
   const line = await progressLine(null);
   try {
     const view = await poll({
@@ -33,13 +33,13 @@ async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): 
       onUpdate: (now) => line.show(`${id} is ${state(now)}`),
       progressKey: state,
       onStall(now) {
-        const what = `${id} has been added but is ${state(now)}`;
-        throw new CliError(`${what}; does it run, and do the other nodes reach ${find(now)?.peer ?? http}?`);
+        const what = `${id} was added but is ${state(now)}`;
+        throw new CliError(`${what}; check that it is running and reachable at ${find(now)?.peer ?? http}`);
       },
     });
     const node = find(view);
-    if (node === undefined) throw new Error('invariant: what is healthy is there');
-    if (node.state === 'draining') throw new CliError(`${id} is being drained: it leaves the cluster for good`);
+    if (node === undefined) throw new Error('invariant: the added node is in the cluster view');
+    if (node.state === 'draining') throw new CliError(`${id} is draining and will be removed from the cluster`);
     return { node, view };
   } finally {
     line.end();
@@ -49,16 +49,16 @@ async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): 
 export const nodesAddCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'add <peer>',
-    'let a node belong to the cluster, and wait until it is healthy',
+    'Add a node and wait until it is healthy',
     (command) =>
       command
         .positional('peer', {
           type: 'string',
           demandOption: true,
-          describe: 'host:port where the node, started with join, listens for other nodes',
+          describe: 'Peer address (host:port) of a node started with --join',
         })
         .option('wait', WAIT_OPTION)
-        .example('$0 nodes add 10.0.0.4:7101', 'a node whose join cannot reach the cluster, or to wait for one'),
+        .example('$0 nodes add 10.0.0.4:7101', 'Add the node with this peer address'),
     async (args) => {
       if (parseAddress(args.peer) === null) {
         throw new UsageError(`peer: must be host:port, not ${JSON.stringify(args.peer)}`);

@@ -1,3 +1,4 @@
+/** `quorate nodes drain`: moves all replicas off a node and waits until it is removed. */
 import type { Argv } from 'yargs';
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
@@ -5,53 +6,53 @@ import { withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { replicasOn } from '../../render/cluster.js';
-import { shorten } from '../../render/format.js';
+import { plural, shorten } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 
 const SHARDS_WIDTH = 48;
 
 const HINTS = {
-  plan_impossible: "its replicas need another place: add a node first ('quorate nodes add HOST:PORT')",
-  conflict: "'quorate nodes list' and 'quorate reshard status' show what is in progress",
-  not_found: "'quorate nodes list' shows who belongs to the cluster",
+  plan_impossible: "add a node first with 'quorate nodes add HOST:PORT'",
+  conflict: "see 'quorate nodes list' and 'quorate reshard status'",
+  not_found: "see 'quorate nodes list'",
 };
 
-/** What still keeps the node in the cluster. */
+/** The groups that still have a replica on the node. */
 const remainingOn = (id: string, view: ClusterView): string[] => {
   const { replicas, controller } = replicasOn(id, view);
   return controller ? [...replicas, 'controller'] : [...replicas];
 };
 
 function remainingText(id: string, remaining: readonly string[]): string {
-  if (remaining.length === 0) return `${id}: nothing is left on it, it is about to leave`;
+  if (remaining.length === 0) return `${id}: no replicas left, waiting for removal`;
   const shards = shorten(remaining.join(', '), SHARDS_WIDTH);
-  return `${id}: ${remaining.length} ${remaining.length === 1 ? 'replica' : 'replicas'} left (${shards})`;
+  return `${id}: ${plural(remaining.length, 'replica')} left (${shards})`;
 }
 
 async function blockedReason(client: QuorateClient, shard: string): Promise<string | null> {
   try {
     return (await client.members(shard)).waits_for;
   } catch {
-    // Nothing but a reason is missing then, and the waiting goes on.
+    // The reason is optional; keep waiting without it.
     return null;
   }
 }
 
-/** Why nothing moves, as far as the cluster says. */
+/** Explains why the drain makes no progress. */
 async function stallText(client: QuorateClient, id: string, remaining: readonly string[]): Promise<string> {
   const shard = remaining.find((name) => name !== 'controller');
   if (remaining.length === 0) {
-    return `${remainingText(id, remaining)}; if the answers come from ${id} itself, name other nodes with --endpoints`;
+    return `${remainingText(id, remaining)}; make sure --endpoints includes nodes other than ${id}`;
   }
   const reason = shard === undefined ? null : await blockedReason(client, shard);
-  const hint = reason === null ? "'quorate status' tells more" : `${shard} waits: ${reason}`;
-  return `${remainingText(id, remaining)}, and nothing has changed for a while; ${hint}`;
+  const hint = reason === null ? "see 'quorate status'" : `${shard} is blocked: ${reason}`;
+  return `${remainingText(id, remaining)}, no recent progress; ${hint}`;
 }
 
 /**
- * It is not in the map: it has left, or the node that was asked has a map of before it joined. The controller knows; to ask it for the same
- * again changes nothing.
+ * Confirms the removal with the controller by repeating the idempotent request. Absence from a node's map proves
+ * nothing: that map may predate the join.
  */
 async function isRemoved(client: QuorateClient, id: string): Promise<boolean> {
   try {
@@ -74,11 +75,11 @@ async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void
     await poll({
       fetch: async () => {
         try {
-          // Nodes learn of a new map one after another: an older one is no step back.
+          // Nodes receive a new map at different times; ignore older ones.
           const view = await client.cluster();
           if (view.epoch >= newest.epoch) newest = view;
         } catch (error) {
-          // Where only the node itself is asked it says nothing more than that.
+          // The only endpoint may be the removed node, which no longer serves the cluster view.
           removed = await isRemoved(client, id);
           if (!removed) throw error;
         }
@@ -101,12 +102,12 @@ async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void
 export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'drain <id>',
-    'move everything off a node, and wait until it has left the cluster for good',
+    'Move all replicas off a node and remove it permanently',
     (command) =>
       command
-        .positional('id', { type: 'string', demandOption: true, describe: 'the node, like n3' })
+        .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
         .option('wait', WAIT_OPTION)
-        .example('$0 nodes drain n3', 'before the machine of n3 is switched off'),
+        .example('$0 nodes drain n3', 'Decommission n3'),
     async (args) => {
       const { id, wait } = args;
       const node = await withClient(args, async (client) => {
@@ -116,8 +117,8 @@ export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
       });
       await print(args.output, node, (colors) =>
         wait
-          ? `${colors.green(id)} has left the cluster; its process can be stopped`
-          : `${id} ${colors.yellow(node.state)}; 'quorate nodes list' shows what is left on it`,
+          ? `${colors.green(id)} removed from the cluster; its process can be stopped`
+          : `${id} ${colors.yellow(node.state)}; see 'quorate nodes list' for progress`,
       );
     },
   );

@@ -1,3 +1,4 @@
+/** `quorate nodes`: the command group and its `list` subcommand. */
 import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
@@ -9,7 +10,7 @@ import { nodesDrainCommand } from './nodes-drain.js';
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
-    'who they are, how they are, and what they carry',
+    'List nodes with their state and replica counts',
     (command) => command,
     async (args) => {
       const view = await withClient(args, (client) => client.cluster());
@@ -18,9 +19,9 @@ const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   );
 
 export const nodesCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command('nodes', 'the nodes of the cluster: who they are, and how they come and go', (command) =>
+  yargs.command('nodes', 'List, add and drain nodes', (command) =>
     nodesDrainCommand(nodesAddCommand(nodesListCommand(command))).demandCommand(
       1,
-      'name what to do: list, add or drain',
+      'missing subcommand: list, add or drain',
     ),
   );

@@ -1,3 +1,4 @@
+/** `quorate settings`: shows or changes cluster-wide settings. */
 import type { Argv } from 'yargs';
 import type { SettingsView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
@@ -10,12 +11,12 @@ import { withClient } from '../with-client.js';
 const REBUILD_AFTER = 'rebuild-after';
 const OFF = 'off';
 
-/** What `rebuild-after=10m` or `rebuild-after=off` is to set. */
+/** Parses `rebuild-after=10m` or `rebuild-after=off`. */
 function parseChange(text: string): { readonly rebuildAfter: string | null } {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (name !== REBUILD_AFTER || value === undefined) {
     throw new UsageError(
-      `settings: must look like ${REBUILD_AFTER}=10m or ${REBUILD_AFTER}=${OFF}, not ${JSON.stringify(text)}`,
+      `settings: must be ${REBUILD_AFTER}=DURATION or ${REBUILD_AFTER}=${OFF}, not ${JSON.stringify(text)}`,
     );
   }
   if (value === OFF) return { rebuildAfter: null };
@@ -24,22 +25,22 @@ function parseChange(text: string): { readonly rebuildAfter: string | null } {
 }
 
 function render(colors: Colors, { rebuild_after }: SettingsView): Promise<string> {
-  const columns = ['SETTING', 'VALUE', 'MEANING'].map((title) => ({ title }));
+  const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
   const meaning =
     rebuild_after === null
-      ? 'replicas of a node that stays away are not made anew elsewhere'
-      : `replicas of a node that is down for ${rebuild_after} are made anew elsewhere`;
+      ? 'replicas of a down node are not rebuilt automatically'
+      : `replicas are rebuilt elsewhere after their node is down for ${rebuild_after}`;
   return renderTable(colors, columns, [[REBUILD_AFTER, rebuild_after ?? OFF, meaning]]);
 }
 
 export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'settings [change]',
-    'show what is set for the whole cluster, or set it',
+    'Show or change cluster-wide settings',
     (command) =>
       command
-        .positional('change', { type: 'string', describe: `${REBUILD_AFTER}=10m, or ${REBUILD_AFTER}=${OFF}` })
-        .example('$0 settings rebuild-after=10m', 'replace what a node held that has been down for ten minutes'),
+        .positional('change', { type: 'string', describe: `${REBUILD_AFTER}=DURATION or ${REBUILD_AFTER}=${OFF}` })
+        .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);
       const view = await withClient(args, (client) =>

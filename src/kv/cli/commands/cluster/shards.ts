@@ -1,3 +1,4 @@
+/** `quorate shards members` and `quorate shards transfer-leader`. */
 import type { Argv } from 'yargs';
 import type { MembersView, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
@@ -18,7 +19,7 @@ interface Change {
 const listed = (names: readonly string[]): string => (names.length === 0 ? '-' : names.join(','));
 
 function render(colors: Colors, { id, members, joining, leaving, waits_for }: MembersView): Promise<string> {
-  const columns = ['SHARD', 'MEMBERS', 'JOINING', 'LEAVING', 'WAITS FOR'].map((title) => ({ title }));
+  const columns = ['SHARD', 'MEMBERS', 'JOINING', 'LEAVING', 'WAITING FOR'].map((title) => ({ title }));
   const waits = waits_for === null ? '-' : colors.yellow(waits_for);
   return renderTable(colors, columns, [[id, listed(members), listed(joining), listed(leaving), waits]]);
 }
@@ -40,7 +41,7 @@ function progressText(view: MembersView): string {
   return `${id}: ${parts.filter((part) => part !== '').join('; ')}`;
 }
 
-/** A node that is away is known as such by then, and a change that is under way has been heard of by all. */
+/** Long enough for failure detection and for the change to reach every node. */
 const STALL_MS = 10_000;
 
 async function waitForChange(
@@ -55,7 +56,7 @@ async function waitForChange(
     return await poll({
       initial: started,
       fetch: () => client.members(shard),
-      // A node that has not heard of the change yet shows none under way: only the members tell.
+      // A node with an older map also reports no change in progress, so check the members too.
       isDone: (view) => !inProgress(view) && isApplied(view, change),
       onUpdate(view) {
         waitedFor = view.waits_for ?? waitedFor;
@@ -65,11 +66,11 @@ async function waitForChange(
       stallMs: STALL_MS,
       onStall(view) {
         if (inProgress(view)) {
-          line.note(`still waiting: ${progressText(view)}; 'quorate status' tells more`);
+          line.note(`still waiting: ${progressText(view)}; see 'quorate status'`);
           return;
         }
         const why = waitedFor === null ? '' : ` (${waitedFor})`;
-        throw new CliError(`the change has been given up${why}; ${progressText(view)}`);
+        throw new CliError(`membership change aborted${why}; ${progressText(view)}`);
       },
     });
   } finally {
@@ -80,20 +81,20 @@ async function waitForChange(
 const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'members <shard>',
-    'show the members of a shard, or change them and wait until it is done',
+    'Show or change the members of a shard',
     (command) =>
       command
-        .positional('shard', { type: 'string', demandOption: true, describe: 'like s1' })
-        .option('add', valueOption('nodes that are to be members, like n4,n5'))
-        .option('remove', valueOption('members that are to go, like n1'))
+        .positional('shard', { type: 'string', demandOption: true, describe: 'Shard ID, e.g. s1' })
+        .option('add', valueOption('Nodes to add, e.g. n4,n5'))
+        .option('remove', valueOption('Nodes to remove, e.g. n1'))
         .option('wait', WAIT_OPTION)
-        .example('$0 shards members s1 --add n4 --remove n1', 'move a replica from n1 to n4'),
+        .example('$0 shards members s1 --add n4 --remove n1', 'Move a replica from n1 to n4'),
     async (args) => {
       const { shard, wait } = args;
       const { add = [], remove = [] } = parseNameLists({ add: args.add, remove: args.remove });
       const hints = {
-        conflict: `'quorate shards members ${shard}' and 'quorate reshard status' show what is in progress`,
-        outcome_unknown: `look at 'quorate shards members ${shard}' before you try again`,
+        conflict: `see 'quorate shards members ${shard}' and 'quorate reshard status'`,
+        outcome_unknown: `check 'quorate shards members ${shard}' before retrying`,
       };
       const view = await withClient(args, async (client) => {
         if (add.length + remove.length === 0) return client.members(shard);
@@ -109,21 +110,21 @@ const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
 const shardsTransferLeaderCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'transfer-leader <shard>',
-    'give the leadership of a shard to another member',
+    'Transfer leadership to another member',
     (command) =>
       command
-        .positional('shard', { type: 'string', demandOption: true, describe: 'like s1' })
-        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'the member, like n2' })
-        .example('$0 shards transfer-leader s1 --to n2', 'n2 leads s1'),
+        .positional('shard', { type: 'string', demandOption: true, describe: 'Shard ID, e.g. s1' })
+        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'New leader, e.g. n2' })
+        .example('$0 shards transfer-leader s1 --to n2', 'Make n2 the leader of s1'),
     async (args) => {
       const { shard, to } = args;
-      // For a node this and somebody who is no member are both an invalid argument; only about the second is there something to do.
+      // The server returns invalid_argument for a malformed ID and for a non-member. Only the first is a usage error.
       if (!/^s[1-9][0-9]{0,8}$/.test(shard)) {
-        throw new UsageError(`shard: must be a name like s1, not ${JSON.stringify(shard)}`);
+        throw new UsageError(`shard: must be an ID such as s1, not ${JSON.stringify(shard)}`);
       }
       const hints = {
-        conflict: `'quorate shards members ${shard}' shows what is in progress`,
-        invalid_argument: `'quorate shards members ${shard}' shows who could lead`,
+        conflict: `see 'quorate shards members ${shard}' for the change in progress`,
+        invalid_argument: `see 'quorate shards members ${shard}' for eligible nodes`,
       };
       const view = await withClient(args, (client) => withHints(hints, () => client.transferLeader(shard, to)));
       await print(args.output, view, (colors) => `${view.id}  leader ${colors.bold(view.leader)}  term ${view.term}`);
@@ -131,9 +132,9 @@ const shardsTransferLeaderCommand = (yargs: Argv<GlobalOptions>) =>
   );
 
 export const shardsCommand = (yargs: Argv<GlobalOptions>) =>
-  yargs.command('shards', 'members and leaders of shards', (command) =>
+  yargs.command('shards', 'Manage shard members and leaders', (command) =>
     shardsTransferLeaderCommand(shardsMembersCommand(command)).demandCommand(
       1,
-      'name what to do: members or transfer-leader',
+      'missing subcommand: members or transfer-leader',
     ),
   );

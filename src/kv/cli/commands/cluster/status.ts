@@ -1,3 +1,4 @@
+/** `quorate status`: shows cluster health, or the hottest slots and keys. */
 import type { Argv } from 'yargs';
 import type { ClusterView } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
@@ -20,7 +21,7 @@ function stateText(colors: Colors, state: string): string {
   return state === 'no_leader' || state === 'down' || state === 'damaged' ? colors.red(state) : colors.yellow(state);
 }
 
-/** What one node holds of one shard: `leader 1234`, `follower 1230 (-4)`, `down`; empty where it holds nothing. */
+/** Describes a replica: `leader 1234`, `follower 1230 (-4)` or `down`. Empty if the node has none. */
 function cell(colors: Colors, shard: Shard, node: string): string {
   const member = shard.members.find((candidate) => candidate.node === node);
   if (member === undefined) return '';
@@ -59,10 +60,11 @@ function renderShards(colors: Colors, view: ClusterView): Promise<string> {
   return renderTable(colors, columns, rows);
 }
 
-/** Only where there is something to say: what is balanced, or too short to count, is not. Nodes of earlier builds say nothing. */
+/** Reports a sustained imbalance. Older nodes omit `balance`. */
 function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
   if (balance?.state !== 'unbalanced' && balance?.state !== 'stuck') return [];
-  const suffix = balance.auto && balance.state === 'unbalanced' ? ' (by itself, as soon as all is calm)' : '';
+  const suffix =
+    balance.auto && balance.state === 'unbalanced' ? ' (starts automatically once the cluster is stable)' : '';
   return [colors.yellow(`${balance.detail}${suffix}`)];
 }
 
@@ -72,11 +74,11 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
     view.shards.every((shard) => shard.state === 'ok') && view.nodes.every((node) => node.state === 'healthy');
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
-    // A node of an earlier version does not say.
+    // Older nodes omit this field.
     ...missingReplicaLines(view.missing_replicas ?? []).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
-    `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'without a leader'}` +
-      ` (term ${countText(controller.term)}, of ${controller.members.join(', ')})`,
+    `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
+      ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
     '',
     await renderShards(colors, view),
     '',
@@ -87,19 +89,19 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status',
-    'how the cluster is: health, shards and nodes',
+    'Show cluster health, shards and nodes',
     (command) =>
       command
-        .option('hot', booleanOption('the slots and keys that are asked for most'))
-        .option('limit', valueOption('with --hot: so many of each; default: 10'))
-        .example('$0 status --hot --limit 20', 'see where the load comes from'),
+        .option('hot', booleanOption('Show the most requested slots and keys'))
+        .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))
+        .example('$0 status --hot --limit 20', 'Show the 20 hottest slots and keys'),
     async (args) => {
       if (args.hot) {
         const options = args.limit === undefined ? {} : { limit: parseInteger('--limit', args.limit, 1, HOT_MAX) };
         const hot = await withClient(args, (client) => client.hot(options));
         return print(args.output, hot, (colors) => renderHot(colors, hot));
       }
-      if (args.limit !== undefined) throw new UsageError('--limit: goes with --hot');
+      if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       const view = await withClient(args, (client) => client.cluster());
       return print(args.output, view, (colors) => render(colors, view));
     },

@@ -1,4 +1,4 @@
-/** Follows a verification to its end: one line on a terminal, a line for each change elsewhere. Looking changes nothing. */
+/** `quorate verify --watch`: a progress bar on a terminal, otherwise one line per state change. */
 import type { QuorateClient, VerifyShardView, VerifyView } from '../../../client/index.js';
 import { CliError } from '../../common/errors.js';
 import { info } from '../../common/output.js';
@@ -8,7 +8,7 @@ import { progressLine } from '../../render/progress-line.js';
 
 const PERCENT = 100;
 
-/** Of one shard, from 0 to 1. */
+/** Returns a fraction from 0 to 1. */
 function shardProgress({ state, replicas }: VerifyShardView): number {
   if (state === 'done') return 1;
   const bytes = replicas.reduce((sum, replica) => sum + (replica.bytes ?? 0), 0);
@@ -32,10 +32,9 @@ function progressText(view: VerifyView, elapsedMs: number): string {
   const eta = share > 0.01 && share < 1 ? `, ETA ${durationText((elapsedMs * (1 - share)) / share)}` : '';
   const receipts =
     plan === null || plan.checked === plan.receipts ? '' : `${plan.checked} of ${plan.receipts} receipts, `;
-  return `${receipts}${Math.floor(share * PERCENT)} %, ${byteText(read)} read${busy.length === 0 ? '' : `, ${busy.join(', ')}`}${eta}`;
+  return `${receipts}${[`${Math.floor(share * PERCENT)} %`, `${byteText(read)} read`, ...busy].join(', ')}${eta}`;
 }
 
-/** Where no terminal is: a line for each shard that has come further. */
 class StateChangeLog {
   readonly #states = new Map<string, string>();
 
@@ -48,7 +47,7 @@ class StateChangeLog {
   }
 }
 
-/** Resolves with the verification when it is over, whichever way. */
+/** Resolves when the verification is done, failed or cancelled. */
 export async function watchVerification(client: QuorateClient, started: VerifyView): Promise<VerifyView> {
   const line = await progressLine(PERCENT);
   const lines = process.stderr.isTTY === true ? null : new StateChangeLog();
@@ -59,7 +58,7 @@ export async function watchVerification(client: QuorateClient, started: VerifyVi
       fetch: async () => {
         const view = await client.verification(started.id);
         if (view === null) {
-          throw new CliError(`verification ${started.id} is lost with the node that carried it on: verify again`);
+          throw new CliError(`verification ${started.id} was lost with its coordinator node; run it again`);
         }
         return view;
       },

@@ -1,3 +1,4 @@
+/** `quorate verify`: starts, inspects and cancels consistency checks. */
 import type { Argv } from 'yargs';
 import type { QuorateClient, VerifyRunsView, VerifyView } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, valueOption, WATCH_OPTION } from '../../args/options.js';
@@ -12,8 +13,8 @@ import { watchVerification } from './verify-watch.js';
 const MIB_PER_S_MAX = 1_024;
 
 const HINTS = {
-  conflict: "'quorate verify list' shows verifications, 'quorate reshard status' the plan",
-  outcome_unknown: "'quorate verify list' shows whether it has begun",
+  conflict: "see 'quorate verify list' and 'quorate reshard status'",
+  outcome_unknown: "check 'quorate verify list' before retrying",
 };
 
 const RUN_COLUMNS = ['VERIFICATION', 'STATE', 'RESULT', 'STARTED'].map((title) => ({ title }));
@@ -25,7 +26,7 @@ const renderRuns = (colors: Colors, { runs }: VerifyRunsView): Promise<string> =
     runs.map(({ id, state, result, started }) => [id, state, result ?? '-', started]),
   );
 
-/** Exit code 1 where something differs, or could not be compared. */
+/** Returns an error if a finished verification found differences or was incomplete. */
 function failureOf(view: VerifyView): CliError | null {
   const message = view.state === 'running' ? null : verifyFailure(view);
   return message === null ? null : new CliError(message);
@@ -33,23 +34,22 @@ function failureOf(view: VerifyView): CliError | null {
 
 async function latestId(client: QuorateClient): Promise<string> {
   const { runs, silent } = await client.verifications();
-  if (silent.length > 0) warn(`${silent.join(', ')} did not say which verifications they know`);
+  if (silent.length > 0) warn(`no response from ${silent.join(', ')}; a newer verification may exist`);
   const [newest] = runs;
-  if (newest === undefined) throw new CliError("no node remembers a verification; 'quorate verify' begins one");
+  if (newest === undefined) throw new CliError("no verification found; start one with 'quorate verify'");
   return newest.id;
 }
 
 const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status [id]',
-    'the latest verification, or the one named; exit code 1 if it found differences',
-    (command) => command.positional('id', { type: 'string', describe: 'id of the verification' }),
+    'Show a verification (exit code 1 if it finished and is not clean)',
+    (command) => command.positional('id', { type: 'string', describe: 'Verification ID (default: the latest)' }),
     async (args) => {
       const view = await withClient(args, async (client) => {
         const id = args.id ?? (await latestId(client));
         const found = await client.verification(id);
-        if (found === null)
-          throw new CliError(`no node knows verification ${id}: the one that carried it on may have started again`);
+        if (found === null) throw new CliError(`verification ${id} not found; its coordinator node may have restarted`);
         return found;
       });
       await printAndFail(failureOf(view), () => print(args.output, view, (colors) => renderVerification(colors, view)));
@@ -59,11 +59,11 @@ const status = (yargs: Argv<GlobalOptions>) =>
 const list = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
-    'the verifications that nodes remember',
+    'List recent verifications',
     (command) => command,
     async (args) => {
       const view = await withClient(args, (client) => client.verifications());
-      if (view.silent.length > 0) warn(`${view.silent.join(', ')} did not answer`);
+      if (view.silent.length > 0) warn(`no response from ${view.silent.join(', ')}`);
       await print(args.output, view, (colors) => renderRuns(colors, view));
     },
   );
@@ -71,8 +71,8 @@ const list = (yargs: Argv<GlobalOptions>) =>
 const cancel = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'cancel <id>',
-    'end a verification',
-    (command) => command.positional('id', { type: 'string', demandOption: true, describe: 'id of the verification' }),
+    'Cancel a verification',
+    (command) => command.positional('id', { type: 'string', demandOption: true, describe: 'Verification ID' }),
     async (args) => {
       const view = await withClient(args, (client) => client.cancelVerification(args.id));
       await print(args.output, view, (colors) => verifyHeadline(colors, view));
@@ -80,22 +80,22 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
   );
 
 const OPTIONS = localOptions({
-  shard: valueOption('these only, like s1,s2; may be repeated (default: all)'),
-  plan: valueOption('its receipts too, and that they still hold'),
-  'mib-per-s': valueOption('what each node reads at most (default: 8)'),
-  'give-up-after': valueOption('how long a node may take (default: 6h)'),
+  shard: valueOption('Shards to scan, e.g. s1,s2 (repeatable; default: all)'),
+  plan: valueOption('Check the receipts of this plan'),
+  'mib-per-s': valueOption('Read rate limit per node in MiB/s (default: 8)'),
+  'give-up-after': valueOption('Time limit for scanning a replica (default: 6h)'),
   watch: WATCH_OPTION,
 });
 
 export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'verify',
-    'compare the replicas of shards, record by record, and the receipts of a plan',
+    'Check that the replicas of each shard hold the same data',
     (command) => {
       const parent = command
         .options(OPTIONS)
-        .example('$0 verify --watch', 'read and compare everything')
-        .example('$0 verify --plan p5 --watch', 'what plan p5 has proved, and that it still holds');
+        .example('$0 verify --watch', 'Compare every record of every shard')
+        .example('$0 verify --plan p5 --watch', 'Check the result of plan p5');
       for (const add of [status, list, cancel]) add(parent);
       return parent;
     },
@@ -113,14 +113,14 @@ export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
       const view = await withClient(args, async (client) => {
         const started = await withHints(HINTS, () => client.verify(options));
         if (!args.watch) return started;
-        info(`verification ${started.id} has begun; it goes on if you stop watching`);
+        info(`verification ${started.id} started; it continues if you stop watching`);
         return watchVerification(client, started);
       });
       await printAndFail(failureOf(view), () =>
         print(args.output, view, (colors) =>
           args.watch
             ? renderVerification(colors, view)
-            : `${verifyHeadline(colors, view)}; 'quorate verify status ${view.id}' shows how far it is`,
+            : `${verifyHeadline(colors, view)}; see 'quorate verify status ${view.id}' for progress`,
         ),
       );
     },

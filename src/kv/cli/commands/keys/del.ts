@@ -1,3 +1,4 @@
+/** `quorate del`: deletes a key. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
@@ -9,12 +10,12 @@ import { withClient } from '../with-client.js';
 export const delCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'del <key>',
-    'remove a key',
+    'Delete a key',
     (command) =>
       command
-        .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key to delete' })
         .option('enc', ENC_OPTION)
-        .option('if-match', valueOption('only if the key has this revision'))
+        .option('if-match', valueOption('Delete only if the key has this revision'))
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
     async (args) => {
       const key = parseKey(args.key, args.enc);
@@ -27,7 +28,7 @@ export const delCommand = (yargs: Argv<GlobalOptions>) =>
           }),
         ),
       );
-      if (deleted === null) throw new CliError(`there is no key ${printable(key)}`);
+      if (deleted === null) throw new CliError(`key not found: ${printable(key)}`);
       const result = { ...keyFields(key), revision: deleted.revision, deleted: true };
       await print(
         args.output,

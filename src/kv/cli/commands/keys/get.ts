@@ -1,3 +1,4 @@
+/** `quorate get`: prints a value byte for byte, or with its metadata as JSON or YAML. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
@@ -11,17 +12,17 @@ const NEWLINE = 0x0a;
 export const getCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'get <key>',
-    'print a value, byte for byte (-o json: with revision, version and type)',
+    'Print the value of a key',
     (command) =>
       command
-        .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key to read' })
         .option('enc', ENC_OPTION)
         .option('consistency', {
           choices: ['linearizable', 'stale'] as const,
           requiresArg: true,
-          describe: 'stale: from any replica',
+          describe: 'Read consistency (default: linearizable)',
         })
-        .option('max-staleness', valueOption('with stale: the oldest that will do')),
+        .option('max-staleness', valueOption('Maximum staleness of a stale read, e.g. 5s')),
     async (args) => {
       const key = parseKey(args.key, args.enc);
       const { consistency, maxStaleness } = args;
@@ -31,10 +32,10 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
           ...(maxStaleness === undefined ? {} : { maxStalenessMs: parseDuration('--max-staleness', maxStaleness) }),
         }),
       );
-      if (found === null) throw new CliError(`there is no key ${printable(key)}`);
+      if (found === null) throw new CliError(`key not found: ${printable(key)}`);
       if (args.output === 'table') {
         await write(found.value);
-        // A terminal's prompt belongs on a line of its own; a file gets the value and nothing else.
+        // Keep the shell prompt on its own line, but never alter redirected output.
         if (process.stdout.isTTY && found.value.at(-1) !== NEWLINE) await write('\n');
         return;
       }

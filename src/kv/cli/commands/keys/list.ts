@@ -1,3 +1,4 @@
+/** `quorate list`: lists keys by prefix or range. */
 import type { Argv } from 'yargs';
 import type { ListedKey, ListOptions, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
@@ -20,7 +21,7 @@ const COLUMNS: readonly Column[] = [
   { title: 'VALUE' },
 ];
 
-/** More than is shown, so that it can be seen that there is more; not cut within a character. */
+/** Returns enough bytes to fill the VALUE column, without splitting a UTF-8 sequence. */
 function previewOf(value: Uint8Array): Uint8Array {
   let end = Math.min(value.length, 4 * VALUE_WIDTH);
   while (end > 0 && end < value.length && (value[end]! & 0xc0) === 0x80) end--;
@@ -68,16 +69,16 @@ async function* pages(
 export const listCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list [prefix]',
-    'print the keys, in byte order (-l: with values and the rest)',
+    'List keys in byte order',
     (command) =>
       command
-        .positional('prefix', { type: 'string', describe: 'only keys that begin with it' })
+        .positional('prefix', { type: 'string', describe: 'List only keys with this prefix' })
         .option('enc', ENC_OPTION)
-        .option('long', { alias: 'l', type: 'boolean', default: false, describe: 'values, revisions, expiry, types' })
-        .option('keys-only', booleanOption('with -o json or yaml: without values'))
-        .option('start', valueOption('from this key on'))
-        .option('end', valueOption('up to before this key'))
-        .option('limit', valueOption('at most so many keys')),
+        .option('long', { alias: 'l', type: 'boolean', default: false, describe: 'Show values and metadata' })
+        .option('keys-only', booleanOption('Omit values from JSON and YAML output'))
+        .option('start', valueOption('Start of the key range (inclusive)'))
+        .option('end', valueOption('End of the key range (exclusive)'))
+        .option('limit', valueOption('Maximum number of keys')),
     async (args) => {
       const limit = args.limit === undefined ? Number.POSITIVE_INFINITY : parseInteger('--limit', args.limit, 1, 1e9);
       const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));

@@ -1,3 +1,4 @@
+/** `quorate locate`: shows the slot, shard and nodes of a key. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
@@ -8,10 +9,10 @@ import { withClient } from '../with-client.js';
 export const locateCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'locate <key>',
-    'where a key lives',
+    'Show the slot, shard and nodes of a key',
     (command) =>
       command
-        .positional('key', { type: 'string', demandOption: true, describe: 'the key; it need not exist' })
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key to locate (need not exist)' })
         .option('enc', ENC_OPTION),
     async (args) => {
       const key = parseKey(args.key, args.enc);
@@ -19,7 +20,8 @@ export const locateCommand = (yargs: Argv<GlobalOptions>) =>
       await print(args.output, { ...keyFields(key), ...location }, (colors) => {
         const leader = location.leader ?? colors.red('none');
         const members = location.members.join(', ');
-        return `${printable(key)}  slot ${location.slot}  shard ${location.shard}  leader ${leader}  members ${members}  epoch ${location.epoch}`;
+        const { slot, shard, epoch } = location;
+        return `${printable(key)}  slot ${slot}  shard ${shard}  leader ${leader}  members ${members}  epoch ${epoch}`;
       });
     },
   );

@@ -1,10 +1,9 @@
-/** Commands of the contract that this version does not carry out. They say so; they never half work. */
+/** Placeholders for planned commands. They accept any arguments and exit with 1. */
 
 import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 
-/** Takes any arguments: none of them is wrong yet. */
 const placeholder = (name: string, describe: string) => (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     `${name} [args..]`,
@@ -15,5 +14,5 @@ const placeholder = (name: string, describe: string) => (yargs: Argv<GlobalOptio
     },
   );
 
-export const watchCommand = placeholder('watch', 'follow changes of keys');
-export const txnCommand = placeholder('txn', 'an atomic transaction from a file');
+export const watchCommand = placeholder('watch', 'Watch keys for changes');
+export const txnCommand = placeholder('txn', 'Run a transaction from a file');

@@ -1,3 +1,4 @@
+/** `quorate put`: writes a key. */
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
@@ -8,39 +9,40 @@ import { keyFields, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 async function valueFromStdin(): Promise<Buffer> {
-  if (process.stdin.isTTY) info('reading the value from the terminal; end it with Ctrl-D');
+  if (process.stdin.isTTY) info('reading the value from stdin; press Ctrl-D to finish');
   return buffer(process.stdin);
 }
 
 export const putCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'put <key> [value]',
-    'store a value (from stdin if VALUE is left out)',
+    'Write a key',
     (command) =>
       command
-        .positional('key', { type: 'string', demandOption: true, describe: 'the key' })
-        .positional('value', { type: 'string', describe: 'the value' })
+        .positional('key', { type: 'string', demandOption: true, describe: 'Key to write' })
+        .positional('value', { type: 'string', describe: 'Value (default: read from stdin)' })
         .option('enc', ENC_OPTION)
-        .option('ttl', valueOption('expires after this time, like 90s or 30d'))
-        .option('content-type', valueOption('stored and given back'))
-        .option('if-match', valueOption('only if the key has this revision; * if it exists'))
-        .option('if-none-match', valueOption('*: only if the key does not exist'))
+        .option('ttl', valueOption('Time to live, e.g. 90s or 30d'))
+        .option('content-type', valueOption('Content type to store with the value'))
+        .option('if-match', valueOption('Write only if the key has this revision, or with * if it exists'))
+        .option('if-none-match', valueOption('With *, write only if the key does not exist'))
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION)
-        .example('$0 put users/42 \'{"name":"Ada"}\'', 'a value from the command line')
-        .example('$0 put flags/17 -- --verbose', 'what follows -- is taken as it is')
-        .example('$0 put photos/1 --content-type image/png < photo.png', 'a file'),
+        .example('$0 put users/42 \'{"name":"Ada"}\'', 'Write a value')
+        .example('$0 put flags/17 -- --verbose', 'Write a value that starts with a dash')
+        .example('$0 put photos/1 < photo.png', 'Write the contents of a file'),
     async (args) => {
       const key = parseKey(args.key, args.enc);
       const { ttl, contentType, ifMatch, ifNoneMatch, idempotencyKey } = args;
       if (ttl !== undefined) parseDuration('--ttl', ttl);
-      if (ifNoneMatch !== undefined && ifNoneMatch !== '*') throw new UsageError('--if-none-match: only * is known');
+      if (ifNoneMatch !== undefined && ifNoneMatch !== '*')
+        throw new UsageError('--if-none-match: only * is supported');
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
-        throw new UsageError('--if-match and --if-none-match exclude each other');
+        throw new UsageError('--if-match and --if-none-match are mutually exclusive');
       }
       const value =
         args.value === undefined
           ? await valueFromStdin()
-          : parseText('the value', args.value, 'give it on stdin, and leave VALUE out');
+          : parseText('value', args.value, 'omit VALUE and pass it on stdin');
       const stored = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
           client.put(key, value, {
@@ -54,7 +56,8 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
       );
       await print(args.output, { ...keyFields(key), ...stored }, (colors) => {
         const done = colors.green(stored.created ? 'created' : 'replaced');
-        return `${done} ${printable(key)}  revision ${stored.revision}  version ${stored.version}  shard ${stored.shard}`;
+        const { revision, version, shard } = stored;
+        return `${done} ${printable(key)}  revision ${revision}  version ${version}  shard ${shard}`;
       });
     },
   );

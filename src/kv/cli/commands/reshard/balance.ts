@@ -1,3 +1,4 @@
+/** `quorate balance`: moves slots off overloaded shards, or configures automatic balancing. */
 import type { Argv } from 'yargs';
 import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
 import {
@@ -30,8 +31,8 @@ const LIMIT_MAX = 1_000;
 const HOLD_S_MAX = 86_400;
 
 function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
-  const when = `a shard is overloaded at ${limit_percent} % above its fair share for ${durationText(holdSeconds * 1_000)}`;
-  return `${when}; ${auto ? 'that is put right by itself' : 'nothing is moved without being asked for (--auto on)'}`;
+  const when = `overload threshold: ${limit_percent} % above fair share for ${durationText(holdSeconds * 1_000)}`;
+  return `${when}; automatic balancing is ${auto ? 'on' : 'off (enable with --auto on)'}`;
 }
 
 async function render(colors: Colors, view: BalanceView): Promise<string> {
@@ -50,7 +51,7 @@ async function render(colors: Colors, view: BalanceView): Promise<string> {
   ].join('\n');
 }
 
-/** A whole number with or without the sign. */
+/** Parses `30` or `30%`. */
 const limitPercent = (text: string): number => parseInteger('--limit', text.replace(/\s*%$/, ''), 10, LIMIT_MAX);
 
 function parseHoldSeconds(text: string): number {
@@ -59,32 +60,31 @@ function parseHoldSeconds(text: string): number {
   return holdSeconds;
 }
 
-/** What it shows is what is known now; between that and the start the load may have changed. */
+/** The server plans again at this point and may find nothing left to move. */
 async function startRebalance(client: QuorateClient, limits: PlanLimits): Promise<PlanView> {
   const plan = await client.balance(limits);
-  if (plan.state === 'planned')
-    throw new CliError('the load has changed meanwhile, and there is nothing to move any more');
+  if (plan.state === 'planned') throw new CliError('load changed since the preview; nothing to move');
   return plan;
 }
 
 export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'balance',
-    'move slots off shards that carry too much load or data',
+    'Move slots off overloaded shards',
     (command) =>
       command
-        .option('dry-run', booleanOption('only show how things stand, and the plan'))
+        .option('dry-run', booleanOption('Show shard load and the plan without starting it'))
         .option('auto', {
           choices: ['on', 'off'] as const,
           requiresArg: true,
-          describe: 'whether it happens by itself',
+          describe: 'Turn automatic balancing on or off',
         })
-        .option('limit', valueOption('above its fair share, like 30%: overloaded'))
-        .option('hold', valueOption('it counts once it has lasted so long, like 2m'))
+        .option('limit', valueOption('Set the overload threshold above fair share, e.g. 30%'))
+        .option('hold', valueOption('Set how long an overload must last, e.g. 2m'))
         .options(PLAN_LIMIT_OPTIONS)
         .option('watch', WATCH_OPTION)
-        .example('$0 balance --dry-run', 'see what shards carry, and what would move')
-        .example('$0 balance --auto on', 'let the cluster do so by itself from now on'),
+        .example('$0 balance --dry-run', 'Preview a rebalance')
+        .example('$0 balance --auto on', 'Enable automatic balancing'),
     async (args) => {
       const { auto, limit, hold, output, dryRun, watch } = args;
       const limits = parsePlanLimits(args);
@@ -94,7 +94,7 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
         ...(hold === undefined ? {} : { holdSeconds: parseHoldSeconds(hold) }),
       };
       if (dryRun && Object.keys(settings).length > 0) {
-        throw new UsageError('--dry-run: does not go with --auto, --limit or --hold, which change settings at once');
+        throw new UsageError('--dry-run: cannot be combined with --auto, --limit or --hold');
       }
       await withClient(args, async (client) => {
         if (Object.keys(settings).length > 0) {
@@ -102,7 +102,7 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
           return print(output, set, () => settingsText(set));
         }
         const current = await client.balanceStatus();
-        // What stands there goes by the defaults.
+        // The plan in the status response uses the default limits.
         const replan = Object.keys(limits).length > 0 && current.plan.moves.length > 0;
         const view = replan ? { ...current, plan: await client.balance({ ...limits, dryRun: true }) } : current;
         if (dryRun && output !== 'table') return print(output, view, () => '');

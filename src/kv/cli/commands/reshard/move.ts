@@ -1,3 +1,4 @@
+/** `quorate move`: moves specific slots to another shard. */
 import type { Argv } from 'yargs';
 import {
   booleanOption,
@@ -12,12 +13,17 @@ import { runPlan } from './run-plan.js';
 export const moveCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'move',
-    'move slots to another shard',
+    'Move slots to another shard',
     (command) =>
       command
-        .option('slots', { type: 'string', requiresArg: true, demandOption: true, describe: 'like 0-99,200' })
-        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'the shard, like s2' })
-        .option('dry-run', booleanOption('only show the plan'))
+        .option('slots', {
+          type: 'string',
+          requiresArg: true,
+          demandOption: true,
+          describe: 'Slots to move, e.g. 0-99,200',
+        })
+        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'Destination shard, e.g. s2' })
+        .option('dry-run', booleanOption('Show the plan without starting it'))
         .options(PLAN_LIMIT_OPTIONS)
         .option('watch', WATCH_OPTION),
     async (args) => {

@@ -1,3 +1,4 @@
+/** Subcommands of `quorate reshard` that inspect or control an existing plan. */
 import type { Argv } from 'yargs';
 import type { PlanAction, QuorateClient } from '../../../client/index.js';
 import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/options.js';
@@ -19,7 +20,7 @@ async function latestPlanId(client: QuorateClient): Promise<string> {
 const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status [id]',
-    'the latest plan, or the one named',
+    'Show the progress of a plan',
     (command) => command.positional('id', PLAN_ID).options(localOptions({ watch: WATCH_OPTION })),
     async (args) => {
       const plan = await withClient(args, async (client) => {
@@ -27,9 +28,9 @@ const status = (yargs: Argv<GlobalOptions>) =>
         return found !== null && args.watch ? watchPlan(client, found) : found;
       });
       if (plan === null) {
-        throw new CliError(args.id === undefined ? NO_PLAN : `there is no plan ${args.id}`);
+        throw new CliError(args.id === undefined ? NO_PLAN : `plan ${args.id} not found`);
       }
-      // Who follows a plan wants to know whether it went well; who only asks for it gets his answer.
+      // Only `--watch` turns a failed plan into a non-zero exit code.
       await printAndFail(args.watch ? planFailure(plan) : null, () =>
         print(args.output, plan, (colors) => renderStatus(colors, plan)),
       );
@@ -39,7 +40,7 @@ const status = (yargs: Argv<GlobalOptions>) =>
 const receipts = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'receipts [id]',
-    'what each batch of the latest plan, or of the one named, has proved',
+    'Show the checksum and pause of each migrated batch',
     (command) => command.positional('id', PLAN_ID),
     async (args) => {
       const [id, found] = await withClient(args, async (client) => {
@@ -67,7 +68,7 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
 const cancel = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'cancel [id]',
-    'roll back what is not installed, finish what is, and say which',
+    'Cancel a plan; slots already moved stay moved',
     (command) => command.positional('id', PLAN_ID).option('watch', WATCH_OPTION),
     async (args) => {
       const plan = await withClient(args, async (client) => {

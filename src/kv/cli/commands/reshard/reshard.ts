@@ -1,3 +1,4 @@
+/** `quorate reshard`: changes the number of shards. */
 import type { Argv } from 'yargs';
 import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../../api/cluster-limits.js';
 import {
@@ -24,7 +25,6 @@ interface DistributionFlags {
   readonly excludeNode: string | undefined;
 }
 
-/** Who gets which part, as far as it was said. */
 function parseDistribution({ by, weight, excludeShard, excludeNode }: DistributionFlags) {
   const lists = parseNameLists({ 'exclude-shard': excludeShard, 'exclude-node': excludeNode });
   const { 'exclude-shard': excludeShards, 'exclude-node': excludeNodes } = lists;
@@ -37,13 +37,13 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
 }
 
 const OPTIONS = localOptions({
-  shards: valueOption('how many shards there are to be'),
-  replicas: valueOption('replicas of each new shard'),
-  by: { choices: SHARE_BY, requiresArg: true, describe: 'what is evened out; default: slots' },
-  weight: valueOption('a shard with its weight, like s1=2: kept'),
-  'exclude-shard': valueOption('one that neither gives nor takes'),
-  'exclude-node': valueOption('one that gets no replica of a new shard'),
-  'dry-run': booleanOption('only show the plan'),
+  shards: valueOption('Target number of shards'),
+  replicas: valueOption('Replicas per new shard'),
+  by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
+  weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
+  'exclude-shard': valueOption('Shard to leave unchanged (repeatable)'),
+  'exclude-node': valueOption('Node to avoid when placing new shards (repeatable)'),
+  'dry-run': booleanOption('Show the plan without starting it'),
   ...PLAN_LIMIT_OPTIONS,
   watch: WATCH_OPTION,
 });
@@ -51,20 +51,18 @@ const OPTIONS = localOptions({
 export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'reshard',
-    'change the number of shards (or of replicas) while clients go on',
+    'Change the number of shards without downtime',
     (command) => {
       const parent = command
         .options(OPTIONS)
-        .example('$0 reshard --shards 4 --watch', 'grow to four shards and look on')
-        .example('$0 reshard --shards 2 --by bytes --dry-run', 'how would shares of bytes even out?');
+        .example('$0 reshard --shards 4 --watch', 'Reshard to four shards and show progress')
+        .example('$0 reshard --shards 2 --by bytes --dry-run', 'Preview an even split by size');
       for (const add of PLAN_COMMANDS) add(parent);
       return parent;
     },
     async (args) => {
       if (args.shards === undefined) {
-        throw new UsageError(
-          '--shards: say how many there are to be, or name status, receipts, pause, resume or cancel',
-        );
+        throw new UsageError('--shards or a subcommand is required: status, receipts, pause, resume or cancel');
       }
       const shards = parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
       const replicas =

@@ -1,4 +1,4 @@
-/** What `reshard` and `move` share: show the plan first, then start it, then perhaps watch it. */
+/** The steps shared by `reshard`, `move` and `balance`: preview a plan, start it and optionally watch it. */
 import type { PlanView, QuorateClient } from '../../../client/index.js';
 import { CliError, ExitCode } from '../../common/errors.js';
 import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.js';
@@ -14,20 +14,20 @@ export interface PlanRun {
   readonly submit: (dryRun: boolean) => Promise<PlanView>;
 }
 
-/** Of one document each: with json and yaml only the plan as it is in the end is printed. */
+/** JSON and YAML output is a single document, so it contains only the last state of the plan. */
 export async function runPlan(client: QuorateClient, { output, dryRun, watch, submit }: PlanRun): Promise<void> {
   const colors = colorsFor(process.stdout);
   const preview = await submit(true);
   for (const warning of preview.warnings ?? []) warn(warning);
   if (dryRun) return print(output, preview, () => renderPlan(colors, preview));
-  // Who reads this may go before the plan has begun: then the program ends there, and not as if it had.
+  // If stdout closes during the preview, the process exits before starting the plan and must not report success.
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
 
   const started = await submit(false);
   process.exitCode = ExitCode.Ok;
   if (output === 'table' && !sameMoves(preview, started)) {
-    warn('the cluster has changed meanwhile: this is the plan that was started');
+    warn('the cluster changed since the preview; started the following plan instead');
     await write(`${await renderPlan(colors, started)}\n`);
   }
   if (!watch) {
@@ -35,7 +35,7 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, su
       print(output, started, () =>
         isFinished(started)
           ? planHeadline(colors, started)
-          : `${planHeadline(colors, started)}; 'quorate reshard status' shows how far it is`,
+          : `${planHeadline(colors, started)}; see 'quorate reshard status' for progress`,
       ),
     );
   }
@@ -43,23 +43,23 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, su
   return printAndFail(planFailure(ended), () => print(output, ended, () => renderStatus(colors, ended)));
 }
 
-/** What slots hold may change between the two answers, and with it a plan that goes by that. */
+/** A plan by bytes or keys can change between the preview and the start. */
 const sameMoves = (a: PlanView, b: PlanView): boolean => {
   const text = ({ moves }: PlanView): string => moves.map(({ from, to, slots }) => `${from} ${to} ${slots}`).join('\n');
   return text(a) === text(b);
 };
 
-/** Of who has waited for it to be over; null: all is well. */
+/** Returns an error if the plan failed or was cancelled, otherwise null. */
 export function planFailure(plan: PlanView): CliError | null {
   if (plan.state !== 'failed' && plan.state !== 'cancelled') return null;
   const reason = plan.reason === undefined ? '' : `: ${plan.reason}`;
-  return new CliError(`plan ${plan.id} ${plan.state}${reason}; 'quorate status' shows what is wrong`);
+  return new CliError(`plan ${plan.id} ${plan.state}${reason}; see 'quorate status'`);
 }
 
-/** Resolves with the plan when it is over, whichever way. */
+/** Shows progress on stderr until the plan is done, failed or cancelled. */
 export async function watchPlan(client: QuorateClient, started: PlanView): Promise<PlanView> {
   if (process.stderr.isTTY && !isFinished(started)) {
-    info("Ctrl-C ends the watching, not the plan; 'quorate reshard status --watch' looks on again");
+    info("Ctrl-C stops watching, not the plan; reattach with 'quorate reshard status --watch'");
   }
   const progress = process.stderr.isTTY ? await planBars(process.stderr) : planLog();
   try {
@@ -67,7 +67,7 @@ export async function watchPlan(client: QuorateClient, started: PlanView): Promi
       initial: started,
       fetch: async () => {
         const plan = await client.planStatus(started.id);
-        if (plan === null) throw new CliError(`plan ${started.id} is not known any more`);
+        if (plan === null) throw new CliError(`plan ${started.id} no longer exists`);
         return plan;
       },
       isDone: isFinished,
