@@ -70,7 +70,7 @@ describe('a corrupted value on a follower', () => {
     await cluster.whenReady(victim);
     await cluster.whenHealthy();
     const sound = await quorate('verify', '--watch');
-    expect([sound.exit, sound.err.split('\n')[0]]).toEqual([0, expect.stringContaining('has begun')]);
+    expect([sound.exit, sound.err.split('\n')[0]]).toEqual([0, expect.stringContaining('started; it continues')]);
 
     await cluster.kill(victim, 'SIGTERM');
     await cluster.whenReady(victim);

@@ -159,7 +159,7 @@ describe('quorate dev', () => {
     const endpoints = await whenReady(dev);
     const [killed, ...others] = nodesOf(dev);
     process.kill(killed!, 'SIGKILL');
-    await until('dev to report the exit', 10_000, async () => dev.err().includes('stays dead'));
+    await until('dev to report the exit', 10_000, async () => dev.err().includes('not restarting'));
     const served = await until('the others to serve', 15_000, async () => {
       const responses = await Promise.allSettled(endpoints.map((base) => put(base, 'after', 'x')));
       return responses.filter((response) => response.status === 'fulfilled' && response.value < 300).length === 2;

@@ -1,3 +1,4 @@
+/** Loading node configuration: precedence, defaults and error messages. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,7 +22,6 @@ function fileOf(text: string): string {
   return name;
 }
 
-/** The example of the contract, to the letter. */
 const EXAMPLE = `
 id: n1
 data_dir: /var/lib/quorate
@@ -45,8 +45,8 @@ const errorOf = (text: string, env: Record<string, string> = {}, flags: Record<s
   return loaded.ok ? 'accepted' : loaded.error;
 };
 
-describe('a configuration that holds', () => {
-  test("the contract's example, with the defaults of what it leaves out", () => {
+describe('valid configuration', () => {
+  test('loads a file and applies defaults', () => {
     const loaded = load(EXAMPLE);
     expect(loaded).toMatchObject({
       ok: true,
@@ -70,7 +70,7 @@ describe('a configuration that holds', () => {
     });
   });
 
-  test('each value says where it came from; flag before environment before file before default', () => {
+  test('prefers flag over environment over file, and records the source', () => {
     const file = fileOf('id: n1\ndata_dir: d\nraft: { heartbeat_ms: 50 }\nlisten: { http: "127.0.0.1:8001" }\n');
     const loaded = loadNodeConfig({
       file,
@@ -97,7 +97,7 @@ describe('a configuration that holds', () => {
     expect(loaded.config.bootstrap).toBeNull();
   });
 
-  test('the environment alone is enough', () => {
+  test('loads from the environment alone', () => {
     const loaded = loadNodeConfig({
       env: {
         QUORATE_ID: 'a',
@@ -133,30 +133,30 @@ describe('bootstrap.replicas', () => {
     return { given: loaded.config.bootstrap?.replicas, source, value };
   };
 
-  test('that is not given is left to the cluster, and what it begins with is shown', () => {
+  test('defaults to null and shows the initial count', () => {
     expect(shown(withNodes(2))).toEqual({ given: null, source: 'default', value: 2 });
     expect(shown(withNodes(5))).toEqual({ given: null, source: 'default', value: 3 });
   });
 
-  test('that is given is as given', () => {
+  test('keeps an explicit value', () => {
     expect(shown(EXAMPLE)).toEqual({ given: 3, source: 'file', value: 3 });
     expect(shown(EXAMPLE.replace('replicas: 3', 'replicas: 2'))).toEqual({ given: 2, source: 'file', value: 2 });
   });
 });
 
 describe('join', () => {
-  const NEWCOMER = 'id: n4\ndata_dir: d\n';
+  const JOINING_NODE = 'id: n4\ndata_dir: d\n';
 
-  test('takes the addresses of a running cluster instead of bootstrap', () => {
-    expect(load(`${NEWCOMER}join: ["h1:7101", "[::1]:7102"]\n`)).toMatchObject({
+  test('replaces bootstrap', () => {
+    expect(load(`${JOINING_NODE}join: ["h1:7101", "[::1]:7102"]\n`)).toMatchObject({
       ok: true,
       config: { bootstrap: null, join: ['h1:7101', '[::1]:7102'] },
     });
   });
 
-  test('is set by environment and flag, and shown with its source', () => {
+  test('can be set by variable or flag', () => {
     const joinOf = (env: Record<string, string>, flags: Record<string, string>) => {
-      const loaded = load(`${NEWCOMER}join: ["file:1"]\n`, env, flags);
+      const loaded = load(`${JOINING_NODE}join: ["file:1"]\n`, env, flags);
       if (!loaded.ok) throw new Error(loaded.error);
       return loaded.provenance.find(({ path }) => path === 'join');
     };
@@ -170,72 +170,64 @@ describe('join', () => {
     expect(joinOf(env, { join: 'c:3' })).toMatchObject({ value: ['c:3'], source: 'flag', origin: '--join' });
   });
 
-  test('goes with a bootstrap section that names nobody, as where one template serves all nodes', () => {
-    const loaded = load(`${NEWCOMER}join: ["h:1"]\nbootstrap: { nodes: {}, shards: 4 }\n`);
+  test('ignores a bootstrap section without nodes', () => {
+    const loaded = load(`${JOINING_NODE}join: ["h:1"]\nbootstrap: { nodes: {}, shards: 4 }\n`);
     expect(loaded).toMatchObject({ ok: true, config: { bootstrap: null, join: ['h:1'] } });
     if (loaded.ok) expect(loaded.provenance.some(({ path }) => path.startsWith('bootstrap'))).toBe(false);
   });
 });
 
-describe('a configuration that cannot be stops with one line that names the field', () => {
+describe('invalid configuration', () => {
   const without = (line: string) => EXAMPLE.replace(new RegExp(`^${line}:.*\\n`, 'm'), '');
   const nodes = (text: string) => EXAMPLE.replace(/nodes: \{.*\}/, `nodes: ${text}`);
 
   test.each<[string, string, string]>([
     ['unknown field', `${EXAMPLE}colour: red\n`, 'colour: unknown field'],
-    ['unknown field in a group', EXAMPLE.replace('heartbeat_ms', 'hartbeat_ms'), 'raft.hartbeat_ms: unknown field'],
-    ['missing id', without('id'), 'id: is missing'],
-    ['missing data_dir', without('data_dir'), 'data_dir: is missing'],
-    ['no directory', EXAMPLE.replace('/var/lib/quorate', '""'), 'data_dir: must name a directory, not ""'],
-    ['a number as id', EXAMPLE.replace('id: n1', 'id: 1'), 'id: must be text, not 1'],
+    ['unknown nested field', EXAMPLE.replace('heartbeat_ms', 'hartbeat_ms'), 'raft.hartbeat_ms: unknown field'],
+    ['missing id', without('id'), 'id: is required'],
+    ['missing data_dir', without('data_dir'), 'data_dir: is required'],
+    ['empty data_dir', EXAMPLE.replace('/var/lib/quorate', '""'), 'data_dir: must be a directory path, not ""'],
+    ['a number as id', EXAMPLE.replace('id: n1', 'id: 1'), 'id: must be a string, not 1'],
     [
-      'an id no path could hold',
+      'a slash in the id',
       EXAMPLE.replace('id: n1', 'id: a/b'),
       'id: must be 1 to 63 letters, digits, dots, dashes or underscores, beginning and ending with a letter or digit, not "a/b"',
     ],
     [
       'text as number',
       EXAMPLE.replace('heartbeat_ms: 100', 'heartbeat_ms: fast'),
-      'raft.heartbeat_ms: must be a whole number, not "fast"',
+      'raft.heartbeat_ms: must be an integer, not "fast"',
     ],
     [
       'a fraction',
       EXAMPLE.replace('heartbeat_ms: 100', 'heartbeat_ms: 1.5'),
-      'raft.heartbeat_ms: must be a whole number, not 1.5',
+      'raft.heartbeat_ms: must be an integer, not 1.5',
     ],
-    ['a list as group', EXAMPLE.replace(/raft: .*/, 'raft: [1]'), 'raft: must be a group of fields, not a list'],
-    ['a value as group', EXAMPLE.replace(/limits: .*/, 'limits: 5'), 'limits: must be a group of fields, not 5'],
-    ['an empty group', EXAMPLE.replace(/limits: .*/, 'limits:'), 'limits: must be a group of fields, not nothing'],
+    ['a list as section', EXAMPLE.replace(/raft: .*/, 'raft: [1]'), 'raft: must be a mapping, not a list'],
+    ['a scalar as section', EXAMPLE.replace(/limits: .*/, 'limits: 5'), 'limits: must be a mapping, not 5'],
+    ['an empty section', EXAMPLE.replace(/limits: .*/, 'limits:'), 'limits: must be a mapping, not null'],
     [
       'too many shards',
       EXAMPLE.replace('shards: 2', 'shards: 1025'),
       'bootstrap.shards: must be at most 1024, not 1025',
     ],
     [
-      'more replicas than a shard can have',
+      'too many replicas',
       EXAMPLE.replace('replicas: 3', 'replicas: 8'),
       'bootstrap.replicas: must be at most 7, not 8',
     ],
     ['no shard', EXAMPLE.replace('shards: 2', 'shards: 0'), 'bootstrap.shards: must be at least 1, not 0'],
-    [
-      'one replica',
-      EXAMPLE.replace('replicas: 3', 'replicas: 1'),
-      'bootstrap.replicas: must be at least 2, so that each shard lives on at least two nodes',
-    ],
+    ['one replica', EXAMPLE.replace('replicas: 3', 'replicas: 1'), 'bootstrap.replicas: must be at least 2'],
     [
       'more replicas than nodes',
       EXAMPLE.replace('replicas: 3', 'replicas: 4'),
-      'bootstrap.replicas: is 4, but bootstrap.nodes names only 3 nodes',
+      'bootstrap.replicas: 4 exceeds the number of nodes (3)',
     ],
-    [
-      'one node',
-      nodes('{ n1: "127.0.0.1:7101" }'),
-      'bootstrap.nodes: names 1 node(s), but a shard needs at least two nodes',
-    ],
+    ['one node', nodes('{ n1: "127.0.0.1:7101" }'), 'bootstrap.nodes: must list at least two nodes, not 1'],
     [
       'a cluster without this node',
       EXAMPLE.replace('id: n1', 'id: n9'),
-      "bootstrap.nodes: must contain this node's id n9; it names n1, n2, n3",
+      "bootstrap.nodes: must contain this node's id n9; found n1, n2, n3",
     ],
     ['one address twice', nodes('{ n1: "h:1", n2: "h:1" }'), 'bootstrap.nodes.n2: has the same address h:1 as n1'],
     [
@@ -249,17 +241,17 @@ describe('a configuration that cannot be stops with one line that names the fiel
       'listen.http: must be host:port with a port from 1 to 65535, not "127.0.0.1"',
     ],
     [
-      'a label longer than the cluster can keep',
+      'label value too long',
       EXAMPLE.replace('zone: a', `zone: ${'z'.repeat(256)}`),
       `labels.zone: must have at most 255 characters, not "${'z'.repeat(256)}"`,
     ],
     [
-      'a label with such a name',
+      'label name too long',
       EXAMPLE.replace('zone: a', `${'z'.repeat(256)}: a`),
       `labels.${'z'.repeat(256)}: must have at most 255 characters`,
     ],
     [
-      'an address longer than the cluster can keep',
+      'address too long',
       EXAMPLE.replace('listen: { http: "127.0.0.1', `listen: { http: "${'h'.repeat(251)}`),
       `listen.http: must have at most 255 characters, not "${'h'.repeat(251)}:7001"`,
     ],
@@ -269,44 +261,44 @@ describe('a configuration that cannot be stops with one line that names the fiel
       'raft.heartbeat_ms: must be less than election_timeout_ms / 2',
     ],
     [
-      'values that do not fit',
+      'inflight_bytes too small',
       EXAMPLE.replace('inflight_bytes: 67108864', 'inflight_bytes: 1048576'),
       'limits.inflight_bytes: must be at least twice limits.value_bytes',
     ],
     [
-      'one address for two',
+      'same HTTP and peer address',
       EXAMPLE.replace('peer: "127.0.0.1:7101" }\nadv', 'peer: "127.0.0.1:7001" }\nadv'),
       'listen.peer: is the same address as listen.http (127.0.0.1:7001)',
     ],
     [
-      'an address nobody can reach',
+      'wildcard advertise address',
       without('advertise').replace('"127.0.0.1:7001"', '"0.0.0.0:7001"'),
       'advertise.http: must be an address that clients can reach, not 0.0.0.0:7001',
     ],
-    ['bootstrap and join', EXAMPLE.replace('join: []', 'join: ["h:1"]'), 'join: excludes bootstrap'],
+    ['bootstrap and join', EXAMPLE.replace('join: []', 'join: ["h:1"]'), 'join: cannot be combined with bootstrap'],
     [
-      'no address to join',
+      'malformed join address',
       'id: n4\ndata_dir: d\njoin: ["h:1", "h"]\n',
       'join.1: must be host:port with a port from 1 to 65535, not "h"',
     ],
     [
-      'one address to join twice',
+      'duplicate join address',
       'id: n4\ndata_dir: d\njoin: ["h:1", "h:2", "h:1"]\n',
       'join.2: has the same address h:1 as join.0',
     ],
     [
       'too many addresses to join',
       `id: n4\ndata_dir: d\njoin: [${Array.from({ length: 33 }, (_, i) => `"h:${i + 1}"`).join(', ')}]\n`,
-      'join: must name at most 32 addresses',
+      'join: must have at most 32 addresses',
     ],
-    ['one address to join', 'id: n4\ndata_dir: d\njoin: "h:1"\n', 'join: must be a list, not "h:1"'],
+    ['a scalar as join', 'id: n4\ndata_dir: d\njoin: "h:1"\n', 'join: must be a list, not "h:1"'],
     [
       'an origin with a path',
       `${EXAMPLE}cors: { origins: ["https://x/y"] }\n`,
       'cors.origins.0: must be an origin like https://console.example.com, without a path, or "*", not "https://x/y"',
     ],
     [
-      'a level',
+      'unknown log level',
       `${EXAMPLE}log: { level: loud }\n`,
       'log.level: must be one of fatal, error, warn, info, debug, trace, silent, not "loud"',
     ],
@@ -314,29 +306,29 @@ describe('a configuration that cannot be stops with one line that names the fiel
     expect(errorOf(text)).toBe(line);
   });
 
-  test('the environment and flags are checked alike, and named', () => {
+  test('names the offending variable or flag', () => {
     expect(errorOf(EXAMPLE, { QUORATE_RAFT_HEARTBEAT_MS: 'x' })).toBe(
-      'raft.heartbeat_ms: must be a whole number, not "x" (QUORATE_RAFT_HEARTBEAT_MS)',
+      'raft.heartbeat_ms: must be an integer, not "x" (QUORATE_RAFT_HEARTBEAT_MS)',
     );
     expect(errorOf(EXAMPLE, {}, { labels: 'zone' })).toBe(
-      'labels: must look like name=value,name=value, not "zone" (--labels)',
+      'labels: must have the form name=value,name=value, not "zone" (--labels)',
     );
     expect(errorOf(EXAMPLE, { QUORATE_LISTN_HTTP: 'x' })).toBe('QUORATE_LISTN_HTTP: unknown environment variable');
   });
 
-  test('a file that is not there, or is no YAML', () => {
+  test('reports a missing file or invalid YAML', () => {
     const missing = loadNodeConfig({ file: join(directory, 'none.yaml'), env: {}, flags: {} });
     expect(missing).toEqual({
       ok: false,
-      error: `cannot read the configuration ${join(directory, 'none.yaml')}: there is no such file`,
+      error: `cannot read configuration file ${join(directory, 'none.yaml')}: no such file`,
     });
-    expect(errorOf('id: [n1')).toMatch(/^\S+\.yaml:1: no valid YAML: [^\n]+$/);
-    expect(errorOf('id: n1\nid: n2\n')).toMatch(/^\S+\.yaml:2: no valid YAML: [^\n]+$/);
-    expect(errorOf('- 1\n')).toMatch(/must hold fields like "id: n1"/);
+    expect(errorOf('id: [n1')).toMatch(/^\S+\.yaml:1: invalid YAML: [^\n]+$/);
+    expect(errorOf('id: n1\nid: n2\n')).toMatch(/^\S+\.yaml:2: invalid YAML: [^\n]+$/);
+    expect(errorOf('- 1\n')).toMatch(/must be a mapping, such as "id: n1"/);
   });
 });
 
-test('what the controller can make is what configuration and flags may ask for', () => {
+test('accepts the same shard and replica limits as the controller', () => {
   expect([CLUSTER_SHARDS_MAX, CLUSTER_REPLICAS_MAX]).toEqual([SHARDS_MAX, REPLICAS_MAX]);
   const ids = Array.from({ length: 8 }, (_, i) => `n${i + 1}: "127.0.0.1:${7101 + i}"`);
   const most = EXAMPLE.replace(/nodes: .*/, `nodes: { ${ids.join(', ')} }`)
@@ -345,7 +337,7 @@ test('what the controller can make is what configuration and flags may ask for',
   expect(errorOf(most)).toBe('accepted');
 });
 
-test('texts that configuration takes are what the controller can keep of a node', () => {
+test('accepts the same text length as the controller', () => {
   const kept = (length: number): boolean => {
     const text = 'x'.repeat(length);
     const node = { id: 'n1', http: text, peer: text, labels: { [text]: text }, incarnation: 'i' };

@@ -1,6 +1,6 @@
 /**
- * Stands in for `quorate node --config FILE` under the supervisor: serves the two paths that `dev` looks at, and dies at once
- * where a file `crash` lies in its data directory. Counts its starts in `starts`. Plain JavaScript: it starts in no time.
+ * A fake `quorate node` that serves the readiness probes and appends its PID to `starts` in its data directory.
+ * The files `crash` and `ignore-sigterm` in that directory inject failures.
  */
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { parse } from 'yaml';
 
 const [command, flag, file] = process.argv.slice(2);
-if (command !== 'node' || flag !== '--config' || file === undefined) throw new Error('called otherwise than agreed');
+if (command !== 'node' || flag !== '--config' || file === undefined) throw new Error('usage: node --config FILE');
 const { id, data_dir, listen, bootstrap } = parse(readFileSync(file, 'utf8'));
 
 mkdirSync(data_dir, { recursive: true });
@@ -39,7 +39,7 @@ const server = createServer((request, response) => {
 });
 process.on('disconnect', () => process.exit(0));
 process.on('SIGTERM', () => {
-  if (existsSync(join(data_dir, 'deaf'))) return;
+  if (existsSync(join(data_dir, 'ignore-sigterm'))) return;
   appendFileSync(join(data_dir, 'stopped'), 'SIGTERM\n');
   process.exit(0);
 });

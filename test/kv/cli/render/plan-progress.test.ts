@@ -1,9 +1,10 @@
+/** Progress bars of a running plan. */
 import { Writable } from 'node:stream';
 import { expect, test, vi } from 'vitest';
-import { planBars } from '../../../src/kv/cli/render/plan-progress.js';
-import type { PlanMoveView, PlanView } from '../../../src/kv/client/index.js';
+import { planBars } from '../../../../src/kv/cli/render/plan-progress.js';
+import type { PlanMoveView, PlanView } from '../../../../src/kv/client/index.js';
 
-/** A terminal of 24 lines of 80 columns that keeps what is written to it. */
+/** An 80x24 terminal that records its output. */
 class Terminal extends Writable {
   readonly isTTY = true;
   readonly columns = 80;
@@ -15,7 +16,7 @@ class Terminal extends Writable {
     done();
   }
 
-  /** How many lines have scrolled off its upper end. */
+  /** Number of lines that scrolled off the top. */
   get scrolled(): number {
     let [line, scrolled] = [0, 0];
     // biome-ignore lint/suspicious/noControlCharactersInRegex: what moves a terminal's cursor
@@ -56,12 +57,12 @@ async function drawn(moves: (step: number) => PlanMoveView[]): Promise<Terminal>
   return terminal;
 }
 
-test('a bar tells rate and ETA in 80 columns', async () => {
+test('fits rate and ETA in 80 columns', async () => {
   const { text } = await drawn(() => [move(1, 'moving')]);
   expect(text).toMatch(/m1 .* moving .*12000 keys\/s, ETA 4m10s/);
 });
 
-test('more moves than lines: nothing scrolls by, and what is under way is seen', async () => {
+test('shows active moves without scrolling when not all fit', async () => {
   const phase = (number: number, step: number) =>
     number < 30 + step ? 'done' : number === 30 + step ? 'moving' : 'waiting';
   const terminal = await drawn((step) => Array.from({ length: 60 }, (_, i) => move(i + 1, phase(i + 1, step))));

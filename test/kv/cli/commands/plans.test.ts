@@ -1,7 +1,8 @@
-/** Plans as people see them: shares before and after, what is predicted, what becomes of a plan that is cancelled. */
+/** Plan options, previews and cancellation reports. */
 import { describe, expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.js';
 import { CLUSTER } from './cluster-view.js';
-import { against, json, problem, type Seen } from './run-cli.js';
 
 const move = (id: string, phase: string, more: object = {}) => ({
   id,
@@ -63,88 +64,89 @@ const DRAFT = plan('planned', [move('m1', 'planned')], {
     pause_ms_max: 130,
     batches: 3,
     basis: 'measured',
-    from: 'as plan p4 went, by its 87 receipts: 60 ms a batch and 9000 keys/s or 8.0 MiB/s',
+    from: 'based on plan p4',
   },
 });
-const isDryRun = (seen: Seen): boolean => seen.method === 'POST' && JSON.parse(String(seen.body)).dry_run === true;
-const WISH = ['--by', 'bytes', '--weight', 's1=2', '--exclude-shard', 's2', '--exclude-node', 'n2'];
+const isDryRun = (request: RecordedRequest): boolean =>
+  request.method === 'POST' && JSON.parse(String(request.body)).dry_run === true;
+const SPEC_FLAGS = ['--by', 'bytes', '--weight', 's1=2', '--exclude-shard', 's2', '--exclude-node', 'n2'];
 
 describe('reshard --dry-run', () => {
-  const args = ['reshard', '--shards', '3', '--dry-run', ...WISH];
+  const args = ['reshard', '--shards', '3', '--dry-run', ...SPEC_FLAGS];
 
-  test('shows moves, shares before and after, placement, and what is predicted from what', async () => {
-    const { exit, out, err } = await against(() => json(200, DRAFT), args);
+  test('shows moves, distribution, placement and estimate', async () => {
+    const { exit, out, err } = await runAgainst(() => json(200, DRAFT), args);
     expect([exit, err]).toEqual([0, '']);
     expect(out).toBe(
       [
-        '1 move, 101 slots; shares of bytes; neither give nor take: s2; get no replica of a new shard: n2',
+        '1 move, 101 slots; balanced by bytes; excluded shards: s2; excluded nodes: n2',
         'MOVE  FROM  TO  COUNT  KEYS    BYTES  SLOTS',
         'm1    s1    s3    101  1200  3.0 MiB  0-99,200',
-        'new shard s3 on n1 (zone a, host h1, leads), n3',
-        'slots afterwards: s1 8091, s2 8192, s3 101',
+        'new shard s3 on n1 (zone a, host h1, leader), n3',
+        'resulting slots: s1 8091, s2 8192, s3 101',
         'SHARD  WEIGHT        SLOTS        KEYS          BYTES  NOTE',
         's1          2  8192 → 8091  1300 → 100        2.0 KiB',
         's2          1          100           -              -  excluded',
         's3          1      0 → 101          10  0 B → 3.0 MiB  new',
-        'predicted: 4.2s or so in 3 batches; slots pause for 45ms or so, the longest for 130ms or so (as plan p4 went, by its 87 receipts: 60 ms a batch and 9000 keys/s or 8.0 MiB/s)',
+        'estimate: 4.2s in 3 batches; typical pause 45ms, longest 130ms (based on plan p4)',
         '',
       ].join('\n'),
     );
   });
 
-  test('as json and yaml it is the API’s', async () => {
-    const inJson = await against(() => json(200, DRAFT), [...args, '-o', 'json']);
+  test('prints the response as JSON and YAML', async () => {
+    const inJson = await runAgainst(() => json(200, DRAFT), [...args, '-o', 'json']);
     expect(JSON.parse(inJson.out)).toEqual(DRAFT);
-    const { parse } = await import('yaml');
-    const inYaml = await against(() => json(200, DRAFT), [...args, '-o', 'yaml']);
+    const inYaml = await runAgainst(() => json(200, DRAFT), [...args, '-o', 'yaml']);
     expect(parse(inYaml.out)).toEqual(DRAFT);
   });
 
-  test('what is not known is said', async () => {
-    const from = 'not known: some shards did not tell what their slots hold; defaults';
+  test('omits unknown sizes', async () => {
+    const from = 'unknown: slot statistics are unavailable';
     const nothing = { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis: 'defaults', from };
     const draft = plan('planned', [move('m1', 'planned', { keys: null, bytes: null })], { predicted: nothing });
-    const { rows } = await against(() => json(200, draft), args);
+    const { rows } = await runAgainst(() => json(200, draft), args);
     expect(rows[1]).toEqual(['MOVE', 'FROM', 'TO', 'COUNT', 'SLOTS']);
-    expect(rows).toContainEqual([`predicted: ${from}`]);
+    expect(rows).toContainEqual([`estimate: ${from}`]);
   });
 });
 
-describe('what is asked', () => {
-  const bodies = (seen: readonly Seen[]): unknown[] => seen.map(({ body }) => JSON.parse(String(body)));
+describe('reshard options', () => {
+  const bodies = (requests: readonly RecordedRequest[]): unknown[] =>
+    requests.map(({ body }) => JSON.parse(String(body)));
 
-  test('the plan that is started is the one that was shown', async () => {
-    const { exit, seen } = await against(
-      (one) => (isDryRun(one) ? json(200, DRAFT) : json(202, plan('running', [move('m1', 'waiting')]))),
-      ['reshard', '--shards', '3', ...WISH],
+  test('uses the same options for preview and start', async () => {
+    const { exit, requests } = await runAgainst(
+      (request) => (isDryRun(request) ? json(200, DRAFT) : json(202, plan('running', [move('m1', 'waiting')]))),
+      ['reshard', '--shards', '3', ...SPEC_FLAGS],
     );
     expect(exit).toBe(0);
-    const wish = { by: 'bytes', weights: { s1: 2 }, exclude_shards: ['s2'], exclude_nodes: ['n2'] };
-    expect(bodies(seen)).toEqual([
-      { shards: 3, dry_run: true, ...wish },
-      { shards: 3, dry_run: false, ...wish },
+    const spec = { by: 'bytes', weights: { s1: 2 }, exclude_shards: ['s2'], exclude_nodes: ['n2'] };
+    expect(bodies(requests)).toEqual([
+      { shards: 3, dry_run: true, ...spec },
+      { shards: 3, dry_run: false, ...spec },
     ]);
   });
 
-  test('a plan that came out differently is shown again', async () => {
+  test('shows the plan again if it differs from the preview', async () => {
     const other = plan('running', [move('m1', 'waiting', { slots: '0-49', slot_count: 50 })]);
-    const { rows, err } = await against(
-      (one) => (isDryRun(one) ? json(200, DRAFT) : json(202, other)),
+    const { rows, err } = await runAgainst(
+      (request) => (isDryRun(request) ? json(200, DRAFT) : json(202, other)),
       ['reshard', '--shards', '3', '--by', 'bytes'],
     );
-    expect(err).toBe('warning: the cluster has changed meanwhile: this is the plan that was started\n');
+    expect(err).toBe('warning: the cluster changed since the preview; started the following plan instead\n');
     expect(rows).toContainEqual(['1 move, 50 slots']);
   });
 
-  test('flags may be given several times, or with commas', async () => {
-    const { seen } = await against(
+  test('accepts repeated and comma-separated values', async () => {
+    const { requests } = await runAgainst(
       () => json(200, DRAFT),
       [
         ...['reshard', '--shards', '3', '--dry-run', '--weight', 's1=2,s2=0.5', '--weight=s3=4'],
         ...['--exclude-shard', 's4', '--exclude-shard', 's5', '--exclude-node=n1,n2', '--exclude-node', 'n3'],
       ],
     );
-    expect(bodies(seen)).toEqual([
+    expect(bodies(requests)).toEqual([
       {
         shards: 3,
         dry_run: true,
@@ -157,15 +159,15 @@ describe('what is asked', () => {
 
   test.each([
     [['--by', 'size'], /by/],
-    [['--weight', 's1'], /--weight: must be names with a number above 0/],
+    [['--weight', 's1'], /--weight: must be SHARD=WEIGHT with a positive weight/],
     [['--weight', 's1=0'], /--weight/],
-    [['--weight', 's1=2', '--weight', 's1=3'], /--weight: names s1 twice/],
+    [['--weight', 's1=2', '--weight', 's1=3'], /--weight: s1 is listed twice/],
     [['--weight', '--watch'], /weight/],
     [['--exclude-shard', 's1,,s2'], /--exclude-shard/],
-    [['--exclude-node', 'n1', '--exclude-node', 'n1'], /--exclude-node: names n1 twice/],
-  ])('%j is wrong usage', async (flags, line) => {
-    const { exit, err, seen } = await against(() => json(200, DRAFT), ['reshard', '--shards', '3', ...flags]);
-    expect([exit, seen.length]).toEqual([2, 0]);
+    [['--exclude-node', 'n1', '--exclude-node', 'n1'], /--exclude-node: n1 is listed twice/],
+  ])('rejects %j', async (flags, line) => {
+    const { exit, err, requests } = await runAgainst(() => json(200, DRAFT), ['reshard', '--shards', '3', ...flags]);
+    expect([exit, requests.length]).toEqual([2, 0]);
     expect(err).toMatch(line);
   });
 });
@@ -182,7 +184,7 @@ describe('reshard cancel', () => {
   });
   const RUNNING = plan('running', [move('m1', 'moving'), move('m2', 'waiting')]);
   const REASON = { reason: 'cancelled by request' };
-  const ASKED = plan(
+  const CANCELLING = plan(
     'running',
     [
       move('m1', 'moving', { ending: ending('undoing', [50, 20, 0, 31], '20 slots on the way go back to s1') }),
@@ -190,7 +192,7 @@ describe('reshard cancel', () => {
     ],
     REASON,
   );
-  const OVER = plan(
+  const CANCELLED = plan(
     'cancelled',
     [
       move('m1', 'cancelled', { ending: ending('forward', [50, 0, 20, 31], '50 slots had been installed') }),
@@ -198,13 +200,13 @@ describe('reshard cancel', () => {
     ],
     REASON,
   );
-  const HEAD = ['MOVE', 'FROM', 'TO', 'OUTCOME', 'FORWARD', 'UNDOING', 'UNDONE', 'NOT BEGUN', 'WHY'];
+  const HEAD = ['MOVE', 'FROM', 'TO', 'OUTCOME', 'FORWARD', 'UNDOING', 'UNDONE', 'NOT STARTED', 'REASON'];
   const M2 = ['m2', 's1', 's3', 'undone', '0', '0', '0', '101', '101 slots had not begun and stay at s1'];
 
-  test('says move by move what becomes of it', async () => {
-    const { exit, rows, seen } = await against(
-      (one) => json(200, one.method === 'GET' ? RUNNING : ASKED),
-      [...['reshard', 'cancel']],
+  test('shows the outcome of each move', async () => {
+    const { exit, rows, requests } = await runAgainst(
+      (request) => json(200, request.method === 'GET' ? RUNNING : CANCELLING),
+      ['reshard', 'cancel'],
     );
     expect(exit).toBe(0);
     expect(rows.slice(0, 4)).toEqual([
@@ -213,16 +215,16 @@ describe('reshard cancel', () => {
       ['m1', 's1', 's3', 'undoing', '50', '20', '0', '31', '20 slots on the way go back to s1'],
       M2,
     ]);
-    expect(seen.map(({ method, target }) => `${method} ${target}`)).toEqual([
+    expect(requests.map(({ method, target }) => `${method} ${target}`)).toEqual([
       'GET /v1/admin/reshard',
       'POST /v1/admin/reshard/p5/cancel',
     ]);
   });
 
-  test('--watch follows it until it is over, and says again what became of it', async () => {
-    const course = [json(200, ASKED), problem(503, 'no_leader', 'the controller has no leader')];
-    const { exit, rows, err } = await against(
-      (one) => (one.method === 'POST' ? json(200, ASKED) : (course.shift() ?? json(200, OVER))),
+  test('--watch shows the final outcome', async () => {
+    const responses = [json(200, CANCELLING), problem(503, 'no_leader', 'the controller has no leader')];
+    const { exit, rows, err } = await runAgainst(
+      (request) => (request.method === 'POST' ? json(200, CANCELLING) : (responses.shift() ?? json(200, CANCELLED))),
       ['reshard', 'cancel', 'p5', '--watch'],
     );
     expect(exit).toBe(0);
@@ -239,40 +241,40 @@ describe('reshard cancel', () => {
     ]);
     expect(rows[6]).toEqual(['m1', 's1', 's3', 'forward', '50', '0', '20', '31', '50 slots had been installed']);
     expect(err).toContain('plan p5 cancelled: cancelled by request\n');
-    expect(course).toEqual([]);
+    expect(responses).toEqual([]);
   });
 
-  test('status --watch looks on again, and ends as the first watching would have: scripts go on from there', async () => {
-    const course = [json(200, ASKED), json(200, ASKED)];
+  test('status exits with 1 for a cancelled plan only with --watch', async () => {
+    const responses = [json(200, CANCELLING), json(200, CANCELLING)];
     const args = ['reshard', 'status', '--watch'];
-    const { exit, rows, err } = await against(() => course.shift() ?? json(200, OVER), args);
+    const { exit, rows, err } = await runAgainst(() => responses.shift() ?? json(200, CANCELLED), args);
     expect(exit).toBe(1);
     expect(rows[0]?.[0]).toBe('plan p5 cancelled: cancelled by request');
     expect(err).toContain('quorate: plan p5 cancelled: cancelled by request');
-    expect((await against(() => json(200, OVER), ['reshard', 'status'])).exit).toBe(0);
-    expect((await against(() => json(200, plan('done', [])), args)).exit).toBe(0);
+    expect((await runAgainst(() => json(200, CANCELLED), ['reshard', 'status'])).exit).toBe(0);
+    expect((await runAgainst(() => json(200, plan('done', [])), args)).exit).toBe(0);
   });
 
-  test('as json it is the plan, once', async () => {
-    const { out } = await against(
-      (one) => json(200, one.method === 'POST' ? ASKED : OVER),
-      [...['reshard', 'cancel', 'p5', '--watch', '-o', 'json']],
+  test('prints one JSON document', async () => {
+    const { out } = await runAgainst(
+      (request) => json(200, request.method === 'POST' ? CANCELLING : CANCELLED),
+      ['reshard', 'cancel', 'p5', '--watch', '-o', 'json'],
     );
-    expect(JSON.parse(out)).toEqual(OVER);
+    expect(JSON.parse(out)).toEqual(CANCELLED);
   });
 
-  test('status says it, too', async () => {
-    const { rows } = await against(() => json(200, { ...OVER, history: [] }), ['reshard', 'status']);
+  test('status also shows the outcomes', async () => {
+    const { rows } = await runAgainst(() => json(200, { ...CANCELLED, history: [] }), ['reshard', 'status']);
     expect(rows).toContainEqual(HEAD);
     expect(rows).toContainEqual(M2);
   });
 });
 
 describe('weights', () => {
-  const weighed = CLUSTER.shards.map((shard, i) => ({ ...shard, weight: i + 1 }));
+  const weighted = CLUSTER.shards.map((shard, i) => ({ ...shard, weight: i + 1 }));
 
-  test('are shown by status and map where somebody has given one', async () => {
-    const status = await against(() => json(200, { ...CLUSTER, shards: weighed }), ['status']);
+  test('appear in status and map when set', async () => {
+    const status = await runAgainst(() => json(200, { ...CLUSTER, shards: weighted }), ['status']);
     const head = status.rows.find(([first]) => first === 'SHARD')!;
     expect(head.slice(0, 4)).toEqual(['SHARD', 'STATE', 'SLOTS', 'WEIGHT']);
     expect(status.rows).toContainEqual(expect.arrayContaining(['s2', 'no_leader', '8192', '2']));
@@ -285,13 +287,13 @@ describe('weights', () => {
       ],
       nodes: [],
     };
-    const { rows } = await against(() => json(200, map), ['map']);
+    const { rows } = await runAgainst(() => json(200, map), ['map']);
     expect(rows).toContainEqual(['SHARD', 'COUNT', 'WEIGHT', 'MEMBERS', 'SLOTS']);
     expect(rows).toContainEqual(['s2', '0', '0.5', 'n1', '-']);
   });
 
-  test('and not where all are as they were', async () => {
-    const { out } = await against(() => json(200, CLUSTER), ['status']);
+  test('are hidden by default', async () => {
+    const { out } = await runAgainst(() => json(200, CLUSTER), ['status']);
     expect(out).not.toContain('WEIGHT');
   });
 });

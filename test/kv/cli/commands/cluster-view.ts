@@ -1,4 +1,4 @@
-/** Two nodes, one of them down; two shards, one of them without a leader. */
+/** A sample cluster view with one node down and one shard without a leader. */
 export const member = (id: string, role: string, applied: number | null, lag: number | null, state = 'ok') => ({
   node: id,
   role,

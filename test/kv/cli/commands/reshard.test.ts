@@ -1,0 +1,212 @@
+/** Starting, watching and controlling plans with `quorate reshard` and `quorate move`. */
+import { describe, expect, test } from 'vitest';
+import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.js';
+
+describe('reshard', () => {
+  const move = (id: string, phase: string, more: object = {}) => ({
+    id,
+    slots: '0-4095',
+    slot_count: 4096,
+    from: 's1',
+    to: 's3',
+    phase,
+    keys: null,
+    bytes: null,
+    rate: null,
+    eta_ms: null,
+    pause_ms: null,
+    checksum: null,
+    ...more,
+  });
+  const plan = (state: string, moves: object[], more: object = {}) => ({
+    id: '5',
+    state,
+    created: '2026-11-20T10:00:00Z',
+    moves,
+    shares: { s1: 8192, s3: 4096 },
+    new_shards: [{ id: 's3', members: ['n1', 'n2'] }],
+    warnings: ['s3 has two replicas'],
+    ...more,
+  });
+  const DRAFT = plan('planned', [move('m1', 'planned'), move('m2', 'planned')]);
+  const DONE = plan('done', [
+    move('m1', 'done', { keys: 10, bytes: 1024, pause_ms: 12, checksum: 'ab12' }),
+    move('m2', 'done', { keys: 20, bytes: 2048, pause_ms: 8, checksum: 'cd34' }),
+  ]);
+  const isDryRun = (request: RecordedRequest) =>
+    request.method === 'POST' && JSON.parse(String(request.body)).dry_run === true;
+
+  test('--dry-run shows the plan and starts nothing', async () => {
+    const { exit, rows, err, requests } = await runAgainst(
+      () => json(200, DRAFT),
+      ['reshard', '--shards', '3', '--dry-run'],
+    );
+    expect([exit, err, requests.length]).toEqual([0, 'warning: s3 has two replicas\n', 1]);
+    expect(JSON.parse(String(requests[0]?.body))).toEqual({ shards: 3, dry_run: true });
+    expect(rows.slice(0, 3)).toEqual([
+      ['2 moves, 8192 slots'],
+      ['MOVE', 'FROM', 'TO', 'COUNT', 'SLOTS'],
+      ['m1', 's1', 's3', '4096', '0-4095'],
+    ]);
+    expect(rows).toContainEqual(['new shard s3 on n1, n2']);
+    expect(rows).toContainEqual(['resulting slots: s1 8192, s3 4096']);
+  });
+
+  test('shows the plan first, then starts it', async () => {
+    const args = ['reshard', '--shards', '3', '--replicas', '2', '--max-pause', '50ms', '--max-rate', '10MiB'];
+    const running = plan('running', [move('m1', 'waiting')]);
+    const { exit, out, requests } = await runAgainst(
+      (request) => (isDryRun(request) ? json(200, DRAFT) : json(202, running)),
+      args,
+    );
+    expect(exit).toBe(0);
+    expect(requests.map(({ body }) => JSON.parse(String(body)))).toEqual([
+      { shards: 3, replicas: 2, dry_run: true, max_pause_ms: 50, max_rate_bytes: 10_485_760 },
+      { shards: 3, replicas: 2, dry_run: false, max_pause_ms: 50, max_rate_bytes: 10_485_760 },
+    ]);
+    expect(out).toMatch(/^2 moves, 8192 slots\n[\s\S]*plan 5 running; see 'quorate reshard status' for progress\n$/);
+  });
+
+  test('receipts shows checksums and pauses', async () => {
+    const receipt = (number: number, pauseMs: number, destination_checksum = 'ab') => ({
+      number,
+      move: 'm1',
+      from: 's1',
+      to: 's2',
+      slots: `${number}`,
+      slot_count: 1,
+      keys: 10,
+      bytes: 2048,
+      idempotency_records: 0,
+      source_checksum: 'ab',
+      destination_checksum,
+      freeze_index: 1,
+      install_index: 2,
+      revision: '3',
+      epoch: 4,
+      pause_ms: pauseMs,
+    });
+    const receipts = [receipt(1, 10), receipt(2, 30), receipt(3, 20, 'cd')];
+    const answer = (request: RecordedRequest) =>
+      request.target.includes('/receipts') ? json(200, { id: '5', receipts }) : json(200, plan('done', []));
+    const { exit, rows } = await runAgainst(answer, ['reshard', 'receipts']);
+    expect(exit).toBe(0);
+    expect(rows.slice(0, 3)).toEqual([
+      ['plan 5: 3 batches, pauses: median 20ms, p99 30ms, longest 30ms'],
+      ['BATCH', 'MOVE', 'FROM', 'TO', 'SLOTS', 'KEYS', 'BYTES', 'PAUSE', 'EPOCH', 'CHECKSUM'],
+      ['1', 'm1', 's1', 's2', '1', '10', '2.0 KiB', '10ms', '4', 'ab'],
+    ]);
+    expect(rows[4]?.at(-1)).toBe('differs');
+    const none = await runAgainst(
+      (request) =>
+        request.target.includes('/receipts') ? json(200, { id: '5', receipts: [] }) : json(200, plan('running', [])),
+      ['reshard', 'receipts', '5'],
+    );
+    expect(none.rows[0]).toEqual(['plan 5 has no receipts yet']);
+  });
+
+  test('--watch survives a controller election', async () => {
+    const responses = [
+      json(
+        200,
+        plan('running', [
+          move('m1', 'moving', { keys: 5, bytes: 512, rate: 40, eta_ms: 2_000 }),
+          move('m2', 'waiting'),
+        ]),
+      ),
+      problem(503, 'no_leader', 'the controller has no leader'),
+      json(200, DONE),
+    ];
+    const { exit, out, err } = await runAgainst(
+      (request) => {
+        if (request.method === 'POST')
+          return isDryRun(request)
+            ? json(200, DRAFT)
+            : json(202, plan('running', [move('m1', 'waiting'), move('m2', 'waiting')]));
+        return responses.shift() ?? json(200, DONE);
+      },
+      ['reshard', '--shards', '3', '--watch'],
+    );
+    expect(exit).toBe(0);
+    expect(err).toContain('m1 s1→s3 moving: 5 keys, 512 B, 40 keys/s, ETA 2.0s\n');
+    expect(err).toContain('plan 5 done\n');
+    const rows = out.split('\n').map((line) => line.split(/ {2,}/));
+    expect(rows).toContainEqual(['m1', 's1', 's3', '4096', 'done', '10', '1.0 KiB', '-', '-', '12ms', 'ab12']);
+  });
+
+  test('exits with 1 and the reason when the plan fails', async () => {
+    const failed = plan('failed', [move('m1', 'failed')], { reason: 's3 lost its majority' });
+    const { exit, err } = await runAgainst(
+      (request) => {
+        if (request.method === 'POST') return isDryRun(request) ? json(200, DRAFT) : json(202, plan('running', []));
+        return json(200, failed);
+      },
+      ['reshard', '--shards', '3', '--watch', '-o', 'json'],
+    );
+    expect(exit).toBe(1);
+    expect(err).toContain("quorate: plan 5 failed: s3 lost its majority; see 'quorate status'\n");
+  });
+
+  test('exits with 1 on a conflicting or impossible plan', async () => {
+    const busy = await runAgainst(() => problem(409, 'conflict', 'plan 4 is running'), ['reshard', '--shards', '3']);
+    expect([busy.exit, busy.out, busy.err]).toEqual([
+      1,
+      '',
+      "quorate: plan 4 is running; see 'quorate reshard status'\n",
+    ]);
+    const impossible = await runAgainst(
+      () => problem(422, 'plan_impossible', '5 replicas need 5 nodes, there are 3'),
+      ['reshard', '--shards', '3', '--replicas', '5'],
+    );
+    expect([impossible.exit, impossible.err]).toEqual([1, 'quorate: 5 replicas need 5 nodes, there are 3\n']);
+  });
+
+  test('exits with 3 and does not retry on an unknown outcome', async () => {
+    const { exit, requests, err } = await runAgainst(
+      (request) => (isDryRun(request) ? json(200, DRAFT) : problem(504, 'outcome_unknown', 'no answer')),
+      ['reshard', '--shards', '3'],
+    );
+    expect([exit, requests.length]).toEqual([3, 2]);
+    expect(err).toContain('check the result before retrying');
+  });
+
+  test('status shows the latest plan', async () => {
+    const { rows } = await runAgainst(() => json(200, { ...DONE, history: [] }), ['reshard', 'status']);
+    expect(rows[0]).toEqual(['plan 5 done', '(2 moves, 8192 slots, created 2026-11-20T10:00:00Z)']);
+    const none = await runAgainst(() => problem(404, 'not_found', 'no plan'), ['reshard', 'status']);
+    expect([none.exit, none.err]).toEqual([1, 'quorate: no plan found: this cluster has not been resharded yet\n']);
+  });
+
+  test('pause defaults to the latest plan', async () => {
+    const { exit, rows, requests } = await runAgainst(
+      (request) => json(200, request.method === 'GET' ? DONE : { ...DONE, state: 'paused' }),
+      ['reshard', 'pause'],
+    );
+    expect([exit, rows[0]?.[0]]).toEqual([0, 'plan 5 paused']);
+    expect(requests.map(({ method, target }) => [method, target.split('?')[0]])).toEqual([
+      ['GET', '/v1/admin/reshard'],
+      ['POST', '/v1/admin/reshard/5/pause'],
+    ]);
+  });
+
+  test.each(['pause', 'resume', 'cancel'])('%s prints a server error', async (action) => {
+    const { exit, err, requests } = await runAgainst(
+      (request) => (request.method === 'GET' ? json(200, DONE) : problem(409, 'conflict', 'plan 5 is over: done')),
+      ['reshard', action],
+    );
+    expect([exit, err]).toEqual([1, "quorate: plan 5 is over: done; see 'quorate reshard status'\n"]);
+    expect(requests[1]?.target).toBe(`/v1/admin/reshard/5/${action}`);
+  });
+
+  test('move previews and starts a plan', async () => {
+    const { exit, requests } = await runAgainst(
+      (request) => json(isDryRun(request) ? 200 : 202, plan('running', [move('m1', 'waiting')])),
+      ['move', '--slots', '0-99,200', '--to', 's3'],
+    );
+    expect(exit).toBe(0);
+    expect(requests.map(({ target, body }) => [target, JSON.parse(String(body))])).toEqual([
+      ['/v1/admin/move', { slots: '0-99,200', to: 's3', dry_run: true }],
+      ['/v1/admin/move', { slots: '0-99,200', to: 's3', dry_run: false }],
+    ]);
+  });
+});

@@ -1,0 +1,49 @@
+/** `quorate settings`. */
+import { describe, expect, test } from 'vitest';
+import { json, problem, runAgainst, summarize } from '../fake-node.js';
+
+const HEAD = ['SETTING', 'VALUE', 'DESCRIPTION'];
+const OFF = ['rebuild-after', 'off', 'replicas of a down node are not rebuilt automatically'];
+const ON = ['rebuild-after', '10m', 'replicas are rebuilt elsewhere after their node is down for 10m'];
+
+describe('settings', () => {
+  test('shows the settings', async () => {
+    const off = await runAgainst(() => json(200, { rebuild_after: null }), ['settings']);
+    expect([off.exit, off.rows.slice(0, 2), summarize(off.requests)]).toEqual([
+      0,
+      [HEAD, OFF],
+      ['GET /v1/admin/settings'],
+    ]);
+    const on = await runAgainst(() => json(200, { rebuild_after: '10m' }), ['settings', '-o', 'json']);
+    expect(JSON.parse(on.out)).toEqual({ rebuild_after: '10m' });
+  });
+
+  test('changes a setting', async () => {
+    const on = await runAgainst(() => json(200, { rebuild_after: '10m' }), ['settings', 'rebuild-after=10m']);
+    expect([on.exit, on.rows.slice(0, 2)]).toEqual([0, [HEAD, ON]]);
+    expect(summarize(on.requests)).toEqual(['PUT /v1/admin/settings {"rebuild_after":"10m"}']);
+    const off = await runAgainst(() => json(200, { rebuild_after: null }), ['settings', 'rebuild-after=off']);
+    expect([off.exit, off.rows.slice(0, 2)]).toEqual([0, [HEAD, OFF]]);
+    expect(summarize(off.requests)).toEqual(['PUT /v1/admin/settings {"rebuild_after":null}']);
+  });
+
+  test('retries after a lost response', async () => {
+    const { exit, requests } = await runAgainst(
+      (_, index) => (index === 0 ? null : json(200, { rebuild_after: '10m' })),
+      ['settings', 'rebuild-after=10m'],
+    );
+    expect([exit, requests.length]).toEqual([0, 2]);
+  });
+
+  test('exits with 2 when the server rejects the value', async () => {
+    const { exit, out, err } = await runAgainst(
+      () => problem(400, 'invalid_body', 'rebuild_after: must be null, or a duration like "10m", from 1s to 36500d'),
+      ['settings', 'rebuild-after=1ms'],
+    );
+    expect([exit, out, err]).toEqual([
+      2,
+      '',
+      `quorate: rebuild_after: must be null, or a duration like "10m", from 1s to 36500d (see 'quorate --help')\n`,
+    ]);
+  });
+});

@@ -1,0 +1,57 @@
+/** Polling: completion, error handling and stall detection. */
+import { expect, test } from 'vitest';
+import { poll } from '../../../../src/kv/cli/common/poll.js';
+import { QuorateError } from '../../../../src/kv/client/index.js';
+
+const unavailable = (retryable: boolean) =>
+  new QuorateError({ code: 'no_leader', status: 503, detail: 'unavailable', retryable });
+
+/** Returns a fetch function that yields each response in turn, throwing the errors. */
+const responses = (...answers: readonly (string | Error)[]) => {
+  const left = [...answers];
+  return async (): Promise<string> => {
+    const answer = left.shift() ?? 'end';
+    if (answer instanceof Error) throw answer;
+    return answer;
+  };
+};
+
+test('reports every state and tolerates retryable errors', async () => {
+  const shown: string[] = [];
+  const end = await poll({
+    initial: 'a',
+    fetch: responses(unavailable(true), 'b', 'end'),
+    isDone: (now) => now === 'end',
+    onUpdate: (now) => shown.push(now),
+  });
+  expect([end, shown]).toEqual(['end', ['a', 'a', 'b', 'end']]);
+});
+
+test('rethrows other errors', async () => {
+  const ask = responses('a', unavailable(false));
+  await expect(poll({ fetch: ask, isDone: () => false, onUpdate: () => {} })).rejects.toThrow('unavailable');
+});
+
+test('reports each stall once', async () => {
+  const stalls: string[] = [];
+  await poll({
+    fetch: responses('s1', 's1', 's1', 's1', 's2', 's2', 's2', 's2', 'end'),
+    isDone: (now) => now === 'end',
+    onUpdate: () => {},
+    progressKey: (now) => now,
+    onStall: (now) => {
+      stalls.push(now);
+    },
+    stallMs: 600,
+  });
+  expect(stalls).toEqual(['s1', 's2']);
+});
+
+test('stops when onStall throws', async () => {
+  const stuck = (): void => {
+    throw new Error('stalled');
+  };
+  await expect(
+    poll({ fetch: responses(), isDone: () => false, onUpdate: () => {}, onStall: stuck, stallMs: 1 }),
+  ).rejects.toThrow('stalled');
+});

@@ -1,0 +1,144 @@
+/** Behaviour that needs a real process: help, closed or full output streams, and startup failures. */
+import { spawn } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { freePorts } from '../../e2e/support/ports.js';
+import { PROGRAM } from '../../e2e/support/program.js';
+import { until } from '../../e2e/support/until.js';
+import { fakeNode, json } from './fake-node.js';
+import { cleanEnvironment, runCli } from './run-cli.js';
+
+test('prints help, version and completions to stdout', async () => {
+  const help = await runCli(['--help']);
+  expect(help.exit).toBe(0);
+  for (const command of [
+    'dev',
+    'node',
+    'config',
+    'put',
+    'get',
+    'del',
+    'list',
+    'status',
+    'map',
+    'locate',
+    'reshard',
+    'move',
+    'nodes',
+    'shards',
+    'verify',
+  ]) {
+    expect(help.out).toContain(`quorate ${command}`);
+  }
+  expect(await runCli(['--version'])).toMatchObject({
+    exit: 0,
+    out: expect.stringMatching(/^\d+\.\d+\.\d+\n$/),
+    err: '',
+  });
+  const completion = await runCli(['completion']);
+  expect([completion.exit, completion.out]).toEqual([0, expect.stringContaining('quorate --get-yargs-completions')]);
+  const offered = await runCli(['--get-yargs-completions', 'quorate', 'put', '--']);
+  expect([offered.exit, offered.out]).toEqual([0, expect.stringContaining('--ttl')]);
+});
+
+test.skipIf(!existsSync('/dev/full'))('exits with 1 when stdout cannot be written', async () => {
+  const child = spawn('sh', ['-c', 'exec "$0" "$@" > /dev/full', process.execPath, PROGRAM, 'config', 'print'], {
+    env: cleanEnvironment({ QUORATE_ID: 'n1', QUORATE_DATA_DIR: '/d' }),
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
+  const err = text(child.stderr);
+  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
+  expect(await err).toMatch(/^quorate: cannot write to stdout: ENOSPC[^\n]*\n$/);
+});
+
+test.skipIf(!existsSync('/dev/full'))('node serves and stops cleanly with an unwritable log', async () => {
+  const [http, peer] = await freePorts(2);
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-full-'));
+  const listen = ['--listen-http', `127.0.0.1:${http}`, '--listen-peer', `127.0.0.1:${peer}`];
+  const bootstrap = ['--bootstrap-nodes', `n1=127.0.0.1:${peer},n2=127.0.0.1:1`];
+  const node = [PROGRAM, 'node', '--id', 'n1', '--data-dir', directory, ...listen, ...bootstrap];
+  const child = spawn('sh', ['-c', 'exec "$0" "$@" > /dev/full 2>&1', process.execPath, ...node], {
+    env: cleanEnvironment(),
+    stdio: 'ignore',
+  });
+  const ended = new Promise((resolve) => child.once('close', resolve));
+  try {
+    const livez = `http://127.0.0.1:${http}/livez`;
+    const answers = async () => (await fetch(livez, { signal: AbortSignal.timeout(1_000) })).ok;
+    await until('the node to answer', 10_000, answers);
+    child.kill('SIGTERM');
+    expect(await Promise.race([ended, delay(5_000, 'still there')])).toBe(0);
+  } finally {
+    child.kill('SIGKILL');
+    await ended;
+    rmSync(directory, { recursive: true });
+  }
+});
+
+test.skipIf(!existsSync('/proc/self')).each([
+  ['dev', ['--data', '/proc/quorate/x']],
+  ['node', ['--id', 'n1', '--data-dir', '/proc/quorate/x', '--bootstrap-nodes', 'n1=h:1,n2=h:2']],
+])('%s exits with 1 when the data directory cannot be created', async (command, flags) => {
+  const child = spawn(process.execPath, [PROGRAM, command, ...flags], {
+    env: cleanEnvironment(),
+    stdio: ['ignore', 'ignore', 'pipe'],
+    timeout: 10_000,
+    killSignal: 'SIGKILL',
+  });
+  const err = text(child.stderr);
+  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
+  expect(await err).toMatch(/^quorate: cannot create directory \/proc\/quorate: .*\n$/);
+});
+
+test('node exits after a startup failure despite an open IPC channel', async () => {
+  // A file where the directory should be.
+  const settings = ['--id', 'n1', '--data-dir', fileURLToPath(import.meta.url), '--bootstrap-nodes', 'n1=h:1,n2=h:2'];
+  const child = spawn(process.execPath, [PROGRAM, 'node', ...settings], {
+    env: cleanEnvironment({ QUORATE_DEV_CHILD: '1' }),
+    stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+  });
+  let err = '';
+  child.stderr?.on('data', (chunk: Buffer) => {
+    err += chunk;
+  });
+  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
+  expect(err).toMatch(/^quorate: [^\n]+\n$/);
+});
+
+test('reshard exits with 1 if stdout closes before the plan starts', async () => {
+  const rest = { moves: [], warnings: [], shares: {}, new_shards: [], retired_shards: [] };
+  const plan = { id: 'p1', state: 'planned', created: '2026-01-01T00:00:00Z', ...rest };
+  const node = await fakeNode(() => json(200, plan));
+  const child = spawn(process.execPath, [PROGRAM, 'reshard', '--shards', '4', '--endpoints', node.url], {
+    env: cleanEnvironment(),
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  child.stdout.destroy();
+  const exit = await new Promise((resolve) => child.once('exit', resolve));
+  const started = node.requests.some(
+    ({ method, body }) => method === 'POST' && JSON.parse(String(body)).dry_run === false,
+  );
+  await node.close();
+  expect(exit).toBe(started ? 0 : 1);
+});
+
+test.each([
+  ['differences', 1],
+  ['clean', 0],
+])('verify status keeps its exit code if stdout closes: %s', async (result, code) => {
+  const rest = { started: '2026-01-01T00:00:00Z', shards: [], plan: null };
+  const node = await fakeNode(() => json(200, { id: 'v1', state: 'done', result, ...rest }));
+  const child = spawn(process.execPath, [PROGRAM, 'verify', 'status', 'v1', '--endpoints', node.url], {
+    env: cleanEnvironment(),
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  child.stdout.destroy();
+  const exit = await new Promise((resolve) => child.once('exit', resolve));
+  await node.close();
+  expect(exit).toBe(code);
+});
