@@ -13,7 +13,7 @@ describe('developer script arguments', () => {
     [
       'sim/main.ts',
       ['--seed', '7', '--only', 'kil'],
-      /^sim: --only: there is no "kil"; there are kill, power_cut, .*\n$/,
+      /^sim: --only: unknown fault "kil"; expected kill, power_cut, .*\n$/,
     ],
     ['sim/main.ts', ['7'], 'sim: 7: takes options only; see --help\n'],
     ['bench/reshard.ts', ['--share', '50'], /^bench:reshard: --share: 50 is not a number from 0 to 1, like 0.5; .*\n$/],
@@ -28,6 +28,6 @@ describe('developer script arguments', () => {
   it('prints usage and examples for --help', () => {
     const { status, stdout, stderr } = run('sim/main.ts', '--help');
     expect([status, stderr]).toEqual([0, '']);
-    expect(stdout).toMatch(/^npm run sim -- \[options\]\n.*--seed 7 +one seed, with its timeline if it fails\n/s);
+    expect(stdout).toMatch(/^npm run sim -- \[options\]\n.*--seed 7 +run one seed and print its trace if it fails\n/s);
   });
 });

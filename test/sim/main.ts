@@ -1,4 +1,4 @@
-/** `npm run sim`: runs seeds and says which of them found something. Exit code 1 where one did, 2 for wrong usage. */
+/** `npm run sim`: runs seeds and reports violations. Exits with 1 if a seed fails, and 2 on a usage error. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readFlags, valued, whole } from '../command-line.js';
@@ -11,26 +11,26 @@ import type { Job } from './runner/worker.js';
 const flags = readFlags(
   {
     script: 'sim',
-    about: 'Simulates the whole system, one run a seed, and says which seeds found something.',
+    about: 'Simulates a cluster under faults, one run per seed, and reports the seeds that fail.',
     examples: {
-      '--seed 7': 'one seed, with its timeline if it fails',
-      '--seeds 1000': 'seeds 1 to 1000, after those that have ever failed',
-      '--time 10m': 'seed after seed, for so long',
-      '--seed 7 --shrink': 'which of its faults it takes, and for how long',
+      '--seed 7': 'run one seed and print its trace if it fails',
+      '--seeds 1000': 'run the regression seeds, then seeds 1 to 1000',
+      '--time 10m': 'run seeds for ten minutes',
+      '--seed 7 --shrink': 'find the faults and duration needed to fail',
     },
   },
   {
-    seed: whole('only this one', 0),
-    seeds: whole('how many (default 100)'),
-    from: { ...whole('the first of them', 0), default: '1' },
-    time: valued('begin no further seed after so long (s, m, h)', duration),
+    seed: whole('run only this seed', 0),
+    seeds: whole('number of seeds (default 100)'),
+    from: { ...whole('first seed', 0), default: '1' },
+    time: valued('stop starting seeds after this long (s, m, h)', duration),
     jobs: { ...whole('processes'), default: '2' },
     seconds: { ...whole('simulated seconds of faults for each seed'), default: '60' },
-    only: valued('only these of the faults that the seed draws', faults),
-    trace: { type: 'boolean', default: false, describe: 'with --seed: its timeline also where it is quiet' },
-    shrink: { type: 'boolean', default: false, describe: 'with --seed: look for fewer faults, and less time' },
-    first: { type: 'boolean', default: false, describe: 'stop at the first seed that finds something' },
-    fresh: { type: 'boolean', default: false, describe: 'without the seeds of seeds.txt' },
+    only: valued('disable all faults except these (comma-separated)', faults),
+    trace: { type: 'boolean', default: false, describe: 'with --seed: print the trace even if it passes' },
+    shrink: { type: 'boolean', default: false, describe: 'with --seed: minimize the faults and duration' },
+    first: { type: 'boolean', default: false, describe: 'stop at the first failing seed' },
+    fresh: { type: 'boolean', default: false, describe: 'skip the regression seeds in seeds.txt' },
   },
 );
 const { seconds, only } = flags;
@@ -40,7 +40,7 @@ type Play = Pick<Job, 'seed' | 'seconds'>;
 const runSeed = (seed: number, keepTrace: boolean): Promise<SimulationResult> =>
   new Simulation({ seed, seconds, keepTrace, ...(only === undefined ? {} : { only }) }).run();
 
-/** In milliseconds. */
+/** Parses a duration such as `10m` into milliseconds. */
 function duration(text: string): number {
   const parsed = /^([1-9]\d*)([smh])$/.exec(text);
   if (parsed === null) throw new Error(`${text} is not a whole number with s, m or h, as in 10m`);
@@ -50,11 +50,10 @@ function duration(text: string): number {
 function faults(text: string): Fault[] {
   const names = text.split(',') as Fault[];
   const unknown = names.find((name) => !FAULTS.includes(name));
-  if (unknown !== undefined) throw new Error(`there is no ${JSON.stringify(unknown)}; there are ${FAULTS.join(', ')}`);
+  if (unknown !== undefined) throw new Error(`unknown fault ${JSON.stringify(unknown)}; expected ${FAULTS.join(', ')}`);
   return names;
 }
 
-/** Seeds that once found something, with a word on what. */
 function knownSeeds(): Play[] {
   const text = readFileSync(join(import.meta.dirname, 'seeds.txt'), 'utf8');
   return [...text.matchAll(/^(\d+)(?:\/(\d+)s)? /gm)].map(([, seed, own]) => ({
@@ -84,7 +83,7 @@ async function shrinkOne(seed: number): Promise<number> {
       keepTrace: false,
       only: attempt.faults,
     }).run();
-    console.log(`${violation === null ? 'quiet' : 'fails'}: ${attempt.seconds} s of ${attempt.faults.join(' ')}`);
+    console.log(`${violation === null ? 'passes' : 'fails'}: ${attempt.seconds} s of ${attempt.faults.join(' ')}`);
     return violation;
   });
   if (found === null) {
@@ -96,7 +95,7 @@ async function shrinkOne(seed: number): Promise<number> {
   return 1;
 }
 
-/** `next` gives one seed after the other, and undefined at the end. */
+/** Runs seeds in worker processes until `next` returns undefined. Returns the exit code. */
 async function many(next: () => Play | undefined): Promise<number> {
   const started = performance.now();
   const failed: number[] = [];
@@ -140,7 +139,7 @@ if (flags.seed !== undefined) {
   process.exitCode = await many(seedsToPlay(flags.fresh ? [] : knownSeeds()));
 }
 
-/** Known ones first, then as many as were asked for, or as there is time for. */
+/** Yields the regression seeds, then the requested range until the count or time limit is reached. */
 function seedsToPlay(known: Play[]): () => Play | undefined {
   const { from, time: timeMs = Number.POSITIVE_INFINITY } = flags;
   const deadline = performance.now() + timeMs;

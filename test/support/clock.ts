@@ -1,12 +1,12 @@
 /**
- * Simulated time. One scheduler holds everything that is going to happen, ordered by time and, at the same time, by the order
- * in which it was asked for. It runs one event, lets every promise that the event has set off run to its end, and only
- * then takes the next: so production code with `await` in it behaves the same on every run.
+ * Simulated time: a deterministic event scheduler, and a clock for each simulated process.
  *
- * How promises are drained: Node empties its queues of ticks and microtasks between any two `setImmediate` callbacks of one
- * turn of its loop. Each event therefore runs in an immediate of its own; they are queued by the batch because a turn of the
- * loop costs some 0.7 µs and an immediate only 0.07. Code in the simulation must not wait for anything but promises:
- * timers, I/O and threads would end at a time of their own.
+ * Events run in order of time, then of scheduling. All promise continuations triggered by one event finish before the
+ * next event starts, so async production code behaves identically on every run. Simulated code may only await promises,
+ * never real timers, I/O or threads.
+ *
+ * Node drains its tick and microtask queues between `setImmediate` callbacks, so each event runs in its own immediate.
+ * Immediates are queued in batches because an event loop turn costs about 0.7 µs and an immediate only 0.07 µs.
  */
 import type { Clock, Timer } from '../../src/raft/index.js';
 import { EventHeap } from './event-heap.js';
@@ -14,7 +14,7 @@ import { EventHeap } from './event-heap.js';
 class SimEvent implements Timer {
   readonly atMs: number;
   readonly seq: number;
-  /** null: cancelled, or done. */
+  /** null once cancelled or run. */
   run: (() => void) | null;
 
   constructor(atMs: number, seq: number, run: () => void) {
@@ -29,24 +29,23 @@ class SimEvent implements Timer {
 }
 
 const BATCH = 32;
-/** Far more than all nodes ever do in one moment: somebody asks again and again without any time going by. */
+/** More events than this at one instant indicate a retry loop without a delay. */
 const MAX_STEPS_PER_INSTANT = 300_000;
 
 export class SimScheduler {
-  /** What was asked for a later time. */
+  /** Events scheduled for a later time. */
   readonly #heap = new EventHeap<SimEvent>();
-  /** What was asked for the present moment, from `#soonAt` on: in order as it comes, so it needs no heap. */
+  /** FIFO of events scheduled for the current instant, starting at `#soonAt`. */
   readonly #soon: SimEvent[] = [];
   #soonAt = 0;
   #nowMs = 0;
   #seq = 0;
   #running = false;
-  /** What `steps` was when time went on last. */
   #stepsAtLastAdvance = 0;
   /** Events run so far. */
   steps = 0;
 
-  /** Milliseconds of true time since the simulation began; no node sees it. */
+  /** True time since the simulation began. Nodes only see their own `SimClock`. */
   get nowMs(): number {
     return this.#nowMs;
   }
@@ -55,7 +54,7 @@ export class SimScheduler {
     return this.#peek() === null;
   }
 
-  /** At `atMs`, or now if that is past. */
+  /** Schedules `run` at `atMs`, or now if that is in the past. */
   at(atMs: number, run: () => void): Timer {
     const event = new SimEvent(Math.max(atMs, this.#nowMs), this.#seq++, run);
     if (atMs <= this.#nowMs) this.#soon.push(event);
@@ -73,14 +72,13 @@ export class SimScheduler {
     this.#nowMs = Math.max(this.#nowMs, atMs);
   }
 
-  /** Runs for that long. */
   runFor(durationMs: number): Promise<void> {
     return this.runUntil(this.#nowMs + durationMs);
   }
 
   /**
-   * Runs as long as the condition holds, which is asked before each event. False: it still held at `untilMs`, or nothing
-   * was left to do.
+   * Runs while the condition holds, checking it before each event. Returns false if it still held at `untilMs` or when
+   * no events were left.
    */
   async runWhile(condition: () => boolean, untilMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
     let done = false;
@@ -92,9 +90,9 @@ export class SimScheduler {
     return done;
   }
 
-  /** Resolves the first time `more` says no, or nothing is due up to `untilMs`. Rejects with what an event throws. */
+  /** Runs until `more` returns false or nothing is due by `untilMs`. */
   #run(more: () => boolean, untilMs: number): Promise<void> {
-    if (this.#running) throw new Error('invariant: the scheduler runs already');
+    if (this.#running) throw new Error('invariant: the scheduler is already running');
     this.#running = true;
     return new Promise<void>((resolve, reject) => {
       // Immediates that are left over when a run ends must not step the next one.
@@ -131,7 +129,7 @@ export class SimScheduler {
     if (event === this.#heap.top) this.#heap.pop();
     if (event.atMs > this.#nowMs) this.#stepsAtLastAdvance = this.steps;
     else if (this.steps - this.#stepsAtLastAdvance > MAX_STEPS_PER_INSTANT)
-      throw new Error('time stands still: a loop without an end');
+      throw new Error('infinite loop: simulated time does not advance');
     this.#nowMs = event.atMs;
     this.steps++;
     const run = event.run!;
@@ -149,7 +147,7 @@ export class SimScheduler {
   #peekSoon(): SimEvent | null {
     const soon = this.#soon;
     for (; this.#soonAt < soon.length; this.#soonAt++) if (soon[this.#soonAt]!.run !== null) return soon[this.#soonAt]!;
-    // Not by setting its length, which gives the memory back each time.
+    // Setting the length to 0 would release the array's memory every time.
     for (; this.#soonAt > 0; this.#soonAt--) soon.pop();
     return null;
   }
@@ -166,24 +164,24 @@ function before(a: SimEvent, b: SimEvent): boolean {
 }
 
 export interface SimClockOptions {
-  /** What the node's wall clock shows at true time 0. */
+  /** The wall clock at true time 0. */
   readonly wallMs?: number;
   /** How fast the node's clocks run: 1.01 is one percent too fast. */
   readonly rate?: number;
 }
 
 /**
- * A timer of a process: may still be cancelled when it was due but the process is paused. It goes by monotonic time, and comes later by as long
- * as the machine has slept.
+ * A timer on a process's monotonic clock. A host suspend postpones it, and it can still be cancelled if it came due
+ * while the process was paused.
  */
 class ClockTimer implements Timer {
   readonly #scheduler: SimScheduler;
   readonly #clock: SimClock;
   #event: Timer;
   #run: (() => void) | null;
-  /** In true time, if the machine does not sleep again. */
+  /** Due time in true time, unless the host is suspended again. */
   #dueMs: number;
-  /** What the clock's `sleptMs` was when that was worked out. */
+  /** The clock's `sleptMs` when `#dueMs` was computed. */
   #sleptMs: number;
 
   constructor(scheduler: SimScheduler, clock: SimClock, delayMs: number, run: () => void) {
@@ -210,17 +208,17 @@ class ClockTimer implements Timer {
   }
 }
 
-/** The end of a process amid what it does, not between one thing and the next. */
+/** Kills a process in the middle of an event instead of between two events. */
 export interface Interruption {
-  /** What it still does undisturbed. */
+  /** Number of events that still run normally. */
   readonly after: number;
-  /** How many of the promises' continuations that the next thing sets off still run; null: nor does that thing happen. */
+  /** Promise continuations of the next event that still run. null: the event itself does not run. */
   readonly continuations: number | null;
   /** Must stop this clock. */
   readonly die: () => void;
 }
 
-/** In that many turns of the queue of microtasks, which is how far `await`s are apart; at once, if none. */
+/** Calls `run` after `count` microtask turns, that is, `count` awaits later. */
 function inMicrotasks(count: number, run: () => void): void {
   if (count === 0) run();
   else queueMicrotask(() => inMicrotasks(count - 1, run));
@@ -230,8 +228,8 @@ function inMicrotasks(count: number, run: () => void): void {
 export const SIM_EPOCH_MS = 1_704_067_200_000;
 
 /**
- * The clock of one run of one process. A paused process (SIGSTOP) runs nothing while its clocks go on; what was due comes in
- * order when it resumes. A stopped one (it has died) never runs anything again: a restarted process gets a new clock.
+ * The clock of one process. While the process is paused (SIGSTOP), time advances and its events are queued until it
+ * resumes. A stopped clock never runs anything again; a restarted process gets a new one.
  */
 export class SimClock implements Clock {
   readonly #scheduler: SimScheduler;
@@ -241,26 +239,26 @@ export class SimClock implements Clock {
   /** Wall minus monotonic. */
   #wallOffsetMs: number;
   #paused = false;
-  /** What the monotonic clock showed when the machine fell asleep. */
+  /** Monotonic time at which the current suspend began. */
   #asleepMs: number | null = null;
   #stopped = false;
-  /** How often the process has done anything. */
+  /** Number of events that the process has handled. */
   runs = 0;
   #interruption: Interruption | null = null;
-  /** Of `runs`: when it strikes. */
+  /** Value of `runs` after which the interruption fires. */
   #interruptedRun = 0;
   #held: (() => void)[] = [];
   #wakers: (() => void)[] = [];
-  /** True time for which the machine has slept, but for the sleep it is in. */
+  /** Total true time spent suspended, excluding a suspend in progress. */
   sleptMs = 0;
-  /** True time: since when the process has not been paused. */
+  /** True time at which the process last started or resumed. */
   awakeSinceMs: number;
 
   constructor(scheduler: SimScheduler, options: SimClockOptions = {}) {
     this.#scheduler = scheduler;
     this.#rate = options.rate ?? 1;
     this.#rateSinceMs = this.awakeSinceMs = scheduler.nowMs;
-    // A clock that starts late has run at its own rate from the beginning, as the node's hardware did.
+    // The host's clock has been running at this rate since time 0, even if the process starts later.
     this.#monotonicBaseMs = scheduler.nowMs * this.#rate;
     this.#wallOffsetMs = options.wallMs ?? SIM_EPOCH_MS;
   }
@@ -289,7 +287,7 @@ export class SimClock implements Clock {
     this.#scheduler.after(0, () => this.run(run));
   }
 
-  /** Something happens to the process now: at once, or when it resumes, or never if it is dead. */
+  /** Delivers an event to the process: immediately, on resume if it is paused, or never if it is dead. */
   run(what: () => void): void {
     if (this.#stopped) return;
     if (this.#paused) {
@@ -302,9 +300,8 @@ export class SimClock implements Clock {
   }
 
   /**
-   * All that ever reaches a process goes through `run`: timers, frames, answers of its disk and of its engines. So the
-   * process may be made to die at any `await`: before one of them, right after it, or some continuations later. What runs
-   * after that in the same step runs in a process that is gone: its ports take nothing from it any more.
+   * Arranges for the process to die at a chosen `await`; null cancels that. This works because every timer, frame and
+   * disk completion goes through `run`. The rest of the event still executes, but the dead process's ports ignore it.
    */
   interrupt(interruption: Interruption | null): void {
     this.#interruption = interruption;
@@ -323,7 +320,7 @@ export class SimClock implements Clock {
     this.#paused = true;
   }
 
-  /** Also wakes the machine, if that is why. */
+  /** Ends a pause or a suspend. */
   resume(): void {
     if (!this.#paused) return;
     this.#wake();
@@ -338,17 +335,17 @@ export class SimClock implements Clock {
     return this.#asleepMs !== null;
   }
 
-  /** True time for which the machine has slept, with the sleep it is in. */
+  /** Total true time spent suspended, including a suspend in progress. */
   get sleptSoFarMs(): number {
     return this.sleptMs + (this.#asleepMs === null ? 0 : (this.monotonicMs() - this.#asleepMs) / this.#rate);
   }
 
-  /** Runs what was due while the machine slept. */
+  /** Calls `run` when the current suspend ends. */
   onWake(run: () => void): void {
     this.#wakers.push(run);
   }
 
-  /** The machine sleeps: its processes are paused, and the monotonic clock stands still while the wall clock goes on. */
+  /** Suspends the host: the process pauses and the monotonic clock stops, while the wall clock keeps running. */
   suspend(): void {
     this.#asleepMs ??= this.monotonicMs();
     this.pause();
@@ -371,14 +368,14 @@ export class SimClock implements Clock {
     this.#held = [];
   }
 
-  /** From now on both clocks run at this rate. Timers that are set keep their time. */
+  /** Changes the rate of both clocks. Existing timers are unaffected. */
   setRate(rate: number): void {
     this.#monotonicBaseMs = this.monotonicMs();
     this.#rateSinceMs = this.#scheduler.nowMs;
     this.#rate = rate;
   }
 
-  /** The wall clock is set forward or back; the monotonic clock does not notice. */
+  /** Steps the wall clock forward or back without affecting the monotonic clock. */
   jumpWall(byMs: number): void {
     this.#wallOffsetMs += byMs;
   }

@@ -1,8 +1,8 @@
-/** For tests of what stays in memory. V8 gives `gc` to every context that is made after the flag is set: no runner needs to pass it. */
+/** Forces garbage collection in memory-retention tests, without requiring `--expose-gc` on the command line. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 setFlagsFromString('--expose-gc');
 
-/** One major collection, at once. */
+/** Runs a full collection. V8 exposes `gc` to every context created after the flag is set. */
 export const collectGarbage = runInNewContext('gc') as () => void;

@@ -1,11 +1,11 @@
 /**
- * A disk that forgets, in memory and under a seed: the simulator's `LogFiles`.
+ * An in-memory `LogFiles` implementation that loses unsynced data in a power cut.
  *
- * What was not synced survives a crash sector by sector at random, in no order, each as it was at some time since the last sync; and one
- * sector of each write may be torn in its middle. Names survive only once the directory was synced, likewise at random before that.
+ * Each unsynced sector independently survives in some state it had since the last sync, and one sector per write may be
+ * torn. Directory entries are only certain to survive after a directory sync.
  *
- * A sync that fails takes the blocks for clean that it has not written, as ext4 and XFS do: whoever reads sees them, no later sync writes
- * them unless they are written to again, and a power cut takes them away (Rebello et al., ATC'20).
+ * A failed sync marks unwritten blocks clean, as ext4 and XFS do: reads still see the data, later syncs skip it unless
+ * it is rewritten, and a power cut loses it (Rebello et al., ATC'20).
  */
 import type { Random } from '../../src/raft/index.js';
 import type { LogFile, LogFiles } from '../../src/raft/log/index.js';
@@ -13,27 +13,27 @@ import { ProcessGone } from './process-gone.js';
 
 export interface SimDiskOptions {
   readonly random: Random;
-  /** What the device writes as a whole. Default 512. */
+  /** Write unit of the device. Default 512. */
   readonly sectorBytes?: number;
   /** For error messages. */
   readonly name?: string;
-  /** A process has synced once more after a sync that failed, which it must never rely on (F33). */
+  /** Called if a process syncs again after a failed sync, which is never safe. */
   readonly syncedAgain?: () => void;
-  /** A process is about to sync a file: a power cut would find more to lose than at any time since the last sync. */
+  /** Called just before a file is synced, when the most data is at risk. */
   readonly syncing?: () => void;
-  /** A process has removed a file. */
+  /** Called after a file is removed. */
   readonly removed?: () => void;
-  /** A process is about to write to a file that is synced below `unsyncedFrom`, which may be Infinity. */
+  /** Called before a write. The file is synced below `unsyncedFrom`, which may be Infinity. */
   readonly writing?: (bytes: Uint8Array, offset: number, unsyncedFrom: number) => void;
 }
 
-/** What a process did to a file since its last sync, and what was there before, so that it can be taken back. */
+/** An unsynced modification, with the previous contents needed to undo it. */
 type Change = (
   | { readonly kind: 'write'; readonly offset: number; readonly bytes: Buffer }
   | { readonly kind: 'truncate'; readonly length: number }
 ) & { readonly lengthBefore: number; readonly before: Buffer };
 
-/** Bytes that are written as they were, such as the beginning of a block that goes to the disk again, no power cut can change. */
+/** Returns the first offset that the change alters. A power cut cannot affect bytes rewritten with the same value. */
 function firstChanged(change: Change): number {
   if (change.kind === 'truncate') return change.length;
   const first = change.bytes.findIndex((byte, i) => byte !== change.before[i]);
@@ -41,20 +41,20 @@ function firstChanged(change: Change): number {
 }
 
 const EMPTY = Buffer.alloc(0);
-/** What a file system writes as a whole: the least that ext4 can have. */
+/** File system block size (the ext4 minimum). */
 const BLOCK_BYTES = 1024;
 
 /**
- * A file as the process sees it, and what a power cut would leave of it. A log syncs thousands of times what is lost in a
- * handful of crashes: so only the process's view is kept, and the synced one is made of it when somebody asks.
+ * One file. Syncs are far more frequent than crashes, so only the process's view is stored and the synced image is
+ * reconstructed on demand.
  */
 class SimFile {
   #content: Buffer = EMPTY;
-  /** Somebody else has the same bytes: they are copied before they change. */
+  /** True if `#content` must be copied before it is modified. */
   #shared = false;
   length = 0;
   changes: Change[] = [];
-  /** What is on the disk instead of blocks that count as written and are not, by number. */
+  /** Actual disk contents of the blocks that a failed sync marked clean, by block number. */
   readonly #unwritten = new Map<number, Buffer>();
 
   bytes(): Buffer {
@@ -65,7 +65,7 @@ class SimFile {
     return this.changes.reduce((least, change) => Math.min(least, firstChanged(change)), Number.POSITIVE_INFINITY);
   }
 
-  /** As of the last sync: a copy. */
+  /** Returns a copy of the contents as of the last sync. */
   durable(): Buffer {
     const image = Buffer.alloc(this.changes[0]?.lengthBefore ?? this.length);
     this.bytes().copy(image);
@@ -77,14 +77,14 @@ class SimFile {
     return image;
   }
 
-  /** The same for who only reads it. Most files have not changed since their last sync: those are not copied. */
+  /** Read-only variant of `durable` that avoids the copy if the file is fully synced. */
   durableToRead(): Buffer {
     if (this.changes.length > 0 || this.#unwritten.size > 0) return this.durable();
     this.#shared = true;
     return this.bytes();
   }
 
-  /** A copy of what there is of these. */
+  /** Returns a copy of the range, clipped to the file length. */
   read(from: number, end: number): Buffer {
     const length = Math.min(end, this.length) - from;
     if (length <= 0) return EMPTY;
@@ -116,7 +116,7 @@ class SimFile {
     this.changes = [];
   }
 
-  /** The length is metadata, which the journal keeps apart from the blocks. */
+  /** Marks dirty blocks clean without writing them. The length is journaled metadata and does persist. */
   failToSync(): void {
     const onDisk = sized(this.durable(), this.length);
     const changed = this.changes.splice(0);
@@ -128,7 +128,7 @@ class SimFile {
     }
   }
 
-  /** Blocks are written whole: what of them only looked as if it was on the disk is on its way there again. */
+  /** Marks blocks dropped by a failed sync dirty again, since a block is always written whole. */
   #touch(from: number, end: number): void {
     if (this.#unwritten.size === 0) return;
     for (const block of blocksOf(from, end)) {
@@ -141,7 +141,7 @@ class SimFile {
     }
   }
 
-  /** Holds just these bytes, durably. They are taken as they are, and never changed. */
+  /** Durably replaces the contents. `bytes` is shared, not modified. */
   reset(bytes: Buffer): void {
     this.#content = bytes;
     this.#shared = true;
@@ -150,7 +150,7 @@ class SimFile {
     this.#unwritten.clear();
   }
 
-  /** Doubles, so that a file that grows a little at a time is rarely copied. What is beyond the length is zero. */
+  /** Grows the buffer by doubling. Bytes beyond the file length are zero. */
   #reserve(need: number): void {
     const has = this.#content.length;
     if (need <= has && !this.#shared) return;
@@ -161,17 +161,17 @@ class SimFile {
   }
 }
 
-/** The end of a process amid what it asks of its disk, which is many things for one step of a log. */
+/** Kills a process between two disk operations, of which one log step performs many. */
 export interface DiskInterruption {
-  /** Writes, truncations, syncs, files made and removed that it may still ask for. */
+  /** Number of writes, truncations, syncs, creations and removals that still succeed. */
   readonly after: number;
-  /** Counted from when a file is made or removed next, not from now: of what a log does to its disk that is the rare part. */
+  /** Start counting at the next file creation or removal, to target those rare operations. */
   readonly fromNextFile: boolean;
-  /** Must end in `crash` or `kill`. */
+  /** Must call `crash` or `kill`. */
   readonly die: () => void;
 }
 
-/** What each file looks like to a process, by name. */
+/** File contents by name. */
 export type DiskCopy = ReadonlyMap<string, Buffer>;
 
 export class SimDisk implements LogFiles {
@@ -183,14 +183,14 @@ export class SimDisk implements LogFiles {
   #names = new Map<string, SimFile>();
   #capacityBytes = Number.POSITIVE_INFINITY;
   #isShort = (): boolean => false;
-  /** What the file system says to who asks before it writes. */
+  /** What a free-space check reports. */
   nearlyFull = false;
   readonly #syncedAgain: () => void;
   readonly #syncing: SimDiskOptions['syncing'];
   readonly #removed: () => void;
   readonly #writing: SimDiskOptions['writing'];
   #syncFailure: Error | null = null;
-  /** In this life of the process. */
+  /** Whether a sync has failed in the current process. */
   #syncFailed = false;
   #generation = 0;
   #interruption: DiskInterruption | null = null;
@@ -209,7 +209,7 @@ export class SimDisk implements LogFiles {
     this.#writing = options.writing;
   }
 
-  /** Grows with each crash; files opened before it are dead. */
+  /** Incremented by each crash, which invalidates open files. */
   get generation(): number {
     return this.#generation;
   }
@@ -219,8 +219,8 @@ export class SimDisk implements LogFiles {
   }
 
   /**
-   * The process dies when it asks for one change too many. Its code goes on with an error, as the code of a process that is
-   * killed does not: but nothing that it does then reaches the disk.
+   * Arranges for the process to die at a later disk operation; null cancels that. The operation throws `ProcessGone`,
+   * and nothing the process does afterwards reaches the disk.
    */
   interrupt(interruption: DiskInterruption | null): void {
     this.#interruption = interruption;
@@ -233,10 +233,10 @@ export class SimDisk implements LogFiles {
     this.#counting ||= ofFiles;
     if (interruption === null || !this.#counting || this.#changesLeft-- > 0) return;
     interruption.die();
-    throw new ProcessGone(`the process on ${this.directory} has died amid a step`);
+    throw new ProcessGone(`the process on ${this.directory} was killed during a disk operation`);
   }
 
-  /** What a process of this generation sees of it: nothing, once it is dead. */
+  /** Returns the current process's handle to the disk. It throws `ProcessGone` once that process has died. */
   view(): LogFiles {
     const generation = this.#generation;
     const alive = (): SimDisk => {
@@ -254,17 +254,17 @@ export class SimDisk implements LogFiles {
     };
   }
 
-  /** As a process would read it now, which includes what a power cut could still take away. */
+  /** Copies all files, including unsynced data. */
   copy(): DiskCopy {
     return new Map(this.list().map((name) => [name, this.contents(name)]));
   }
 
-  /** The least that a power cut would leave of it now: what is synced, and no name of what was removed. */
+  /** Returns the worst case after a power cut: only synced data, and no removed files. */
   syncedCopy(): DiskCopy {
     return new Map([...this.#files].map(([name, file]) => [name, file.durableToRead()]));
   }
 
-  /** The copy, and nothing else, is what is there, durably (F26). No process may run. */
+  /** Durably replaces all files with the copy. No process may be running. */
   restore(copy: DiskCopy): void {
     this.#generation++;
     this.#files = new Map();
@@ -295,7 +295,7 @@ export class SimDisk implements LogFiles {
     this.#names = new Map(this.#files);
   }
 
-  /** A power cut. */
+  /** Simulates a power cut. */
   crash(): void {
     this.#newGeneration();
     const after = this.#survivingNames(this);
@@ -304,7 +304,7 @@ export class SimDisk implements LogFiles {
     this.#names = new Map(after);
   }
 
-  /** What a power cut would leave of it now, by the luck of `random`. Changes nothing. */
+  /** Returns one possible result of a power cut, without changing the disk. */
   randomCrashCopy(random: Random): DiskCopy {
     const scratch = new SimDisk({ random, sectorBytes: this.#sectorBytes });
     return new Map([...scratch.#survivingNames(this)].map(([name, file]) => [name, scratch.#survivors(file)]));
@@ -321,7 +321,7 @@ export class SimDisk implements LogFiles {
     return after;
   }
 
-  /** The process dies, the machine does not: nothing is lost. */
+  /** Simulates a process kill. The page cache survives, so nothing is lost. */
   kill(): void {
     this.#newGeneration();
   }
@@ -338,7 +338,7 @@ export class SimDisk implements LogFiles {
     return Buffer.from(this.#file(name).bytes());
   }
 
-  /** Puts a file there, durably: for tests that cut, flip and tear. */
+  /** Durably replaces a file, for tests that corrupt it. */
   put(name: string, bytes: Buffer): void {
     this.#place(name, Buffer.from(bytes));
   }
@@ -367,17 +367,17 @@ export class SimDisk implements LogFiles {
     return { name, byte };
   }
 
-  /** The next sync, of any file, fails with this. */
+  /** Makes the next sync of any file fail. */
   failNextSync(error: Error): void {
     this.#syncFailure = error;
   }
 
-  /** Writes that would make the files longer than this in all fail with ENOSPC, after a part of them. */
+  /** Sets the disk capacity. A write that exceeds it is applied in part and fails with ENOSPC. */
   limitTo(capacityBytes: number): void {
     this.#capacityBytes = capacityBytes;
   }
 
-  /** What else is on the disk leaves little room, as long as this holds. */
+  /** Reports low free space for as long as the predicate holds. */
   lowOnSpaceWhile(isShort: () => boolean): void {
     this.#isShort = isShort;
   }
@@ -401,8 +401,7 @@ export class SimDisk implements LogFiles {
   #handle(file: SimFile): LogFile {
     const generation = this.#generation;
     const alive = (): SimFile => {
-      if (generation !== this.#generation)
-        throw new ProcessGone('invariant: a file of a process that has crashed is used');
+      if (generation !== this.#generation) throw new ProcessGone('invariant: file used after its process crashed');
       return file;
     };
     const changing = (): SimFile => {
@@ -456,11 +455,11 @@ export class SimDisk implements LogFiles {
     file.sync();
   }
 
-  /** The file after a power cut: the synced image, and of each later change what luck makes of it. */
+  /** Returns the file after a power cut: the synced image plus a random part of the later changes. */
   #survivors(file: SimFile): Buffer {
     let image = file.durable();
     const survivalRate = this.#chance(0.2) ? 1 : this.#random.next();
-    // A sector goes to the disk as it is: none has a later write and lacks an earlier one.
+    // Sectors that missed a write. They cannot contain a later one.
     const left = new Set<number>();
     for (const change of file.changes) {
       if (change.kind === 'truncate') {
@@ -472,7 +471,7 @@ export class SimDisk implements LogFiles {
     return image;
   }
 
-  /** `left`: the sectors that are not written any more. */
+  /** Applies random sectors of a write, and adds those it skips or tears to `left`. */
   #writeSome(
     image: Buffer,
     { offset, bytes }: { readonly offset: number; readonly bytes: Buffer },

@@ -1,13 +1,13 @@
 /**
- * What a node's log has said is durable: the terms of each group's entries, by index. It outlives the process, as the disk
- * does, and knows nothing of how the log keeps its word.
+ * An independent record of what a node's log has acknowledged as durable: hard state and entry terms per group. It
+ * outlives the process, so recovery can be checked against it.
  */
 import type { GroupId, LogWrite, RecoveredGroup } from '../../src/raft/index.js';
 
-/** What a replica may have told others, for all of this was durable: they may count on it. */
+/** The durable Raft state that a replica's peers may rely on. */
 export interface PersistedState {
   readonly term: number;
-  /** 0: nobody has it. */
+  /** 0 if no vote was cast. */
   readonly vote: number;
   readonly last: number;
   readonly lastTerm: number;
@@ -16,7 +16,7 @@ export interface PersistedState {
 interface DurableGroup {
   term: number;
   vote: number;
-  /** Known to be committed by whoever opens the log again. */
+  /** Persisted commit index. */
   commit: number;
   /** Everything up to here is covered by a snapshot, or was compacted. */
   base: number;
@@ -27,22 +27,21 @@ interface DurableGroup {
 
 export class DurableLog {
   readonly #groups = new Map<GroupId, DurableGroup>();
-  /** Of replicas that are gone. */
+  /** Records of removed replicas. */
   readonly #former: { readonly id: GroupId; readonly group: DurableGroup }[] = [];
   readonly #pending = new Set<LogWrite>();
-  /** Asked for before their group was removed: they begin no other one, although they may be acknowledged only after that. */
+  /** These writes must not recreate their group, even if they are acknowledged after its removal. */
   readonly #submittedBeforeRemoval = new WeakSet<LogWrite>();
-  /** They may go any time now, and were durable when others counted on them. */
+  /** Groups whose removal was requested, so their entries may disappear at any time. */
   readonly #removed = new Set<GroupId>();
-  /** Of those, the ones that the log has not said it has forgotten; true: it was full meanwhile. */
+  /** Removals not yet acknowledged. The value is true if the disk was full in the meantime. */
   readonly #removing = new Map<GroupId, boolean>();
 
-  /** A write is on its way: it may reach the disk, whether or not anybody hears of it. */
+  /** Records a write in flight. It may reach the disk without ever being acknowledged. */
   submitted(write: LogWrite): void {
     this.#pending.add(write);
   }
 
-  /** A write was acknowledged. */
   acknowledged(write: LogWrite): void {
     const { group: id, hardState, snapshot, entries } = write;
     this.#pending.delete(write);
@@ -72,34 +71,33 @@ export class DurableLog {
     for (const write of this.#pending) if (write.group === group) this.#submittedBeforeRemoval.add(write);
   }
 
-  /** The removal was acknowledged. */
   removalAcknowledged(group: GroupId): void {
     this.#removing.delete(group);
   }
 
-  /** What is being removed waits for room. */
+  /** Records that the disk is full, which blocks pending removals. */
   full(): void {
     for (const group of this.#removing.keys()) this.#removing.set(group, true);
   }
 
-  /** Then its state goes first, to make room, and the log may be found to name a replica without one (F36). */
+  /** On a full disk the state is deleted first to free space, so recovery may find a log without a state. */
   isRemovingOnFullDisk(group: GroupId): boolean {
     return this.#removing.get(group) === true;
   }
 
-  /** A member that has left may remove what was rightly counted on as long as it was one. */
+  /** Keeps the record of a removed replica, because its entries counted towards earlier commits. */
   #retire(id: GroupId): void {
     const group = this.#groups.get(id);
     if (group !== undefined) this.#former.push({ id, group });
     this.#groups.delete(id);
   }
 
-  /** What must be in a log that is read, and is not, or null. */
+  /** Describes an acknowledged entry that is missing from the recovered log, or returns null. */
   missingIn(recovered: ReadonlyMap<GroupId, RecoveredGroup>): string | null {
     return this.#losses(recovered).values().next().value ?? null;
   }
 
-  /** By group, of those that have lost anything. */
+  /** Describes the loss of each group that has lost an entry. */
   #losses(recovered: ReadonlyMap<GroupId, RecoveredGroup>): ReadonlyMap<GroupId, string> {
     const losses = new Map<GroupId, string>();
     for (const id of this.#groups.keys()) {
@@ -110,9 +108,9 @@ export class DurableLog {
   }
 
   /**
-   * The log opens again. What was found is what is durable from here on, for a sync that nobody was told of may have
-   * succeeded, too. Returns what must be there and is not, or null; of such a group the book stays as it is: what has
-   * rotted was rightly counted on.
+   * Adopts the recovered log as the durable state, since unacknowledged writes may have survived too. Returns a
+   * description of a lost entry, or null. A group that lost entries keeps its old record, because earlier commits
+   * rightly relied on it.
    */
   reopened(recovered: ReadonlyMap<GroupId, RecoveredGroup>): string | null {
     const losses = this.#losses(recovered);
@@ -139,14 +137,14 @@ export class DurableLog {
     return `entry ${last} of group ${id}, of term ${term}, was durable; now there is ${now}`;
   }
 
-  /** By a write that nobody heard of any more. */
+  /** True if an unacknowledged write may have overwritten the entry. */
   #replaced(id: GroupId, at: number): boolean {
     return [...this.#pending].some(
       ({ group, snapshot, entries }) => group === id && (snapshot !== null || (entries[0]?.index ?? at + 1) <= at),
     );
   }
 
-  /** Of each group that was not removed. */
+  /** Returns the durable state of every group that was not removed. */
   persisted(): ReadonlyMap<GroupId, PersistedState> {
     const persisted = new Map<GroupId, PersistedState>();
     for (const [id, { term, vote, base, baseTerm, terms }] of this.#groups) {
@@ -156,7 +154,7 @@ export class DurableLog {
     return persisted;
   }
 
-  /** The disk says that this entry was committed, or covered by a snapshot. */
+  /** True if the persisted commit index or a snapshot covers the entry. */
   hasCommitted(id: GroupId, index: number): boolean {
     const group = this.#groups.get(id);
     return group !== undefined && Math.max(group.commit, group.base) >= index;

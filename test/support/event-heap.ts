@@ -1,6 +1,6 @@
 /**
- * A binary heap of events by time, and by `seq` among those of the same time. Times stand in an array of their own: as fields
- * each would be a number in a box, and every comparison two more misses of the cache.
+ * A binary min-heap of events, ordered by time and then by `seq`. Times are kept in a separate array because as fields
+ * they would be boxed doubles, costing two cache misses per comparison.
  */
 
 export interface Timed {
@@ -12,12 +12,12 @@ export class EventHeap<T extends Timed> {
   readonly #events: T[] = [];
   readonly #timesMs: number[] = [];
 
-  /** The earliest. */
+  /** The earliest event. */
   get top(): T | null {
     return this.#events.length === 0 ? null : this.#events[0]!;
   }
 
-  /** Its `seq` is higher than that of all before it. */
+  /** Events must be pushed in order of increasing `seq`. */
   push(event: T): void {
     const events = this.#events;
     const timesMs = this.#timesMs;
@@ -31,7 +31,7 @@ export class EventHeap<T extends Timed> {
     timesMs[at] = atMs;
   }
 
-  /** Takes `top` away; there is one. */
+  /** Removes `top`. The heap must not be empty. */
   pop(): void {
     const events = this.#events;
     const timesMs = this.#timesMs;

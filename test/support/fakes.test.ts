@@ -1,4 +1,4 @@
-/** The simulator's own world: if these lie, every seed lies. */
+/** Tests the simulated clock, disk, randomness and network, on which every seed depends. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Channel, type PeerAddress } from '../../src/raft/index.js';
@@ -9,17 +9,17 @@ import { ProcessGone } from './process-gone.js';
 import { SimRandom } from './random.js';
 
 describe('SimScheduler', () => {
-  it('ends a run in which something is done again and again without any time going by', async () => {
+  it('detects a loop that never advances time', async () => {
     const scheduler = new SimScheduler();
     const again = (): void => {
       scheduler.after(0, again);
     };
     scheduler.at(5, again);
-    await expect(scheduler.runUntil(100)).rejects.toThrow('time stands still');
+    await expect(scheduler.runUntil(100)).rejects.toThrow('simulated time does not advance');
     expect(scheduler.nowMs).toBe(5);
   });
 
-  it('runs events by time and, within a time, in the order they were asked for', async () => {
+  it('runs events in order of time, then of scheduling', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(fc.tuple(fc.nat(20), fc.boolean())), async (plan) => {
         const scheduler = new SimScheduler();
@@ -40,7 +40,7 @@ describe('SimScheduler', () => {
     );
   });
 
-  it('lets all promises of an event run to their end before the next event', async () => {
+  it('drains the promises of an event before running the next', async () => {
     const scheduler = new SimScheduler();
     const log: string[] = [];
     const work = async (name: string): Promise<void> => {
@@ -60,7 +60,7 @@ describe('SimScheduler', () => {
     expect(log).toEqual(Array.from({ length: 100 }, (_, i) => [`${i} starts`, `${i} done`]).flat());
   });
 
-  it('stops at a condition exactly, and goes on from there', async () => {
+  it('stops exactly at a condition and can continue', async () => {
     const scheduler = new SimScheduler();
     let count = 0;
     for (let i = 1; i <= 100; i++) scheduler.at(i, () => count++);
@@ -74,7 +74,7 @@ describe('SimScheduler', () => {
     expect(count).toBe(100);
   });
 
-  it('rejects with what an event throws and can go on', async () => {
+  it('rejects with the error of an event and can continue', async () => {
     const scheduler = new SimScheduler();
     let later = false;
     scheduler.at(1, () => {
@@ -91,7 +91,7 @@ describe('SimScheduler', () => {
 });
 
 describe('SimClock', () => {
-  it('holds what happens to a paused process, in order, while time goes on', async () => {
+  it('queues the events of a paused process while time advances', async () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
     const ran: string[] = [];
@@ -110,7 +110,7 @@ describe('SimClock', () => {
     expect(ran).toEqual(['timer 10', 'delivery 12', 'timer 20', 'soon']);
   });
 
-  it('runs fast or slow, jumps, and never goes back on the monotonic side', async () => {
+  it('supports rate changes and wall clock jumps, and stays monotonic', async () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler, { wallMs: 1000, rate: 2 });
     let firedAtMs = 0;
@@ -126,7 +126,7 @@ describe('SimClock', () => {
     expect([clock.monotonicMs(), clock.wallMs()]).toEqual([130, 630]);
   });
 
-  it('runs nothing of a process that has died', async () => {
+  it('runs nothing after it is stopped', async () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
     let ran = 0;
@@ -138,8 +138,8 @@ describe('SimClock', () => {
   });
 });
 
-describe('a process that dies amid a step', () => {
-  /** How far a process gets that does five things, one after the other, in no time: three in one step, two in the next. */
+describe('SimClock.interrupt', () => {
+  /** Returns which of five actions a process completes at one instant: three in one event, two in the next. */
   async function reached(end: (scheduler: SimScheduler, clock: SimClock) => void): Promise<string> {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
@@ -166,7 +166,7 @@ describe('a process that dies amid a step', () => {
     return done;
   }
 
-  it('gets to where no crash at a time ever finds it, and no further', async () => {
+  it('kills the process at points that a timed crash cannot reach', async () => {
     const crashes = new Set<string>();
     for (let atMs = 0.25; atMs <= 10; atMs += 0.5)
       crashes.add(await reached((scheduler, clock) => void scheduler.at(atMs, () => clock.stop())));
@@ -180,7 +180,7 @@ describe('a process that dies amid a step', () => {
     expect(interruptions).toEqual(['', 'a', 'ab', 'abc', 'abc', 'abcd', 'abcde', 'abcde']);
   });
 
-  it('lives on where that is taken back', async () => {
+  it('can be cancelled', async () => {
     const spared = await reached((_, clock) => {
       clock.interrupt({ after: 0, continuations: 0, die: () => clock.stop() });
       clock.interrupt(null);
@@ -189,10 +189,10 @@ describe('a process that dies amid a step', () => {
   });
 });
 
-describe('a process that dies amid what it asks of its disk', () => {
+describe('SimDisk.interrupt', () => {
   const BYTES = Buffer.from('x');
 
-  /** Makes a file, writes two bytes to it, syncs all, makes another one. */
+  /** Writes two bytes to a file, syncs it and creates a second file. Returns the files left after the interruption. */
   function filesAfter(after: number, fromNextFile: boolean): string[] {
     const disk = new SimDisk({ random: new SimRandom(1) });
     const view = disk.view();
@@ -204,13 +204,13 @@ describe('a process that dies amid what it asks of its disk', () => {
       view.create('next').write([BYTES], 0);
     };
     expect(work).toThrow(ProcessGone);
-    // Whoever handles the error is dead, too.
+    // Error handlers of the dead process cannot reach the disk either.
     expect(() => log.write([BYTES], 0)).toThrow(ProcessGone);
     expect(() => view.remove('log')).toThrow(ProcessGone);
     return disk.list().map((name) => `${name} ${disk.contents(name).length}`);
   }
 
-  it('leaves what it had done by then, be it amid one write of several pieces', () => {
+  it('keeps completed operations, including part of a vectored write', () => {
     expect([0, 1, 2, 3, 4].map((after) => filesAfter(after, false))).toEqual([
       ['log 0'],
       ['log 1'],
@@ -220,16 +220,16 @@ describe('a process that dies amid what it asks of its disk', () => {
     ]);
   });
 
-  it('can be made to wait for a file that comes or goes', () => {
+  it('can start counting at the next file creation or removal', () => {
     expect([0, 1].map((after) => filesAfter(after, true))).toEqual([['log 2'], ['log 2', 'next 0']]);
   });
 });
 
-describe('a disk whose sync has failed', () => {
+describe('SimDisk after a failed sync', () => {
   const BLOCK_BYTES = 1024;
   const block = (text: string): Buffer => Buffer.alloc(BLOCK_BYTES, text);
 
-  it('shows what it has not got, whatever is synced later, until a power cut; what is written again stays', () => {
+  it('serves unwritten blocks until a power cut, and persists only rewritten ones', () => {
     const disk = new SimDisk({ random: new SimRandom(1) });
     const log = disk.view().create('log');
     disk.syncDirectory();
@@ -241,7 +241,7 @@ describe('a disk whose sync has failed', () => {
     disk.kill();
     const next = disk.view().open('log');
     expect(next.read(0, next.sizeBytes()).toString()).toBe(`${block('a')}${block('B')}${block('C')}${block('D')}`);
-    // A byte of a block takes the whole block along.
+    // Writing one byte dirties the whole block.
     next.write([Buffer.from('!')], 2 * BLOCK_BYTES);
     next.sync();
     disk.crash();
@@ -252,7 +252,7 @@ describe('a disk whose sync has failed', () => {
 });
 
 describe('SimRandom', () => {
-  it('gives the same for the same seed, and streams that do not disturb each other', () => {
+  it('is deterministic, and forks independent streams', () => {
     const draw = (random: SimRandom): number[] => Array.from({ length: 5 }, () => random.next());
     expect(draw(new SimRandom(1))).toEqual(draw(new SimRandom(1)));
     expect(draw(new SimRandom(1))).not.toEqual(draw(new SimRandom(2)));
@@ -262,7 +262,7 @@ describe('SimRandom', () => {
     expect(draw(used.fork('disk'))).not.toEqual(draw(used.fork('net')));
   });
 
-  it('is uniform enough over its range', () => {
+  it('is roughly uniform', () => {
     const random = new SimRandom('uniform');
     const buckets = new Array<number>(16).fill(0);
     for (let i = 0; i < 16_000; i++) buckets[Math.floor(random.next() * 16)]!++;
@@ -313,7 +313,7 @@ class Trio {
     return this.nodes.get(from)!.send(to, channel, Buffer.from(text));
   }
 
-  /** Sends one frame each way between all and says which arrived. */
+  /** Sends one frame in every direction and returns those that arrived. */
   async reach(): Promise<string[]> {
     this.log.length = 0;
     for (const a of this.names) for (const b of this.names) if (a !== b) this.send(a, b, 'x');
@@ -342,7 +342,7 @@ describe('SimNetwork', () => {
     expect(await run(2)).not.toEqual(first);
   });
 
-  it('F45 loses, repeats and reorders Raft frames by seconds, but keeps the order of the others', async () => {
+  it('drops, duplicates and reorders Raft frames, but keeps other channels in order', async () => {
     const trio = await Trio.up(3, { loss: 0.2, duplicate: 0.2, reorder: 0.2, reorderMs: 5000 });
     for (let i = 0; i < 300; i++) {
       trio.send('n1', 'n2', `${i}`, Channel.Raft);
@@ -390,7 +390,7 @@ describe('SimNetwork', () => {
     expect(trio.log).toEqual(Array.from({ length: 40 }, (_, i) => `n1>n2/0/${i}`));
   });
 
-  it('gives a connection behind a long partition up, and is back after it', async () => {
+  it('times out a connection during a long partition and reconnects afterwards', async () => {
     const trio = await Trio.up(6);
     trio.network.partition('n1', 'n2');
     expect(trio.send('n1', 'n2', 'x')).toBe(true);
@@ -403,7 +403,7 @@ describe('SimNetwork', () => {
     expect(trio.send('n1', 'n2', 'z')).toBe(true);
   });
 
-  it('lets nodes discover each other as it lets them dial: late, not through a partition, and the same each time', async () => {
+  it('subjects discovery to latency and partitions, deterministically', async () => {
     const run = async (seed: number): Promise<string[]> => {
       const trio = await Trio.up(seed, { delayMinMs: 10, delayMaxMs: 100 });
       const results: string[] = [];
@@ -415,7 +415,7 @@ describe('SimNetwork', () => {
       };
       await ask('n2');
       await ask('never opened');
-      // Neither the question nor the answer gets through.
+      // Block the request, then the response.
       for (const [a, b] of [
         ['n1', 'n2'],
         ['n2', 'n1'],
@@ -436,7 +436,7 @@ describe('SimNetwork', () => {
     expect(await run(11)).not.toEqual(results);
   });
 
-  it('tells a process that has died nothing of what it asked', async () => {
+  it('does not deliver a discovery result to a dead process', async () => {
     const trio = await Trio.up(11);
     let results = 0;
     void trio.nodes
@@ -448,7 +448,7 @@ describe('SimNetwork', () => {
     expect(results).toBe(0);
   });
 
-  it('breaks one connection with all that is on its way, and lets it come back when it may', async () => {
+  it('severs a connection with its in-flight frames, and reconnects after the delay', async () => {
     const trio = await Trio.up(9);
     trio.send('n1', 'n2', 'lost');
     trio.send('n2', 'n1', 'other way');
@@ -462,7 +462,7 @@ describe('SimNetwork', () => {
     expect(await trio.reach()).toContain('n1>n2');
   });
 
-  it('says `lost` and `gone` within milliseconds of a crash, and `up` after the restart', async () => {
+  it('reports `lost` and `gone` right after a crash, and `up` after the restart', async () => {
     const trio = await Trio.up(7);
     trio.network.crash('n2');
     await trio.scheduler.runFor(10);
@@ -473,7 +473,7 @@ describe('SimNetwork', () => {
     expect(trio.log.sort()).toEqual(['n1: n2 up', 'n2: n1 up', 'n2: n3 up', 'n3: n2 up']);
   });
 
-  it('says nothing of a host that dies until its silence is noticed', async () => {
+  it('reports a dead host only after a timeout', async () => {
     const trio = await Trio.up(8);
     trio.network.crash('n2', 'host');
     for (let i = 0; i < 50; i++) {
@@ -488,7 +488,7 @@ describe('SimNetwork', () => {
     expect(trio.log.sort()).toEqual(['n1: n2 gone', 'n1: n2 lost']);
   });
 
-  it('breaks one connection where it is told to, and has it back at once', async () => {
+  it('resets one connection and reconnects immediately', async () => {
     const trio = await Trio.up(12);
     await trio.scheduler.runFor(2_000);
     trio.network.resetConnection('n1', 'n2');
@@ -496,7 +496,7 @@ describe('SimNetwork', () => {
     expect(trio.log).toEqual(['n1: n2 lost', 'n1: n2 up']);
   });
 
-  it('delivers what became of frames that tear, and others as they are', async () => {
+  it('applies `tear` to eligible RPC frames only', async () => {
     const tear = (frame: Uint8Array): Uint8Array | null => (frame.length > 1 ? frame.subarray(1) : null);
     const trio = await Trio.up(13, { torn: 1, tear });
     for (const [text, channel] of [
@@ -523,7 +523,7 @@ describe('SimNetwork', () => {
     expect(trio.log).toEqual(['n1>n2/0/a', 'n1>n2/0/b']);
   });
 
-  it('delivers nothing to a process that came back from frames for the one before', async () => {
+  it('does not deliver old frames to a restarted process', async () => {
     const trio = await Trio.up(10, { delayMinMs: 50, delayMaxMs: 60 });
     trio.send('n1', 'n2', 'for the old one');
     trio.network.crash('n2');

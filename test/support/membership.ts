@@ -1,4 +1,4 @@
-/** Members of a cluster's groups: who they are, and that they are whole. */
+/** Helpers for membership tests on a `SimCluster`. */
 import { expect } from 'vitest';
 import { groupsOf, type ShardMap } from '../../src/shardctrl/index.js';
 import type { SimCluster } from './sim-cluster.js';
@@ -7,7 +7,7 @@ const KEYS = Array.from({ length: 120 }, (_, i) => `key-${i}`);
 
 export const mapOf = (cluster: SimCluster): ShardMap => cluster.controller().map()!;
 
-/** Nodes of the members, by group. */
+/** Returns the sorted node ids of a group's members. */
 export const membersOf = (cluster: SimCluster, group: number): string[] =>
   (groupsOf(mapOf(cluster)).find(([id]) => id === group)?.[1].members ?? []).map(({ node }) => node).sort();
 
@@ -19,9 +19,12 @@ export async function expectAll(cluster: SimCluster, by: string): Promise<void> 
   for (const key of KEYS) expect(await cluster.value(by, key)).toBe(`value of ${key}`);
 }
 
-/** Every group's Raft configuration is what the map says, and the members hold the same. */
+/** Waits until every group's Raft configuration matches the map, then asserts that its replicas are identical. */
 export async function expectSettled(cluster: SimCluster): Promise<void> {
-  await cluster.until(() => cluster.leaderOf(0) !== null && cluster.controller().changes().length === 0, 'no change');
+  await cluster.until(
+    () => cluster.leaderOf(0) !== null && cluster.controller().changes().length === 0,
+    'membership changes to finish',
+  );
   await cluster.untilHealthy();
   const same = (group: number, nodes: readonly string[]): boolean => {
     const leader = cluster.leaderOf(group);
@@ -33,7 +36,10 @@ export async function expectSettled(cluster: SimCluster): Promise<void> {
     return up.every((node) => cluster.node(node).host.get(group)?.applied === applied);
   };
   const groups = groupsOf(mapOf(cluster)).map(([group]) => group);
-  await cluster.until(() => groups.every((group) => same(group, membersOf(cluster, group))), 'members as in the map');
+  await cluster.until(
+    () => groups.every((group) => same(group, membersOf(cluster, group))),
+    'Raft configurations to match the map',
+  );
   for (const group of groups) {
     const up = membersOf(cluster, group).filter((node) => cluster.machine(node).node !== null);
     const hashes = up.map((node) => cluster.replica(node, group).machine.stateHash());
@@ -45,4 +51,4 @@ export const joined = (cluster: SimCluster, id: string): Promise<number> =>
   cluster.until(() => mapOf(cluster).nodes.some((node) => node.id === id), `${id} in the map`);
 
 export const left = (cluster: SimCluster, id: string): Promise<number> =>
-  cluster.until(() => cluster.leaderOf(0) !== null && mapOf(cluster).gone.includes(id), `${id} to have left`, 240_000);
+  cluster.until(() => cluster.leaderOf(0) !== null && mapOf(cluster).gone.includes(id), `${id} to leave`, 240_000);

@@ -1,11 +1,9 @@
 /**
- * The simulated network: who reaches whom, how late, and what gets lost. All of it follows from the seed; each direction of
- * each pair of nodes draws from a stream of its own.
+ * The simulated network: reachability, latency and loss. Each direction of each link has its own random stream.
  *
- * Between two nodes runs what looks like TCP: handshakes are the real ones (the checks are production code), a connection
- * keeps the order of each channel, ends with a notice when a process dies, and stalls silently behind a partition until it is
- * given up. Faults go beyond TCP: single frames are lost, and on `unordered` channels repeated and delayed past
- * others, because the code above promises to live with that (F45).
+ * Connections behave like TCP. They use the production handshake checks, keep each channel in order, report a dead peer
+ * process, and stall behind a partition until they time out. The faults go beyond TCP because the protocols claim to
+ * tolerate it: single frames can be lost and, on `unordered` channels, duplicated or reordered.
  */
 import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
 import type { SimScheduler } from './clock.js';
@@ -15,34 +13,34 @@ import { type SimConnection, SimTransport, type SimTransportOptions } from './si
 export { SimTransport, type SimTransportOptions } from './sim-transport.js';
 
 export interface NetworkFaults {
-  /** One way. Each link has its own place in this range and scatters around it. */
+  /** One-way latency. Each link gets a mean within this range, with jitter around it. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
-  /** Probability that a frame vanishes. */
+  /** Probability that a frame is dropped. */
   readonly loss: number;
-  /** Probability that a frame of an unordered channel comes twice. */
+  /** Probability that a frame on an unordered channel is duplicated. */
   readonly duplicate: number;
-  /** Probability that a frame of an unordered channel (or its repetition) is late by up to `reorderMs`, past others. */
+  /** Probability that a frame on an unordered channel is delayed by up to `reorderMs`. */
   readonly reorder: number;
   readonly reorderMs: number;
   /** Probability that a frame breaks its connection instead of arriving. */
   readonly reset: number;
   readonly unordered: readonly Channel[];
-  /** Requests on the Rpc channel that may come again: those that their senders repeat by themselves. */
+  /** Selects the RPC requests that their senders retry, so that duplicates are legitimate. */
   readonly repeatable: (frame: Uint8Array) => boolean;
-  /** Those of them that come again long after: of which kind, or null. No kind crowds out another one. */
+  /** Classifies repeatable requests for replay (null: never replayed). Each kind has its own buffer. */
   readonly replayKind: (frame: Uint8Array) => number | null;
-  /** Probability that such a request is held up for a second at most. */
+  /** Probability that a repeatable request is delayed by up to a second. */
   readonly held: number;
   /**
-   * Probability that one comes again, up to `lateMs` after the first time: close behind a later one to the same node, for
-   * that is where it can do most harm.
+   * Probability that an old request is replayed, up to `lateMs` after the original. It arrives right behind a newer
+   * request to the same node, where it is most dangerous.
    */
   readonly late: number;
   readonly lateMs: number;
-  /** Probability that a frame which can be torn is: it arrives as what `tear` makes of it. */
+  /** Probability that an RPC frame is passed through `tear`. */
   readonly torn: number;
-  /** null: not a frame for that. */
+  /** Returns an altered frame, or null to leave it intact. */
   readonly tear: (frame: Uint8Array, random: SimRandom) => Uint8Array | null;
 }
 
@@ -64,7 +62,6 @@ export const NO_NETWORK_FAULTS: NetworkFaults = {
   tear: () => null,
 };
 
-/** Counts of what happened, to see that a run was not idle. */
 export interface NetworkStats {
   delivered: number;
   lost: number;
@@ -73,35 +70,33 @@ export interface NetworkStats {
   resets: number;
 }
 
-/** Frames that arrive no sooner than this. */
+/** Matching frames do not arrive before `untilMs`. */
 interface RpcDelay {
   readonly matches: (frame: Uint8Array) => boolean;
   readonly untilMs: number;
 }
 
-/** What is left of a frame on the Raft channel when it arrives; null: nothing. */
+/** Rewrites an arriving Raft frame. Returning null drops it. */
 export type RaftFilter = (frame: Uint8Array, from: NodeId, to: NodeId) => Uint8Array | null;
 
-/** A request that may come again. */
 interface Replayable {
   readonly deliver: () => void;
   readonly untilMs: number;
 }
 
 const MAX_REPLAYABLE = 64;
-/** That may follow one request. */
 const MAX_REPLAYS_PER_REQUEST = 6;
-/** Half of those that come again are among so many of the last: they are the most likely to be of the same move. */
+/** Half of the replays pick among this many recent requests, which most likely belong to the same move. */
 const RECENT = 4;
 
 export interface Direction {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly random: SimRandom;
-  /** Where in the range of delays this link lies. */
+  /** Position of this link in the latency range, from 0 to 1. */
   readonly share: number;
   blocked: boolean;
-  /** Handshakes get through from then on. */
+  /** Handshakes are delayed until this time. */
   dialsMs: number;
 }
 
@@ -111,7 +106,7 @@ export class SimNetwork {
   /** By sender and receiver. */
   readonly #directions = new Map<NodeId, Map<NodeId, Direction>>();
   readonly #endpoints = new Map<string, SimTransport>();
-  /** Who listened at an address last: partitions hold for the dead, too. */
+  /** The last node to listen on each address, so that partitions also apply to dead nodes. */
   readonly #owners = new Map<string, NodeId>();
   readonly #deadHosts = new Set<NodeId>();
   readonly #connections = new Set<SimConnection>();
@@ -127,9 +122,9 @@ export class SimNetwork {
     this.#random = random.fork('network');
   }
 
-  // ------------------------------------------------------------------------------------------------------------- controls
+  // Controls for tests.
 
-  /** A process opens its port. The node may have been open before, not now. */
+  /** Opens the transport of a process. Throws if the address is in use. */
   open(options: SimTransportOptions): SimTransport {
     if (this.#endpoints.has(options.address)) throw new Error(`invariant: ${options.address} is in use`);
     this.restart(options.self);
@@ -147,26 +142,26 @@ export class SimNetwork {
     return this.#faults;
   }
 
-  /** Nothing passes from `a` to `b`; nor back, unless `oneWay`. */
+  /** Blocks traffic from `a` to `b`, and back unless `oneWay`. */
   partition(a: NodeId, b: NodeId, oneWay = false): void {
     this.#direction(a, b).blocked = true;
     if (!oneWay) this.#direction(b, a).blocked = true;
   }
 
-  /** Nodes of different sides do not reach each other. A node in none of them reaches all: a bridge. */
+  /** Partitions the sides from each other. Nodes not listed still reach everyone. */
   split(...sides: readonly (readonly NodeId[])[]): void {
     sides.forEach((side, i) => {
       for (const other of sides.slice(i + 1)) for (const a of side) for (const b of other) this.partition(a, b);
     });
   }
 
-  /** None of the others of `nodes` reaches this one, nor it them. */
+  /** Partitions `node` from all other `nodes`. */
   isolate(node: NodeId, nodes: readonly { readonly id: NodeId }[]): void {
     const others = nodes.flatMap(({ id }) => (id === node ? [] : [id]));
     this.split([node], others);
   }
 
-  /** `left` and `right` reach each other through nobody, but both reach `middle`. */
+  /** Partitions `left` from `right`; both still reach `middle`. */
   bridge(middle: NodeId, left: readonly NodeId[], right: readonly NodeId[]): void {
     this.split(
       left.filter((node) => node !== middle),
@@ -174,41 +169,37 @@ export class SimNetwork {
     );
   }
 
-  /**
-   * The connection from `a` to `b` breaks, with all that is on its way in it; the next one takes so long to come about, as
-   * when the first packet of a handshake is lost and sent again.
-   */
+  /** Breaks the connection from `a` to `b`, dropping frames in flight, and delays reconnection by `forMs`. */
   sever(a: NodeId, b: NodeId, forMs: number): void {
     this.#direction(a, b).dialsMs = this.scheduler.nowMs + forMs;
     for (const connection of this.#dialled(a, b)) connection.abort();
   }
 
-  /** Nothing more is held up. */
   clearRpcDelays(): void {
     this.#rpcDelays = [];
   }
 
-  /** Of what arrives on the Raft channel from now on, some is lost. null: nothing more. */
+  /** Installs a filter for arriving Raft frames, replacing the previous one. null removes it. */
   filterRaft(filter: RaftFilter | null): void {
     this.#filter = filter;
   }
 
-  /** Ends all partitions. Frames that connections still hold arrive now, late. Dead hosts stay dead. */
+  /** Ends all partitions and delivers the frames they held back. Dead hosts stay dead. */
   heal(): void {
     for (const from of this.#directions.values()) for (const direction of from.values()) direction.blocked = false;
     this.#unblock();
   }
 
   /**
-   * The process of a node dies (kill -9): its clock stops, its peers notice broken connections and then a closed port. With
-   * `host` the whole machine dies and nobody is told anything.
+   * Kills a node's process: peers see broken connections and a closed port. With `host`, the machine dies and peers see
+   * only silence.
    */
   crash(node: NodeId, what: 'process' | 'host' = 'process'): void {
     if (what === 'host') this.#deadHosts.add(node);
     for (const transport of [...this.#endpoints.values()]) if (transport.self === node) transport.die();
   }
 
-  /** The machine of a node runs again; its process comes back with `open`. */
+  /** Brings a dead host back. Its process returns with `open`. */
   restart(node: NodeId): void {
     if (this.#deadHosts.delete(node)) this.#unblock();
   }
@@ -222,13 +213,13 @@ export class SimNetwork {
     return null;
   }
 
-  // ------------------------------------------------------------------------------------- for transports and connections
+  // Used by transports and connections.
 
   blocked(a: NodeId, b: NodeId): boolean {
     return this.isCut(this.#direction(a, b));
   }
 
-  /** For who asks at every frame, and keeps the answer. */
+  /** Returns the live state of one link direction, which callers may cache. */
   direction(a: NodeId, b: NodeId): Readonly<Direction> {
     return this.#direction(a, b);
   }
@@ -241,7 +232,7 @@ export class SimNetwork {
     return this.#endpoints.get(address) ?? null;
   }
 
-  /** The machine behind an address: as far as known, or else `guess`. */
+  /** Returns the node that last listened on the address, or `guess`. */
   locate(address: string, guess: NodeId): NodeId {
     return this.#owners.get(address) ?? guess;
   }
@@ -250,26 +241,25 @@ export class SimNetwork {
     if (this.#endpoints.get(transport.address) === transport) this.#endpoints.delete(transport.address);
   }
 
-  /** Frames on the Rpc channel that are meant do not arrive for so long, however often they are sent; others pass them. */
+  /** Holds matching RPC frames, including retries, for `forMs`. Other frames overtake them. */
   delayRpc(matches: (frame: Uint8Array) => boolean, forMs: number): void {
     const nowMs = this.scheduler.nowMs;
     this.#rpcDelays = this.#rpcDelays.filter(({ untilMs }) => untilMs > nowMs);
     this.#rpcDelays.push({ matches, untilMs: nowMs + forMs });
   }
 
-  /** How long this frame is held up from now; null: it is not. */
+  /** Returns the remaining `delayRpc` delay for the frame, or null. */
   rpcDelayMs(frame: Uint8Array): number | null {
     const nowMs = this.scheduler.nowMs;
     const holdUp = this.#rpcDelays.find(({ matches, untilMs }) => untilMs > nowMs && matches(frame));
     return holdUp === undefined ? null : holdUp.untilMs - nowMs;
   }
 
-  /** See `filterRaft`. */
   filtered(frame: Uint8Array, from: NodeId, to: NodeId): Uint8Array | null {
     return this.#filter === null ? frame : this.#filter(frame, from, to);
   }
 
-  /** The connection that `a` has dialled to `b` breaks. */
+  /** Resets the connection that `a` dialled to `b`. */
   resetConnection(a: NodeId, b: NodeId): void {
     for (const connection of this.#dialled(a, b)) {
       if (!connection.toOpen) continue;
@@ -278,7 +268,6 @@ export class SimNetwork {
     }
   }
 
-  /** By `a`, to `b`. */
   #dialled(a: NodeId, b: NodeId): SimConnection[] {
     return [...this.#connections].filter(({ from, to }) => from.self === a && to.self === b);
   }
@@ -291,7 +280,7 @@ export class SimNetwork {
     this.#connections.delete(connection);
   }
 
-  /** A packet of the handshake, or one that ends a connection: late like all, never lost but behind a partition. */
+  /** Delivers a handshake or close packet with normal latency. Only a partition drops it. */
   carry(a: NodeId, b: NodeId, arrive: () => void): void {
     const atMs = this.scheduler.nowMs + this.delayMs(a, b);
     this.scheduler.at(Math.max(atMs, this.#direction(a, b).dialsMs), () => {
@@ -299,7 +288,6 @@ export class SimNetwork {
     });
   }
 
-  /** For `recall`. */
   keepForReplay(to: NodeId, kind: number, deliver: () => void): void {
     const kinds = this.#replayable.get(to) ?? new Map<number, Replayable[]>();
     const kept = kinds.get(kind) ?? [];
@@ -308,7 +296,7 @@ export class SimNetwork {
     if (kept.length > MAX_REPLAYABLE) kept.shift();
   }
 
-  /** A repeatable request has arrived: some that came before it follow on its heels. */
+  /** Called when a repeatable request arrives. Replays some earlier requests right behind it. */
   replayOldRequests(to: NodeId): void {
     const { late } = this.#faults;
     if (late === 0) return;
@@ -333,7 +321,7 @@ export class SimNetwork {
     return (delayMinMs + share * (delayMaxMs - delayMinMs)) * (0.5 + random.next());
   }
 
-  /** For the jitter of a node's own back-off. */
+  /** Returns a random stream for a node's back-off jitter. */
   randomOfNode(node: NodeId): Random {
     return this.#random.fork(`node ${node} at ${this.scheduler.nowMs}`);
   }

@@ -1,9 +1,8 @@
 /**
- * Rows in byte order, with forks for next to nothing: a B+ tree whose nodes are copied on the first write after a fork.
+ * An ordered byte map with O(1) forks: a copy-on-write B+ tree.
  *
- * Every tree holds a token; a node that carries the tree's token belongs to it alone and may be changed in place, any
- * other is copied first. `fork` gives both sides fresh tokens, so neither can disturb the other. Deletes don't rebalance,
- * they only drop nodes that have become empty: depth is bounded by what was once inserted, which is fine for a simulator.
+ * A node that carries the tree's token belongs to that tree alone and is modified in place; any other is copied first.
+ * `fork` gives both trees new tokens. Deletes drop empty nodes but do not rebalance, which is fine for a simulator.
  */
 
 const NODE_KEYS_MAX = 32;
@@ -27,7 +26,7 @@ type Node = Leaf | Inner;
 
 const isLeaf = (node: Node): node is Leaf => 'values' in node;
 
-/** As `Buffer.compare`, which for keys as short as ours takes longer to call than to do. */
+/** Like `Buffer.compare`, whose call overhead dominates for short keys. */
 function compare(a: Uint8Array, b: Uint8Array): number {
   const common = Math.min(a.length, b.length);
   for (let i = 0; i < common; i++) if (a[i] !== b[i]) return a[i]! - b[i]!;
@@ -94,7 +93,7 @@ export class OrderedRows {
     return at < node.keys.length && compare(node.keys[at]!, key) === 0 ? node.values[at] : undefined;
   }
 
-  /** Keeps both buffers. Returns what the key had before. */
+  /** Takes ownership of both buffers. Returns the previous value. */
   put(key: Buffer, value: Buffer): Buffer | undefined {
     const root = this.#owned(this.#root);
     const before = this.#putInto(root, key, value);
@@ -104,7 +103,7 @@ export class OrderedRows {
     return before;
   }
 
-  /** Returns what the key had before. */
+  /** Returns the previous value. */
   delete(key: Uint8Array): Buffer | undefined {
     if (this.get(key) === undefined) return undefined;
     const root = this.#owned(this.#root);
@@ -153,7 +152,7 @@ export class OrderedRows {
 
   /** Moves the upper half of `child` to a new sibling on its right. */
   #splitChild(parent: Inner, at: number, child: Node): void {
-    // Rows that come in ascending order would leave every node half full: split those at the end.
+    // Ascending inserts would leave every node half full, so the last child splits near its end.
     const half = at === parent.children.length - 1 ? child.keys.length - 2 : child.keys.length >>> 1;
     const keys = child.keys.splice(half);
     const right: Node = isLeaf(child)
@@ -169,7 +168,7 @@ export class OrderedRows {
     return above;
   }
 
-  /** The key is there. */
+  /** The key must exist. */
   #deleteFrom(node: Node, key: Uint8Array): Buffer {
     if (isLeaf(node)) {
       const at = lowerBound(node.keys, key);
@@ -181,14 +180,14 @@ export class OrderedRows {
     node.children[at] = child;
     const before = this.#deleteFrom(child, key);
     if (child.keys.length === 0) {
-      // The first bound stays: rows below the second one's may still come, and bounds must stay in order when it splits.
+      // Keep the first bound: smaller keys may still be inserted, and bounds must stay ordered after a split.
       node.keys.splice(at === 0 && node.keys.length > 1 ? 1 : at, 1);
       node.children.splice(at, 1);
     }
     return before;
   }
 
-  /** False: stop. */
+  /** Returns false if the scan should stop. */
   #scanNode(
     node: Node,
     gte: Uint8Array,

@@ -1,8 +1,8 @@
 /**
- * Thrown at what a process does after it has died: the rest of the step amid which it was stopped (clock.ts) still runs, and
- * nothing of that may reach a disk or anybody else. An error of this kind says nothing about the product.
+ * Thrown when a killed process uses a port. The rest of the interrupted event still runs (see clock.ts) but must have
+ * no effect. This error never indicates a bug.
  */
 export class ProcessGone extends Error {}
 
-/** What a dead process waits for. */
+/** Returns a promise that never settles, for calls made by a dead process. */
 export const never = <T>(): Promise<T> => new Promise<T>(() => {});

@@ -1,8 +1,8 @@
-/** What frames on the Raft channel carry, as far as faults choose by it. See message-codec.ts. */
+/** Filters the messages in a Raft frame, for faults that drop only some of them. */
 import type { GroupId, Message } from '../../src/raft/index.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../src/raft/transport/index.js';
 
-/** The frame without the messages of the group that are to be lost; null: nothing is left of it. */
+/** Removes the group's matching messages from the frame. Returns null if no message remains. */
 export function without(frame: Uint8Array, group: GroupId, isLost: (message: Message) => boolean): Uint8Array | null {
   const kept: GroupMessage[] = [];
   let lost = 0;

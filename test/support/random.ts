@@ -1,6 +1,6 @@
 /**
- * Chance from a seed: sfc32 (Chris Doty-Humphrey, PractRand), 128 bits of state, its own counter in it. Streams are forked by
- * label, not by position: what one part draws never shifts what another part gets.
+ * A seeded random number generator: sfc32 (Chris Doty-Humphrey, PractRand). Streams are forked by label, so draws in
+ * one component never affect another.
  */
 import type { Random } from '../../src/raft/index.js';
 
@@ -17,7 +17,10 @@ export class SimRandom implements Random {
     for (let i = 0; i < 15; i++) this.u32();
   }
 
-  /** A stream of its own: the same for the same seed and label, whatever was drawn from this one before. */
+  /**
+   * Returns an independent stream determined by the seed and the label. Changing a label changes what existing seeds
+   * do, so labels stay as they are when code is renamed.
+   */
   fork(label: string | number): SimRandom {
     return new SimRandom(`${this.#seed}/${label}`);
   }
@@ -36,7 +39,7 @@ export class SimRandom implements Random {
     return (this.u32() * 0x20_0000 + (this.u32() >>> 11)) / 0x20_0000_0000_0000;
   }
 
-  /** Uniform among the whole numbers from `min` to `max`, both included. */
+  /** Uniform integer in [min, max]. */
   int(min: number, max: number): number {
     return min + Math.floor(this.next() * (max - min + 1));
   }
@@ -52,7 +55,7 @@ export class SimRandom implements Random {
   }
 
   pick<T>(items: readonly T[]): T {
-    if (items.length === 0) throw new Error('invariant: pick from nothing');
+    if (items.length === 0) throw new Error('invariant: cannot pick from an empty list');
     return items[this.int(0, items.length - 1)]!;
   }
 
@@ -67,7 +70,7 @@ export class SimRandom implements Random {
   }
 }
 
-/** Three words from a text: FNV-1a with three bases, each finished with the mixer of MurmurHash3. */
+/** Hashes text to three 32-bit words: FNV-1a with three bases, each finished with the MurmurHash3 mixer. */
 function hash(text: string): [number, number, number] {
   return [word(text, 0x811c9dc5), word(text, 0x9e3779b9), word(text, 0x85ebca6b)];
 }

@@ -1,6 +1,6 @@
 /**
- * A small cluster of production nodes over simulated ports, for tests that drive it step by step: nodes are started, killed,
- * cut off or given another disk by hand, and time passes only when a test says so.
+ * A cluster of production nodes on simulated ports, for scripted integration tests. The test starts, kills and
+ * partitions nodes itself, and time advances only while it waits.
  */
 import type { ApiError, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
 import { ClusterNode } from '../../src/kv/node/index.js';
@@ -31,7 +31,7 @@ const WAIT_MS = 60_000;
 
 export interface Machine {
   readonly id: string;
-  /** Where its node listens for the others, from its next start on. */
+  /** Peer address, used from the next start. */
   address: string;
   disk: SimDisk;
   engines: SimEngines;
@@ -40,15 +40,15 @@ export interface Machine {
   incarnation: string;
   clusterId: string | null;
   knownPeers: ReadonlyMap<string, PeerAddress>;
-  /** Where it finds the cluster that it is to join; null: it is a founder. */
+  /** Seed addresses to join through, or null for an initial member. */
   readonly joins: readonly string[] | null;
-  /** What its wall clock is wrong by. */
+  /** Wall clock error. */
   wallOffsetMs: number;
   clock: SimClock | null;
   transport: SimTransport | null;
   log: SimLog | null;
   node: ClusterNode | null;
-  /** Runs once, when the present process dies. The answer cancels it. */
+  /** Calls `run` once when the current process dies. Returns an unsubscribe function. */
   onCrash(run: () => void): () => void;
   readonly crashListeners: Set<() => void>;
 }
@@ -60,11 +60,10 @@ export class SimCluster {
   readonly machines = new Map<string, Machine>();
   readonly bootstrap: { nodes: ReadonlyMap<string, string>; shards: number; replicas: number | null };
   readonly raft: RaftSettings;
-  /** For clients that speak HTTP. */
   readonly http: SimHttp;
-  /** Events of level `error` and fatal ones, of all nodes. */
+  /** Error and fatal log events of all nodes. */
   readonly errors: string[] = [];
-  /** Events of level `warn`, of all nodes. */
+  /** Warning log events of all nodes. */
   readonly warnings: string[] = [];
   #starts = 0;
 
@@ -72,7 +71,7 @@ export class SimCluster {
     readonly nodes: number;
     readonly shards: number;
     readonly seed?: number;
-    /** null: up to three. */
+    /** null: one per node, up to three. */
     readonly replicas?: number | null;
     readonly raft?: Partial<RaftSettings>;
   }) {
@@ -115,7 +114,7 @@ export class SimCluster {
     });
   }
 
-  /** A new machine whose node is told where `others` are, and is started. */
+  /** Adds and starts a node that joins through `others`. */
   async join(id: string, others: readonly string[]): Promise<ClusterNode> {
     this.#add(
       id,
@@ -124,7 +123,7 @@ export class SimCluster {
     return this.start(id);
   }
 
-  /** A cluster in which every shard has a leader and every node is ready. */
+  /** Starts a cluster and waits until every group has a leader and every node is ready. */
   static async healthy(options: ConstructorParameters<typeof SimCluster>[0]): Promise<SimCluster> {
     const cluster = new SimCluster(options);
     for (const id of cluster.machines.keys()) await cluster.start(id);
@@ -134,7 +133,7 @@ export class SimCluster {
 
   machine(id: string): Machine {
     const machine = this.machines.get(id);
-    if (machine === undefined) throw new Error(`there is no ${id}`);
+    if (machine === undefined) throw new Error(`unknown machine ${id}`);
     return machine;
   }
 
@@ -148,7 +147,7 @@ export class SimCluster {
     return [...this.machines.values()].flatMap(({ node }) => (node === null ? [] : [node]));
   }
 
-  /** Rejects with what keeps the node from starting. */
+  /** Starts a node. Rejects with its startup error. */
   async start(id: string): Promise<ClusterNode> {
     const machine = this.machine(id);
     const clock = new SimClock(this.scheduler);
@@ -167,7 +166,7 @@ export class SimCluster {
       {
         self: { id, http: `${id}:80`, peer: address, labels, incarnation },
         clusterId: machine.clusterId,
-        // A test may give the next one another.
+        // Copied, because a test may change it before starting the next node.
         bootstrap: machine.joins === null ? { ...this.bootstrap } : null,
         join: machine.joins ?? [],
         knownPeers: machine.knownPeers,
@@ -189,7 +188,7 @@ export class SimCluster {
           if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
           if (level === 'warn') this.warnings.push(`${id}: ${text}`);
         },
-        fatal: (error) => this.errors.push(`${id} cannot go on: ${error.stack}`),
+        fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
         saveClusterId: (clusterId) => {
           machine.clusterId = clusterId;
         },
@@ -208,7 +207,7 @@ export class SimCluster {
     return machine.node;
   }
 
-  /** The process is gone at once; what was not synced stays in the page cache, unless the power goes. */
+  /** Kills the process. Unsynced data survives in the page cache unless `kind` is a power cut. */
   kill(id: string, kind: CrashKind = 'kill'): void {
     const machine = this.machine(id);
     machine.clock?.stop();
@@ -222,7 +221,7 @@ export class SimCluster {
     for (const run of listeners) run();
   }
 
-  /** Also `node.json` is gone, or only the log and the states. */
+  /** Replaces the disk with an empty one. `everything` also loses the identity in `node.json`. */
   wipe(id: string, what: 'everything' | 'log and states'): void {
     const machine = this.machine(id);
     machine.disk = new SimDisk({ random: this.random.fork(`disk-${id}-2`), name: id });
@@ -233,7 +232,7 @@ export class SimCluster {
     machine.knownPeers = new Map();
   }
 
-  /** `others` undefined: from everybody. */
+  /** Partitions the node from `others` (default: all). */
   isolate(id: string, others: Iterable<string> = this.machines.keys()): void {
     for (const other of others) if (other !== id) this.network.partition(id, other);
   }
@@ -242,7 +241,7 @@ export class SimCluster {
     this.network.heal();
   }
 
-  /** Lets time pass until the promise has settled. */
+  /** Advances time until the promise settles. */
   async settle<T>(promise: Promise<T>, limitMs = WAIT_MS): Promise<T> {
     let done = false;
     const end = (): void => {
@@ -253,7 +252,7 @@ export class SimCluster {
     return promise;
   }
 
-  /** Lets time pass until the condition holds. Returns how long that took. */
+  /** Advances time until the condition holds and returns the elapsed milliseconds. Throws after `limitMs`. */
   async until(condition: () => boolean, what: string, limitMs = WAIT_MS): Promise<number> {
     const fromMs = this.scheduler.nowMs;
     let held = condition();
@@ -265,7 +264,7 @@ export class SimCluster {
       this.scheduler.after(1, poll);
       await this.scheduler.runWhile(() => !held, fromMs + limitMs);
     }
-    if (!held) throw new Error(`waited ${limitMs} ms in vain for ${what}; ${this.describe()}`);
+    if (!held) throw new Error(`timed out after ${limitMs} ms waiting for ${what}; ${this.describe()}`);
     return this.scheduler.nowMs - fromMs;
   }
 
@@ -284,7 +283,7 @@ export class SimCluster {
     }, 'a healthy cluster');
   }
 
-  /** Id of the node that leads the group, with all it needs to serve. */
+  /** Returns the node of the group's ready leader with the highest term, or null. */
   leaderOf(group: number): string | null {
     const leading = [...this.machines.values()].filter(({ node }) => node?.host.get(group)?.isReadyLeader === true);
     leading.sort((a, b) => b.node!.host.get(group)!.term - a.node!.host.get(group)!.term);
@@ -324,7 +323,6 @@ export class SimCluster {
     return String(outcome.value);
   }
 
-  /** Until no plan runs any more. */
   untilPlanEnds(): Promise<number> {
     return this.until(
       () => this.leaderOf(0) !== null && this.controller().runningPlan() === null,
@@ -367,7 +365,7 @@ export function unwrap<T>(result: Result<T>): T {
   return result.value;
 }
 
-/** Before the machine starts: its engines take so long for each operation, by a clock that comes with the process. */
+/** Adds latency to the machine's engine operations. Call it before the machine starts. */
 export function slowDown(machine: Machine, delayMs: (operation: string, nowMs: number) => number): void {
   const clock: Clock = {
     monotonicMs: () => machine.clock!.monotonicMs(),

@@ -1,6 +1,6 @@
 /**
- * One direction of frames between two simulated processes: what a TCP connection is to the real transport. The two ends
- * learn of its end at different times, and behind a partition not at all until the sender gives up.
+ * A simulated TCP connection that carries frames in one direction. The two ends notice a close at different times, and
+ * behind a partition only when the sender times out.
  */
 import { Channel, type Timer } from '../../src/raft/index.js';
 import { DEFAULT_LIMITS, type Identity } from '../../src/raft/transport/index.js';
@@ -8,14 +8,14 @@ import type { Direction, SimNetwork } from './network.js';
 import type { SimTransport } from './sim-transport.js';
 
 const FRAME_OVERHEAD_BYTES = 64;
-/** How long a repeatable request may be held up, so that what it waits for stays half done. */
+/** Maximum delay of a repeatable request, which leaves its operation half done for a while. */
 const HELD_MS = 1_000;
 
 interface Ends {
   readonly network: SimNetwork;
   readonly from: SimTransport;
   readonly to: SimTransport;
-  /** What each had shown in the handshake. */
+  /** Identities presented in the handshake. */
   readonly fromIdentity: Identity;
   readonly toIdentity: Identity;
 }
@@ -28,13 +28,13 @@ export class SimConnection {
   readonly to: SimTransport;
   readonly fromIdentity: Identity;
   readonly toIdentity: Identity;
-  /** The dialler still sends on it. */
+  /** The dialling side is open. */
   fromOpen = true;
-  /** The acceptor still listens to it. */
+  /** The accepting side is open. */
   toOpen = true;
   readonly #inFlightBytes = [0, 0, 0];
   readonly #lastArrivalMs = [0, 0, 0];
-  /** What a partition holds back, in order. */
+  /** Deliveries held back by a partition, in order. */
   #stuck: (() => void)[] = [];
   #draining = false;
   #stall: Timer | null = null;
@@ -101,7 +101,7 @@ export class SimConnection {
     return random.chance(faults.torn) ? (faults.tear(frame, random) ?? frame) : frame;
   }
 
-  /** In the channel's order, or `late`: past those that follow. */
+  /** Returns an arrival time that keeps the channel's order, unless `late`. */
   #arrivalMs(channel: Channel, late: boolean, lateMs: number): number {
     const network = this.#network;
     const atMs = network.scheduler.nowMs + network.delayOfMs(this.#forward);
@@ -120,7 +120,7 @@ export class SimConnection {
 
   #deliver(channel: Channel, sent: Uint8Array): void {
     if (!this.toOpen) {
-      // The other side knows nothing of this connection any more and says so (RST).
+      // The receiver has closed the connection and responds with a reset.
       this.#notifyFrom();
       return;
     }
@@ -135,7 +135,7 @@ export class SimConnection {
     });
   }
 
-  /** The network is whole again: what it held back goes on. Frames on their way do not pass those that wait. */
+  /** Delivers the frames held back by a partition. Newer frames queue behind them. */
   unblock(): void {
     if (this.#stuck.length === 0 || this.#draining) return;
     this.#draining = true;
@@ -148,9 +148,7 @@ export class SimConnection {
     });
   }
 
-  // --------------------------------------------------------------------------------------------------------------- ending
-
-  /** The dialler hangs up. */
+  /** Closes the dialling side. */
   closeFrom(): void {
     if (!this.fromOpen) return;
     this.fromOpen = false;
@@ -159,7 +157,7 @@ export class SimConnection {
     if (!this.toOpen) this.#network.unregister(this);
   }
 
-  /** The acceptor hangs up. */
+  /** Closes the accepting side. */
   closeTo(): void {
     if (!this.toOpen) return;
     this.toOpen = false;
@@ -167,7 +165,7 @@ export class SimConnection {
     else this.#network.unregister(this);
   }
 
-  /** Both sides learn at once that it has ended. What is on its way arrives nowhere. */
+  /** Closes both sides immediately, dropping frames in flight. */
   abort(): void {
     this.to.clock.run(() => this.to.dropInbound(this));
     this.from.clock.run(() => this.from.outboundEnded(this));
@@ -177,7 +175,7 @@ export class SimConnection {
     this.#network.carry(this.to.self, this.from.self, () => this.from.clock.run(() => this.from.outboundEnded(this)));
   }
 
-  /** Nothing comes back from the other side: after a while the connection is given up. */
+  /** Times the connection out if the peer stays unresponsive. */
   #watchStall(): void {
     if (this.#stall !== null || !this.#silent()) return;
     this.#stall = this.from.clock.after(DEFAULT_LIMITS.stallMs, () => {

@@ -1,8 +1,8 @@
-/** What of a simulated engine outlives its process: the rows, and how to take back what no flush has covered. */
+/** The persistent part of a simulated engine: its rows, and an undo log of unflushed batches. */
 import type { Random } from '../../src/raft/index.js';
 import { OrderedRows } from './ordered-rows.js';
 
-/** An operation whose buffers nobody else holds. */
+/** A write operation with private copies of its buffers. */
 export interface OwnOp {
   readonly key: Buffer;
   readonly value: Buffer | null;
@@ -14,7 +14,7 @@ interface Undo {
   readonly before: Buffer | undefined;
 }
 
-/** Rows from the first to the last key, both included. */
+/** An inclusive key range. */
 interface Block {
   readonly first: Buffer;
   readonly last: Buffer;
@@ -30,12 +30,12 @@ const CORRUPT_BLOCK = 'a block of rows cannot be decoded';
 
 export class SimEngineDisk {
   readonly rows = new OrderedRows();
-  /** Why it can't be opened, or null. */
+  /** If set, opening the engine fails with this reason. */
   damage: string | null = null;
   #corruptBlock: Block | null = null;
   /** Number of batches applied, ever. */
   #applied = 0;
-  /** The batches that a power cut may take back, the oldest first. */
+  /** Batches that a power cut may undo, oldest first. */
   #unflushed: AppliedBatch[] = [];
   #unflushedBytes = 0;
   readonly #unflushedBytesMax: number;
@@ -52,7 +52,7 @@ export class SimEngineDisk {
     return this.#unflushed.length;
   }
 
-  /** Keeps the buffers. */
+  /** Applies a batch, taking ownership of its buffers. */
   apply(ops: readonly OwnOp[]): void {
     const undo: Undo[] = [];
     let bytes = 0;
@@ -67,7 +67,7 @@ export class SimEngineDisk {
     while (this.#unflushedBytes > this.#unflushedBytesMax) this.#makeDurable(1);
   }
 
-  /** What a power cut leaves of this row at least: its value when the last flush was done. */
+  /** Returns the row's value as of the last flush. */
   durable(key: Buffer): Buffer | undefined {
     for (const { undo } of this.#unflushed) {
       const first = undo.find((one) => one.key.equals(key));
@@ -76,13 +76,13 @@ export class SimEngineDisk {
     return this.rows.get(key);
   }
 
-  /** The first `applied` batches are durable. */
+  /** Marks the first `applied` batches durable. */
   flushed(applied: number): void {
     const oldest = this.#applied - this.#unflushed.length;
     if (applied > oldest) this.#makeDurable(applied - oldest);
   }
 
-  /** `flying`: batches handed over but not yet effective; a prefix of them may have made it. */
+  /** Keeps a random prefix of the batches at risk. `inFlight` are those submitted but not yet applied. */
   crash(random: Random, inFlight: readonly (readonly OwnOp[])[], losesUnflushed: boolean): void {
     const first = losesUnflushed ? 0 : this.#unflushed.length;
     const last = this.#unflushed.length + inFlight.length;
@@ -90,7 +90,7 @@ export class SimEngineDisk {
     const survivors = inFlight.slice(0, Math.max(0, kept - this.#unflushed.length));
     while (this.#unflushed.length > kept) this.#undoLatest();
     for (const ops of survivors) this.apply(ops);
-    // After a power cut the disk holds what it holds; after a kill the page cache may still be lost later.
+    // What survives a power cut is durable. After a kill, the page cache can still be lost later.
     if (losesUnflushed) this.flushed(this.#applied);
   }
 
@@ -110,8 +110,8 @@ export class SimEngineDisk {
   }
 
   /**
-   * Up to `BLOCK_ROWS` rows, one beside the other, can't be read any more, whatever is written over them: a block of a table
-   * that LevelDB can't decode. Returns the first row's key; null: there is none that is eligible, or such a block is there already.
+   * Makes up to `BLOCK_ROWS` adjacent rows permanently unreadable, like an undecodable LevelDB block. Returns the first
+   * key, or null if no row is eligible or a block is already corrupt.
    */
   corruptBlock(random: Random, eligible: (key: Buffer) => boolean): Buffer | null {
     if (this.#corruptBlock !== null) return null;
@@ -133,7 +133,7 @@ export class SimEngineDisk {
     return first;
   }
 
-  /** What keeps a reader from knowing all rows from `first` to `last`, both included, or null. */
+  /** Returns the error for reading this inclusive range, or null. */
   faultBetween(first: Uint8Array, last: Uint8Array): string | null {
     const block = this.#corruptBlock;
     if (block === null || Buffer.compare(last, block.first) < 0 || Buffer.compare(first, block.last) > 0) return null;

@@ -1,4 +1,4 @@
-/** One open simulated engine: orders and delays what happens to its disk, and dies with its process. */
+/** An open simulated engine. Orders and delays operations on its `SimEngineDisk`, and dies with its process. */
 import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../src/raft/index.js';
 import type { OrderedRows } from './ordered-rows.js';
@@ -17,7 +17,7 @@ interface InFlightWrite {
 
 interface Found {
   readonly rows: EngineRow[];
-  /** What a page that ends here has read: up to its last row, or all of the range. */
+  /** End of the range that was actually scanned. */
   readonly upTo: Uint8Array;
 }
 
@@ -29,7 +29,7 @@ function readRange(rows: OrderedRows, { gte, lt, limit, maxBytes }: EngineRange)
   let bytes = 0;
   let more = true;
   rows.scan(gte, lt, (key, value) => {
-    // Copies, as LevelDB gives them: who scribbles on a row must not reach the disk.
+    // Return copies, as LevelDB does, so that callers cannot modify stored rows.
     found.push({ key: Buffer.from(key), value: Buffer.from(value) });
     bytes += key.length + value.length;
     more = found.length < rowsMax && bytes < bytesMax;
@@ -67,17 +67,16 @@ export class SimEngine implements StateEngine {
     this.#onClosed = onClosed;
   }
 
-  /** For who watches a simulation: what a power cut would leave of a row at least. */
+  /** For invariants: the row's value as of the last flush. */
   durable(key: Buffer): Buffer | undefined {
     return this.#disk.durable(key);
   }
 
-  /** For who watches a simulation: the first row of a range, at once, and be it unreadable. */
+  /** For invariants: reads the first row of a range synchronously, even from a corrupt block. */
   first(gte: Buffer, lt: Buffer): EngineRow | undefined {
     return readRange(this.#disk.rows, { gte, lt, limit: 1 }).rows[0];
   }
 
-  /** For who watches a simulation: tells whose engine it is. */
   get name(): string {
     return this.#name;
   }
@@ -158,7 +157,7 @@ export class SimEngine implements StateEngine {
     this.#onClosed();
   }
 
-  /** Snapshots that nobody has closed yet: after the calm there must be none. */
+  /** Number of snapshots not yet closed, for leak checks. */
   get openSnapshots(): number {
     return this.#snapshots;
   }
@@ -231,7 +230,7 @@ export class SimEngine implements StateEngine {
     return rows;
   }
 
-  /** What has been written over it since is in LevelDB's memory, but who promises that? */
+  /** Fails even for rows overwritten since: LevelDB may serve those from memory, but does not guarantee it. */
   #assertReadable(first: Uint8Array, last: Uint8Array): void {
     const fault = this.#disk.faultBetween(first, last);
     if (fault !== null) throw new EngineCorruptError(this.#name, fault);

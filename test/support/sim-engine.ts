@@ -1,11 +1,9 @@
 /**
- * Applied-state engines in memory, as adversarial as the port allows: the contract of StateEngine, and not one promise
- * more.
+ * In-memory state engines that guarantee the `StateEngine` contract and nothing more.
  *
- * Each engine is a disk image that outlives its handles. A write takes effect when its delay is over, in the order of
- * calls. Each write that is not yet covered by a completed flush keeps what it overwrote, so that a power cut can take
- * back any number of the latest writes, whole batches only; writes still in flight may have made it, too. What LevelDB
- * does by itself happens here as well: when `unflushedBytesMax` of writes have gathered, the oldest become durable.
+ * Writes take effect after a delay, in call order. A power cut undoes any number of the latest unflushed batches, while
+ * batches still in flight may survive. As in LevelDB, the oldest writes become durable on their own once
+ * `unflushedBytesMax` have accumulated.
  */
 import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
 import type { Clock, Random, StateEngine, StateEngines } from '../../src/raft/index.js';
@@ -16,29 +14,29 @@ import { SimEngine, type SimEngineOperation } from './sim-engine-handle.js';
 export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */
   readonly clock?: Clock;
-  /** How long an operation takes; only with a clock. 0 by default, which still is one event later. */
+  /** Latency of an operation; requires `clock`. The default of 0 still completes in a later event. */
   readonly delayMs?: (operation: SimEngineOperation) => number;
-  /** Writes beyond this many bytes become durable by themselves, the oldest first, as LevelDB's write buffer does. */
+  /** Size of the simulated write buffer. */
   readonly unflushedBytesMax?: number;
-  /** Asked for each engine that is to be made: there is no room for it, or there are no handles left. */
+  /** Called before an engine is created. Returning true fails the creation, as on a full disk. */
   readonly failsToCreate?: () => boolean;
 }
 
-/** `kill`: the process is gone, the machine stays: the page cache keeps what was written. */
+/** After a `kill` the page cache survives; after a `power-cut` it does not. */
 export type CrashKind = 'power-cut' | 'kill';
 
 export type EnginesCopy = ReadonlyMap<string, readonly (readonly [Buffer, Buffer])[]>;
 
 const UNFLUSHED_BYTES_MAX = 4 * 1024 * 1024;
 
-/** The engines of one node. Survives the node's crashes: hand the same object to the node's next life. */
+/** The engines of one node. Pass the same object to the restarted process after a crash. */
 export class SimEngines implements StateEngines {
   readonly #disks = new Map<string, SimEngineDisk>();
   readonly #handles = new Map<string, SimEngine>();
   readonly #options: SimEnginesOptions;
-  /** Engines that were told to give space back, each time. */
+  /** The engine name of every `reclaim` call. */
   readonly reclaimed: string[] = [];
-  /** Decides when space has been given back; null: as long as any other operation takes. */
+  /** Controls when `reclaim` completes. null: after the normal latency. */
   whenReclaimed: ((done: () => void) => void) | null = null;
   #generation = 0;
 
@@ -46,7 +44,7 @@ export class SimEngines implements StateEngines {
     this.#options = options;
   }
 
-  /** What one process is given: once that is dead, nothing that it asks for happens. */
+  /** Returns a view whose calls never complete once the current process has died. */
   forCurrentProcess(): StateEngines {
     const generation = this.#generation;
     const unlessDead = <T>(run: () => Promise<T>): Promise<T> => (generation === this.#generation ? run() : never());
@@ -96,8 +94,8 @@ export class SimEngines implements StateEngines {
   }
 
   /**
-   * Every handle is dead: its promises never settle, its reads throw. A power cut takes every engine back to the last
-   * completed flush plus a prefix of the later batches, drawn for each engine.
+   * Kills all handles: their promises never settle and their reads throw. A power cut reverts each engine to its last
+   * flush plus a random prefix of the later batches.
    */
   crash(random: Random, kind: CrashKind = 'power-cut'): void {
     this.#generation++;
@@ -109,7 +107,7 @@ export class SimEngines implements StateEngines {
     this.#handles.clear();
   }
 
-  // ---------------------------------------------------------------------------------------------------- faults to inject
+  // Fault injection.
 
   names(): readonly string[] {
     return [...this.#disks.keys()];
@@ -119,7 +117,7 @@ export class SimEngines implements StateEngines {
     return [...this.#handles.keys()];
   }
 
-  /** What a copy of the files holds, taken in one moment. */
+  /** Returns a point-in-time copy of all engines. */
   copy(): EnginesCopy {
     const copyOf = (disk: SimEngineDisk): [Buffer, Buffer][] => {
       const rows: [Buffer, Buffer][] = [];
@@ -132,7 +130,7 @@ export class SimEngines implements StateEngines {
     return new Map([...this.#disks].map(([name, disk]) => [name, copyOf(disk)]));
   }
 
-  /** The copy takes the place of everything (F26). No process may run. */
+  /** Replaces all engines with the copy. No process may be running. */
   restore(copy: EnginesCopy): void {
     this.#disks.clear();
     for (const [name, rows] of copy) {
@@ -142,23 +140,20 @@ export class SimEngines implements StateEngines {
     }
   }
 
-  /**
-   * Flips one bit in the value of one row, as a bad disk does (F38). Returns the row's key; null when there is no row
-   * with a value among those that `eligible` lets through.
-   */
+  /** Flips one bit in the value of a random eligible row. Returns its key, or null if there is none. */
   flipBit(name: string, random: Random, eligible: (key: Buffer) => boolean = () => true): Buffer | null {
     return this.#existing(name).flipBit(random, eligible);
   }
 
   /**
-   * Some rows, one beside the other, can't be read any more, and the engine can't be opened again. Returns the key of the first;
-   * null: there is none among those that `eligible` lets through, or a block is spoiled already.
+   * Makes some adjacent rows unreadable and the engine impossible to reopen. Returns the first key, or null if no row
+   * is eligible or a block is already corrupt.
    */
   corruptBlock(name: string, random: Random, eligible: (key: Buffer) => boolean = () => true): Buffer | null {
     return this.#existing(name).corruptBlock(random, eligible);
   }
 
-  /** The next write fails, and so does every later one until the engine is opened anew. */
+  /** Fails all writes until the engine is reopened. */
   failWrites(name: string, error: Error): void {
     this.#open(name).fail(error);
   }
@@ -177,12 +172,12 @@ export class SimEngines implements StateEngines {
     this.#existing(name).damage = reason;
   }
 
-  /** Batches that a power cut could take back now. */
+  /** Number of batches that a power cut could undo. */
   unflushedBatches(name: string): number {
     return this.#existing(name).unflushedBatches;
   }
 
-  /** Snapshots of an open engine that nobody has closed. */
+  /** Number of the engine's snapshots not yet closed. */
   openSnapshots(name: string): number {
     return this.#open(name).openSnapshots;
   }
@@ -208,7 +203,7 @@ export class SimEngines implements StateEngines {
     return handle;
   }
 
-  /** Never resolves when the node crashes meanwhile. */
+  /** Waits for the operation's latency. Never resolves if the node crashes in the meantime. */
   #pause(operation: SimEngineOperation, generation: number): Promise<void> {
     return new Promise((resolve) => {
       this.#later(operation, () => {
@@ -224,10 +219,10 @@ export class SimEngines implements StateEngines {
   }
 }
 
-/** What `refused` engines fail with. */
-export const NO_SPACE = 'there is no room for engine';
+/** Message prefix of the error injected by `failsToCreate`. */
+export const NO_SPACE = 'no space left for engine';
 
-/** Without a stack, which would name the checkout in traces. */
+/** The stack is omitted because it would put machine-specific paths into the trace. */
 function noSpaceError(name: string): Error {
   const error = new Error(`${NO_SPACE} ${name}`);
   error.stack = error.message;

@@ -1,6 +1,6 @@
 /**
- * Between simulated clients and simulated nodes: requests and answers that are late, get lost or die with a process. What
- * the node does with a request is the production code of the API, without sockets.
+ * Simulated HTTP between clients and nodes, with latency, loss and connection resets. Requests are handled by the
+ * production API code, without sockets.
  */
 import {
   type HttpRequest,
@@ -14,20 +14,20 @@ import type { ClusterNode } from '../../src/kv/node/index.js';
 import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
 
-/** A machine as its clients meet it. */
+/** A machine that can receive HTTP requests. */
 export interface HttpHost {
   /** null while it is down. */
   readonly node: ClusterNode | null;
   readonly clock: SimClock | null;
-  /** Runs once, when the present process dies. The answer cancels it. */
+  /** Calls `run` once when the current process dies. Returns an unsubscribe function. */
   onCrash(run: () => void): () => void;
 }
 
 export interface HttpFaults {
-  /** Probability that a request, or an answer, never arrives. */
+  /** Probability that a request or a response is dropped. */
   loss: number;
   delayMaxMs: number;
-  /** Probability that a request arrives seconds late, when its client has long given it up: a line was down meanwhile. */
+  /** Probability that a request arrives seconds late, possibly after its client has timed out. */
   late: number;
 }
 
@@ -58,7 +58,7 @@ export class SimHttp {
     this.#lateness = random.fork('late http');
   }
 
-  /** The production client, which sends from here. */
+  /** Creates a production client that uses this network. */
   client(options: SimClientOptions): QuorateClient {
     const scheduler = this.#scheduler;
     return new QuorateClient({
@@ -72,7 +72,7 @@ export class SimHttp {
     });
   }
 
-  /** Told of each request that anybody sends. */
+  /** Sets a listener for every request sent. */
   onSent(listener: SentListener): void {
     this.#onSent = listener;
   }
@@ -95,7 +95,7 @@ export class SimHttp {
       const url = placeOf(request.url);
       const lateMs = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
       this.#scheduler.after(this.#delay() + lateMs, () => {
-        // Lines that are still down when it gets calm take what they hold with them.
+        // Requests still delayed when the fault is switched off are dropped.
         if (lateMs > 0 && this.faults.late === 0) return;
         const sim = this.#nodes.get(url.hostname);
         const node = sim?.node ?? null;
@@ -112,7 +112,7 @@ export class SimHttp {
         sim.clock?.run(() => {
           answer(node, request, url).then(
             (response) => {
-              // What a process thinks of in the step that it died in nobody hears.
+              // A response computed during the event that killed the process is never sent.
               if (gone) return;
               offCrash();
               if (this.#scheduler.nowMs < this.#brokenUntilMs) settle(() => reject(new Error('connection reset')));
@@ -127,7 +127,7 @@ export class SimHttp {
     });
   }
 
-  /** Connections break before nodes have answered, for so long. */
+  /** For `forMs`, resets connections instead of delivering responses. */
   breakOff(forMs: number): void {
     this.#brokenUntilMs = this.#scheduler.nowMs + forMs;
   }
@@ -143,18 +143,18 @@ export class SimHttp {
 
 interface Place {
   readonly hostname: string;
-  /** With the query. */
+  /** Includes the query string. */
   readonly path: string;
 }
 
 /** All nodes listen at port 80. */
 function placeOf(url: string): Place {
   const [, hostname, path] = /^http:\/\/([^:/]+)(?::80)?(\/.*)$/s.exec(url) ?? [];
-  if (hostname === undefined || path === undefined) throw new Error(`${url} is no address of a simulated node`);
+  if (hostname === undefined || path === undefined) throw new Error(`${url} is not the address of a simulated node`);
   return { hostname, path };
 }
 
-/** A name that is made anew has to be looked up among all strings before it can be a key. */
+/** Cached because a newly built string must be interned before it can be used as a property key. */
 const LOWER_CASE = new Map<string, string>();
 
 function lowerCase(name: string): string {

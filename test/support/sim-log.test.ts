@@ -24,8 +24,8 @@ const birth = {
   snapshot: { index: 0, term: 0, conf: { voters: [], outgoing: [], learners: [], learnersNext: [] }, engine: '' },
 } as unknown as LogWrite;
 
-describe('what a power cut would leave of a log (F32)', () => {
-  it('is what is synced: all that was said to be durable, and not what is on its way', async () => {
+describe('recoverAfterPowerCut', () => {
+  it('finds acknowledged writes but not those in flight', async () => {
     const scheduler = new SimScheduler();
     const random = new SimRandom(1);
     const disk = new SimDisk({ random });
@@ -48,11 +48,11 @@ describe('what a power cut would leave of a log (F32)', () => {
     const [oldest] = disk.list().sort();
     disk.remove(oldest!);
     expect(durable.missingIn(recoverAfterPowerCut(disk, random))).toMatch(/was durable; now there is none/);
-    // To look changes nothing.
+    // The check has no side effects.
     expect(durable.holds(GROUP as never, 16, 2)).toBe(true);
   });
 
-  it('is looked at whenever a file is removed', () => {
+  it('can be triggered by every file removal', () => {
     let removed = 0;
     const disk = new SimDisk({
       random: new SimRandom(1),

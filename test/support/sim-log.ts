@@ -1,9 +1,8 @@
 /**
- * The node's log in the simulator: production's format and group commit over the disk that forgets, with the latency of
- * each sync drawn under the seed.
+ * The production write-ahead log on a `SimDisk`, with seeded sync latency.
  *
- * A crash: `disk.crash()` (or `disk.kill()`), drop the object, make a new one. Steps of the old one that are still in
- * the clock then do nothing.
+ * To simulate a crash, call `disk.crash()` or `disk.kill()` and create a new `SimLog`. Steps that the old one has
+ * scheduled then do nothing.
  */
 import type {
   Clock,
@@ -23,16 +22,16 @@ import { never } from './process-gone.js';
 
 export interface SimLogOptions {
   readonly disk: SimDisk;
-  /** Is told what the log says is durable. */
+  /** Records the writes that the log acknowledges. */
   readonly durable?: DurableLog;
-  /** Something that was durable is not there when the log opens. */
+  /** Called if recovery does not find an acknowledged entry. */
   readonly lost?: (what: string) => void;
   readonly clock: Clock;
   readonly random: Random;
   readonly segmentBytes?: number;
-  /** Copied out of old segments in one step. */
+  /** Bytes copied out of old segments per step. */
   readonly maintenanceBytes?: number;
-  /** Uniform between the two. Default 0.2 to 2. */
+  /** Bounds of the uniform sync latency. Default 0.2 to 2. */
   readonly syncLatencyMinMs?: number;
   readonly syncLatencyMaxMs?: number;
 }
@@ -40,11 +39,11 @@ export interface SimLogOptions {
 const RETRY_FULL_MS = 100;
 export const SEGMENT_BYTES = 64 * 1024;
 
-/** What a process would find in the log if the power went now, with nothing kept that was not synced. Changes nothing. */
+/** Recovers a copy of the log that contains only synced data. */
 export const recoverAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap<GroupId, RecoveredGroup> =>
   recoverFrom(disk.syncedCopy(), random);
 
-/** What a process would find in a log of these files. Changes nothing; throws as `openInProcessLog` does. */
+/** Recovers a log from these files without modifying them. Throws like `openInProcessLog`. */
 export function recoverFrom(copy: DiskCopy, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
   const left = new SimDisk({ random, name: 'copy' });
   left.restore(copy);
@@ -59,13 +58,13 @@ export function recoverFrom(copy: DiskCopy, random: Random): ReadonlyMap<GroupId
 
 export class SimLog implements LogStorage {
   readonly #log: LogStorage;
-  /** The process that has opened it still runs. */
+  /** True while the process that opened the log is running. */
   readonly #alive: () => boolean;
   readonly #durable: DurableLog;
   readonly #lost: (what: string) => void;
   #latencyMinMs: number;
   #latencyMaxMs: number;
-  /** Between two of its steps, such as those in which it copies an old segment. Mostly no time passes there. */
+  /** Delay between log steps, such as those that copy an old segment. */
   stepDelayMs = 0;
 
   /** Throws as `openInProcessLog` does. */
@@ -95,7 +94,6 @@ export class SimLog implements LogStorage {
     });
   }
 
-  /** A disk that gets slow, or fast again (F37). */
   setSyncLatency(minMs: number, maxMs: number): void {
     this.#latencyMinMs = minMs;
     this.#latencyMaxMs = maxMs;
@@ -124,7 +122,7 @@ export class SimLog implements LogStorage {
     if (!this.#alive()) return never();
     this.#durable.submitted(write);
     const promise = this.#log.append(write);
-    // Before whoever waits for it hears of it.
+    // Registered first, so that the write is recorded before the caller sees the acknowledgement.
     promise.then(
       () => this.#durable.acknowledged(write),
       () => {},

@@ -1,6 +1,6 @@
 /**
- * `Transport` on the simulated network. Same life as the real one, step by step: dial, handshake, up, lost, dial at once or
- * after a back-off; the checks of the handshake are the production code's.
+ * `Transport` on the simulated network. Follows the TCP transport's state machine (dial, handshake, up, lost, redial
+ * with back-off) and uses its handshake checks.
  */
 import type {
   Channel,
@@ -28,7 +28,7 @@ export type { SimConnection } from './sim-connection.js';
 
 export interface SimTransportOptions {
   readonly self: NodeId;
-  /** Any text; unique among the open ones. */
+  /** Any string that is unique among open transports. */
   readonly address: string;
   readonly incarnation: string;
   readonly clusterId: () => string | null;
@@ -54,7 +54,7 @@ export class SimTransport implements Transport {
   readonly #listeners: ((peer: NodeId, event: PeerEvent) => void)[] = [];
   readonly #links = new Map<NodeId, SimLink>();
   readonly #inbound = new Map<NodeId, SimConnection>();
-  /** What ends each that is under way. */
+  /** Cancel functions of the discoveries in flight. */
   readonly #discoveries = new Set<() => void>();
   #peers: ReadonlyMap<NodeId, PeerAddress> = new Map();
   #closed = false;
@@ -72,12 +72,10 @@ export class SimTransport implements Transport {
     return { clusterId: this.#options.clusterId(), node: this.self, incarnation: this.#options.incarnation };
   }
 
-  /** The line that this node dials to the peer. */
+  /** True if the outbound connection to the peer is established. */
   isUp(peer: NodeId): boolean {
     return this.#links.get(peer)?.isUp === true;
   }
-
-  // ------------------------------------------------------------------------------------------------------------ Transport
 
   send(to: NodeId, channel: Channel, frame: Uint8Array): boolean {
     return this.#links.get(to)?.send(channel, frame) ?? false;
@@ -132,7 +130,7 @@ export class SimTransport implements Transport {
       const giveUp = (): void => end(null);
       const timer = this.clock.after(DEFAULT_LIMITS.handshakeMs, giveUp);
       this.#discoveries.add(giveUp);
-      // Whoever has never listened has no place in the network yet: the address stands for it.
+      // An address that was never opened has no known node, so it serves as its own node id.
       this.handshake(
         { address, guess: address },
         (remote, hello) => remote.identify(hello),
@@ -158,19 +156,19 @@ export class SimTransport implements Transport {
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
     for (const connection of [...this.#inbound.values()]) this.dropInbound(connection);
-    // A process that has died hears nothing of it.
+    // Goes through the clock so that a dead process is not notified.
     for (const giveUp of [...this.#discoveries]) this.clock.run(giveUp);
   }
 
-  /** The process dies in this instant. */
+  /** Kills the process. */
   die(): void {
     this.clock.stop();
     void this.close();
   }
 
-  // ------------------------------------------------------------------------------------------------ as the one who accepts
+  // Accepting side.
 
-  /** A peer's hello has arrived. Null: nobody is here any more. */
+  /** Handles a peer's handshake. Returns null if this transport is closed. */
   accept(from: SimTransport, hello: Identity, target: NodeId): DialResponse | null {
     if (this.#closed) return null;
     const refusal = checkTarget(this.self, target) ?? this.#checkPeer(hello);
@@ -191,7 +189,7 @@ export class SimTransport implements Transport {
     return { connection };
   }
 
-  /** Somebody's question who is here has arrived. Null: nobody any more. */
+  /** Handles a discovery request. Returns null if this transport is closed. */
   identify(hello: Identity): IdentifyResponse | null {
     if (this.#closed) return null;
     const refusal = this.#checkPeer(hello);
@@ -225,23 +223,23 @@ export class SimTransport implements Transport {
     }
   }
 
-  /** This side hangs up. */
+  /** Closes an inbound connection. */
   dropInbound(connection: SimConnection): void {
     const node = connection.fromIdentity.node;
     if (this.#inbound.get(node) === connection) this.#inbound.delete(node);
     connection.closeTo();
   }
 
-  /** The other side has hung up. */
+  /** Called when the peer has closed an inbound connection. */
   inboundEnded(connection: SimConnection): void {
     this.dropInbound(connection);
   }
 
-  // -------------------------------------------------------------------------------------------------- as the one who dials
+  // Dialling side.
 
   /**
-   * Brings a hello to an address and what `ask` makes of it back, each as late as the network is, or not at all. 'gone':
-   * nobody listens there. Where nobody ever has, the machine `guess` stands there.
+   * Sends a handshake to an address, runs `handle` there and delivers its result, subject to latency and partitions.
+   * The result is 'gone' if nothing listens. `guess` is the node assumed for an address that was never opened.
    */
   handshake<T>(
     { address, guess }: { readonly address: string; readonly guess: NodeId },
@@ -262,7 +260,7 @@ export class SimTransport implements Transport {
 
   outboundEnded(connection: SimConnection): void {
     this.#links.get(connection.toIdentity.node)?.ended(connection);
-    // It may be one that no dial of ours waited for any more.
+    // The connection may belong to an abandoned dial.
     connection.closeFrom();
   }
 
@@ -275,13 +273,13 @@ export class SimTransport implements Transport {
   }
 }
 
-/** The way to one peer; see `PeerLink` of the real transport. */
+/** The outbound link to one peer. Mirrors `PeerLink` of the TCP transport. */
 class SimLink {
   readonly #owner: SimTransport;
   readonly #peer: NodeId;
   #address: PeerAddress;
   #phase: 'waiting' | 'dialling' | 'up' | 'closed' = 'waiting';
-  /** Answers to older dials are stale. */
+  /** Identifies the current dial, so that responses to older ones are ignored. */
   #attempt = 0;
   #timer: Timer | null = null;
   #connection: SimConnection | null = null;
@@ -364,7 +362,7 @@ class SimLink {
       return;
     }
     const { connection } = response;
-    // It broke while the answer was on its way: taken for one that is up, it would hold back for ever what a partition once has.
+    // The connection broke while the response was in flight. Treating it as up would block its frames forever.
     if (!connection.fromOpen) {
       this.#failed(attempt, null);
       return;

@@ -1,4 +1,4 @@
-/** What a simulated node sends goes through production's own queue, one for each peer, and from there at so many bytes a second. */
+/** Limits a simulated node's outbound bandwidth, using the production send queue for each peer. */
 import type { Channel } from '../../src/raft/index.js';
 import { DEFAULT_LIMITS } from '../../src/raft/transport/index.js';
 import { SendQueue } from '../../src/raft/transport/send-queue.js';

@@ -136,6 +136,6 @@ describe('running out of file handles', () => {
       const outcome = await cluster.execute(where.remote ? outsider : node, request);
       expect(outcome.kind === 'found' && String(outcome.value)).toBe(LONG);
     }
-    expect(cluster.errors).toEqual([expect.stringMatching(`^${node} cannot go on: .*Too many open files`)]);
+    expect(cluster.errors).toEqual([expect.stringMatching(`^${node} fatal: .*Too many open files`)]);
   });
 });

@@ -1,4 +1,4 @@
-/** The simulated cluster as one who sees into all of its nodes finds it. Nothing here changes it, or lets time go by. */
+/** A read-only view into all nodes of the simulated cluster, with predicates for its health. */
 import type { KvStateMachine } from '../../../src/kv/store/index.js';
 import {
   type ControllerStateMachine,
@@ -38,7 +38,7 @@ export class ClusterView {
     return this.#watch.replicas;
   }
 
-  /** Those that have left the cluster, by the newest map that anybody knows. */
+  /** Nodes removed from the cluster, according to the newest map. */
   gone(): readonly string[] {
     return newestMap(this.nodes)?.gone ?? [];
   }
@@ -48,7 +48,7 @@ export class ClusterView {
     return node.started && mustServe(node) && !gone.includes(node.id) && !isStranded(node, [...gone, ...lost]);
   }
 
-  /** What is left, in words, of moves, shards and replicas that are over. */
+  /** Describes the data that finished moves, retired shards and removed replicas have left behind. */
   untidy(): readonly string[] {
     const left: string[] = [];
     for (const { node, group, replica } of this.replicas()) {
@@ -71,20 +71,20 @@ export class ClusterView {
     return [...left, ...this.#damagedAndGone(gone)];
   }
 
-  /** Replicas that were found damaged, and have been replaced since: their nodes can have others. */
+  /** Describes corrupt replicas that were replaced but are still tracked by their node. */
   #damagedAndGone(gone: readonly string[]): readonly string[] {
     return this.nodes.flatMap(({ id, node, harm }) => {
       const map = node?.maps.map ?? null;
       if (node === null || map === null || harm === 'wiped' || harm === 'old' || gone.includes(id)) return [];
       const due = groupsOn(map, id);
       const lost = node.host.unopenedGroups().filter((group) => !due.includes(group));
-      return lost.map((group) => `${id} still has the damage of ${nameOf(group)}, which it is rid of`);
+      return lost.map((group) => `${id} still tracks its removed corrupt replica of ${nameOf(group)}`);
     });
   }
 
   healthy(): boolean {
     const gone = this.gone();
-    // One whose disk has lost something need not serve again: nobody replaces it here.
+    // A node with disk damage is not required to serve again.
     const sound = this.nodes.filter((node) => this.isSound(node, gone));
     if (!sound.every(({ node }) => node?.admin.readiness().ready === true)) return false;
     const led = new Set(this.replicas().flatMap((view) => (view.replica.isReadyLeader ? [view.group] : [])));
@@ -99,15 +99,15 @@ export class ClusterView {
     return machine.runningPlan() === null && machine.changes().length === 0 && machine.map()?.draining.length === 0;
   }
 
-  /** It serves, and has nothing left to do. */
+  /** True if the cluster is healthy and has no plan, membership change or cleanup pending. */
   inOrder(): boolean {
     return this.healthy() && this.planOver() && this.untidy().length === 0;
   }
 
-  /** Every replica of a group has applied the same. */
+  /** True if the replicas of each group have the same applied index. */
   agree(): boolean {
     const byGroup = new Map<number, number>();
-    // One on an empty disk has a controller's replica of its own, of a cluster that nobody else takes part in.
+    // A wiped node bootstraps a controller replica of its own, separate from the cluster.
     const astray = new Set([...this.nodes.flatMap(({ id, harm }) => (harm === 'wiped' ? [id] : [])), ...this.gone()]);
     for (const { node, group, replica } of this.replicas()) {
       if (replica.damage !== null || astray.has(node)) continue;
@@ -140,15 +140,15 @@ export class ClusterView {
   }
 }
 
-/** It was told of nodes only that have left since, or are lost: nobody can let it in. */
+/** True if the node cannot join because all of its seed nodes were removed or lost. */
 const isStranded = ({ joins, node }: SimNode, away: readonly string[]): boolean =>
   joins !== null && node?.maps.map === null && joins.every((id) => away.includes(id));
 
-/** Those that this node is to have a replica of. */
+/** Returns the groups that the map places on this node. */
 const groupsOn = (map: ShardMap, id: string): readonly number[] =>
   groupsOf(map).flatMap(([group, { members }]) => (members.some(({ node }) => node === id) ? [group] : []));
 
-/** One on an old copy of its disk too, as long as nobody has found it out. */
+/** True for an undamaged node, and for a rolled-back one until the rollback is detected. */
 function mustServe({ harm, node }: SimNode): boolean {
   if (harm !== 'old') return harm === 'none';
   const map = node?.maps.map?.shards ?? [];

@@ -1,21 +1,21 @@
-/** What those have of a simulation who look at its cluster once the faults are over. */
+/** The interface through which final checks and scenarios observe and advance a simulation. */
 
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimNetwork } from '../../support/network.js';
 import type { SimRandom } from '../../support/random.js';
 import type { ClusterView } from './cluster-view.js';
 
-/** Whatever is to come about in calm has so long. */
+/** Time limit for anything that must complete once the faults have ended. */
 export const CALM_LIMIT_MS = 60_000;
 
 export interface Run {
   readonly cluster: ClusterView;
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
-  /** To be forked, not drawn from. */
+  /** Fork this stream; do not draw from it directly. */
   readonly random: SimRandom;
-  /** Lets time go by, all invariants watching. False: the limit has passed, or something is violated. */
+  /** Advances time until the condition holds, checking invariants. Returns false on a timeout or a violation. */
   readonly until: (condition: () => boolean, limitMs: number) => Promise<boolean>;
-  /** Only the first violation counts. */
+  /** Reports a violation. Only the first one is kept. */
   readonly fail: (what: string) => void;
 }

@@ -1,6 +1,6 @@
 /**
- * One simulated machine: what survives a crash (disk, state files, identity) and the process that runs on it, life after
- * life. The process is the production `ClusterNode`; only its ports are simulated.
+ * One simulated machine: its persistent state (log, engines, identity) and the process running on it. The process is a
+ * production `ClusterNode` with simulated ports.
  */
 import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/store/index.js';
@@ -27,35 +27,35 @@ export interface SimNodeOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly bootstrap: Omit<NonNullable<NodeSetup['bootstrap']>, 'nodes'>;
-  /** Where all founders listen for other nodes, by id, as it is now: who starts has it in its configuration. */
+  /** Current peer addresses of the initial members, by id. Read at each start. */
   readonly founders: Map<string, string>;
-  /** Those of the founders whom it is told of as the cluster that it is to join; null: it is one of them. */
+  /** The initial members to join through, or null if this node is one of them. */
   readonly joins: readonly string[] | null;
   readonly raft: RaftSettings;
   readonly journal: JournalSize;
-  /** How much faster than true time its clock runs. */
+  /** Clock rate relative to true time. */
   readonly clockRate: number;
   readonly labels: Readonly<Record<string, string>>;
-  /** Of each sync of its log, at most. */
+  /** Maximum latency of a log sync. */
   readonly syncMs: number;
   readonly failed: (what: string) => void;
-  /** A process or a replica may have come or gone. */
+  /** Called when a process or replica may have started or stopped. */
   readonly changed: () => void;
-  /** The process ends amid a step, whose answers others may have: the last moment to look at it. */
+  /** Called before a mid-step crash, so that invariants see state whose effects peers may already have received. */
   readonly dying: () => void;
-  /** Records are lost between shards: digests must differ then, and nothing worse may come of it. */
+  /** True if migration pages may lose records, which makes digest mismatches expected. */
   readonly tornPages: boolean;
-  /** Some node has come back with another disk: its peers say so. */
+  /** True if any node was wiped, which makes incarnation errors expected. */
   readonly anyWiped: () => boolean;
-  /** The process has ended itself, as it must when a sync fails (F33). */
+  /** Called when the process exits on its own, as it must after a failed sync. */
   readonly ended: (node: SimNode) => void;
 }
 
-/** It waits for heirs twice, and for disks that may stall for seconds. */
+/** Allows for two rounds of leadership transfer and for stalled disks. */
 const STOP_LIMIT_MS = 30_000;
 const IO_ERROR = 'EIO: i/o error, fdatasync';
 
-/** Where a node listens for other nodes at first. */
+/** A node's initial peer address. */
 export const addressOf = (id: string): string => `${id}:7101`;
 
 interface Life {
@@ -65,7 +65,7 @@ interface Life {
   readonly node: ClusterNode | null;
 }
 
-/** In the order of start-node.ts. */
+/** Shuts down in the same order as `startNode`. */
 async function closeAll({ node, transport, log }: Life): Promise<void> {
   await node!.transferLeaderships();
   await node!.close();
@@ -73,30 +73,29 @@ async function closeAll({ node, transport, log }: Life): Promise<void> {
   await log.close();
 }
 
-/** Where a process is to die: amid a step, not between two. */
+/** Where a mid-step crash happens. */
 export interface Death {
-  /** Of what it does, or of the changes that it asks its disk for, from now on or from when a segment comes or goes. */
+  /** What to count: events, disk operations, or disk operations from the next segment creation or removal. */
   readonly amid: 'steps' | 'changes' | 'segments';
-  /** How many of them it still gets done. */
+  /** How many of them complete before the crash. */
   readonly after: number;
-  /** Of a step: how many continuations of it still run; null: not even the step (clock.ts). */
+  /** For events: see `Interruption` in test/support/clock.ts. */
   readonly continuations: number | null;
   readonly kind: 'kill' | 'power-cut';
-  /** Whoever has asked for it starts the process again. */
+  /** Called after the crash. Responsible for restarting the node. */
   readonly died: () => void;
 }
 
-/** What the disk did that the product may, and must, notice. */
 export type Rot = 'log' | 'row' | 'block';
 export interface Rotten {
   readonly what: string;
-  /** The key of the row that was hit; null: it was the log. */
+  /** Key of the corrupted row, or null if the log was corrupted. */
   readonly row: Buffer | null;
 }
 
 export type DiskHarm = 'none' | 'rotten' | 'wiped' | 'old';
 
-/** All of a node's disk, as it was in one moment. */
+/** A point-in-time copy of a node's disk. */
 export interface NodeCopy {
   readonly disk: DiskCopy;
   readonly engines: EnginesCopy;
@@ -107,38 +106,38 @@ export class SimNode {
   readonly id: string;
   readonly #options: SimNodeOptions;
   #disk: SimDisk;
-  /** Of its disks, the present one last: what a lost one held was rightly counted on. */
+  /** One record per disk, current last. Wiped disks are kept because earlier commits relied on them. */
   readonly #durable = [new DurableLog()];
   #engines: SimEngines;
-  /** Engines of lost disks that were told to give space back, each time. */
+  /** `reclaim` calls on wiped disks. */
   readonly #reclaimedBefore: string[] = [];
   #incarnation: string;
   #clusterId: string | null = null;
   #knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
   #life: Life | null = null;
-  /** The life that is coming to its end by itself. */
+  /** The process that is shutting down gracefully. */
   #stopping: Life | null = null;
-  /** In the lives before this one. */
+  /** Time that earlier processes spent suspended. */
   #sleptMs = 0;
   #lives = 0;
   #relocations = 0;
-  /** null: those that it began with. */
+  /** Overrides the initial labels. */
   #labels: SimNodeOptions['labels'] | null = null;
   readonly #crashListeners = new Set<() => void>();
-  /** The next failure to go on is what was asked for. */
+  /** True if an injected I/O error is expected to terminate the process. */
   #doomed = false;
-  /** In this life a sync, or what an engine writes, fails or has failed. */
+  /** True if an I/O error was injected into the current process. */
   #syncFails = false;
   #harm: DiskHarm = 'none';
   #death: Death | null = null;
-  /** There is a process, although it is nothing yet but a log that opens. */
+  /** True while a starting process is opening its log. */
   #opening = false;
 
-  /** Of its time it is at work by its own account. */
+  /** The event loop utilization that the node reports. */
   readonly #busyShare: number;
-  /** How likely it is that there is no room for an engine that is to be made. */
+  /** Probability that creating an engine fails for lack of space. */
   engineFailures = 0;
-  /** Is shown what is about to be written to its log. */
+  /** Called before each write to the log. */
   logTap: ((bytes: Uint8Array, offset: number) => void) | null = null;
 
   constructor(options: SimNodeOptions) {
@@ -154,7 +153,7 @@ export class SimNode {
   #newEngines(): SimEngines {
     const { random } = this.#options;
     const delays = random.fork('engine');
-    // On some nodes whoever reads waits for the disk, and much happens between two rows.
+    // Slow reads on some nodes let other events interleave with scans.
     const reads = random.fork('slow reads');
     const slow = reads.chance(0.15);
     const now: Clock = {
@@ -171,12 +170,12 @@ export class SimNode {
     });
   }
 
-  /** Its process has run, now or before. */
+  /** True if the node has ever been started. */
   get started(): boolean {
     return this.#lives > 0;
   }
 
-  /** The founders whom it is told of as the cluster that it is to join; null: it is one of them. */
+  /** The initial members to join through, or null if this node is one of them. */
   get joins(): readonly string[] | null {
     return this.#options.joins;
   }
@@ -202,28 +201,28 @@ export class SimNode {
     return this.#life?.clock ?? null;
   }
 
-  /** Whether its disk holds, or held until it was lost, this entry for certain. */
+  /** True if the entry is durable on this node, or was before its disk was lost. */
   holds(group: GroupId, index: number, term: number): boolean {
     return this.#durable.some((durable) => durable.holds(group, index, term));
   }
 
-  /** Whether its disk says, or said until it was lost, that this entry was committed. */
+  /** True if the node has persisted, on any of its disks, that the entry is committed. */
   knows(group: GroupId, index: number): boolean {
     return this.#durable.some((durable) => durable.hasCommitted(group, index));
   }
 
-  /** What its disk holds of states, in use or not. */
+  /** Names of all engines on disk, open or not. */
   get engines(): readonly string[] {
     return this.#engines.names();
   }
 
-  /** How often it has told engines of this group to give space back, on whatever disk. */
+  /** Counts `reclaim` calls for the group, on any of the node's disks. */
   reclaims(group: GroupId): number {
     const told = [...this.#reclaimedBefore, ...this.#engines.reclaimed];
     return told.filter((name) => name.startsWith(`g${group}-`)).length;
   }
 
-  /** Its log has had no room for what it was to write. */
+  /** True if the log is out of space. */
   get full(): boolean {
     return this.#life?.log.full === true;
   }
@@ -232,20 +231,23 @@ export class SimNode {
     return this.#life?.clock.paused === true;
   }
 
-  /** For how long its machine has slept: as much is missing in what it has measured. */
+  /** Total time spent suspended, which the node's own measurements miss. */
   get sleptMs(): number {
     return this.#sleptMs + (this.#life?.clock.sleptSoFarMs ?? 0);
   }
 
-  /** Runs once, when the present life ends. The answer cancels it. */
+  /** Calls `run` once when the current process ends. Returns an unsubscribe function. */
   onCrash(run: () => void): () => void {
     this.#crashListeners.add(run);
     return () => this.#crashListeners.delete(run);
   }
 
-  /** Returns before the process serves. Nothing happens where one runs; the run fails where it does not come up. `settings`: of this life only. */
+  /**
+   * Starts the process in the background unless it is running. An unexpected startup error fails the run. `settings`
+   * apply to this process only.
+   */
   start(settings: Partial<RaftSettings> = {}): void {
-    this.#start(settings).catch((error: Error) => this.#options.failed(`${this.id} does not start: ${error.stack}`));
+    this.#start(settings).catch((error: Error) => this.#options.failed(`${this.id} failed to start: ${error.stack}`));
   }
 
   async #start(settings: Partial<RaftSettings>): Promise<void> {
@@ -263,11 +265,11 @@ export class SimNode {
       disk: this.#disk,
       durable: this.#durable.at(-1)!,
       lost: (what) => {
-        if (!this.unreliable) this.#options.failed(`${id} has lost what was durable: ${what}`);
+        if (!this.unreliable) this.#options.failed(`${id} lost durable data: ${what}`);
       },
       clock,
       random: stream.fork('log'),
-      // In many small steps, between which groups write, forget and go.
+      // Small steps let appends, compactions and removals interleave with segment cleaning.
       maintenanceBytes: stream.fork('cleaner').pick([1_024, 64 * 1024]),
       syncLatencyMinMs: Math.min(0.2, this.#options.syncMs / 4),
       syncLatencyMaxMs: this.#options.syncMs,
@@ -284,7 +286,7 @@ export class SimNode {
     });
     transport.onPeer((peer, event) => {
       const wrong = strangeDisk(this.#knownPeers, peer, event);
-      if (wrong !== null) this.#options.failed(`disks are known: ${id} ${wrong}`);
+      if (wrong !== null) this.#options.failed(`peer incarnation: ${id} ${wrong}`);
     });
     const life: { -readonly [K in keyof Life]: Life[K] } = { clock, transport, log, node: null };
     this.#life = life;
@@ -320,7 +322,7 @@ export class SimNode {
         event: (level, text, fields) => {
           if (!alive()) return;
           this.#options.changed();
-          // A stack names the checkout: the trace of a seed is the same in all of them.
+          // Stacks contain local paths, and a trace must be identical on every machine.
           const { stack: _, ...told } = fields;
           trace.add(id, `${level} ${text} ${JSON.stringify(told)}`);
           if (level === 'error' && !this.#excused(text, fields))
@@ -341,7 +343,7 @@ export class SimNode {
     this.#options.changed();
   }
 
-  /** The process that runs, or the next one that is started, dies amid what it does. null: it lives on. */
+  /** Schedules a mid-step crash of the current or next process. null cancels it. */
   dieAmid(death: Death | null): void {
     this.#death = death;
     const die = (): void => this.#dieNow(death!);
@@ -358,34 +360,32 @@ export class SimNode {
 
   #dieNow(death: Death): void {
     const { amid, continuations, kind } = death;
-    const where = continuations === null ? 'before one' : `${continuations} continuations into one`;
-    this.#options.trace.add(this.id, `dies amid its ${amid}${amid === 'steps' ? `, ${where}` : ''}`);
+    const where = continuations === null ? 'before the event' : `after ${continuations} continuations`;
+    this.#options.trace.add(this.id, `mid-step crash (${amid}${amid === 'steps' ? `, ${where}` : ''})`);
     this.#options.dying();
     this.crash(kind);
     death.died();
   }
 
-  // ------------------------------------------------------------------------------------------------ what the disk does
-
-  /** What the disk did for good: such a node need not serve again. */
+  /** Permanent damage to the disk. A damaged node is not required to serve again. */
   get harm(): DiskHarm {
     return this.#harm;
   }
 
   /**
-   * Its disk does not hold what was written to it: such a node may end, or never start again. One with an old copy of its disk
-   * has no such excuse: the copy is whole, and from then on as good a disk as any.
+   * True if the disk is corrupt or wiped, so the node may exit or fail to start. A rolled-back disk is consistent and
+   * has no such excuse.
    */
   get unreliable(): boolean {
     return this.#harm === 'rotten' || this.#harm === 'wiped';
   }
 
-  /** It will end as soon as it writes what cannot be written, which may be never, or long after all else has got calm. */
+  /** True if an injected I/O error will terminate the process at some later write, possibly after the fault phase. */
   get doomed(): boolean {
     return this.#doomed;
   }
 
-  /** The next sync fails, and the process must end (F33). */
+  /** Fails the next sync. The process must exit. */
   failSync(): void {
     if (this.#life === null) return;
     this.#doomed = true;
@@ -393,7 +393,7 @@ export class SimNode {
     this.#disk.failNextSync(Object.assign(new Error(IO_ERROR), { code: 'EIO' }));
   }
 
-  /** An engine can't write any more: the process must end, and finds all that it needs in its log (F32). */
+  /** Fails all writes to one engine. The process must exit and then recover from its log. */
   failEngine(random: SimRandom): void {
     const open = this.#engines.openNames();
     if (this.#life === null || open.length === 0) return;
@@ -404,32 +404,31 @@ export class SimNode {
     this.#engines.failWrites(name, new Error(IO_ERROR));
   }
 
-  /** Room for `free_bytes` more in the log, or for any (F36). `told`: the file system says so before. */
+  /** Limits the log to `freeBytes` more bytes. If `nearlyFull` is set, the free-space check reports it. */
   limitDisk(freeBytes: number, told = false): void {
     this.#disk.nearlyFull = told;
     this.#disk.limitTo(this.#disk.usedBytes() + freeBytes);
   }
 
-  /** From now on each sync takes this long, at most (F37). */
+  /** Sets the sync latency of the current process. null restores the default. */
   setSyncLatency(maxMs: number | null, minMs?: number): void {
     const mostMs = maxMs ?? this.#options.syncMs;
     this.#life?.log.setSyncLatency(minMs ?? mostMs / 4, mostMs);
   }
 
-  /** From now on its log takes this long from one step to the next. */
   slowLogDown(pauseMs: number): void {
     if (this.#life !== null) this.#life.log.stepDelayMs = pauseMs;
   }
 
-  /** The run fails where a power cut, with this luck, would do its log any harm now. Nothing else comes of it. */
+  /** Simulates a power cut on a copy of the log, and fails the run if the copy does not recover. */
   imaginePowerCut(random: SimRandom): void {
     const wrong = this.unreliable ? null : powerCutFault(this.#disk, this.#durable.at(-1)!, random);
     if (wrong !== null) this.#options.failed(`after a power cut the log of ${this.id} ${wrong}`);
   }
 
   /**
-   * Bits flip at rest: in the log of a process that is down, in rows also under one that runs (F34, F38). Of a block nothing can be read
-   * any more. `eligible` says which rows may be hit.
+   * Flips a bit in the log or in an eligible row, or makes a block of rows unreadable. Returns null if there was
+   * nothing to corrupt.
    */
   rot(random: SimRandom, where: Rot, eligible: (row: Buffer) => boolean = () => true): Rotten | null {
     const before = this.#harm;
@@ -450,9 +449,9 @@ export class SimNode {
     return null;
   }
 
-  /** Another disk, empty, and so another incarnation (F25). Only while it is down. */
+  /** Replaces the disk with an empty one, which gives the node a new incarnation. The node must be down. */
   wipe(): void {
-    if (this.#life !== null) throw new Error('a disk is wiped under a process that runs');
+    if (this.#life !== null) throw new Error('cannot wipe the disk of a running node');
     this.#harm = 'wiped';
     this.#disk = this.#newDisk('second disk');
     this.#durable.push(new DurableLog());
@@ -463,7 +462,7 @@ export class SimNode {
     this.#knownPeers = new Map();
   }
 
-  /** Its log as it is written, synced or not. */
+  /** Copies the log files, including unsynced data. */
   logFiles(): DiskCopy {
     return this.#disk.copy();
   }
@@ -472,29 +471,29 @@ export class SimNode {
     return { disk: this.#disk.copy(), engines: this.#engines.copy(), clusterId: this.#clusterId };
   }
 
-  /** Its disk as it once was (F26). Only while it is down. */
+  /** Rolls the disk back to the copy. The node must be down. */
   putBack(copy: NodeCopy): void {
-    if (this.#life !== null) throw new Error('a disk is exchanged under a process that runs');
+    if (this.#life !== null) throw new Error('cannot roll back the disk of a running node');
     this.#harm = 'old';
     this.#disk.restore(copy.disk);
     this.#engines.restore(copy.engines);
     this.#clusterId = copy.clusterId;
-    // Nothing that only the later disk held may be counted on any more (old-copy.ts).
+    // Data written after the copy no longer counts as durable (see disk-rollback.ts).
     this.#durable.pop();
     this.#durable.push(new DurableLog());
   }
 
-  /** What others may count on, of each group. */
+  /** Returns the durable Raft state of each group. */
   promised(): ReadonlyMap<GroupId, PersistedState> {
     return this.#durable.at(-1)!.persisted();
   }
 
   #newDisk(name: string): SimDisk {
     const { id, random, failed } = this.#options;
-    const syncedAgain = (): void => failed(`${id} has synced again after a sync that failed (F33)`);
+    const syncedAgain = (): void => failed(`${id} synced again after a failed sync`);
     const writing = (bytes: Uint8Array, offset: number, unsyncedFrom: number): void => {
       const wrong = syncedFault(bytes, offset, unsyncedFrom);
-      if (wrong !== null) failed(`synced as said: on ${id} ${wrong}`);
+      if (wrong !== null) failed(`synced offset: on ${id} ${wrong}`);
       this.logTap?.(bytes, offset);
     };
     const luck = random.fork('imagined power cuts');
@@ -511,15 +510,15 @@ export class SimNode {
     });
   }
 
-  /** A segment has gone: what it held is nobody's any more, or lies elsewhere, durably (F32). */
+  /** Checks that everything still needed from a removed segment is durable elsewhere. */
   #segmentGone(): void {
     const { failed, random } = this.#options;
     if (this.unreliable) return;
     const missing = this.#durable.at(-1)!.missingIn(recoverAfterPowerCut(this.#disk, random.fork('audit')));
-    if (missing !== null) failed(`${this.id} would have lost by a power cut what is durable: ${missing}`);
+    if (missing !== null) failed(`a power cut on ${this.id} would lose durable data: ${missing}`);
   }
 
-  /** null: the log can't be read, and its disk is to blame; or the process has died over it. */
+  /** Returns null if an injected fault prevents the log from opening or kills the process. */
   #openLog(options: SimLogOptions): SimLog | null {
     this.#opening = true;
     try {
@@ -531,7 +530,7 @@ export class SimNode {
       this.#options.trace.add(this.id, `cannot open its log: ${(error as Error).message}`);
       if (this.#doomed) this.#disk.crash();
       this.#doomed = false;
-      // There will be space again; and the next sync does not fail.
+      // A full disk or failed sync is transient, so have the node restarted.
       if (passing) this.#options.ended(this);
       return null;
     } finally {
@@ -539,11 +538,11 @@ export class SimNode {
     }
   }
 
-  /** A process whose disk is to blame may refuse to start, for good. */
+  /** Tolerates a startup error caused by an injected disk fault, and rethrows any other. */
   #refusedToStart(error: Error): null {
     const passing = error.message.includes(NO_SPACE);
     if (!this.unreliable && !passing) throw error;
-    this.#options.trace.add(this.id, `refuses to start: ${error.message}`);
+    this.#options.trace.add(this.id, `failed to start: ${error.message}`);
     this.crash('kill');
     if (passing) this.#options.ended(this);
     return null;
@@ -551,37 +550,37 @@ export class SimNode {
 
   #endItself(error: Error): void {
     if (!this.#doomed && !this.unreliable) {
-      this.#options.failed(`${this.id} cannot go on: ${error.stack}`);
+      this.#options.failed(`${this.id} hit a fatal error: ${error.stack}`);
       return;
     }
-    // Whoever starts it again finds in the page cache what the sync has not written, unless the power went, too.
+    // Unless power fails too, the next process sees the unsynced data in the page cache.
     const cached = this.#doomed && this.#options.random.fork(`cached-${this.#lives}`).chance(0.7);
     this.#doomed = false;
-    this.#options.trace.add(this.id, `ends itself: ${error.message}`);
+    this.#options.trace.add(this.id, `exits: ${error.message}`);
     this.crash(cached ? 'kill' : 'power-cut');
     this.#options.ended(this);
   }
 
-  /** An error that the log of a node may show because of what was done to its disk, or was asked of it. */
+  /** True if an injected fault explains this error log event. Any other error event fails the run. */
   #excused(text: string, fields: Readonly<Record<string, unknown>>): boolean {
     if (String(fields.error).includes(NO_SPACE)) return true;
-    // Whoever waited for the log when its sync failed says so, before the process ends or as it does.
+    // Operations that were waiting for the failed sync log its error.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
     if (this.#options.tornPages && /^digests .*differ/.test(`${fields['reason'] ?? text}`)) return true;
     if (text === 'a plan fails') return isShortPause(`${fields['reason']}`);
     if (/wrong_incarnation/.test(text)) return this.#options.anyWiped();
-    // Whether what it has found may be is judged by who has asked (final-verification.ts).
+    // The requester checks the result (see final-verification.ts).
     if (text === 'a verification has ended') return true;
-    // One that has left is told so.
+    // Peers reject a removed node.
     if (/not_admitted: .* has left/.test(text)) return true;
-    // It has to be removed again (cluster-view.ts).
+    // A removal on a full disk was interrupted. cluster-view.ts checks that it is repeated.
     if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
     switch (this.#harm) {
       case 'rotten':
         return /damage|corrupt/.test(text);
       case 'old':
-        // That is how it is found out; anything else would be news.
+        // This is how a rollback is detected.
         return /^replica is damaged and has stopped: .*the log lost entries$/.test(text);
       case 'wiped':
         return true;
@@ -590,7 +589,7 @@ export class SimNode {
     }
   }
 
-  /** A founder that has another address from its next start on. */
+  /** Kills an initial member and gives it a new address for its next start. */
   relocate(): void {
     const { founders, trace } = this.#options;
     const address = `${this.id}:${7102 + this.#relocations++}`;
@@ -599,7 +598,7 @@ export class SimNode {
     this.crash('kill');
   }
 
-  /** It is started again, and says that it stands elsewhere. */
+  /** Restarts the node with different labels. */
   relabel(labels: SimNodeOptions['labels']): void {
     this.#labels = labels;
     this.crash('kill');
@@ -607,22 +606,22 @@ export class SimNode {
   }
 
   /**
-   * It is asked to stop, as nodes are whenever they get another version: it hands its leaderships over, answers whoever waits and closes what
-   * it has open. Then its power may go, too: nothing that it has closed needs to be synced any more.
+   * Stops the node gracefully: it transfers leaderships, completes requests and closes its files. Power may be cut
+   * right afterwards, which must lose nothing.
    */
   stop(ended: () => void): void {
     const life = this.#life;
     if (life === null || life.node === null || this.#stopping === life) return;
     this.#stopping = life;
     const { failed, random, scheduler, trace } = this.#options;
-    trace.add(this.id, 'stops, as asked');
+    trace.add(this.id, 'stopping gracefully');
     this.onCrash(ended);
     const look = (): void => {
       if (this.#life !== life || this.#doomed) return;
-      // A process that was paused has all of its time from when it goes on.
+      // The time limit restarts when a paused process resumes.
       const leftMs = life.clock.paused ? STOP_LIMIT_MS : life.clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
       if (leftMs >= 1) limit = scheduler.after(leftMs, look);
-      else failed(`${this.id} was asked to stop, and has not within ${STOP_LIMIT_MS} ms`);
+      else failed(`${this.id} did not stop within ${STOP_LIMIT_MS} ms`);
     };
     let limit = scheduler.after(STOP_LIMIT_MS, look);
     const over = (): void => {
@@ -637,7 +636,7 @@ export class SimNode {
     });
   }
 
-  /** kill -9, or the power goes: what was not synced is lost in part or in whole. */
+  /** Kills the process. A power cut also loses some or all unsynced data. */
   crash(kind: 'kill' | 'power-cut'): void {
     const life = this.#life;
     if (life === null && !this.#opening) return;
@@ -659,7 +658,7 @@ export class SimNode {
   }
 }
 
-/** As in "… were never installed within the pause of 40 ms (max_pause_ms)". */
+/** True if the plan failed because of a deliberately short pause budget. */
 function isShortPause(reason: string): boolean {
   const pause = /within the pause of (\d+) ms/.exec(reason)?.[1];
   return pause !== undefined && Number(pause) <= SHORT_PAUSE_MS;

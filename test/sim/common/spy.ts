@@ -1,9 +1,9 @@
-/** How the simulator listens to the product where there is no port: it stands in front of a method, for all objects of a class. */
+/** Method spies, with which the simulator observes production code that has no port. They patch prototypes. */
 
-/** Puts the method back. */
+/** Restores the original method. */
 export type StandIn = () => void;
 
-/** `wrap` is given what is there now, which may be another stand-in. */
+/** Replaces a method with `wrap(original)`. The original may itself be a spy. */
 export function standIn<T, K extends keyof T>(prototype: T, name: K, wrap: (original: T[K]) => T[K]): StandIn {
   const original = prototype[name];
   prototype[name] = wrap(original);
@@ -12,7 +12,7 @@ export function standIn<T, K extends keyof T>(prototype: T, name: K, wrap: (orig
   };
 }
 
-/** `heard` is told of each call first. */
+/** Calls `listener` before every call of the method. */
 export function before<K extends string, T extends Record<K, (...args: never[]) => unknown>>(
   prototype: T,
   name: K,
@@ -29,7 +29,7 @@ export function before<K extends string, T extends Record<K, (...args: never[]) 
   );
 }
 
-/** They stand for as long as `run` runs. One simulation at a time in a process. */
+/** Removes the spies when `run` ends. Spies are global, so a process can run only one simulation at a time. */
 export async function withStandIns<T>(run: () => Promise<T>, standIns: readonly StandIn[]): Promise<T> {
   try {
     return await run();

@@ -1,4 +1,4 @@
-/** What happened, line by line: the same seed gives the same lines, byte for byte. Kept as a digest, and whole if asked. */
+/** The event log of a run, identical for the same seed. Keeps a digest and either the last lines or all of them. */
 import { createHash } from 'node:crypto';
 import type { SimScheduler } from '../../support/clock.js';
 
@@ -17,9 +17,9 @@ export class Trace {
     this.#keepAll = keepAll;
   }
 
-  /** Throws where it names a place of this machine, as a stack does: elsewhere the same seed would have another trace. */
+  /** Appends a line. Throws if it contains a local path, which would make the digest machine-specific. */
   add(who: string, what: string): void {
-    if (what.includes(CHECKOUT)) throw new Error(`a trace names the checkout: ${what}`);
+    if (what.includes(CHECKOUT)) throw new Error(`trace line contains the checkout path: ${what}`);
     const line = `${this.#scheduler.nowMs.toFixed(3)} ${who} ${what}`;
     this.count++;
     this.#hash.update(`${line}\n`);
@@ -31,7 +31,7 @@ export class Trace {
     return this.#lines;
   }
 
-  /** Ends the trace. */
+  /** Finalizes the trace and returns its SHA-256. */
   digest(): string {
     return this.#hash.digest('hex');
   }

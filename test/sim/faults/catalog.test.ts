@@ -7,12 +7,12 @@ const withFault = (fault: Fault): Set<Fault>[] => drawn.filter((faults) => fault
 const HARMS: readonly Fault[] = ['rot', 'wipe', 'old_copy'];
 const harmsOf = (faults: ReadonlySet<Fault>): Fault[] => HARMS.filter((harm) => faults.has(harm));
 
-describe('the faults of a seed', () => {
-  it('are some', () => {
+describe('drawFaults', () => {
+  it('always draws at least one fault', () => {
     expect(drawn.every((faults) => faults.size > 0)).toBe(true);
   });
 
-  it('harm a disk for good where members change only if members change with that in mind, and then in one way', () => {
+  it('combines membership changes with at most one kind of disk loss, and only if enabled', () => {
     const harmed = withFault('members_harm');
     expect(harmed.length).toBeGreaterThan(100);
     expect(harmed.every((faults) => faults.has('members') && harmsOf(faults).length === 1)).toBe(true);
@@ -22,12 +22,12 @@ describe('the faults of a seed', () => {
     expect(unharmed.flatMap(harmsOf)).toEqual([]);
   });
 
-  it('leave room for what a cluster does by itself where that is to be seen', () => {
+  it('usually omits constant slot moves when automatic balancing is on', () => {
     const balanced = withFault('auto_balance');
     const still = balanced.filter((faults) => !faults.has('shuttle'));
     expect(still.length).toBeGreaterThan(balanced.length / 2);
     expect(balanced.some((faults) => faults.has('shuttle'))).toBe(true);
-    // Those need slots on the move.
+    // These faults need slot moves.
     for (const fault of ['haste', 'oust', 'hang_up', 'torn_page', 'late_install', 'late_step', 'heir'] as const)
       expect(withFault(fault).every((faults) => faults.has('shuttle'))).toBe(true);
   });

@@ -1,6 +1,6 @@
 /**
- * The faults that a seed may have. Swarm testing (Groce et al., ISSTA 2012): each seed has its own subset of faults and its
- * own intensity, since a run with everything at once hides what only a few together can do.
+ * Lists all faults and draws the subset for a seed. This is swarm testing (Groce et al., ISSTA 2012): enabling
+ * everything at once would hide bugs that need only a few faults. See docs/design/simulator.md for an overview.
  */
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import type { NetworkFaults } from '../../support/network.js';
@@ -67,7 +67,7 @@ export const FAULTS = [
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
-/** Those that strike now and then; the others are on all along, or have a pace of their own. */
+/** Faults that share one random timer. The others are continuous, event-triggered or have their own timer. */
 export const STRIKES: readonly Fault[] = [
   'kill',
   'power_cut',
@@ -86,10 +86,10 @@ export const STRIKES: readonly Fault[] = [
   'wipe',
 ];
 
-/** Those that strike amid a move: see ambush.ts. */
+/** See migration/triggered-faults.ts. */
 const AMBUSHES: readonly Fault[] = ['haste', 'oust', 'hang_up'];
 
-/** What deposes leaders, or ends partitions that are not its own. */
+/** Faults that depose leaders or heal other faults' partitions. */
 const ENDS_A_RACE: readonly Fault[] = [
   'kill',
   'power_cut',
@@ -107,8 +107,8 @@ const ENDS_A_RACE: readonly Fault[] = [
 const SPOILS_A_COUP: readonly Fault[] = ['snapshot_race', 'late_sync'];
 
 /**
- * Drawn from a stream of their own, with probabilities of their own: where none of them is in, a seed is what it was before
- * they came, and what mutants and past failures are known by stays where it was.
+ * Faults drawn from a separate stream, each with its own probability. Append new faults here: seeds that do not draw
+ * them stay unchanged.
  */
 const LATER: ReadonlyMap<Fault, number> = new Map([
   ['old_copy', 0.15],
@@ -134,7 +134,7 @@ const LATER: ReadonlyMap<Fault, number> = new Map([
   ['stop', 0.25],
 ]);
 
-/** They end partitions that are not their own, or follow upon the same change of members. */
+/** Faults that would heal a joint partition, or react to the same membership change. */
 const CLOSES_A_RIFT: readonly Fault[] = [
   'partition',
   'one_way',
@@ -146,7 +146,7 @@ const CLOSES_A_RIFT: readonly Fault[] = [
   'late_sync',
 ];
 
-/** The same shards must be led by the same nodes, which reach each other, for as long as the controller has no majority. */
+/** A controller outage needs shard leaders that stay in place and connected. */
 const UNSEATS_SHARDS: readonly Fault[] = [
   ...ENDS_A_RACE,
   'coup',
@@ -161,10 +161,10 @@ const UNSEATS_SHARDS: readonly Fault[] = [
   'stop',
 ];
 
-/** What a disk may do for good. */
+/** Faults that lose data permanently. */
 const HARMS = ['rot', 'wipe', 'old_copy'] as const;
 
-/** Slots on the move all the time, and what needs that; and leaders that never stay for long. */
+/** Faults that keep slots or leaderships moving. */
 const RESTLESS: readonly Fault[] = [
   'shuttle',
   ...AMBUSHES,
@@ -178,26 +178,26 @@ const RESTLESS: readonly Fault[] = [
   'all_down',
 ];
 
-/** The faults of a seed: each is in with its own probability; something always is. */
+/** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */
 export function drawFaults(random: SimRandom): Set<Fault> {
   const density = random.between(0.15, 0.5);
   const faults = new Set(FAULTS.filter((fault) => !LATER.has(fault) && random.chance(density)));
-  // Where pages are torn, digests that differ are no news: most seeds are to take them for what they are elsewhere, a bug.
+  // Torn pages excuse digest mismatches, which most seeds should treat as bugs.
   if (random.chance(0.5)) faults.delete('torn_page');
   const ambushed = AMBUSHES.some((fault) => faults.has(fault));
-  // What has just been copied, or is no longer wanted, does most harm when it comes again.
+  // Replayed requests are most dangerous right after a copy or an abort.
   if (ambushed && random.chance(0.4)) faults.add('late_rpc');
   if (ambushed || faults.has('torn_page')) for (const needed of ['shuttle', 'transfer'] as const) faults.add(needed);
-  // Most of what can go wrong in this store needs slots on the move; and there is no old command of a move without one.
+  // Most interesting failures, and all replayed move commands, need slot moves.
   if (faults.has('late_rpc') || random.chance(0.6)) faults.add('shuttle');
-  // Left alone, one node may come to lead everything, and nothing of a move crosses the network.
+  // Without transfers, one node may lead every group and migrations never cross the network.
   if (faults.has('late_rpc') || random.chance(0.3)) faults.add('transfer');
   if (random.chance(0.25)) faults.add('coup');
-  // Figure 8 needs logs that are not compacted at once, and partitions that nobody else heals.
+  // Figure 8 needs uncompacted logs and partitions that no other fault heals.
   if (faults.has('coup')) for (const other of SPOILS_A_COUP) faults.delete(other);
-  // It takes seconds of one leader, and a network that nothing else heals meanwhile.
+  // A snapshot race needs a stable leader and an undisturbed partition for several seconds.
   if (faults.has('snapshot_race') && random.chance(0.5)) for (const fault of ENDS_A_RACE) faults.delete(fault);
-  // After these a node is gone for good, and much of the rest can't happen any more.
+  // These take a node out permanently, which rules out many other failures.
   for (const final of ['rot', 'wipe'] as const) if (random.chance(0.6)) faults.delete(final);
   const later = random.fork('later');
   for (const [fault, probability] of LATER) if (later.chance(probability)) faults.add(fault);
@@ -205,16 +205,16 @@ export function drawFaults(random: SimRandom): Set<Fault> {
     faults.add('members');
     for (const fault of CLOSES_A_RIFT) faults.delete(fault);
   }
-  // A shard whose members change may be down to what it needs: another loss for good would be one too many, unless members
-  // change with that in mind. Then it is one harm, since a node that has had one is spared the others.
+  // During membership changes a shard may have no replica to spare, so disk loss needs `membership_disk_loss`, which
+  // restricts the changes. One kind of loss is enough, since a damaged node is spared the others.
   if (!faults.has('members')) faults.delete('members_harm');
-  // A newcomer that was told of an address where nobody is any more is lost.
+  // Address changes would leave a joining node with dead seed addresses.
   else for (const fault of [...HARMS, 'relocation'] as const) faults.delete(fault);
   if (faults.has('members_harm')) faults.add(later.fork('harm').pick(HARMS));
-  // Nothing is balanced by itself as long as a plan runs, nor before a leader has watched the load for a while.
+  // Automatic balancing waits until no plan runs and a leader has observed the load for a while.
   if (faults.has('auto_balance') && later.fork('rest').chance(0.6)) for (const fault of RESTLESS) faults.delete(fault);
-  // Nothing is installed where nothing moves, nor on its way where one node leads everything.
-  // Only rounds that were given up leave steps behind that are late for the next, and marks for the next leader.
+  // Only abandoned rounds leave stale steps and change cursors behind, and delaying an Install needs moves between
+  // nodes.
   if (faults.has('late_step') || faults.has('heir')) faults.add('late_install');
   if (faults.has('late_install')) for (const needed of ['shuttle', 'transfer'] as const) faults.add(needed);
   if (faults.has('headless')) {
@@ -225,7 +225,7 @@ export function drawFaults(random: SimRandom): Set<Fault> {
   return faults;
 }
 
-/** What the driver of a plan sends again by itself when no answer comes: the network may repeat it as well, and late. */
+/** Requests that the plan driver retries, so the network may also replay them much later. */
 const RECALLED: ReadonlySet<number> = new Set([
   Method.SlotCommand,
   Method.Page,
@@ -252,7 +252,7 @@ export function networkFaults(faults: ReadonlySet<Fault>, r: SimRandom): Partial
     torn: faults.has('torn_page') ? r.between(0.05, 0.3) : 0,
     tear: tornPage,
     repeatable: (frame) => isOneOf(REPEATED, requestedMethod(frame)),
-    // Close behind a command an old one does most harm; and close behind a page an older page of the same slots.
+    // Grouped by method, so that frequent pages do not crowd out rarer commands.
     replayKind: (frame) => {
       const method = requestedMethod(frame);
       return isOneOf(RECALLED, method) ? method : null;

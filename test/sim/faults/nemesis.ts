@@ -1,4 +1,7 @@
-/** Makes things go wrong, now and then, as the seed says. */
+/**
+ * Injects a seed's faults. Implements the simple ones (crashes, pauses, partitions, slot moves) and drives the others
+ * with timers and cluster events. Labels passed to `fork` must stay as they are, or every seed changes.
+ */
 
 import type { KvCommand, KvResult } from '../../../src/kv/store/index.js';
 import type { GroupId } from '../../../src/raft/index.js';
@@ -45,30 +48,30 @@ export interface NemesisOptions {
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
   readonly faults: ReadonlySet<Fault>;
-  /** Keys that clients work on: their slots are the ones to move. */
+  /** The contended keys, whose slots are the interesting ones to move. */
   readonly keys: readonly string[];
-  /** Makes clients turn to their keys in these slots at once. */
+  /** Directs a burst of client traffic at these slots. */
   readonly hurry: (slots: SlotRanges, what: Haste) => void;
   readonly leaders: () => readonly ReplicaView[];
-  /** Clients who know no other node read these keys there; null: some of these slots. */
+  /** Reads the keys (null: some keys in the slots) through this node only. */
   readonly readAt: (node: string, slots: SlotRanges, keys: readonly string[] | null) => void;
-  /** A client reads this key there now and then for some seconds: its value has rotted. */
+  /** Reads a key for a few seconds at the node where its value is corrupt. */
   readonly readRotten: (node: string, key: string) => void;
-  /** Clients who know no other node write some keys of these slots there. Resolves with them when that is over. */
+  /** Writes some keys in the slots through this node only. Resolves with the keys when done. */
   readonly renewAt: (node: string, slots: SlotRanges) => Promise<readonly string[]>;
-  /** Clients who do not know these nodes write keys of these slots. Resolves with them when that is over. */
+  /** Writes some keys in the slots, avoiding these nodes. Resolves with the keys when done. */
   readonly renewElsewhere: (nodes: readonly string[], slots: SlotRanges) => Promise<readonly string[]>;
-  /** The last entry of a group that anybody has seen committed. */
+  /** Returns the last entry seen committed in the group. */
   readonly committed: (group: GroupId) => { readonly index: number; readonly term: number } | null;
-  /** Members of the smallest group. */
+  /** Size of the smallest group. */
   readonly replicas: number;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
-  /** A node that has done nothing for a while does something again in the next moment. */
+  /** Called when a paused process resumes, before it handles any event. */
   readonly awoke: () => void;
 }
 
-/** What an admin call may be refused with when things go wrong. */
+/** Error codes that admin calls may return during faults. */
 const EXPECTED: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
@@ -77,14 +80,14 @@ const EXPECTED: ReadonlySet<string> = new Set([
   'plan_impossible',
 ]);
 
-/** A plan of thousands of slots takes long, and there are other things to see. */
+/** Minimum time between reshards, which are slow and would crowd out other faults. */
 const RESHARD_PAUSE_MS = 12_000;
 
 const ASK_MS = 5_000;
-/** Of engines that are to be made where disks are full now and then. */
+/** Probability that creating an engine fails in runs with `disk_full`. */
 const ENGINE_FAILURES = 0.3;
 
-/** Each takes some seconds, and other faults need whole networks and quick disks in between. */
+/** Mean intervals. Long-running faults are spaced out so that others see a healthy network and disks in between. */
 const LATE_SYNC_PACE_MS = 12_000;
 const STEER_PACE_MS = 2_000;
 const SNAPSHOT_RACE_PACE_MS = 8_000;
@@ -103,16 +106,16 @@ const MUFFLE_PACE_MS = 6_000;
 const BALANCE_PACE_MS = 3_000;
 const HEAT_PACE_MS = 1_000;
 
-/** A plan that may pause no longer than this may fail for it. */
+/** A plan whose `max_pause_ms` is at most this is allowed to fail. */
 export const SHORT_PAUSE_MS = 150;
-/** Time enough for a disk that is slow, or a leader that is lost: such a plan must not fail. */
+/** Enough for a slow disk or a leader change, so a plan with this pause budget must not fail. */
 const LONG_PAUSE_MS = 5_000;
-/** Others are too short to copy anything in, often: imports are given up, and begun again over what they have left. */
+/** Short budgets cause imports to be aborted and restarted on top of their leftovers. */
 const PAUSES_MS = [LONG_PAUSE_MS, LONG_PAUSE_MS, 10, 40, SHORT_PAUSE_MS] as const;
-/** No disk here is as quick as that: each of these plans has to give up some day, and must not take for ever (F62). */
+/** No disk is this fast, so these plans must fail instead of retrying forever. */
 const HOPELESS_PAUSES_MS = [1] as const;
 
-/** Around some of the keys that lists have to show: one in two or three hundred slots has one. */
+/** Returns a slot range that contains some of the keys that every list must return. */
 function listedRange(random: SimRandom): string {
   const first = slotOfKey(Buffer.from(random.pick(FIXED_KEYS)));
   return `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(0, 1_000))}`;
@@ -295,24 +298,24 @@ export class Nemesis {
     }
   }
 
-  /** Nothing that it has asked for can begin any more, and what it has had the cluster do by itself is over, once it is calm. */
+  /** True once no admin call in flight and no automatic operation can start new work. */
   get hasLetGo(): boolean {
     return this.#calls.none && (!this.#actsByItself || this.#switchOff.over);
   }
 
-  /** Settings are changed of what a cluster does by itself, or a node may stay away for good while they may be. */
+  /** True if this run may have enabled automatic balancing or rebuilding that must be switched off at the end. */
   get #actsByItself(): boolean {
     const { faults } = this.#options;
     return faults.has('auto_balance') || faults.has('members_harm');
   }
 
-  /** What is lost on the Raft channel is for one of them to say. */
+  /** The network has a single Raft filter, so TimeoutNow is only dropped if no other fault needs it. */
   get #losesOrders(): boolean {
     const { faults } = this.#options;
     return faults.has('members') && !faults.has('muffle') && !faults.has('headless') && !faults.has('rift');
   }
 
-  /** A replica wants to lead, has become leader, or has committed something, or changed its configuration, as one. */
+  /** Passes a Raft event to the faults that it may trigger. */
   leads(view: ReplicaView, what: LeaderEvent): void {
     if (!this.#active) return;
     if (what === 'campaigns') {
@@ -335,7 +338,7 @@ export class Nemesis {
     }
   }
 
-  /** A shard has applied a command, which nobody had applied before. */
+  /** Passes a shard command to the faults that it may trigger. Called when the first replica applies it. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
     if (!this.#active) return;
     this.#ambush.applied(command, answer, group);
@@ -384,18 +387,17 @@ export class Nemesis {
       case 'wipe':
         return this.#disks.strike(what, this.#random.chance(0.5) ? this.#leaderOr(node) : node);
       default:
-      // None of STRIKES.
+      // The other faults are not in TIMED_FAULTS.
     }
   }
 
-  /** A leader hands over to another member (F15). */
   #transfer(): void {
     const views = this.#options.leaders();
     if (views.length > 0) this.#handOver(this.#random.pick(views));
   }
 
   #handOver({ node, group, replica }: ReplicaView, to = this.#random.pick(replica.members).node): void {
-    this.#options.trace.add('nemesis', `asks ${node} to hand group ${group} over to ${to}`);
+    this.#options.trace.add('nemesis', `request to ${node}: transfer group ${group} to ${to}`);
     this.#node(node).clock?.run(() => replica.transferLeader(to));
   }
 
@@ -410,19 +412,19 @@ export class Nemesis {
     }
   }
 
-  /** As for another version. */
+  /** Stops a node gracefully and restarts it, as in an upgrade. */
   #stop(node: SimNode): void {
     node.stop(() => this.#reviveWithin(node, 2_000));
   }
 
-  /** Nodes get other addresses, as containers do: one, or all of them at once. */
+  /** Restarts one node or all nodes with new addresses, as happens to containers. */
   #relocate(): void {
     const nodes = this.#random.chance(0.3) ? this.#options.nodes : [this.#random.pick(this.#options.nodes)];
     for (const node of nodes) node.relocate();
     for (const node of nodes) this.#reviveWithin(node, 5_000);
   }
 
-  /** Down and up again at once: before others notice, and before what they have sent it has come. */
+  /** Restarts a node before its peers notice, with their messages still in flight. */
   #bounce(node: SimNode): void {
     node.crash(this.#random.chance(0.5) ? 'kill' : 'power-cut');
     this.#reviveWithin(node, this.#random.pick([5, 50, 500]));
@@ -432,12 +434,12 @@ export class Nemesis {
     this.#options.scheduler.after(this.#random.between(1, limitMs), () => node.start());
   }
 
-  /** Its process has ended by itself. */
+  /** Called when a process exits on its own. */
   ended(node: SimNode): void {
     this.#disks.ended(node);
   }
 
-  /** A node that leads something, if there is one: its absence is felt. */
+  /** Usually returns a node that leads a group, otherwise `node`. */
   #leaderOr(node: SimNode): SimNode {
     const leaders = this.#options.leaders();
     if (leaders.length === 0 || this.#random.chance(0.3)) return node;
@@ -445,7 +447,7 @@ export class Nemesis {
     return this.#options.nodes.find((candidate) => candidate.id === id) ?? node;
   }
 
-  /** One that leads least: a leader that stays can find out what the others have forgotten. */
+  /** Usually returns the node with the fewest leaderships, since only a surviving leader can detect a rollback. */
   #follower(): SimNode {
     const led = (node: SimNode): number => this.#options.leaders().filter((view) => view.node === node.id).length;
     const nodes = this.#random.shuffle(this.#options.nodes);
@@ -454,7 +456,6 @@ export class Nemesis {
       : nodes.reduce((least, node) => (led(node) < led(least) ? node : least));
   }
 
-  /** Of a shard, by the newest map that anybody has. */
   #slotsOf(shard: number): SlotRanges {
     return newestMap(this.#options.nodes)?.shards.find(({ id }) => id === shard)?.slots ?? [];
   }
@@ -470,11 +471,14 @@ export class Nemesis {
     const clock = paused.clock;
     if (clock === null) return;
     const pauseMs = this.#random.between(50, 4_000);
-    // Some wake up with nobody there to tell them what has happened meanwhile, as after a virtual machine's migration.
+    // Some nodes resume while still isolated, as after a virtual machine migration.
     const aloneMs = this.#random.chance(0.5) ? this.#random.between(0, 2_000) : null;
-    // Or its machine sleeps: then its monotonic clock does not go on either.
+    // A host suspend also stops the monotonic clock.
     const sleeps = this.#random.chance(0.3);
-    trace.add('nemesis', `${paused.id} ${sleeps ? 'sleeps' : 'pauses'}${aloneMs === null ? '' : ' and is cut off'}`);
+    trace.add(
+      'nemesis',
+      `${sleeps ? 'suspending' : 'pausing'}${aloneMs === null ? '' : ' and isolating'} ${paused.id}`,
+    );
     if (sleeps) clock.suspend();
     else clock.pause();
     scheduler.after(pauseMs, () => {
@@ -486,7 +490,7 @@ export class Nemesis {
     scheduler.after(pauseMs + aloneMs, () => network.heal());
   }
 
-  /** Nobody sets the clock of a machine that sleeps: it would look as if no time had passed. */
+  /** Skips suspended hosts: setting their clock back would make the suspend undetectable. */
   #jumpWall({ id, clock }: SimNode): void {
     const byMs = this.#random.between(-20_000, 20_000);
     if (clock === null || clock.asleep) return;
@@ -494,7 +498,7 @@ export class Nemesis {
     clock.jumpWall(byMs);
   }
 
-  /** The answer lets it go on. */
+  /** Pauses a process and returns a function that resumes it. */
   #halt({ clock }: SimNode): () => void {
     clock?.pause();
     return () => clock?.resume();
@@ -516,11 +520,9 @@ export class Nemesis {
     });
   }
 
-  // ------------------------------------------------------------------------------------------------------ slots that move
-
   /**
-   * A few ranges, so that the same slots go back and forth: the first around one that is worked on, some of the others
-   * around none: an old message can do most where nothing has changed since.
+   * Draws a few ranges to move back and forth. The first contains a contended key. Others may be idle, since a replayed
+   * message is most likely to be accepted where nothing has changed.
    */
   #drawRanges(): readonly string[] {
     const random = this.#random;
@@ -541,18 +543,18 @@ export class Nemesis {
     if (map === null || map === undefined || admin === undefined) return;
     const slots = this.#random.pick(this.#ranges);
     const first = Number.parseInt(slots, 10);
-    // Mostly between two shards: what comes back to where it was is what old messages can harm (F60).
+    // Mostly use the same two shards, because slots that return to a shard are vulnerable to old messages.
     const near = this.#random.chance(0.7) ? map.shards.slice(0, 2) : map.shards;
     const others = near.filter((shard) => !shard.slots.some(([from, to]) => from <= first && first <= to));
     if (others.length === 0) return;
     const to = `s${this.#random.pick(others).id}`;
-    // Rounds that come to nothing are what steps can be late of.
+    // Short pause budgets produce abandoned rounds, whose steps can be replayed.
     const maxPauseMs = this.#options.faults.has('late_step') ? this.#random.pick(this.#pausesMs) : LONG_PAUSE_MS;
-    this.#options.trace.add('nemesis', `asks ${node.id} to move ${slots} to ${to}`);
+    this.#options.trace.add('nemesis', `request to ${node.id}: move ${slots} to ${to}`);
     node.clock?.run(() => {
       const asked = admin.move({ slots, to, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
       void this.#calls.track(asked, ASK_MS).then((answer) => {
-        // The shard may have been retired since this node's map was looked at; the refusal is right if it is gone here too.
+        // `not_found` is legitimate if the destination has been retired in the meantime.
         const gone = node.node?.maps.map?.shards.every((shard) => `s${shard.id}` !== to) ?? true;
         this.#heard(answer, gone ? 'not_found' : null);
       });
@@ -566,10 +568,10 @@ export class Nemesis {
     this.#lastReshardMs = scheduler.nowMs;
     const known = node.node?.maps.map?.shards ?? [];
     const owners = known.filter(({ slots }) => slots.length > 0).length;
-    // What a plan has made that was cancelled is to go again.
+    // Usually remove the empty shards that a cancelled plan left behind.
     const shards = owners > 0 && owners < known.length && this.#random.chance(0.7) ? owners : this.#random.int(1, 4);
     const maxPauseMs = this.#random.pick(this.#pausesMs);
-    trace.add('nemesis', `asks ${node.id} for ${shards} shards, pausing for ${maxPauseMs} ms`);
+    trace.add('nemesis', `request to ${node.id}: reshard to ${shards} shards, max pause ${maxPauseMs} ms`);
     node.clock?.run(() => {
       const asked = admin.reshard({ shards, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
       void this.#calls.track(asked, ASK_MS).then((answer) => this.#heard(answer));
@@ -577,13 +579,13 @@ export class Nemesis {
   }
 
   #heard(answer: Answer, also: string | null = null): void {
-    this.#options.trace.add('nemesis', answer.ok ? `plan ${answer.value.id} starts` : `refused: ${answer.error.code}`);
+    this.#options.trace.add('nemesis', answer.ok ? `plan ${answer.value.id} starts` : `rejected: ${answer.error.code}`);
     if (!answer.ok && answer.error.code !== also && !EXPECTED.has(answer.error.code)) {
-      this.#options.failed(`an admin call was refused with ${answer.error.code}: ${answer.error.detail}`);
+      this.#options.failed(`admin call rejected with ${answer.error.code}: ${answer.error.detail}`);
     }
   }
 
-  /** From here on nothing goes wrong any more, and whatever is down comes back. */
+  /** Starts the recovery phase: ends all faults and restarts the nodes that are down. */
   calm(): void {
     this.#active = false;
     this.#coup.end();

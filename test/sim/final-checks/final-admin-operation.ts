@@ -1,6 +1,6 @@
 /**
- * Some runs end with an order that has to be carried out. Amid faults these are seldom possible, and one that gets stuck is set going again by
- * the next crash or the next map: here nothing else happens.
+ * Ends some runs with an admin operation that must complete. During the fault phase a stuck operation goes unnoticed,
+ * because the next crash or map change restarts it.
  */
 import { formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
@@ -9,16 +9,16 @@ import { newestMap } from '../cluster/newest-map.js';
 import { CALM_LIMIT_MS, type Run } from '../cluster/run-context.js';
 
 const LIKELIHOOD = 0.3;
-/** Where there are nodes enough, which is seldom. */
+/** Probability of draining two nodes in the rare clusters that are large enough. */
 const TWO_DRAINS = 0.6;
-/** Several questions to the controller come to nothing meanwhile. */
+/** Long enough for several controller requests to fail. */
 const CUT_OFF_MS = 3_000;
-/** What takes longer ends when the node is back. */
+/** A slower merge finishes after the partition heals. */
 const MERGE_MS = 15_000;
 
 type Order = (run: Run, map: ShardMap, random: SimRandom) => Promise<void>;
 
-/** False: there is none in this run. */
+/** Returns false if this run draws no operation. */
 export async function giveLastOrder(run: Run): Promise<boolean> {
   const { cluster, fail, until } = run;
   const map = newestMap(cluster.nodes)!;
@@ -27,7 +27,7 @@ export async function giveLastOrder(run: Run): Promise<boolean> {
   if (order === null) return false;
   await order(run, map, random);
   if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-    fail(`the last order, ${order.name}, is not carried out: ${cluster.describe()}`);
+    fail(`final admin operation ${order.name} did not complete: ${cluster.describe()}`);
   return true;
 }
 
@@ -41,7 +41,7 @@ function drawOrder(run: Run, map: ShardMap, random: SimRandom): Order | null {
   return shards.every(({ members }) => members.length >= 3) && random.chance(0.5) ? dismissAndCutOff : gather;
 }
 
-/** Of shards that can do without them. */
+/** Returns the corrupt replicas that their shards can spare. */
 const damagedReplicas = ({ cluster }: Run, { shards }: ShardMap): { readonly shard: number; readonly node: string }[] =>
   shards.flatMap(({ id: shard, members }) =>
     members.flatMap(({ node }) =>
@@ -49,7 +49,7 @@ const damagedReplicas = ({ cluster }: Run, { shards }: ShardMap): { readonly sha
     ),
   );
 
-/** What an operator does about a replica that could not be opened (F34). Its node has to be rid of it then. */
+/** Removes a replica that failed to open, as an operator would. Its node must then clean it up. */
 async function dismissDamaged(run: Run, map: ShardMap, random: SimRandom): Promise<void> {
   const { shard, node } = random.pick(damagedReplicas(run, map));
   await dismiss(run, shard, node);
@@ -58,7 +58,7 @@ async function dismissDamaged(run: Run, map: ShardMap, random: SimRandom): Promi
 const isDismissed = ({ cluster }: Run, shard: number, node: string): boolean =>
   !cluster.node(node).node!.maps.membersOf(shard).includes(node);
 
-/** Until the node knows of it. */
+/** Removes a member and waits until its own node's map shows that. */
 export async function dismiss(run: Run, shard: number, node: string): Promise<void> {
   const begun = await ask(run, (admin) => [
     admin.changeMembers({ id: shardName(shard), add: [], remove: [node] }, TIMEOUT_MS),
@@ -67,7 +67,7 @@ export async function dismiss(run: Run, shard: number, node: string): Promise<vo
     run.fail(`${node} stays a member of ${shardName(shard)}`);
 }
 
-/** The emptiest node would be the best place for what the fullest holds, were it not to go, too. */
+/** Drains the fullest node and the emptiest one, which would otherwise be the best destination. */
 async function drainTwo(run: Run, { nodes, shards }: ShardMap): Promise<void> {
   const { cluster, fail, until } = run;
   const load = (id: string): number => shards.filter(({ members }) => members.some(({ node }) => node === id)).length;
@@ -76,10 +76,13 @@ async function drainTwo(run: Run, { nodes, shards }: ShardMap): Promise<void> {
   if (!(await ask(run, (admin) => leaving.map((id) => admin.removeNode({ id }, TIMEOUT_MS))))) return;
   const left = (id: string): boolean => cluster.gone().includes(id) && cluster.node(id).engines.length === 0;
   if (!(await until(() => leaving.every(left), CALM_LIMIT_MS)))
-    fail(`${leaving} have not both left, with nothing on their disks: ${cluster.describe()}`);
+    fail(`${leaving} were not both removed with empty disks: ${cluster.describe()}`);
 }
 
-/** One slot of each shard goes to one of them, which has its own already (F58). Then all do, by keys, of which most have none. */
+/**
+ * Moves one slot of every shard, including the destination's own, to one shard. Sometimes then merges all shards by key
+ * count, although most slots are empty.
+ */
 async function gather(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
   const owners = shards.filter(({ slots }) => slots.length > 0);
   const slots = formatSlots(normalizeSlots(owners.map(({ slots: [range] }) => [range![0], range![0]])));
@@ -92,8 +95,8 @@ async function gather(run: Run, { shards }: ShardMap, random: SimRandom): Promis
 }
 
 /**
- * A node learns that it is a member no longer, and cannot have that confirmed for a while. No later map reminds it; or the shard is retired
- * meanwhile, which it hears while it still asks (F59).
+ * Isolates a node as it learns of its removal from a shard, so that it cannot confirm it. It must keep retrying without
+ * a newer map, and cope with the shard being retired in the meantime.
  */
 async function dismissAndCutOff(run: Run, { shards }: ShardMap, random: SimRandom): Promise<void> {
   const { cluster, network, until } = run;

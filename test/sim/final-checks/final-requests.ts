@@ -1,6 +1,6 @@
 /**
- * When all is calm again every node does what it is asked, and each replica answers by itself what may be stale. The last that anybody
- * writes to a shard has a time to live: nothing but the passing of time makes it go, on each disk (F64).
+ * Checks that, after recovery, nodes accept writes and every replica serves stale reads locally. The last writes to
+ * each shard have a TTL, and must expire on every replica without further traffic.
  */
 import type { KvOutcome } from '../../../src/kv/api/index.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.js';
@@ -14,22 +14,22 @@ export interface LastRequestsOptions {
   readonly scheduler: SimScheduler;
   readonly http: Pick<SimHttp, 'client'>;
   readonly random: SimRandom;
-  /** Those that must serve. */
+  /** The nodes that are required to serve. */
   readonly nodes: readonly SimNode[];
   readonly shards: ShardMap['shards'];
   readonly failed: (what: string) => void;
 }
 
-/** Many times what a disk needs that takes 150 ms for each sync. */
+/** Ample for disks with 150 ms syncs. */
 const TIMEOUT_MS = 3_000;
-/** The second must not be forgotten over the first. */
+/** Two TTLs, to check that the second key is still tracked after the first expires. */
 const TTLS_MS = [300, 700] as const;
-/** Where clocks are wrong a key may live for longer. */
+/** Generous, because clock faults can delay expiry. */
 const GONE_MS = 30_000;
-/** A replica that is moved away ends before the map says so. */
+/** A replica that is moved away stops before the map shows it. */
 const PUBLISHED_MS = 5_000;
 const EVERY_MS = 200;
-/** Of these some are in any shard that has more than a few slots. */
+/** Enough candidate keys for all but the smallest shards to own some. */
 const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
 const CONTEXT = { timeoutMs: TIMEOUT_MS, noForward: true, requestId: 'last' };
 
@@ -52,7 +52,7 @@ export class LastRequests {
       await Promise.all(keys.map((key, i) => this.#outlast(shard, key, TTLS_MS[i]!, random.pick(nodes).id)));
     });
     Promise.all(running)
-      .catch((error: unknown) => failed(`in a calm cluster ${(error as Error).message}`))
+      .catch((error: unknown) => failed(`after recovery, ${(error as Error).message}`))
       .finally(() => {
         this.#over = true;
       });
@@ -63,7 +63,7 @@ export class LastRequests {
     const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     try {
       await client.put(key, 'last', { ttl }).catch((error: unknown) => {
-        throw new Error(`${asked} refuses a write to ${shardName(id)}: ${(error as Error).message}`);
+        throw new Error(`${asked} rejected a write to ${shardName(id)}: ${(error as Error).message}`);
       });
     } finally {
       client.close();
@@ -80,15 +80,15 @@ export class LastRequests {
       if (outcome.kind === 'missing') return;
       if (outcome.kind === 'failed') {
         if (await this.#hasLeft(node, shard)) return;
-        throw new Error(`${node.id} refuses a stale read: ${outcome.error.detail}`);
+        throw new Error(`${node.id} rejected a stale read: ${outcome.error.detail}`);
       }
       if (scheduler.nowMs > endMs)
-        throw new Error(`${node.id} still has ${key}, which was to live for less than a second, after ${GONE_MS} ms`);
+        throw new Error(`${node.id} still has ${key} after ${GONE_MS} ms, despite a TTL under 1 s`);
       await this.#rest();
     }
   }
 
-  /** The controller evens out replicas at any time. */
+  /** True if the controller has moved the replica off this node, which it may do at any time. */
   async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
     const { nodes, scheduler } = this.#options;
     const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);

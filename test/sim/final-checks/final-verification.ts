@@ -1,7 +1,6 @@
 /**
- * At the end of a run the product looks for itself whether all is as it should be: replicas record by record, and what a plan
- * has proved, whatever has moved since. After all that has happened it must find nothing, but on a disk that was made to rot,
- * and it must have compared every replica whose node need not be excused.
+ * Runs the product's own verification of replicas and plan receipts. It must reach every undamaged replica and report
+ * differences only on deliberately corrupted disks.
  */
 import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
@@ -9,12 +8,12 @@ import { hostsOf, newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
 
 export interface FinalVerificationOptions {
-  /** Who is asked. */
+  /** The node that receives the request. */
   readonly node: SimNode;
-  /** One of those whose receipts are kept; null: there is none. */
+  /** A plan whose receipts are still retained, or null. */
   readonly plan: string | null;
   readonly nodes: readonly SimNode[];
-  /** Whose records are compared; missing: all. */
+  /** Shards to compare. Default: all. */
   readonly shards?: readonly number[];
 }
 
@@ -26,7 +25,7 @@ export class FinalVerification {
   readonly #options: FinalVerificationOptions;
   #view: VerifyView | null = null;
   #refusal: string | null = null;
-  /** When it began. */
+  /** The map when the verification started. */
   #map: ShardMap | null = null;
 
   constructor(options: FinalVerificationOptions) {
@@ -63,8 +62,8 @@ export class FinalVerification {
   }
 
   /**
-   * A replica was sent a snapshot instead of the mark, and said so: logs are tiny in some runs. That is no fault, but what it has
-   * must have been compared in the end.
+   * True if a replica skipped the checkpoint by installing a snapshot. That is legitimate with tiny logs, but the
+   * replica still has to be compared.
    */
   get toBeRepeated(): boolean {
     const missed = (this.#view?.shards ?? []).flatMap(({ replicas }) =>
@@ -73,10 +72,10 @@ export class FinalVerification {
     return this.verdict() !== null && missed.some(({ detail }) => /replaced by a snapshot/.test(detail ?? ''));
   }
 
-  /** What is wrong, or null. */
+  /** Returns the violation, or null. */
   verdict(): string | null {
     const view = this.#view;
-    if (view === null) return `the final verification was refused: ${this.#refusal}`;
+    if (view === null) return `final verification rejected: ${this.#refusal}`;
     const { shards, state, reason } = view;
     if (state !== 'done') return `the final verification ${state}: ${reason}`;
     for (const { id, differences, replicas } of shards) {
@@ -85,12 +84,12 @@ export class FinalVerification {
       const missed = replicas.find(
         ({ state, node }) => state !== 'read' && !this.#isHarmed(node) && !this.#hasMoved(id, node),
       );
-      if (missed !== undefined) return `the final verification of ${id} passed over ${missed.node}: ${missed.detail}`;
+      if (missed !== undefined) return `the final verification of ${id} skipped ${missed.node}: ${missed.detail}`;
     }
     return this.verdictOnPlan();
   }
 
-  /** The same, whichever replicas it has reached. */
+  /** Checks only the plan's receipts, regardless of which replicas were reached. */
   verdictOnPlan(): string | null {
     const plan = this.#view?.plan;
     const odd = plan?.differences.find((one) => one.nodes.length === 0 || !this.#isRot(one));
@@ -98,7 +97,7 @@ export class FinalVerification {
     return null;
   }
 
-  /** The node has got or lost its replica meanwhile: the controller evens them out at any time. */
+  /** True if the node gained or lost this replica since the start. The controller may rebalance at any time. */
   #hasMoved(name: string, node: string): boolean {
     const shard = this.#map?.shards.find(({ id }) => shardName(id) === name)?.id;
     if (shard === undefined) return false;

@@ -1,4 +1,4 @@
-/** At the end of every run: what cannot be, or would leave data on one disk, is asked for. None of it may be taken. */
+/** Checks that admin requests that are impossible, or would leave data on a single disk, are rejected. */
 import type { AdminService, Result } from '../../../src/kv/node/index.js';
 import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
 import { answersOf, TIMEOUT_MS } from '../cluster/admin-calls.js';
@@ -12,11 +12,11 @@ export async function giveImpossibleOrders(run: Run): Promise<void> {
   const answers = await answersOf(run, (admin) => orders.map(([, order]) => order(admin)));
   for (const [i, answer] of (answers ?? []).entries()) {
     if (answer.ok || answer.error.code === 'internal')
-      run.fail(`an order for ${orders[i]![0]} is ${answer.ok ? 'taken' : `answered ${answer.error.detail}`}`);
+      run.fail(`request for ${orders[i]![0]} ${answer.ok ? 'was accepted' : `failed: ${answer.error.detail}`}`);
   }
 }
 
-/** By what they ask for. */
+/** Keyed by description. */
 function impossibleOrders({ nodes, shards }: ShardMap): Orders {
   const shard = shardName(shards[0]!.id);
   const [first, ...others] = shards[0]!.members.map(({ node }) => node);
@@ -25,12 +25,13 @@ function impossibleOrders({ nodes, shards }: ShardMap): Orders {
   return {
     'a shard of one replica': (admin) => admin.changeMembers({ id: shard, add: [], remove: others }, TIMEOUT_MS),
     'a second replica on a node': (admin) => admin.changeMembers({ id: shard, add: [first!], remove: [] }, TIMEOUT_MS),
-    'a replica on a stranger': (admin) => admin.changeMembers({ id: shard, add: ['stranger'], remove: [] }, TIMEOUT_MS),
-    'a stranger as a leader': (admin) => admin.transferLeader({ id: shard, to: 'stranger' }, TIMEOUT_MS),
+    'a replica on an unknown node': (admin) =>
+      admin.changeMembers({ id: shard, add: ['stranger'], remove: [] }, TIMEOUT_MS),
+    'an unknown node as leader': (admin) => admin.transferLeader({ id: shard, to: 'stranger' }, TIMEOUT_MS),
     'no shards': (admin) => admin.reshard({ shards: 0, dry_run: false }, TIMEOUT_MS),
     'a new shard of one replica': (admin) => admin.reshard({ ...grow, replicas: 1 }, TIMEOUT_MS),
     'more replicas than nodes': (admin) => admin.reshard({ ...grow, replicas: nodes.length + 1 }, TIMEOUT_MS),
     'a new shard on one node': (admin) => admin.reshard({ ...grow, exclude_nodes: allButOne }, TIMEOUT_MS),
-    'slots in a shard that never was': (admin) => admin.move({ slots: '0', to: 's9999', dry_run: false }, TIMEOUT_MS),
+    'a move to an unknown shard': (admin) => admin.move({ slots: '0', to: 's9999', dry_run: false }, TIMEOUT_MS),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * In some runs the node that has stopped at the end stays away until it is called down, twice, and the cluster gets more shards meanwhile.
- * Amid faults hardly any node is away for so long, and then seldom where a new shard has a choice of nodes.
+ * In some runs, keeps a node stopped until it is declared down, twice, and adds shards during the second outage.
+ * Outages in the fault phase are rarely long enough to affect placement.
  */
 import { ask, TIMEOUT_MS } from '../cluster/admin-calls.js';
 import { newestMap } from '../cluster/newest-map.js';
@@ -8,7 +8,7 @@ import { CALM_LIMIT_MS, type Run } from '../cluster/run-context.js';
 import type { SimNode } from '../cluster/sim-node.js';
 
 const LIKELIHOOD = 0.25;
-/** A node is called down after ten seconds of silence. */
+/** A node is declared down after 10 s of silence. */
 const AWAY_MS = 15_000;
 const MORE_SHARDS = 2;
 
@@ -33,6 +33,6 @@ export async function stayAway(run: Run, node: SimNode): Promise<void> {
 async function comeBack({ cluster, fail, until }: Run, node: SimNode): Promise<boolean> {
   node.start();
   const back = await until(() => cluster.inOrder(), CALM_LIMIT_MS);
-  if (!back) fail(`no order after ${node.id} has come back: ${cluster.describe()}`);
+  if (!back) fail(`cluster did not settle after ${node.id} returned: ${cluster.describe()}`);
   return back;
 }

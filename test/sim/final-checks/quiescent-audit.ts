@@ -1,4 +1,4 @@
-/** What must hold of a cluster that has come to rest: of its owners, members, logs and rows. */
+/** Audits slot ownership, membership, logs and rows once the cluster is quiescent. */
 import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/store/index.js';
 import type { EngineRow } from '../../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.js';
@@ -18,16 +18,16 @@ import type { CommittedLog } from '../invariants/replication/committed-log.js';
 import { FinalVerification } from './final-verification.js';
 import { handOver } from './leader-transfer.js';
 
-/** As long as nothing of these is written, a shard is at rest. */
+/** A shard is quiescent once its log has not grown for this long. */
 const QUIET_MS = 2_000;
-/** Leaders have been known for longer, and what was lost on the way is asked again with each heartbeat. */
+/** No read should wait this long: leaders are stable, and lost read rounds are retried with each heartbeat. */
 const READ_LIMIT_MS = 5_000;
-/** Until every replica has been compared. */
+/** Attempts allowed for a verification to reach every replica. */
 const VERIFICATIONS_MAX = 5;
-/** Shards look for what is due ten times a second. */
+/** Generous, since shards scan for expired keys ten times a second. */
 const OVERDUE_MS = 10_000;
 
-/** With what its invariants have gathered on the way. */
+/** A run together with the data that its invariants have collected. */
 export interface AuditedRun extends Run {
   readonly seed: number;
   readonly committed: CommittedLog;
@@ -39,7 +39,7 @@ export interface AuditedRun extends Run {
   readonly clocksAreTrue: boolean;
 }
 
-/** Nothing goes wrong and nobody asks for anything any more: what is there now is what has come of it all. */
+/** Runs all audits. Faults and the workload must have stopped. */
 export async function auditAtRest(run: AuditedRun): Promise<void> {
   const { cluster, fail, oldMaps } = run;
   const refused = run.refused.fault((group, at) => run.committed.termAt(group, at));
@@ -51,10 +51,10 @@ export async function auditAtRest(run: AuditedRun): Promise<void> {
     const wrong = oldMaps.recall(replica.machine as ControllerStateMachine);
     if (wrong !== null) fail(`${wrong} (${node})`);
   }
-  // Where clocks go wrong nobody can tell when a key was due.
+  // With clock faults, a key's true expiry time is unknown.
   if (run.clocksAreTrue) await nothingOverdue(run);
   await handOver(run);
-  if (!(await quiet(run))) return fail(`a shard that nobody uses does not come to rest`);
+  if (!(await quiet(run))) return fail('an idle shard keeps writing to its log');
   askTheOwners(run);
   for (const view of cluster.replicas()) {
     if (view.replica.damage !== null || !cluster.isSound(cluster.node(view.node))) continue;
@@ -63,11 +63,11 @@ export async function auditAtRest(run: AuditedRun): Promise<void> {
     if (view.group !== 0) await readRows(run, view);
   }
   await rotIsNoticed(run);
-  // It reads all that the invariants have just read: in every other seed, so that there is time for more of them.
+  // Verification rereads the same rows, so only every other seed pays for it.
   if (run.seed % 2 === 0) await verify(run);
 }
 
-/** None forgotten: at the end every slot is served, by the shard that the map names. */
+/** Every shard serves exactly the slots that the map assigns to it. */
 function allOwned({ cluster, fail }: Run): void {
   const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
@@ -80,26 +80,24 @@ function allOwned({ cluster, fail }: Run): void {
   }
 }
 
-/** Each group's configuration is what the map says, and nothing is left of a change. */
+/** Every group's Raft configuration matches the map, with no change in progress. */
 function membersAgree({ cluster, fail }: Run): void {
   const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
   for (const [group, { members, joining }] of groupsOf(controller.map()!)) {
     if (joining.length > 0)
-      fail(`${joining.map(({ node }) => node)} are to join group ${group}, and nobody sees to it`);
+      fail(`${joining.map(({ node }) => node)} still joining group ${group} with no change in progress`);
     const { voters, outgoing, learners } = leaders.find((view) => view.group === group)!.replica.conf;
     const found = voters.map(({ node, id }) => `${node} ${id}`).sort();
     const due = members.map(({ node, replica }) => `${node} ${replica}`).sort();
     if (outgoing.length + learners.length > 0 || found.join() !== due.join())
-      fail(
-        `members of group ${group} are ${found.join(', ')} (and ${outgoing.length} that go, ${learners.length} learners); the map says ${due.join(', ')}`,
-      );
+      fail(`group ${group} has voters ${found} (${outgoing.length} outgoing, ${learners.length} learners), not ${due}`);
   }
 }
 
-/** Shards at rest write nothing: once what had a time to live has gone, their logs grow no more. */
+/** Waits until no shard log grows. An idle shard writes nothing once its keys with a TTL have expired. */
 function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
-  // What is remembered of writes goes some minutes after them, and that is written, too.
+  // In a long run, expiring idempotency records also cause writes.
   const expiringMs = scheduler.nowMs > IDEMPOTENCY_TTL_MS ? IDEMPOTENCY_TTL_MS : 0;
   let ends = '';
   let sinceMs = scheduler.nowMs;
@@ -115,7 +113,7 @@ function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
   }, CALM_LIMIT_MS + expiringMs);
 }
 
-/** What a node has heard of slots before its map said so must not outlive what it was about. */
+/** Every node routes every slot to its owner, so no outdated ownership hint remains. */
 function askTheOwners({ cluster, fail }: Run): void {
   const nodes = cluster.nodes.filter((node) => cluster.isSound(node) && node.node !== null);
   const newest = newestMap(nodes);
@@ -124,21 +122,21 @@ function askTheOwners({ cluster, fail }: Run): void {
       for (const [first, last] of shard.slots) {
         for (let slot = first; slot <= last; slot++) {
           const asked = node!.maps.ownerOf(slot);
-          if (asked !== shard.id) return fail(`${id} asks s${asked} for slot ${slot}, which s${shard.id} owns`);
+          if (asked !== shard.id) return fail(`${id} routes slot ${slot} to s${asked}, but s${shard.id} owns it`);
         }
       }
     }
   }
 }
 
-/** Whoever has asked while things went wrong has long been told something. */
+/** No read from the fault phase is still waiting. */
 function allAnswered({ scheduler, fail, queues }: AuditedRun, { node, group, replica }: ReplicaView): void {
   const askedMs = queues.oldestReadMs(replica);
   const waitsMs = askedMs === null ? 0 : scheduler.nowMs - askedMs;
   if (waitsMs > READ_LIMIT_MS) fail(`a read of ${nameOf(group)} has waited at ${node} for ${waitsMs.toFixed(0)} ms`);
 }
 
-/** What the rows have is forgotten by the log, but for the limit and the last entry. Pages of long ago may arrive even now, and be refused. */
+/** The log is compacted to about its limit. Polls, because replayed pages may still arrive and be rejected. */
 async function logIsShort(
   { until, fail, snapshotLogBytes }: AuditedRun,
   { node, group, replica }: ReplicaView,
@@ -150,7 +148,7 @@ async function logIsShort(
     return kept.reduce((sum, size) => sum + size, 0) <= 2 * snapshotLogBytes + Math.max(...kept, 0);
   };
   if (!(await until(isShort, CALM_LIMIT_MS)))
-    fail(`${node} keeps ${sizes()} bytes of the log of ${nameOf(group)}, and ${snapshotLogBytes} are the limit`);
+    fail(`${node} keeps entries of ${sizes()} bytes for ${nameOf(group)}; the limit is ${snapshotLogBytes}`);
 }
 
 async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
@@ -167,21 +165,21 @@ async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
     (error: Error) => fail(`the rows of s${group} on ${node} cannot be read: ${error.stack}`),
   );
   if (!(await until(() => rows !== null, CALM_LIMIT_MS))) return;
-  // Something had a longer time to live: the rows are of before it went.
+  // A key expired during the read, so the rows are out of date.
   if (replica.applied !== applied) return readRows(run, view);
   const machine = replica.machine as KvStateMachine;
   const wrong = faultAtRest(rows!, machine, (slot) => verdicts.placeOf(group, slot));
-  if (wrong !== null) fail(`rows at rest: s${group} on ${node}: ${wrong}`);
+  if (wrong !== null) fail(`row consistency: s${group} on ${node}: ${wrong}`);
 }
 
-/** A log that is busy has a tail that may be torn: there has to be a moment in which it has none. */
+/** Log corruption is detected. Polls, because an unsynced tail may legitimately be treated as torn. */
 async function rotIsNoticed({ cluster, random, until, fail }: Run): Promise<void> {
   const node = random.fork('node that rots').pick(cluster.nodes.filter((one) => cluster.isSound(one)));
   const fault = (): string | null => unnoticedRot(node.logFiles(), random.fork('rot'));
   if (fault() !== null && !(await until(() => fault() === null, QUIET_MS))) fail(`${node.id}: ${fault()}`);
 }
 
-/** What has had its time goes from the disk, whoever asks for it. Before any hand-over: a new leader looks at all rows anew. */
+/** Expired keys are deleted without being read. Must run before leadership transfers, since a new leader rescans. */
 async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise<void> {
   const byMs = Math.floor(SIM_EPOCH_MS + scheduler.nowMs - OVERDUE_MS);
   const kept = (): string[] =>
@@ -191,10 +189,10 @@ async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise
       return key === null ? [] : [`s${group} on ${node} keeps ${key}`];
     });
   if (kept().length > 0 && !(await until(() => kept().length === 0, OVERDUE_MS)))
-    fail(`long after its time ${kept().join(', ')}`);
+    fail(`expired keys were not deleted: ${kept().join(', ')}`);
 }
 
-/** The product's own word on it. */
+/** Runs the product's own verification. */
 async function verify(run: Run): Promise<void> {
   const { cluster, until, fail } = run;
   const leader = leaderOf(cluster.replicas(), 0)!;
@@ -203,7 +201,7 @@ async function verify(run: Run): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     const verification = new FinalVerification({ node, plan: id, nodes: cluster.nodes });
     verification.begin();
-    if (!(await until(() => verification.over, CALM_LIMIT_MS))) return fail('the final verification goes on');
+    if (!(await until(() => verification.over, CALM_LIMIT_MS))) return fail('final verification timed out');
     if (attempt < VERIFICATIONS_MAX && verification.toBeRepeated) continue;
     const wrong = verification.verdict();
     if (wrong !== null) fail(wrong);
@@ -211,7 +209,7 @@ async function verify(run: Run): Promise<void> {
   }
 }
 
-/** Mostly not the latest: what it has moved may have come back since (F60). */
+/** Picks any retained plan. Older ones are interesting because their slots may have moved back since. */
 function planToVerify({ random }: Run, machine: ControllerStateMachine): string | null {
   const last = Number(machine.latestPlan()?.id.slice(1) ?? 0);
   const ids = Array.from({ length: last }, (_, i) => `p${i + 1}`);

@@ -1,23 +1,23 @@
 /**
- * Rules of Raft that are judged by what a consensus core is told and what it answers. Most breaches of them do harm only where several
- * other things go wrong in the same moment: the breach itself comes about far more often.
+ * Lets invariants observe the input and output of every Raft core. Breaking a Raft rule is much easier to detect than
+ * the damage it causes, which usually needs several other faults at once.
  */
 import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
 import { before, standIn, withStandIns } from '../common/spy.js';
 
-/** A core is one life of one replica. */
+/** A restarted replica has a new core. */
 export interface CoreListener {
-  /** It is about to be asked for a ReadIndex. */
+  /** Called before the core handles a ReadIndex request. */
   asked?(core: RaftCore, context: number): void;
-  /** It is about to be given this message. */
+  /** Called before the core handles a message. */
   heard?(core: RaftCore, message: Message): void;
-  /** It has taken a change of members that was found due under the configuration of this index. */
+  /** Called when the core accepts a configuration change that was based on the configuration at index `seenAt`. */
   tookChange?(core: RaftCore, seenAt: number | null): void;
   said(core: RaftCore, ready: Ready): void;
 }
 
 export function overhearingCores<T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> {
-  // Bound once: looking them up in objects of a dozen classes, for each message, costs as much as most of them do.
+  // Bound once, because a megamorphic lookup per message costs as much as most listeners do.
   const hearers = listeners.flatMap((listener) => listener.heard?.bind(listener) ?? []);
   const readers = listeners.map((listener) => listener.said.bind(listener));
   return withStandIns(run, [
@@ -56,6 +56,6 @@ export function overhearingCores<T>(listeners: readonly CoreListener[], run: () 
   ]);
 }
 
-/** A majority of each half of a joint configuration (section 4.3). Not the product's own count: that is what is judged. */
+/** True for a majority of both halves of a joint configuration. Deliberately independent of the code under test. */
 export const isQuorum = ({ voters, outgoing }: ConfState, counts: (id: number) => boolean): boolean =>
   [voters, outgoing].every((half) => half.length === 0 || 2 * half.filter(({ id }) => counts(id)).length > half.length);

@@ -1,4 +1,4 @@
-/** What must hold all along. One invariant, one file; each sees the whole cluster and says what is wrong, or nothing. */
+/** The interface of invariants over replica state, and helpers that they share. */
 import type { Replica } from '../../../src/raft/index.js';
 
 export interface ReplicaView {
@@ -7,36 +7,36 @@ export interface ReplicaView {
   readonly replica: Replica;
 }
 
-/** Of this group, in office by its own account; there may be a newer one. */
+/** Returns any ready leader of the group, possibly a deposed one. */
 export const leaderOf = (views: readonly ReplicaView[], group: number): ReplicaView | undefined =>
   views.find((view) => view.group === group && view.replica.isReadyLeader);
 
-/** The others have been deposed and do not know it yet, such as one whose process is paused. */
+/** Returns the ready leader with the highest term. */
 export const newestLeaderOf = (views: readonly ReplicaView[], group: number): ReplicaView | undefined =>
   views
     .filter((view) => view.group === group && view.replica.isReadyLeader)
     .reduce<ReplicaView | undefined>((a, b) => (a === undefined || b.replica.term > a.replica.term ? b : a), undefined);
 
 /**
- * Its state is that of its applied index. Not while it goes over to a snapshot; one that comes in may be of a leader who has been
- * deposed, and so stay half done for long: a replica that leads has gone over to none.
+ * True if the replica's state matches its applied index: it is neither corrupt nor switching to a snapshot. A leader
+ * never switches, although it may still have a half-received snapshot from its predecessor.
  */
 export const isWhole = ({ damage, snapshotIncoming, role }: Replica): boolean =>
   damage === null && (!snapshotIncoming || role === 'leader');
 
 export interface ClusterState {
   readonly nowMs: number;
-  /** Replicas of processes that run, paused ones too. */
+  /** Replicas of all running processes, including paused ones. */
   readonly replicas: readonly ReplicaView[];
-  /** Those whose role, term, log or state machine moved since this invariant was asked last. */
+  /** Replicas whose role, term, log or state machine changed since this invariant's previous check. */
   readonly changed: readonly ReplicaView[];
 }
 
 export interface Invariant {
   readonly name: string;
-  /** Of one that is checked often: called as often, also while no replica changes. */
+  /** For periodic invariants: called every period, even if no replica has changed. */
   look?(): void;
-  /** null: holds. */
+  /** Returns the violation, or null. */
   check(state: ClusterState): string | null;
 }
 

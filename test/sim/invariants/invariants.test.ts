@@ -1,4 +1,3 @@
-/** Each of these invariants is shown a cluster in which it does not hold: a check that cannot fail is no check. */
 import { describe, expect, it } from 'vitest';
 import { type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type LogWrite, type RecoveredGroup, type Replica } from '../../../src/raft/index.js';
@@ -36,11 +35,11 @@ function ask(invariant: Invariant, seen: ReplicaView): string | null {
   return invariant.check(state);
 }
 
-describe('F2: leaders commit in their own term', () => {
+describe('OwnTermCommits', () => {
   it.each([
     [10, null],
     [9, expect.stringContaining('in term 3, and has committed up to entry 9 of term 2')],
-  ])('one whose own entries begin at 10 goes from 8 to %i', (commit, verdict) => {
+  ])('checks a commit from 8 to %i when the term starts at 10', (commit, verdict) => {
     const replica = { role: 'leader', term: 3, commit: 8, termAt: (at: number) => (at < 10 ? 2 : 3) };
     const invariant = new OwnTermCommits();
     expect(ask(invariant, view(replica))).toBeNull();
@@ -49,7 +48,7 @@ describe('F2: leaders commit in their own term', () => {
   });
 });
 
-describe('F24: outdated replicas make room', () => {
+describe('OutdatedReplicas', () => {
   const map = { shards: [{ id: 1, joining: [{ node: 'n1', replica: 17 }] }] } as unknown as ShardMap;
   const afterLong = (id: number, reached: boolean, gone = false): string | null => {
     const invariant = new OutdatedReplicas({
@@ -62,35 +61,35 @@ describe('F24: outdated replicas make room', () => {
     return invariant.check({ nowMs: 16_000, replicas, changed: [] });
   };
 
-  it('lets a node keep the one that its map means, and another while it cannot ask', () => {
+  it('accepts the current replica, and an outdated one while the controller is unreachable', () => {
     expect(afterLong(17, true)).toBeNull();
     expect(afterLong(3, false)).toBeNull();
   });
 
-  it('lets a node that has left the cluster keep what it has', () => {
+  it('ignores a removed node', () => {
     expect(afterLong(3, true, true)).toBeNull();
   });
 
-  it('notices one that stays', () => {
+  it('detects an outdated replica that stays', () => {
     expect(afterLong(3, true)).toMatch(/n1 keeps replica 3 of s1/);
   });
 });
 
-describe('F9: stable is durable', () => {
-  it('notices an entry that counts as synced because the one that it has replaced was', () => {
+describe('StableIsDurable', () => {
+  it('detects an entry marked stable by the sync of the entry it replaced', () => {
     const seen = view({ applied: 5, lastIndex: 9, status: () => ({ firstIndex: 8, stableIndex: 8 }), termAt: () => 3 });
     const onDisk = (held: number) => new StableIsDurable((_node, _group, _index, term) => term === held);
     expect(ask(onDisk(3), seen)).toBeNull();
-    expect(ask(onDisk(2), seen)).toMatch(/n1 takes entry 8 of s1, of term 3, for synced/);
+    expect(ask(onDisk(2), seen)).toMatch(/n1 marks entry 8 of s1, of term 3, stable/);
   });
 
-  it('does not take a snapshot that replaces a longer log for an entry', () => {
+  it('ignores a snapshot that replaces a longer log', () => {
     const seen = view({ applied: 5, lastIndex: 8, status: () => ({ firstIndex: 9, stableIndex: 8 }), termAt: () => 3 });
     expect(ask(new StableIsDurable(() => false), seen)).toBeNull();
   });
 });
 
-describe('leader append-only', () => {
+describe('LeaderAppendOnly', () => {
   const replica = { role: 'leader', term: 3, lastIndex: 10, terms: new Map([[10, 3]]) };
   const seen = view({
     get role() {
@@ -105,7 +104,7 @@ describe('leader append-only', () => {
     termAt: (at: number) => replica.terms.get(at) ?? null,
   });
 
-  it('lets a leader add, and a follower lose what nobody committed', () => {
+  it('accepts appends on a leader and truncation on a follower', () => {
     const invariant = new LeaderAppendOnly();
     expect(ask(invariant, seen)).toBeNull();
     replica.lastIndex = 12;
@@ -115,7 +114,7 @@ describe('leader append-only', () => {
     expect(ask(invariant, seen)).toBeNull();
   });
 
-  it('notices a leader that loses an entry, or holds another one in its place', () => {
+  it('detects a leader that removes or overwrites an entry', () => {
     Object.assign(replica, { role: 'leader', term: 5, lastIndex: 12 });
     const shorter = new LeaderAppendOnly();
     expect(ask(shorter, seen)).toBeNull();
@@ -125,11 +124,11 @@ describe('leader append-only', () => {
     const other = new LeaderAppendOnly();
     expect(ask(other, seen)).toBeNull();
     replica.terms.set(12, 5);
-    expect(ask(other, seen)).toMatch(/entry 12 has become one of term 5, it was of term 3/);
+    expect(ask(other, seen)).toMatch(/entry 12 changed from term 3 to 5/);
   });
 });
 
-describe('F37: leaders with a slow disk give way', () => {
+describe('SlowDiskStepDown', () => {
   const log = { role: 'leader', damage: null, commit: 9, stableIndex: 9, term: 3 };
   const replica = {
     get isLeader() {
@@ -140,13 +139,13 @@ describe('F37: leaders with a slow disk give way', () => {
   const look = (invariant: Invariant, nowMs: number): string | null =>
     invariant.check({ nowMs, replicas: [view(replica)], changed: [] });
 
-  it('lets them be late for a while, and followers for as long as it takes', () => {
+  it('limits how long a leader, but not a follower, may lag', () => {
     const invariant = new SlowLeaders(() => false);
     expect(look(invariant, 0)).toBeNull();
     log.commit = 12;
     expect(look(invariant, 100)).toBeNull();
     expect(look(invariant, 2_600)).toBeNull();
-    expect(look(invariant, 2_800)).toMatch(/n1 leads s1, whose entry 12 was committed 2700 ms ago/);
+    expect(look(invariant, 2_800)).toMatch(/n1 leads s1 but has not synced entry 12, committed 2700 ms ago/);
     log.stableIndex = 12;
     log.commit = 15;
     expect(look(invariant, 2_900)).toBeNull();
@@ -154,7 +153,7 @@ describe('F37: leaders with a slow disk give way', () => {
     expect(look(invariant, 9_000)).toBeNull();
   });
 
-  it('lets them be later where the others take long, too', () => {
+  it('extends the limit if the quorum is slow too', () => {
     Object.assign(log, { role: 'leader', commit: 20, lastIndex: 21, stableIndex: 20 });
     const invariant = new SlowLeaders(() => false);
     expect(look(invariant, 0)).toBeNull();
@@ -164,7 +163,7 @@ describe('F37: leaders with a slow disk give way', () => {
     expect(look(invariant, 6_300)).not.toBeNull();
   });
 
-  it('does not count the time in which they sleep', () => {
+  it('excludes time spent paused', () => {
     Object.assign(log, { role: 'leader', commit: 20, stableIndex: 15 });
     let asleep = false;
     const invariant = new SlowLeaders(() => asleep);
@@ -177,7 +176,7 @@ describe('F37: leaders with a slow disk give way', () => {
   });
 });
 
-describe('F13: no clock decides alone', () => {
+describe('ClusterTimeBound', () => {
   const machine = new KvStateMachine();
   const looks = (clocksMs: readonly number[], clockMs: number): string | null => {
     Object.defineProperty(machine, 'clockMs', { value: clockMs, configurable: true });
@@ -185,17 +184,17 @@ describe('F13: no clock decides alone', () => {
     return ask(invariant, view({ machine }));
   };
 
-  it('lets shards keep to the median, and follow two that are ahead', () => {
+  it('accepts a shard that follows the median clock', () => {
     expect(looks([10_000, 30_000, 9_000], 10_700)).toBeNull();
     expect(looks([10_000, 30_000, 15_000], 15_700)).toBeNull();
   });
 
-  it('notices a shard that follows the only one that is ahead', () => {
+  it('detects a shard that follows a single fast clock', () => {
     expect(looks([10_000, 30_000, 9_000], 29_000)).toMatch(/s1 on n1 is 19000 ms ahead/);
   });
 });
 
-describe('leaders with a full disk', () => {
+describe('FullDiskStepDown', () => {
   const voters = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
   const members = voters.map(({ id }) => ({
     id,
@@ -216,7 +215,7 @@ describe('leaders with a full disk', () => {
     reaches: (_, to) => to !== cut,
     asleep: () => false,
   });
-  /** What it says first in this time. */
+  /** Returns the first violation in the period. */
   const look = (fromMs: number, toMs: number): string | null => {
     const replicas = members.map((member) => ({ ...view(member), node: `n${member.id}` }));
     for (let nowMs = fromMs; nowMs <= toMs; nowMs += 100) {
@@ -226,14 +225,14 @@ describe('leaders with a full disk', () => {
     return null;
   };
 
-  it('have some time to find out that the others have room', () => {
+  it('detects a leader that stays too long after a rejection', () => {
     expect(look(0, 9_000)).toBeNull();
     invariant.refused(view(members[0]).replica);
     expect(look(10_000, 13_500)).toBeNull();
     expect(look(13_600, 13_600)).toMatch(/n1 has led s1 for 3600 ms with a full disk/);
   });
 
-  it('may stay where one of two others has no room, is not there, or takes nothing', () => {
+  it('lets the leader stay if a follower is full, unreachable or stalled', () => {
     full.add('n2');
     expect(look(14_000, 18_000)).toBeNull();
     full.delete('n2');
@@ -248,7 +247,7 @@ describe('leaders with a full disk', () => {
   });
 });
 
-describe('committed is durable on a majority', () => {
+describe('DurableMajority', () => {
   const voters = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
   const outgoing = ['n3', 'n4', 'n5'].map((node, i) => ({ id: i + 3, node }));
   const leader = (commit: number, conf: object) =>
@@ -261,12 +260,12 @@ describe('committed is durable on a majority', () => {
     expect(ask(held(['n1', 'n3', 'n4']), leader(9, { outgoing }))).toBeNull();
   });
 
-  it('notices one of three, and a half that lacks it', () => {
-    expect(ask(held(['n2']), leader(9, {}))).toMatch(/entry 9 of s1 for committed, which is durable on n2 only/);
+  it('detects a minority, also in one half of a joint configuration', () => {
+    expect(ask(held(['n2']), leader(9, {}))).toMatch(/committed entry 9 of s1, durable on n2 only/);
     expect(ask(held(['n1', 'n2']), leader(9, { outgoing }))).toMatch(/durable on no node only/);
   });
 
-  it('goes by the configuration under which it was committed, and by who committed it', () => {
+  it('uses the configuration at commit time, and ignores inherited commits', () => {
     const four = { voters: [...voters, { id: 4, node: 'n4' }], outgoing: [] };
     const replica = { role: 'leader', commit: 8, termAt: () => 4, conf: { voters, outgoing: [] } };
     const invariant = held(['n1', 'n2']);
@@ -274,7 +273,7 @@ describe('committed is durable on a majority', () => {
     const growing = { ...replica };
     const seen = view(growing);
     expect(ask(invariant, seen)).not.toBeNull();
-    // Entry 9 makes a fourth voter: with it two are no majority any more.
+    // Entry 9 adds a fourth voter, after which two are no longer a majority.
     Object.assign(growing, { commit: 9, conf: four });
     expect(ask(invariant, seen)).toBeNull();
     const heir = { ...replica, role: 'follower', commit: 9, conf: four };
@@ -285,24 +284,24 @@ describe('committed is durable on a majority', () => {
   });
 });
 
-describe('what is applied is durable here', () => {
+describe('AppliedIsDurable', () => {
   const applied = (at: number) => view({ applied: at, termAt: (i: number) => (i < 7 ? null : 4) });
   const upTo = (last: number) =>
     new AppliedIsDurable((node, group, at, term) => node === 'n1' && group === 1 && at <= last && term === 4);
 
-  it('accepts what the disk holds, and what is compacted', () => {
+  it('accepts durable and compacted entries', () => {
     expect(ask(upTo(9), applied(9))).toBeNull();
     expect(ask(upTo(0), applied(6))).toBeNull();
   });
 
-  it('F9 notices what has been applied before its own sync', () => {
+  it('detects an entry applied before it is synced', () => {
     const invariant = upTo(9);
     expect(ask(invariant, applied(9))).toBeNull();
     expect(ask(invariant, applied(10))).toMatch(/n1 has applied entry 10 of s1, of term 4, which its disk may lose/);
   });
 });
 
-describe('what a log said is durable', () => {
+describe('DurableLog', () => {
   const entry = (index: number, term: number) => ({ index, term, kind: 0, data: Buffer.alloc(0) }) as unknown as Entry;
   const write = (snapshot: object | null, ...entries: Entry[]) =>
     ({ group: 1, hardState: null, snapshot, entries }) as unknown as LogWrite;
@@ -320,7 +319,7 @@ describe('what a log said is durable', () => {
     return durable;
   };
 
-  it('is what was written last at each place, until a snapshot takes it over', () => {
+  it('tracks overwritten entries and snapshots', () => {
     const durable = filled();
     const holds = [2, 3, 4].map((at) => [durable.holds(1, at, 1), durable.holds(1, at, 2)]);
     expect(holds).toEqual([
@@ -332,7 +331,7 @@ describe('what a log said is durable', () => {
     expect([durable.holds(1, 7, 3), durable.holds(1, 8, 3)]).toEqual([true, false]);
   });
 
-  it('is what others may count on: term, vote, and the last entry (F26)', () => {
+  it('reports the persisted term, vote and last entry', () => {
     const durable = filled();
     durable.acknowledged({
       group: 1,
@@ -349,7 +348,7 @@ describe('what a log said is durable', () => {
     expect(durable.persisted().size).toBe(0);
   });
 
-  it('must be there when it opens again, be it behind a compaction', () => {
+  it('detects acknowledged entries missing after recovery', () => {
     expect(filled().reopened(recovered(0, entry(1, 1), entry(2, 1), entry(3, 2), entry(4, 2)))).toBeNull();
     expect(filled().reopened(recovered(5))).toBeNull();
     expect(filled().reopened(recovered(0, entry(1, 1), entry(2, 1)))).toMatch(/entry 3 .* there is none/);
@@ -358,7 +357,7 @@ describe('what a log said is durable', () => {
     const gone = filled();
     gone.removed(1);
     expect(gone.reopened(new Map())).toBeNull();
-    // A snapshot that was under way when its group was removed does not bring it back; one that comes later does.
+    // A snapshot in flight during the removal does not recreate the group; a later one does.
     const late = filled();
     const underWay = { ...write({ index: 7, term: 4 }, entry(8, 4)) };
     late.submitted(underWay);
@@ -379,7 +378,7 @@ describe('what a log said is durable', () => {
   });
 });
 
-describe('one effect per idempotency key', () => {
+describe('AtMostOnce', () => {
   const write = (token: string, fingerprint: number): KvCommand => ({
     kind: 'put',
     key: Buffer.from('k'),
@@ -391,7 +390,7 @@ describe('one effect per idempotency key', () => {
   });
   const stored = (revision: number): KvResult => ({ kind: 'stored', created: true, revision, version: 1 });
 
-  it('notices a write without one that was sent again', () => {
+  it('detects a repeated write without an idempotency key', () => {
     const invariant = new OneEffect();
     const own = { ...write('', 1), value: Buffer.from('c1-7..'), idempotency: null } as KvCommand;
     expect(invariant.applied(own, { kind: 'precondition_failed' } as KvResult)).toBeNull();
@@ -399,7 +398,7 @@ describe('one effect per idempotency key', () => {
     expect(invariant.applied(own, stored(9))).toMatch(/k=c1-7.. was stored as 5, and again as 9/);
   });
 
-  it('accepts the first answer again, a conflict for another write, and a slot that is not served', () => {
+  it('accepts a replayed result, a conflict and an unserved slot', () => {
     const invariant = new OneEffect();
     const all: [KvCommand, KvResult][] = [
       [write('t', 1), { kind: 'not_serving', slot: 1, state: 3, move: 7 }],
@@ -411,20 +410,20 @@ describe('one effect per idempotency key', () => {
     expect(all.map(([command, answer]) => invariant.applied(command, answer))).toEqual(all.map(() => null));
   });
 
-  it('notices a second effect, and an answer that was meant for another write', () => {
+  it('detects a second effect and a result replayed for a different write', () => {
     const invariant = new OneEffect();
     invariant.applied(write('t', 1), stored(5));
     expect(invariant.applied(write('t', 1), stored(6))).toMatch(
-      /one effect: put of k .*"revision":6.* before .*"revision":5/,
+      /at most once: put of k .*"revision":6.* expected .*"revision":5/,
     );
-    expect(invariant.applied(write('t', 2), stored(5))).toMatch(/before \{"kind":"conflict"\}/);
+    expect(invariant.applied(write('t', 2), stored(5))).toMatch(/expected \{"kind":"conflict"\}/);
   });
 });
 
-describe('delete after install', () => {
+describe('DeleteAfterInstall', () => {
   const slots = [[0, 9]] as const;
 
-  it('accepts it in this order, and notices any other', () => {
+  it('accepts a delete only after the install', () => {
     const invariant = new DeleteAfterInstall();
     const remove: KvCommand = { kind: 'delete', move: 7, slots };
     expect(invariant.applied(remove, { kind: 'stale' })).toBeNull();
@@ -436,7 +435,7 @@ describe('delete after install', () => {
   });
 });
 
-describe('epochs grow', () => {
+describe('MonotonicEpochs', () => {
   const holder = (id: string, epoch: number) => {
     const listeners: (() => void)[] = [];
     const onChange = (listener: () => void): (() => void) => {
@@ -451,7 +450,7 @@ describe('epochs grow', () => {
     return { id, node: { maps }, set };
   };
 
-  it('in each process, at each change; a new one may begin with an older map', () => {
+  it('detects any decrease within a process, but allows one across a restart', () => {
     const invariant = new EpochsGrow();
     const first = holder('n1', 3);
     const next = holder('n1', 1);
@@ -466,7 +465,7 @@ describe('epochs grow', () => {
   });
 });
 
-describe('each slot has an owner', () => {
+describe('SlotsCovered', () => {
   const mapOf = (epoch: number, ...slots: [number, number][][]): ReplicaView =>
     view(
       {
@@ -477,7 +476,7 @@ describe('each slot has an owner', () => {
       0,
     );
 
-  it('accepts maps in which it is so, and asks of each epoch once', () => {
+  it('accepts maps that assign each slot once', () => {
     const invariant = new SlotsCovered();
     expect(ask(invariant, mapOf(1, [[0, 99]], [[100, 16_383]]))).toBeNull();
     expect(
@@ -495,14 +494,14 @@ describe('each slot has an owner', () => {
     ).toBeNull();
   });
 
-  it('notices a slot that belongs to nobody, or to two', () => {
-    expect(ask(new SlotsCovered(), mapOf(1, [[0, 9]], [[11, 16_383]]))).toMatch(/slots 10-10 belong to nobody/);
-    expect(ask(new SlotsCovered(), mapOf(1, [[0, 16_382]]))).toMatch(/slots 16383-16383 belong to nobody/);
+  it('detects a slot with no owner or two', () => {
+    expect(ask(new SlotsCovered(), mapOf(1, [[0, 9]], [[11, 16_383]]))).toMatch(/slots 10-10 have no owner/);
+    expect(ask(new SlotsCovered(), mapOf(1, [[0, 16_382]]))).toMatch(/slots 16383-16383 have no owner/);
     expect(ask(new SlotsCovered(), mapOf(1, [[0, 10]], [[10, 16_383]]))).toMatch(/slot 10 belongs to two/);
   });
 });
 
-describe('what was confirmed is held', () => {
+describe('MatchIndexHeld', () => {
   const follower = { role: 'follower', term: 4, damage: null, lastIndex: 9, leaderAgeMs: () => 20 };
   const progress = [{ id: 2, match: 12 }];
   const leader = {
@@ -520,29 +519,27 @@ describe('what was confirmed is held', () => {
   const asked = (forgetful: boolean, lost: boolean): ConfirmedIsHeld =>
     new ConfirmedIsHeld({ forgetful: () => forgetful, lost: () => lost });
 
-  it('notices a leader that counts on what its follower does not have', () => {
-    expect(asked(false, false).check(cluster({}, {}))).toMatch(
-      /counts on s1 up to 12 being on n2, whose log ends at 9/,
-    );
+  it('detects a match index beyond the log of the follower', () => {
+    expect(asked(false, false).check(cluster({}, {}))).toMatch(/has match 12 for s1 on n2, whose log ends at 9/);
     expect(asked(false, false).check(cluster({}, { lastIndex: 12 }))).toBeNull();
-    // In another term it is to believe nothing of it; a damaged one was found out; and of a rotten disk anything may be gone.
+    // Exempt: a follower in another term, one already marked damaged, and one with a corrupt disk.
     expect(asked(false, false).check(cluster({}, { term: 5 }))).toBeNull();
     expect(asked(false, false).check(cluster({}, { damage: 'the log lost entries' }))).toBeNull();
     expect(asked(false, true).check(cluster({}, {}))).toBeNull();
   });
 
-  it('gives one with an old disk the time until it is found out, by heartbeats that tell it (F26)', () => {
+  it('gives a rolled-back follower a few heartbeats to notice', () => {
     const untold = asked(true, false);
     for (let i = 0; i < 50; i++) expect(untold.check(cluster({ commit: 9 }, {}))).toBeNull();
     for (let i = 0; i < 50; i++) expect(untold.check(cluster({}, { leaderAgeMs: () => 3_000 }))).toBeNull();
     const told = asked(true, false);
     const one = cluster({}, {});
     for (let i = 1; i < 8; i++) expect(told.check(one)).toBeNull();
-    expect(told.check(one)).toMatch(/counts on s1/);
+    expect(told.check(one)).toMatch(/has match 12 for s1/);
   });
 });
 
-describe('a state is no older than it says', () => {
+describe('StalenessBound', () => {
   const states = (nowMs: number, applied: number, ageMs: number, lateMs = 0): string | null => {
     const fresh = new FreshStates({ asleep: () => false, lateMs: () => lateMs });
     const at = (commit: number, more: object): ReplicaView[] => {
@@ -555,7 +552,7 @@ describe('a state is no older than it says', () => {
     return fresh.check({ nowMs, replicas: after, changed: after });
   };
 
-  it('lets a replica be behind that says so, or as far as its leader can be', () => {
+  it('accepts lag that is reported or within the tolerance', () => {
     expect([states(3_000, 6, 2_500), states(2_200, 6, 0), states(3_000, 6, 0, 1_000), states(3_000, 7, 0)]).toEqual([
       null,
       null,
@@ -564,14 +561,14 @@ describe('a state is no older than it says', () => {
     ]);
   });
 
-  it('notices one that calls itself new without what was committed long ago', () => {
-    expect(states(3_000, 6, 50)).toMatch(/n2 calls its state of s1 50 ms old: it has applied 6, and 7 was committed/);
+  it('detects understated staleness', () => {
+    expect(states(3_000, 6, 50)).toMatch(/n2 reports s1 as 50 ms stale: applied 6, expected 7/);
   });
 });
 
-describe('queues are bounded', () => {
+describe('BoundedQueues', () => {
   const limits = { maxInflightMessages: 3, maxInflightBytes: 500, maxUncommittedBytes: 1_000 };
-  /** A leader with entries of 68 bytes each, 100 with what an entry costs besides, from 1 on. */
+  /** A leader whose entries count 100 bytes each: 68 of data plus overhead. */
   const leading = (commit: number, lastIndex: number, inflight: object = {}): object => ({
     id: 1,
     role: 'leader',
@@ -600,7 +597,7 @@ describe('queues are bounded', () => {
       ],
     }),
   });
-  it('F42 notices what is counted for nothing', () => {
+  it('detects a wrong uncommitted-bytes counter', () => {
     const truncated = { ...leading(20, 20), role: 'follower', status: () => ({ uncommittedBytes: 32, progress: [] }) };
     expect(ask(new BoundedQueues(() => limits), truncated, 0)).toMatch(/counts 32 uncommitted bytes of s1, and has 0/);
   });
@@ -610,7 +607,7 @@ describe('queues are bounded', () => {
     return invariant.check({ nowMs, replicas: views, changed: views });
   };
 
-  it('F42 accepts full windows, and one entry too many bytes', () => {
+  it('accepts full windows, exceeded by at most one entry', () => {
     const invariant = new BoundedQueues(() => limits);
     expect(
       ask(invariant, leading(20, 20, { match: 14, next: 20, inflightMessages: 3, inflightBytes: 500 }), 0),
@@ -619,7 +616,7 @@ describe('queues are bounded', () => {
     expect(invariant.peaks).toMatchObject({ inflightMessages: 3, inflightBytes: 600 });
   });
 
-  it('F42 notices messages beyond the window, and bytes, be they counted wrongly', () => {
+  it('detects an overflowed window, even if its counter is wrong', () => {
     const messages = leading(20, 20, { inflightMessages: 4 });
     expect(ask(new BoundedQueues(() => limits), messages, 0)).toMatch(/s1 and has 4 messages .* in flight to n2/);
     const bytes = leading(20, 20, { inflightBytes: 601 });
@@ -628,7 +625,7 @@ describe('queues are bounded', () => {
     expect(ask(new BoundedQueues(() => limits), uncounted, 0)).toMatch(/700 bytes/);
   });
 
-  it('F42 notices a leader that takes more than it may leave uncommitted, except when nothing else is', () => {
+  it('detects proposals beyond the uncommitted limit, unless nothing was pending', () => {
     const invariant = new BoundedQueues(() => limits);
     const replica = leading(0, 0) as { lastIndex: number };
     const grow = (commit: number, to: number): string | null => {
@@ -640,26 +637,26 @@ describe('queues are bounded', () => {
     expect(grow(15, 15)).toBeNull();
     expect(grow(15, 20)).toBeNull();
     expect(grow(15, 25)).toBeNull();
-    expect(grow(15, 26)).toMatch(/1100 uncommitted bytes on top of 1000; the limit is 1000/);
+    expect(grow(15, 26)).toMatch(/uncommitted bytes grew from 1000 to 1100; the limit is 1000/);
   });
 });
 
-describe('old maps', () => {
+describe('ImmutableMaps', () => {
   const mapped = (machine: object) => view({ damage: null, snapshotIncoming: false, machine }, 0);
   const maps = [0, 1, 2].map((epoch) => ({ epoch, shards: [] }));
 
-  it('stay what they were, on every replica and whenever they are asked for', () => {
+  it('detects an epoch whose map changes', () => {
     const invariant = new OldMaps();
     expect(ask(invariant, mapped({ map: () => maps[1] }))).toBeNull();
     expect(ask(invariant, mapped({ map: () => maps[2] }))).toBeNull();
     expect(invariant.recall({ mapAt: (epoch) => maps[epoch] as never })).toBeNull();
-    expect(invariant.recall({ mapAt: () => maps[2] as never })).toMatch(/epoch 1 is told as/);
+    expect(invariant.recall({ mapAt: () => maps[2] as never })).toMatch(/epoch 1 is returned as/);
     expect(ask(invariant, mapped({ map: () => ({ epoch: 2, shards: [{ id: 1 }] }) }))).toMatch(/epoch 2 is .* it was/);
   });
 });
 
-describe('a replica', () => {
-  it('is asked, also where a snapshot of a deposed leader is half done, once it leads; and not as long as it may be switching', () => {
+describe('OneOwner', () => {
+  it('skips corrupt replicas and followers receiving a snapshot, but not leaders', () => {
     const invariant = new OneOwner();
     const serving = (group: number, role: string, applied: number, slots: SlotRanges, more: object = {}): ReplicaView =>
       view(
@@ -667,7 +664,7 @@ describe('a replica', () => {
         group,
       );
     expect(ask(invariant, serving(2, 'follower', 5, [[0, 9]]))).toBeNull();
-    // Where one of these were passed over, slot 3 would have two owners; where the other two were not, too.
+    // Slot 3 would appear to have two owners if the first of these were skipped, or either of the next two were not.
     expect(ask(invariant, serving(2, 'leader', 6, [[5, 9]], { snapshotIncoming: true }))).toBeNull();
     expect(ask(invariant, serving(2, 'follower', 7, [[0, 9]], { snapshotIncoming: true }))).toBeNull();
     expect(ask(invariant, serving(2, 'leader', 8, [[0, 9]], { damage: 'rot' }))).toBeNull();
@@ -676,7 +673,7 @@ describe('a replica', () => {
   });
 });
 
-describe('replica ids', () => {
+describe('ReplicaIds', () => {
   const conf = (confIndex: number, ...members: readonly (readonly [id: number, node: string])[]) =>
     view({
       damage: null,
@@ -686,16 +683,16 @@ describe('replica ids', () => {
       members: members.map(([id, node]) => ({ id, node })),
     });
 
-  it('may leave, and others come', () => {
+  it('accepts removed and new ids', () => {
     const invariant = new ReplicaIds();
     expect(ask(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
     expect(ask(invariant, conf(5, [1, 'n1']))).toBeNull();
-    // One that lags behind still has the earlier configuration.
+    // A lagging replica still has the earlier configuration.
     expect(ask(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
     expect(ask(invariant, conf(9, [1, 'n1'], [33, 'n2']))).toBeNull();
   });
 
-  it('never come back, and never name a replica of another node', () => {
+  it('detects an id that returns or moves to another node', () => {
     const invariant = new ReplicaIds();
     expect(ask(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
     expect(ask(invariant, conf(5, [1, 'n1']))).toBeNull();
@@ -704,7 +701,7 @@ describe('replica ids', () => {
   });
 });
 
-describe('who has left a group', () => {
+describe('SettledMembers', () => {
   const conf = (confIndex: number, voters: readonly string[], outgoing: readonly string[] = []): ReplicaView => {
     const members = (nodes: readonly string[]) => nodes.map((node) => ({ id: Number(node.slice(1)), node }));
     return view({
@@ -716,30 +713,30 @@ describe('who has left a group', () => {
     });
   };
 
-  it('is needed until a majority of those who stay know for good that they do', () => {
+  it('requires a majority of the new members to have persisted the commit', () => {
     const durable = new Map([['n2', 4]]);
     const settled = new SettledMembers((node, _group, index) => (durable.get(node) ?? 0) >= index);
     ask(settled, conf(1, ['n1', 'n2', 'n3']));
     ask(settled, conf(5, ['n2', 'n3', 'n4'], ['n1', 'n2', 'n3']));
     ask(settled, conf(6, ['n2', 'n3', 'n4']));
     durable.set('n2', 6);
-    expect(settled.missing(1)).toMatch(/of the members of s1, .*, only n2 know .* since entry 6/);
+    expect(settled.missing(1)).toMatch(/of s1 .*, only n2 persisted commit 6/);
     durable.set('n4', 6);
     expect(settled.missing(1)).toBeNull();
   });
 
-  it('is not needed again because those who stay have restarted, and name a later entry', () => {
+  it('stays settled when restarted members report a later configuration index', () => {
     const settled = new SettledMembers((_node, _group, index) => index <= 6);
     ask(settled, conf(6, ['n2', 'n3', 'n4']));
     ask(settled, conf(9, ['n2', 'n3', 'n4']));
     expect(settled.missing(1)).toBeNull();
-    // One that lags behind still has the earlier configuration.
+    // A lagging replica still has the earlier configuration.
     ask(settled, conf(1, ['n1', 'n2', 'n3']));
     expect(settled.missing(1)).toBeNull();
   });
 });
 
-describe('voters', () => {
+describe('Promotions', () => {
   const [n1, n2] = [
     { id: 1, node: 'n1' },
     { id: 2, node: 'n2' },
@@ -755,7 +752,7 @@ describe('voters', () => {
     nodeOf: (id: number) => `n${id}`,
   };
 
-  /** A leader commits, then has the change in its log, then applies it; the newcomer's log ends there. */
+  /** Steps a leader through the promotion of n2, whose log ends at `endsAt`. */
   function promote(endsAt: number, learners: readonly object[]): string | null {
     const replica = { ...lead, conf: { ...lead.conf, learners } };
     const seen: ReplicaView = { node: 'n1', group: 1, replica: replica as unknown as Replica };
@@ -776,14 +773,14 @@ describe('voters', () => {
     return at(5_050);
   }
 
-  it('F22: have been learners, and have what was committed long before', () => {
+  it('detects a new voter that lags or was never a learner', () => {
     expect(promote(60, [n2])).toBeNull();
-    expect(promote(59, [n2])).toMatch(/n2 is a voter of s1 by entry 61, and its log ends at 59; 60 was committed/);
+    expect(promote(59, [n2])).toMatch(/n2 became a voter of s1 at 61 with a log up to 59, expected 60/);
     expect(promote(60, [])).toMatch(/n2 is a voter of s1 and was never a learner/);
   });
 });
 
-describe('leaders without a majority', () => {
+describe('CheckQuorum', () => {
   const voters = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
   const seen = view({ role: 'leader', damage: null, conf: { voters, outgoing: [] } });
   const near = new Set<string>();
@@ -799,7 +796,7 @@ describe('leaders without a majority', () => {
   const at = (invariant: Invariant, nowMs: number): string | null =>
     invariant.check({ nowMs, replicas: [seen], changed: [] });
 
-  it('may be without one for a while, not for long; one that sleeps cannot know', () => {
+  it('detects a leader that stays without a quorum, unless it is paused', () => {
     const invariant = make();
     expect(at(invariant, 0)).toBeNull();
     expect(at(invariant, 3_000)).toBeNull();
@@ -810,7 +807,7 @@ describe('leaders without a majority', () => {
     expect(at(invariant, 14_000)).toMatch(/n1 has led s1 for 3500 ms without reaching a majority/);
   });
 
-  it('has had no time to notice that while it slept, also where nobody asked meanwhile', () => {
+  it('excludes a pause that fell between two checks', () => {
     const invariant = make();
     expect(at(invariant, 0)).toBeNull();
     awakeSinceMs = 9_000;
@@ -818,7 +815,7 @@ describe('leaders without a majority', () => {
     awakeSinceMs = 0;
   });
 
-  it('have one where another hears them and is heard', () => {
+  it('requires connectivity in both directions', () => {
     near.add('n1n2');
     const deaf = make();
     expect([at(deaf, 0), at(deaf, 9_000)]).toEqual([null, expect.stringContaining('without reaching')]);
@@ -828,22 +825,22 @@ describe('leaders without a majority', () => {
   });
 });
 
-describe('a change of members', () => {
+describe('ConfChangeProgress', () => {
   const look = (how: object, transferTo = 0): string | null => {
     const replica = { leads: true, applied: 9, lastIndex: 9, conf: { outgoing: [] }, confSettled: true, ...how };
     return ask(new ChangesGoOn(), view({ ...replica, status: () => ({ transferTo }) }));
   };
   const joint = { conf: { outgoing: [{ id: 1, node: 'n1' }] }, confSettled: false };
 
-  it('may be over, on its way, or wait for an heir', () => {
+  it('accepts a change that is finished, in flight or waiting for a transfer', () => {
     expect(look({})).toBeNull();
     expect(look({ ...joint, lastIndex: 10 })).toBeNull();
     expect(look(joint, 2)).toBeNull();
     expect(look({ ...joint, leads: false })).toBeNull();
   });
 
-  it('must not wait for what somebody writes', () => {
-    expect(look(joint)).toMatch(/n1 leads s1, within a joint configuration, and has nothing to do/);
-    expect(look({ confSettled: false })).toMatch(/whose change has not settled/);
+  it('detects an idle leader with an unfinished change', () => {
+    expect(look(joint)).toMatch(/n1 leads s1 and is idle in a joint configuration/);
+    expect(look({ confSettled: false })).toMatch(/idle in an unsettled configuration/);
   });
 });

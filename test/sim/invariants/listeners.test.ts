@@ -1,4 +1,3 @@
-/** Invariants that listen to what nodes do while a simulation runs: each must hear what is wrong. */
 import { describe, expect, it } from 'vitest';
 import { ControllerClient } from '../../../src/kv/cluster/controller-client.js';
 import { type Entry, EntryKind, type ProposalWaiter } from '../../../src/raft/index.js';
@@ -13,12 +12,12 @@ import { AskedOnce } from './controller/proposed-once.js';
 import { SettingsKept } from './controller/settings-kept.js';
 import { RefusedForGood } from './idempotency/rejection-is-final.js';
 
-describe('what is asked of the controller', () => {
+describe('ProposedOnce', () => {
   const command: ControllerCommand = { kind: 'change_settings', rebuildAfter_ms: 1_000 };
   const { apply } = ControllerStateMachine.prototype;
   const { propose } = ControllerClient.prototype;
 
-  /** By what was answered to each who asked, and how often the log has it. */
+  /** Proposes the command once per result, applies it `times` times, and returns the violations. */
   async function heard(answers: readonly string[], times: number): Promise<string[]> {
     const failed: string[] = [];
     ControllerClient.prototype.propose = () => Promise.resolve({ kind: answers.at(-1) } as never);
@@ -38,18 +37,18 @@ describe('what is asked of the controller', () => {
     return failed;
   }
 
-  it('may stand in its log as often as it was asked for, and not where it was refused', async () => {
+  it('detects a command logged twice, or logged despite a rejection', async () => {
     expect(await heard(['result', 'result'], 2)).toEqual([]);
     expect(await heard(['unknown'], 0)).toEqual([]);
-    expect(await heard(['unknown'], 2)).toEqual([expect.stringContaining('more often than it was asked for')]);
+    expect(await heard(['unknown'], 2)).toEqual([expect.stringContaining('more often than it was proposed')]);
     expect(await heard(['unavailable'], 1)).toEqual([expect.stringContaining('change_settings')]);
   });
 });
 
-describe('what operators have set', () => {
+describe('SettingsKept', () => {
   const balance = { auto: false, limit_percent: 30, hold_s: 120 };
 
-  /** What is heard when the command is applied and the settings are these afterwards. */
+  /** Returns the violations if applying the command results in these settings. */
   async function heard(command: ControllerCommand, after: object): Promise<string[]> {
     const { apply, settings } = ControllerStateMachine.prototype;
     const failed: string[] = [];
@@ -71,7 +70,7 @@ describe('what operators have set', () => {
     return failed;
   }
 
-  it('stays as it is, but for what a command names', async () => {
+  it('detects a change to a setting that the command does not name', async () => {
     const set = { kind: 'balance_settings', auto: true } as ControllerCommand;
     const due = { ...balance, auto: true };
     expect(await heard(set, { rebuildAfter_ms: 5_000, balance: due })).toEqual([]);
@@ -82,8 +81,8 @@ describe('what operators have set', () => {
   });
 });
 
-describe('a proposal that was refused', () => {
-  it('must not be committed later, in the term in which it was made', async () => {
+describe('RejectionIsFinal', () => {
+  it('detects a rejected proposal that is committed', async () => {
     const refused = new RefusedForGood(() => {});
     const { propose } = Replica.prototype;
     const told: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Looks at every replica after every step of the simulation, and at invariants only where something moved: a handful of
- * numbers is compared for each replica; who differs is handed on.
+ * Detects which replicas changed in each event by comparing a few fields. Runs the invariants on those replicas, and
+ * reports elections and commits to the nemesis.
  */
 import type { Replica, StateMachine } from '../../../src/raft/index.js';
 import type { Invariant, ReplicaView } from './invariant.js';
@@ -16,7 +16,7 @@ class Watched implements ReplicaView {
   #last = -1;
   #conf = -1;
   #machine: StateMachine | null = null;
-  /** Waits for the next look of the slow invariants. */
+  /** True if queued for the next periodic check. */
   pending = false;
 
   constructor(node: string, group: number, replica: Replica) {
@@ -25,13 +25,13 @@ class Watched implements ReplicaView {
     this.replica = replica;
   }
 
-  /** Its role has just become that of a leader. */
+  /** The last change made the replica a leader. */
   elected = false;
-  /** Its role has just become that of a candidate, who has a term of its own. */
+  /** The last change made it a candidate. */
   campaigns = false;
-  /** It leads, and its commit index has just risen. */
+  /** The last change advanced its commit index as leader. */
   committed = false;
-  /** It leads, and has just gone over to another configuration. */
+  /** The last change switched its configuration as leader. */
   reconfigured = false;
 
   moved(): boolean {
@@ -62,9 +62,9 @@ class Watched implements ReplicaView {
 }
 
 export interface WatchOptions {
-  /** Asked after each step in which a replica moved. */
+  /** Checked after every event that changes a replica. */
   readonly always: readonly Invariant[];
-  /** Asked every so often, for those that cost more than a few comparisons. */
+  /** More expensive invariants, checked every `periodMs`. */
   readonly often: readonly Invariant[];
   readonly oftenMs: number;
 }
@@ -72,10 +72,10 @@ export interface WatchOptions {
 export type LeaderEvent = 'campaigns' | 'elected' | 'committed' | 'reconfigured';
 export type LeaderListener = (view: ReplicaView, what: LeaderEvent) => void;
 
-/** The replicas of a process that runs, or nothing. */
+/** The part of a simulated node that the watcher needs. */
 export interface Hosting {
   readonly id: string;
-  /** How often the process has done anything: where it has not, nothing of it can have moved. */
+  /** A process whose event count is unchanged can be skipped. */
   readonly clock: { readonly runs: number } | null;
   readonly node: { readonly host: { groups(): readonly number[]; get(group: number): Replica | undefined } } | null;
 }
@@ -83,7 +83,7 @@ export interface Hosting {
 interface Process {
   readonly clock: { readonly runs: number };
   readonly views: readonly Watched[];
-  /** As of the last look. */
+  /** The event count at the previous check. */
   runs: number;
 }
 
@@ -103,7 +103,7 @@ export class Watch {
     return this.#views;
   }
 
-  /** A process has started or ended, a replica has come or gone. */
+  /** Rebuilds the list of replicas. Call when a process or replica starts or stops. */
   refresh(nodes: readonly Hosting[]): void {
     const known = new Map(this.#views.map((view) => [view.replica, view]));
     this.#processes = nodes.flatMap(({ id, clock, node }) => {
@@ -131,12 +131,12 @@ export class Watch {
     return moved;
   }
 
-  /** Told of candidates, of elections, and of what leaders commit and of their configurations, after the step in which it happened. */
+  /** Sets the listener for Raft events. It is called after the scheduler event that caused them. */
   onLeader(listener: LeaderListener): void {
     this.#onLeader = listener;
   }
 
-  /** What is violated, or null. */
+  /** Returns the first violation, or null. */
   check(nowMs: number): string | null {
     const changed = this.#moved();
     if (changed === null && nowMs < this.#nextMs) return null;

@@ -1,15 +1,14 @@
-/** Invariants that judge what nodes say of time by the true one: each must hear what is wrong, and no more. */
 import { describe, expect, it } from 'vitest';
 import { StampsKeepTime } from './expiry/timestamps-advance.js';
 import { TrueAbsences } from './membership/downtime-bound.js';
 
-describe('F64: stamps, of which the first is 1000', () => {
+describe('TimestampsAdvance', () => {
   it.each([
     [6_000, 0, true],
     [5_000, 0, false],
     [1_000, 10_000, true],
     [999, 10_000, false],
-  ])('may be %i ten seconds later, of which machines have slept %i ms: %s', (stampMs, sleepMs, may) => {
+  ])('going from 1000 to %i in 10 s, with %i ms suspended, is valid: %s', (stampMs, sleepMs, may) => {
     const failed: string[] = [];
     const world = { trueMs: 0, sleptMs: 0 };
     const stamps = new StampsKeepTime({
@@ -25,11 +24,11 @@ describe('F64: stamps, of which the first is 1000', () => {
   });
 });
 
-describe('a node that was there five seconds ago', () => {
+describe('DowntimeBound', () => {
   it.each([
     [5_000, true],
     [9_000, false],
-  ])('may be called down for %i ms: %s', (downMs, may) => {
+  ])('reporting %i ms of downtime for a peer seen 5 s ago is valid: %s', (downMs, may) => {
     const failed: string[] = [];
     let nowMs = 60_000;
     const observer = { downForMs: () => (nowMs === 60_000 ? null : downMs) };

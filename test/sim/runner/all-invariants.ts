@@ -1,4 +1,4 @@
-/** All invariants of one run, and what each is shown of the simulated world. A new one is entered here. */
+/** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
@@ -66,7 +66,7 @@ import { ConfirmedIsHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
 import { CLOCK_RATE_OFF } from './cluster-shape.js';
 
-/** Invariants that cost more than a few comparisons are looked at this often. */
+/** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;
 
 const CORE_RULES = [
@@ -185,21 +185,21 @@ export class Invariants {
     this.cluster = new ClusterView(options.nodes, options.network, this.watch);
   }
 
-  /** After each step. */
+  /** Called after every event. */
   check(): void {
     const { failed, nodes, scheduler } = this.#options;
     const wrong = this.watch.check(scheduler.nowMs) ?? this.#epochs.check(nodes);
     if (wrong !== null) failed(wrong);
   }
 
-  /** A process goes on after a pause: what it says then of how old its states are must not be of before. */
+  /** Checks that a process that resumes from a pause does not report its staleness from before the pause. */
   awoke(): void {
     const { failed, scheduler } = this.#options;
     const wrong = this.#fresh.check({ nowMs: scheduler.nowMs, replicas: this.cluster.replicas(), changed: [] });
     if (wrong !== null) failed(`${this.#fresh.name}: ${wrong}`);
   }
 
-  /** With all who stand in front of the product's methods. */
+  /** Runs `play` with all method spies installed. */
   during(play: () => Promise<void>): Promise<void> {
     const { failed } = this.#options;
     const rules = CORE_RULES.map((Rule) => new Rule(failed));
@@ -254,16 +254,15 @@ export class Invariants {
   }
 
   /**
-   * Leaders' clocks are at most half a second from the median of what the nodes last said (architecture decision 8). Where
-   * rates differ they part more and more; and where only two of three nodes have been heard, the slower one is believed until the third
-   * is (cluster-clock.ts).
+   * How early a key may expire. Leaders stay close to the median of the nodes' clocks, but clocks with different rates
+   * drift apart, and with samples from only two nodes the slower one wins.
    */
   expiryToleranceMs(): number {
     if (this.#options.faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
     return 300 + this.#partedMs();
   }
 
-  /** By how much clocks may have parted by their rates alone. */
+  /** How far differing clock rates may have moved the clocks apart. */
   #partedMs(): number {
     return this.#options.faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#options.scheduler.nowMs : 0;
   }

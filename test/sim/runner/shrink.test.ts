@@ -2,14 +2,14 @@ import { describe, expect, it } from 'vitest';
 import type { Fault } from '../faults/catalog.js';
 import { type Attempt, shrink } from './shrink.js';
 
-describe('shrinking a failing seed', () => {
+describe('shrink', () => {
   const all: Attempt = { faults: ['kill', 'loss', 'pause', 'shuttle'], seconds: 60 };
   const needs =
     (...needed: Fault[]) =>
     async ({ faults, seconds }: Attempt): Promise<string | null> =>
       needed.every((fault) => faults.includes(fault)) && seconds >= 20 ? `with ${faults.join(' ')}` : null;
 
-  it('leaves the faults that it takes, and the time', async () => {
+  it('keeps only the faults and duration needed to fail', async () => {
     expect(await shrink(all, needs('loss', 'shuttle'))).toEqual({
       faults: ['loss', 'shuttle'],
       seconds: 30,
@@ -18,11 +18,11 @@ describe('shrinking a failing seed', () => {
     });
   });
 
-  it('says so where the seed does not fail', async () => {
+  it('returns null if the seed passes', async () => {
     expect(await shrink(all, needs('rot'))).toBeNull();
   });
 
-  it('keeps at least one fault: without any there is nothing to be seen', async () => {
+  it('keeps at least one fault', async () => {
     expect((await shrink(all, needs()))?.faults).toEqual(['shuttle']);
   });
 });

@@ -1,6 +1,6 @@
 /**
- * A failing seed with fewer faults: takes one after the other away for as long as something is still violated (delta
- * debugging by single removals, Zeller 2002), then shortens the run. What is left is what a person has to think about.
+ * Minimizes a failing seed: removes one fault at a time while the run still fails (delta debugging, Zeller 2002), then
+ * halves its duration.
  */
 import type { Fault } from '../faults/catalog.js';
 
@@ -14,12 +14,12 @@ export interface Shrunk extends Attempt {
   readonly runs: number;
 }
 
-/** What is violated in such a run, or null. */
+/** Runs an attempt and returns its violation, or null. */
 export type Play = (attempt: Attempt) => Promise<string | null>;
 
 const SHORTEST_S = 5;
 
-/** null: the seed fails with all of its faults no more. */
+/** Returns null if the seed does not fail with all of its faults. */
 export async function shrink(all: Attempt, play: Play): Promise<Shrunk | null> {
   let runs = 0;
   const tried = (attempt: Attempt): Promise<string | null> => {

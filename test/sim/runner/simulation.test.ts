@@ -11,7 +11,7 @@ const TIMEOUT_MS = 120_000;
 const run = (seed: number): Promise<SimulationResult> =>
   new Simulation({ seed, seconds: SECONDS, keepTrace: false }).run();
 
-/** The seed alone in a process of its own, as somebody replays it. */
+/** Runs the seed through the command line and returns its trace digest. */
 async function replayed(seed: number): Promise<string> {
   const args = [
     '--import',
@@ -28,9 +28,9 @@ async function replayed(seed: number): Promise<string> {
   return digest;
 }
 
-describe('the simulator', () => {
+describe('Simulation', () => {
   it(
-    'plays the same run from the same seed, whatever ran before it and in whichever process',
+    'is deterministic across runs and processes',
     async () => {
       const first = await run(3);
       const other = await run(4);
@@ -43,7 +43,7 @@ describe('the simulator', () => {
     TIMEOUT_MS,
   );
 
-  it('reports what the product throws as a violation, with where it was thrown', async () => {
+  it('reports an exception as a violation, with its stack', async () => {
     const tick = vi.spyOn(Replica.prototype, 'tick').mockImplementation(() => {
       throw new Error('out of the blue');
     });
@@ -54,7 +54,7 @@ describe('the simulator', () => {
   });
 
   it.each([11, 12, 13, 14, 15, 16])(
-    'finds nothing wrong with the store under seed %i',
+    'passes seed %i',
     async (seed) => {
       const { violation, operations } = await run(seed);
       expect(violation).toBeNull();

@@ -1,6 +1,6 @@
 /**
- * One seed, one run: a cluster is made, clients work, things go wrong; then comes calm, in which everything must make
- * progress; then every history and every replica is checked.
+ * Runs one seed: starts a cluster, runs the workload under faults, waits for recovery, runs the final checks and
+ * scenarios, and checks the history for linearizability. See docs/design/simulator.md.
  */
 
 import { HistoryRecorder } from '../../checker/history.js';
@@ -35,16 +35,16 @@ import { type ClusterShape, drawShape } from './cluster-shape.js';
 
 export interface SimulationOptions {
   readonly seed: number;
-  /** Simulated seconds of faults; start and calm come on top. */
+  /** Length of the fault phase in simulated seconds. */
   readonly seconds: number;
   readonly keepTrace: boolean;
-  /** Only these, of those that the seed draws. */
+  /** Restricts the faults that the seed draws to these. */
   readonly only?: readonly Fault[];
 }
 
 export interface SimulationResult {
   readonly seed: number;
-  /** null: nothing was violated. */
+  /** The first violation, or null if the seed passed. */
   readonly violation: string | null;
   readonly digest: string;
   readonly simulatedMs: number;
@@ -56,12 +56,12 @@ export interface SimulationResult {
 }
 
 const START_LIMIT_MS = 60_000;
-/** In so many runs a plan is asked for as soon as there is a map. */
+/** Share of runs that start a plan as soon as a map exists. */
 const EARLY_PLAN = 0.15;
-/** By how much a stale read may be older than it says: what a leader may not know yet for an election timeout, clocks that run apart. */
+/** How far a stale read may exceed its bound: an election timeout of leader uncertainty, plus clock drift. */
 const STALE_TOLERANCE_MS = 2_000;
 
-/** How often the simulation looks whether what it waits for has come. */
+/** Polling interval of `#until`. */
 const BEAT_MS = 25;
 
 export class Simulation {
@@ -76,7 +76,7 @@ export class Simulation {
   readonly #cluster: ClusterView;
   readonly #invariants: Invariants;
   #violation: string | null = null;
-  /** Replicas have come or gone. */
+  /** True if the watcher's list of replicas needs a refresh. */
   #stale = true;
   #nextMilestoneMs = 0;
   #nemesis: Nemesis | null = null;
@@ -123,7 +123,7 @@ export class Simulation {
   #fail(what: string): void {
     if (this.#violation !== null) return;
     this.#violation = `${this.#scheduler.nowMs.toFixed(0)} ms: ${what}`;
-    // Stacks name the checkout, which a trace must not.
+    // Strip local paths from stacks.
     this.#trace.add('VIOLATION', what.replaceAll(CHECKOUT, '.'));
   }
 
@@ -136,7 +136,7 @@ export class Simulation {
     const workload = new Workload({
       scheduler: this.#scheduler,
       http,
-      // Others they hear of.
+      // Clients discover the nodes that join later.
       endpoints: nodes.filter((node) => node.founder).map((node) => `http://${node.id}:80`),
       random: this.#random,
       history,
@@ -154,7 +154,7 @@ export class Simulation {
     if (this.#violation === null) {
       const verdict = checkLinearizable(registerModel, history.operations());
       if (!verdict.ok) {
-        this.#fail(`the history: ${verdict.kind === 'violation' ? verdict.violation.message : verdict.message}`);
+        this.#fail(`linearizability: ${verdict.kind === 'violation' ? verdict.violation.message : verdict.message}`);
       }
     }
     return {
@@ -170,7 +170,7 @@ export class Simulation {
     };
   }
 
-  /** What production code throws where nobody catches it is a violation too. */
+  /** Reports exceptions and unhandled rejections as violations. */
   async #guarded(run: () => Promise<void>): Promise<void> {
     const onRejection = (error: unknown): void => {
       if (!(error instanceof ProcessGone))
@@ -200,9 +200,9 @@ export class Simulation {
       () => {
         written = true;
       },
-      (error: Error) => this.#fail(`the first keys were not taken: ${error.stack}`),
+      (error: Error) => this.#fail(`initial writes failed: ${error.stack}`),
     );
-    if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('the first keys were not taken');
+    if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('initial writes timed out');
     workload.start();
     const nemesis = new Nemesis({
       scheduler: this.#scheduler,
@@ -241,7 +241,7 @@ export class Simulation {
     );
     if (!settled)
       return this.#fail(
-        `no progress within ${CALM_LIMIT_MS} ms of calm: ${workload.open} operations open; ${this.#cluster.describe()}`,
+        `no recovery within ${CALM_LIMIT_MS} ms: ${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
     await this.#atRest(http);
   }
@@ -282,10 +282,10 @@ export class Simulation {
       failed: (what) => this.#fail(what),
     });
     last.begin();
-    if (!(await this.#until(() => last.over, CALM_LIMIT_MS))) this.#fail('the last requests are not answered');
+    if (!(await this.#until(() => last.over, CALM_LIMIT_MS))) this.#fail('final requests timed out');
   }
 
-  /** Runs, checking at every step, until the condition holds (true), the limit passes or something is violated (false). */
+  /** Runs until the condition holds, checking invariants after every event. Returns false on a timeout or violation. */
   async #until(condition: () => boolean, limitMs: number): Promise<boolean> {
     const untilMs = this.#scheduler.nowMs + limitMs;
     let held = false;
@@ -303,7 +303,9 @@ export class Simulation {
     return held && this.#violation === null;
   }
 
-  /** Once a simulated second: so that two runs that part do so in the trace as well, whether or not anybody was told. */
+  /**
+   * Traces a summary every simulated second, so that diverging runs get different digests even if they log the same.
+   */
   #milestone(): void {
     if (this.#scheduler.nowMs < this.#nextMilestoneMs) return;
     this.#nextMilestoneMs = this.#scheduler.nowMs + 1_000;

@@ -1,19 +1,17 @@
-/** A process that runs seeds for `npm run sim`: takes them from its parent, one at a time. */
+/** Worker process of the pool. Runs the seeds that its parent sends, one at a time. */
 import type { Fault } from '../faults/catalog.js';
 import { Simulation, type SimulationResult } from './simulation.js';
 
-/** What a worker is asked for. */
 export interface Job {
   readonly seed: number;
   readonly seconds: number;
-  /** Only these of the faults that the seed draws. */
+  /** Restricts the faults that the seed draws to these. */
   readonly only: readonly Fault[] | null;
 }
 
-/** What it says of a seed. */
 export interface Report {
   readonly result: Omit<SimulationResult, 'trace'>;
-  /** Of the process, in user mode: unlike wall time it does not depend on what else the machine does. */
+  /** User CPU time, which unlike wall time does not depend on machine load. */
   readonly cpuMs: number;
 }
 

@@ -1,4 +1,6 @@
-/** Every epilogue there is. Each is drawn by itself: a new one changes nothing for the seeds that do not draw it. */
+/**
+ * Lists and runs the scenarios. Each is drawn independently. Append new ones, so that they cannot affect earlier ones.
+ */
 
 import { CALM_LIMIT_MS } from '../cluster/run-context.js';
 import { deathsAmidARoll } from './disk/crash-during-segment-roll.js';
@@ -38,13 +40,11 @@ import { readPassedToALaggard } from './routing/stale-read-at-lagging-follower.j
 import type { Epilogue, Stage } from './scenario.js';
 
 const EPILOGUES: readonly Epilogue[] = [
-  // The log.
   busyAndIdle,
   deathsAmidARoll,
   nearlyFull,
   overdueOnFullDisks,
 
-  // Consensus and the runtime.
   overtakenLeader,
   verifiedWhileStalled,
   snapshotOverBacklog,
@@ -53,7 +53,6 @@ const EPILOGUES: readonly Epilogue[] = [
   lostOrders,
   startWithOldMap,
 
-  // The controller.
   lateBalance,
   namedLeader,
   slowNewcomer,
@@ -62,7 +61,6 @@ const EPILOGUES: readonly Epilogue[] = [
   drainAmongNeighbours,
   drainToAvoided,
 
-  // The store, the server and the client.
   lateRows,
   vacantSource,
   hollowShard,
@@ -71,25 +69,22 @@ const EPILOGUES: readonly Epilogue[] = [
   dismissedLeader,
   deposedLeaderIsAsked,
 
-  // The log once more: among the first it would shift the seeds that find those above.
   halfABatch,
 
-  // The store, the controller and the runtime once more, likewise.
   repeatedWrites,
   neededNode,
   readUponWaking,
 
-  // No node is to start after these: they leave wall clocks far ahead of that of a node that does.
+  // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeUponWaking,
   sleepingClient,
 
-  // The server and the controller once more: here they shift no other.
   reElectedLeader,
   shardWithoutSlots,
   readPassedToALaggard,
 ];
 
-/** `isQuiet`: nothing has been violated so far. */
+/** Runs the scenarios that the seed draws, for as long as `isPassing` holds. */
 export async function playEpilogues(stage: Stage, isQuiet: () => boolean): Promise<void> {
   for (const { name, likelihood, play } of EPILOGUES) {
     const random = stage.random.fork(`epilogue ${name}`);
@@ -102,5 +97,5 @@ export async function playEpilogues(stage: Stage, isQuiet: () => boolean): Promi
 async function restoreOrder({ cluster, until, fail }: Stage, next: string): Promise<void> {
   for (const node of cluster.nodes) if (!node.up && cluster.isSound(node)) node.start();
   if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-    fail(`no order before the epilogue "${next}": ${cluster.describe()}`);
+    fail(`cluster did not settle before scenario ${next}: ${cluster.describe()}`);
 }

@@ -1,4 +1,4 @@
-/** Which revision of a key was acknowledged when: what a read that may be so and so old must show, or something newer. */
+/** Records when each revision of a key was acknowledged, to check reads with a staleness bound. */
 export class Acknowledged {
   /** By key; revisions and times ascend. */
   readonly #keys = new Map<string, { readonly revision: number; readonly atMs: number }[]>();
@@ -6,11 +6,11 @@ export class Acknowledged {
   note(key: string, revision: number, nowMs: number): void {
     const all = this.#keys.get(key) ?? [];
     this.#keys.set(key, all);
-    // An answer may be that of an earlier attempt.
+    // A late response may carry an older revision.
     if (revision > (all.at(-1)?.revision ?? 0)) all.push({ revision, atMs: nowMs });
   }
 
-  /** The newest one by then; 0: none. */
+  /** Returns the newest revision acknowledged by `atMs`, or 0. */
   by(key: string, atMs: number): number {
     return this.#keys.get(key)?.findLast((one) => one.atMs <= atMs)?.revision ?? 0;
   }

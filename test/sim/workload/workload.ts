@@ -1,6 +1,6 @@
 /**
- * Simulated clients: the production client, each with operations of its own drawn from the seed. What they did and saw
- * goes into the history; whether that is linearizable is the checker's business.
+ * The client workload: production clients that issue seeded random operations. Reads and writes are recorded for the
+ * linearizability checker. Lists, stale reads and expiry are checked here.
  */
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
@@ -19,11 +19,11 @@ export interface WorkloadOptions {
   readonly random: SimRandom;
   readonly history: HistoryRecorder;
   readonly trace: Trace;
-  /** How much earlier than by true time a key may expire: clocks jump, or run fast, in some runs. */
+  /** How early a key may expire, given this run's clock faults. */
   readonly earlyMs: () => number;
-  /** By how much a stale read may miss its bound: by what a leader does not know yet, and clocks that run apart. */
+  /** How far a stale read may exceed its bound. */
   readonly lateMs: number;
-  /** Bits have flipped on a disk: then a read may be answered with the checksum's error (F38). */
+  /** True once a disk is corrupt, which makes checksum errors legitimate. */
   readonly rotten: () => boolean;
   readonly failed: (what: string) => void;
 }
@@ -37,41 +37,39 @@ export interface WorkloadStats {
   expired: number;
 }
 
-/** Keys that are written before the faults begin and never again: every list must show each of them once. */
+/** Keys written once before the faults start. Every list must return each exactly once. */
 export const FIXED_KEYS: readonly string[] = Array.from({ length: 60 }, (_, i) => `fixed/${i}`);
 const FIXED_SLOTS: readonly number[] = FIXED_KEYS.map((key) => slotOfKey(Buffer.from(key)));
 
 const BURST_WRITES = 12;
 const BURST_BYTES = 40_000;
-/** Each write of a burst is a client's of its own in the history: they overlap. */
+/** The `*_CLIENT_ID` constants start ranges of history client ids: overlapping operations each need their own. */
 const BURSTS = 200;
-/** So is each read of a chase. */
 const CHASES = 300;
 const CHASING_READS = 12;
-/** So are those of clients in haste. */
 const HASTY = 1_000;
 const HASTY_CLIENTS = 4;
-/** That clients turn to in one go. */
+/** Keys touched by one burst of targeted traffic. */
 const HASTY_KEYS = 3;
-/** With a time to live of some milliseconds to some hundreds. */
+/** Short-lived keys written per targeted key. */
 const LOANS = 8;
 
-/** What every other stale read allows, and what the product allows of itself. */
+/** The explicit bound of every other stale read, and the server's default bound. */
 const STALE_MAX_MS = 1_000;
 const STALE_LIMIT_MS = 10_000;
 
-/** Another timeout than any client's own. */
+/** Timeout of a repeated write; deliberately different from every client's default. */
 const REPEATED_MS = 1_500;
 
 const ROTTEN_READS = 10;
 const ROTTEN_PACE_MS = 700;
 
-/** Before a key's time is over. */
+/** Fast polling starts this long before a key expires. */
 const EAGER_MS = 300;
-/** How much later than its time a key must be gone, also when leaders fell. */
+/** A key must be gone this long after its expiry, even across leader changes. */
 const FORGOTTEN_MS = 30_000;
 
-/** Certainly not applied: a client may be told so when a majority is away for longer than its patience. */
+/** Error codes that are legitimate during faults and guarantee that the operation was not applied. */
 const REFUSALS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
 function conditionOf(options: { readonly ifMatch?: string; readonly ifNoneMatch?: '*' }): Condition {
@@ -80,7 +78,7 @@ function conditionOf(options: { readonly ifMatch?: string; readonly ifNoneMatch?
   return options.ifNoneMatch === undefined ? { kind: 'none' } : { kind: 'absent' };
 }
 
-/** Names that begin with it are in the slot of this key. */
+/** Returns a hash tag that places other keys in this key's slot. */
 const tagOf = (key: string): string => /^\{.*?\}/.exec(key)?.[0] ?? `{${key}}`;
 
 const hostOf = (endpoint: string): string => new URL(endpoint).hostname;
@@ -96,12 +94,12 @@ export class Workload {
   readonly contended: readonly string[];
   readonly #clientCount: number;
   readonly #thinkMs: number;
-  /** By key, what was ever to be written: what a stale read may show. */
+  /** All values ever submitted, by key. A stale read may return any of them. */
   readonly #written = new Map<string, Set<string>>();
   readonly #acknowledged = new Acknowledged();
   readonly #bursts: boolean;
   readonly #hasty: SimRandom;
-  /** By key: the revision that a write was told last. */
+  /** The last acknowledged revision of each key. */
   readonly #newest = new Map<string, string>();
   readonly #hastyClients: readonly QuorateClient[];
   readonly #knowers = new Map<string, QuorateClient>();
@@ -116,14 +114,13 @@ export class Workload {
     // Some share a slot, by their hash tag.
     this.contended = Array.from({ length: random.int(2, 10) }, (_, i) => (random.chance(0.4) ? `{t}k${i}` : `k${i}`));
     this.#clientCount = random.int(3, 8);
-    // Operations a second of all clients together. Busier is not better: a seed costs CPU by the operation.
+    // 5 to 22 operations per second in total. More would only make each seed more expensive.
     this.#thinkMs = (1_000 * this.#clientCount) / random.between(5, 22);
     this.#bursts = random.chance(0.15);
     this.#hasty = random.fork('haste');
     this.#hastyClients = Array.from({ length: HASTY_CLIENTS }, (_, i) => this.#client(`hasty-${i}`));
   }
 
-  /** Operations under way. */
   get open(): number {
     return this.#open;
   }
@@ -131,7 +128,7 @@ export class Workload {
   #client(name: string): QuorateClient {
     const { endpoints } = this.#options;
     const random = this.#random.fork(name);
-    // Some stay with one node for life, as behind a load balancer: also with one whose leader has been deposed.
+    // Some clients always use one node, as behind a load balancer, even if it is a deposed leader.
     const sticky = random.chance(0.5);
     return this.#clientOf(
       random,
@@ -167,7 +164,7 @@ export class Workload {
     if (this.#bursts) watch('bursts', this.#burst());
   }
 
-  /** No new operations; those under way go on. */
+  /** Stops issuing operations. Those in flight continue. */
   stop(): void {
     this.#running = false;
   }
@@ -180,7 +177,7 @@ export class Workload {
     return new Promise((resolve) => this.#options.scheduler.after(random.between(0, 2 * meanMs), resolve));
   }
 
-  /** A pause between operations. Who is stopped meanwhile begins none: what is checked at rest, and the epilogues, count on calm. */
+  /** Waits between operations. Returns false once stopped, since the final checks need an idle cluster. */
   async #goesOnAfter(random: SimRandom, meanMs: number): Promise<boolean> {
     await this.#pause(random, meanMs);
     return this.#running;
@@ -195,7 +192,7 @@ export class Workload {
       const key = random.pick(this.contended);
       const idempotencyKey = random.chance(0.3) ? (false as const) : undefined;
       const options = idempotencyKey === undefined ? {} : { idempotencyKey };
-      // Long ones fill messages, so that entries travel one by one.
+      // Long values fill messages, so that entries are replicated one by one.
       const value = `c${id}-${n}${'.'.repeat(random.chance(0.3) ? random.int(50, 800) : 0)}`;
       const dice = random.next();
       if (dice < 0.38) await this.#get(client, id, key, seen);
@@ -209,7 +206,7 @@ export class Workload {
     }
   }
 
-  /** What was found, or null. */
+  /** Returns the value, or null if the key is missing or the read failed. */
   async #get(client: QuorateClient, id: number, key: string, seen: Map<string, string>): Promise<string | null> {
     let value: string | null = null;
     await this.#recorded(id, { kind: 'get', key }, async () => {
@@ -222,10 +219,10 @@ export class Workload {
     return value;
   }
 
-  /** Now and then for some seconds, at a node that has rot in its value: it may be down at first, or have it in memory still. */
+  /** Reads a corrupt value repeatedly, because at first the node may be down or have it cached. */
   readRotten(node: string, key: string): void {
     this.#readNowAndThen(node, key).catch((error: unknown) =>
-      this.#options.failed(`a read of a rotten value: ${(error as Error).stack}`),
+      this.#options.failed(`read of a corrupt value: ${(error as Error).stack}`),
     );
   }
 
@@ -237,11 +234,10 @@ export class Workload {
     }
   }
 
-  /** A value that somebody wrote, never one of nobody; and none that was overwritten longer ago than the read allows. */
+  /** Checks that a stale read returns a value that was written, and respects its staleness bound. */
   async #staleGet(client: QuorateClient, key: string): Promise<void> {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
-    // Every other one: what has been drawn from the seed stays what it was.
     const maxMs = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
     const due = this.#acknowledged.by(key, scheduler.nowMs - maxMs - lateMs);
     try {
@@ -249,10 +245,10 @@ export class Workload {
       const found = await client.get(key, { consistency: 'stale', ...bound });
       this.stats.stale++;
       if (found !== null && Number(found.revision) < due)
-        failed(`a read of ${key}, at most ${maxMs} ms old, showed revision ${found.revision}: ${due} was acknowledged`);
+        failed(`read of ${key} with max staleness ${maxMs} ms returned revision ${found.revision}, not ${due}`);
       const value = found?.value.toString();
       if (value !== undefined && this.#written.get(key)?.has(value) !== true)
-        this.#options.failed(`a stale read of ${key} showed ${value}, which nobody wrote`);
+        this.#options.failed(`stale read of ${key} returned ${value}, which was never written`);
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
     } finally {
@@ -282,8 +278,8 @@ export class Workload {
   }
 
   /**
-   * One node is read without a pause while a key is written elsewhere: the first read after the answer must not make do with what that
-   * node has asked for an earlier one (section 6.4 of Ongaro's dissertation).
+   * Reads continuously at one node during a write. The first read after the acknowledgement must not reuse the
+   * ReadIndex of an earlier read (Raft dissertation, section 6.4).
    */
   async #chase(): Promise<void> {
     const random = this.#random.fork('chases');
@@ -299,7 +295,7 @@ export class Workload {
       });
       const reads: Promise<unknown>[] = [put];
       for (let i = 1; i <= CHASING_READS; i++) {
-        // The last one right after the answer.
+        // Send the last read right after the acknowledgement.
         if (written || i === CHASING_READS) await put;
         reads.push(this.#get(reader, CHASES + i, key, new Map()));
         if (written) break;
@@ -309,7 +305,7 @@ export class Workload {
     }
   }
 
-  /** Many long values at once: more than a leader holds back while its log is busy, so that several writes of it are out. */
+  /** Writes more large values at once than a leader batches, so that several log writes are in flight. */
   async #burst(): Promise<void> {
     const client = this.#client('bursts');
     const random = this.#random.fork('bursts');
@@ -324,7 +320,7 @@ export class Workload {
     }
   }
 
-  /** Clients turn to keys of these slots: what moves changes while it moves. What was removed comes back later. */
+  /** Directs a burst of traffic at these slots. Deleted keys are rewritten later. */
   hurry(slots: SlotRanges, what: Haste): void {
     if (!this.#running) return;
     if (what === 'list') return this.#listInHaste(slots);
@@ -346,19 +342,19 @@ export class Workload {
     return this.#hasty.shuffle(keys).slice(0, HASTY_KEYS);
   }
 
-  /** Clients who know no other node read these keys there; null: some of these slots. */
+  /** Reads the keys (null: some keys in the slots) through this node only. */
   readAt(node: string, slots: SlotRanges, keys: readonly string[] | null): void {
     const client = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
     if (this.#running && client !== null)
       for (const key of keys ?? this.#someOf(slots)) void this.#inHaste(0, 'get', key, client);
   }
 
-  /** Clients who know no other node write some keys of these slots there. Resolves with them when that is over, one way or the other. */
+  /** Writes some keys in the slots through this node only. Resolves with the keys when the writes succeed or fail. */
   renewAt(node: string, slots: SlotRanges): Promise<readonly string[]> {
     return this.#renew(slots, node, (endpoint) => hostOf(endpoint) === node);
   }
 
-  /** The same by clients who do not know these nodes. */
+  /** Like `writeAt`, but through any node except these. */
   renewElsewhere(nodes: readonly string[], slots: SlotRanges): Promise<readonly string[]> {
     return this.#renew(slots, `all but ${nodes}`, (endpoint) => !nodes.includes(hostOf(endpoint)));
   }
@@ -371,11 +367,11 @@ export class Workload {
     return keys;
   }
 
-  /** null: nobody could know any of those nodes. */
+  /** Returns a cached client restricted to the matching endpoints, or null if none match. */
   #knowing(name: string, known: (endpoint: string) => boolean): QuorateClient | null {
     const endpoints = this.#options.endpoints.filter(known);
     if (endpoints.length === 0) return null;
-    // Who knows one node only has nobody else to ask, and waits.
+    // A client with one endpoint cannot fail over, so it waits longer.
     const timeoutMs = endpoints.length === 1 ? 5_000 : 2_000;
     const client = this.#knowers.get(name) ?? this.#clientOf(this.#random.fork(name), endpoints, timeoutMs, false);
     this.#knowers.set(name, client);
@@ -386,23 +382,24 @@ export class Workload {
     if (!FIXED_SLOTS.some((slot) => containsSlot(slots, slot))) return;
     const client = this.#hasty.pick(this.#hastyClients);
     void this.#listOnce(client, this.#hasty).catch((error: unknown) =>
-      this.#options.failed(`a list in haste: ${(error as Error).stack}`),
+      this.#options.failed(`targeted list: ${(error as Error).stack}`),
     );
   }
 
-  /** Keys that expire one after the other from now on. Nobody asks for them. */
+  /** Writes keys with staggered short TTLs. They are never read. */
   #lend(slots: SlotRanges): void {
     const client = this.#hasty.pick(this.#hastyClients);
     for (const key of this.#someOf(slots))
       for (let n = 1; n <= LOANS; n++) {
         const ttl = n * this.#hasty.int(10, 100);
         void client.put(`${tagOf(key)}loan/${n}`, '', { ttl }).catch((error: unknown) => {
-          if (!(error instanceof QuorateError)) this.#options.failed(`a loan: ${(error as Error).stack}`);
+          if (!(error instanceof QuorateError))
+            this.#options.failed(`write of a short-lived key: ${(error as Error).stack}`);
         });
       }
   }
 
-  /** A client of its own in the history: such operations overlap. */
+  /** Runs one targeted operation under its own history client id. */
   #inHaste(
     delayMs: number,
     what: 'delete' | 'put' | 'get',
@@ -417,21 +414,21 @@ export class Workload {
       else if (what === 'put') await this.#put(client, id, key, `h${id}`, this.#hastyOptions(key), new Map());
       else await this.#get(client, id, key, new Map());
     };
-    return run().catch((error: unknown) => this.#options.failed(`a client in haste: ${(error as Error).stack}`));
+    return run().catch((error: unknown) => this.#options.failed(`targeted operation: ${(error as Error).stack}`));
   }
 
-  /** Some without an idempotency key: nobody may send those again once they may have been carried out. */
+  /** Half of the writes have no idempotency key, so they must not be retried blindly. */
   #hastyOptions(key: string): { idempotencyKey?: false; ifMatch?: string } {
     if (!this.#hasty.chance(0.5)) return {};
     const revision = this.#newest.get(key);
     if (revision !== undefined && !this.#hasty.chance(0.4)) return { idempotencyKey: false, ifMatch: revision };
-    // That a key is there may come true again: such a condition guards against no second effect.
+    // `If-Match: *` can become true again, so it does not make a retry safe.
     return this.#hastyOperations % 2 === 0 ? { idempotencyKey: false } : { idempotencyKey: false, ifMatch: '*' };
   }
 
   /**
-   * An idempotency key that has done its work: the same write, with what a client has left of its patience, gets the first answer again; another
-   * one must have no effect (F50).
+   * Reuses an idempotency key. The same write must return the original response, even with a different timeout. A
+   * different write must have no effect.
    */
   async #reuse(
     client: QuorateClient,
@@ -456,7 +453,7 @@ export class Workload {
     });
   }
 
-  /** `conflicts`: the key is another write's. */
+  /** Runs a write that reuses an idempotency key. `conflicts` allows a conflict error. */
   async #again(conflicts: boolean, put: () => Promise<void>): Promise<void> {
     this.#open++;
     try {
@@ -465,7 +462,7 @@ export class Workload {
       if (!(error instanceof QuorateError)) throw error;
       const isConflict = conflicts && error.code === 'conflict';
       if (!isConflict && !(error instanceof OutcomeUnknown) && !REFUSALS.has(error.code) && !this.#isRot(error))
-        this.#options.failed(`a client that used an idempotency key again was told: ${(error as Error).stack}`);
+        this.#options.failed(`unexpected error on reusing an idempotency key: ${(error as Error).stack}`);
     } finally {
       this.#open--;
     }
@@ -480,7 +477,7 @@ export class Workload {
     });
   }
 
-  /** null: the answer is not known, or it was refused. */
+  /** Runs an operation and records it in the history. Returns null if it failed or its outcome is unknown. */
   async #recorded(
     id: number,
     operation: Omit<Invocation, 'client'>,
@@ -505,7 +502,7 @@ export class Workload {
     }
   }
 
-  /** What a client may be told when things go wrong; anything else is a fault of the store. */
+  /** Records an error in the history. An error that faults cannot explain is a violation. */
   #judge(error: unknown, call: number): void {
     const { history } = this.#options;
     if (error instanceof OutcomeUnknown) {
@@ -521,7 +518,7 @@ export class Workload {
       this.stats.refused++;
       history.unknown(call, error.message);
     } else {
-      this.#options.failed(`a client was told: ${(error as Error).stack}`);
+      this.#options.failed(`unexpected client error: ${(error as Error).stack}`);
       history.unknown(call, 'unexpected');
     }
   }
@@ -530,7 +527,7 @@ export class Workload {
     return error.code === 'internal' && /corrupt/.test(error.message) && this.#options.rotten();
   }
 
-  /** A key that is there throughout appears exactly once, also across a reshard (F65). */
+  /** Lists repeatedly. A key that exists throughout must appear exactly once, even across a reshard. */
   async #list(): Promise<void> {
     const client = this.#client('lister');
     const random = this.#random.fork('lists');
@@ -541,7 +538,7 @@ export class Workload {
     }
   }
 
-  /** No older than it may be, whoever answers: that a key is missing may be right, it may have been removed. */
+  /** Checks that a stale list respects its bound. Missing keys are not checked, since they may have been deleted. */
   async #staleList(client: QuorateClient): Promise<void> {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
@@ -551,9 +548,7 @@ export class Workload {
       for await (const item of client.list({ consistency: 'stale', maxStalenessMs: STALE_MAX_MS })) {
         const [key, revision] = [item.key.toString(), Number(item.revision)];
         if (revision < (due.get(key) ?? 0))
-          failed(
-            `a list, at most ${STALE_MAX_MS} ms old, showed ${key} with revision ${revision}: ${due.get(key)} was acknowledged`,
-          );
+          failed(`stale list returned ${key} at revision ${revision}, expected at least ${due.get(key)}`);
       }
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
@@ -562,7 +557,7 @@ export class Workload {
     }
   }
 
-  /** Whoever answers a list shows what was acknowledged before it began. */
+  /** Checks that a list reflects a write acknowledged before it started. */
   async #listNews(client: QuorateClient): Promise<void> {
     const key = `news/${this.#newsKey}`;
     const value = `${++this.#news}`;
@@ -574,7 +569,7 @@ export class Workload {
       if (listed.join() !== value) this.#options.failed(`${key} was written as ${value}, and a list shows ${listed}`);
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
-      // It may still be written one day.
+      // The write may still be applied later, so switch to a new key.
       this.#newsKey++;
     } finally {
       this.#open--;
@@ -601,7 +596,7 @@ export class Workload {
     }
   }
 
-  /** A counter that is raised by reading it and writing back, if it is still the same. */
+  /** Increments a counter with compare-and-swap. */
   async #count(): Promise<void> {
     const clients = [this.#client('counter-1'), this.#client('counter-2')];
     const random = this.#random.fork('counts');
@@ -614,7 +609,7 @@ export class Workload {
     }
   }
 
-  /** Written again, without an end, just when its time comes: what was to expire is not what is there now. */
+  /** Overwrites a key without a TTL just as it expires. The pending expiry must not delete the new value. */
   async #outlive(client: QuorateClient, random: SimRandom, key: string, dueMs: number): Promise<void> {
     const { scheduler, failed } = this.#options;
     const waitMs = Math.max(0, dueMs - scheduler.nowMs + random.between(-200, 200));
@@ -624,34 +619,34 @@ export class Workload {
     await this.#pause(random, 1_000);
     const found = await client.get(key);
     if (found?.revision !== revision)
-      failed(`${key} was written again for good as ${revision}, and is ${found?.revision ?? 'gone'}`);
+      failed(`${key} was rewritten without a TTL as ${revision}, but is ${found?.revision ?? 'gone'}`);
   }
 
-  /** What reads do not find any more lists do not show either, removed or not (F64). */
+  /** Checks that an expired key is not listed, even if it is not deleted yet. */
   async #notListed(client: QuorateClient, key: string): Promise<void> {
     for await (const item of client.list({ prefix: key, keysOnly: true }))
       if (item.key.toString() === key) this.#options.failed(`${key} has expired, and a list shows it`);
   }
 
-  /** What has expired is not there for conditions either, removed or not (F64). */
+  /** Checks that conditions treat an expired key as absent, even if it is not deleted yet. */
   async #conditionsOnGone(client: QuorateClient, random: SimRandom, key: string, revision: string): Promise<void> {
     const renews = random.chance(0.5);
     try {
       await client.put(key, 'again', renews ? { ifMatch: revision } : { ifNoneMatch: '*' });
-      if (renews) this.#options.failed(`${key} had expired, and was renewed by who knew its revision`);
+      if (renews) this.#options.failed(`If-Match succeeded on expired key ${key}`);
     } catch (error) {
       const met = error instanceof QuorateError && error.code === 'precondition_failed';
-      if (met && !renews) this.#options.failed(`${key} had expired, and was in the way of who wanted to create it`);
+      if (met && !renews) this.#options.failed(`If-None-Match failed on expired key ${key}`);
       if (!met) throw error;
     }
   }
 
-  /** Keys with a time to live: there until then, gone soon after. */
+  /** Checks that keys with a TTL exist until they expire and disappear soon afterwards. */
   async #expire(): Promise<void> {
     const { scheduler, earlyMs, failed } = this.#options;
     const client = this.#client('expiry');
     const random = this.#random.fork('expiries');
-    // In some runs their time comes in slots that are on the move.
+    // In some runs the keys are placed in slots that migrate.
     const places = this.#random.fork('places of expiries');
     const restless = places.chance(0.35);
     for (let n = 0; await this.#goesOnAfter(random, 2_500); n++) {
@@ -666,9 +661,9 @@ export class Workload {
           await this.#outlive(client, random, key, putMs + ttlMs);
           continue;
         }
-        // Some look all the time as it comes to the end: then the record is still there, and counts for nothing.
+        // Fast polling catches the window in which the key has expired but is not deleted yet.
         const eager = random.chance(0.4);
-        // What else is written there tells the shard how late it is, before anybody has had the time to remove the record.
+        // A write to the same slot advances the shard's clock before the expiry scan runs.
         const beside = restless ? `${key}/late` : `{${key}}/late`;
         for (;;) {
           await this.#pause(random, eager && scheduler.nowMs > putMs + ttlMs - EAGER_MS ? 2 : 250);
@@ -677,7 +672,7 @@ export class Workload {
           const found = await client.get(key);
           if (found === null) {
             if (scheduler.nowMs - putMs < ttlMs - earlyMs())
-              failed(`${key} was to live for ${ttlMs} ms, but was gone ${scheduler.nowMs - putMs} ms after its put`);
+              failed(`${key} with a TTL of ${ttlMs} ms expired after ${scheduler.nowMs - putMs} ms`);
             this.stats.expired++;
             if (eager) {
               await this.#conditionsOnGone(client, random, key, revision);
@@ -685,12 +680,12 @@ export class Workload {
             }
             await this.#notListed(client, key);
             await this.#pause(random, 300);
-            if ((await client.get(key)) !== null) failed(`${key} was gone, and is there again`);
+            if ((await client.get(key)) !== null) failed(`expired key ${key} reappeared`);
             break;
           }
           if (found.revision !== revision) failed(`${key} has revision ${found.revision}, it was put as ${revision}`);
           if (askedMs - storedMs > ttlMs + FORGOTTEN_MS)
-            failed(`${key} was to live for ${ttlMs} ms, but is there ${askedMs - storedMs} ms after its put`);
+            failed(`${key} with a TTL of ${ttlMs} ms still exists after ${askedMs - storedMs} ms`);
         }
       } catch (error) {
         if (!(error instanceof QuorateError)) throw error;

@@ -1,7 +1,6 @@
 /**
- * An operator who leaves balancing to the cluster, with limits so small that a minute of load is enough, and has replicas of nodes
- * that stay away made anew; who changes his mind about both; and who balances by hand, or looks what that would do. And load that
- * there is something to balance: reads of keys that one shard has. They may be stale, so that they cost next to nothing.
+ * The `auto_balance` fault: toggles automatic balancing and replica rebuilding with very low thresholds, and requests
+ * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
@@ -27,12 +26,12 @@ const LIMITS_PERCENT = [10, 10, 20, 50] as const;
 const HOLDS_S = [1, 2, 5] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 4_000, null];
 
-/** With a beat a second this is six times what counts as too little to compare: nodes that are away, or host none of it, take none. */
+/** At one burst a second, six times the minimum load for balancing. Bursts to a node without a replica are lost. */
 const READS_A_BEAT = 300;
 const HOT_KEYS = 12;
-/** Of these some are in any shard. */
+/** Enough candidate keys for every shard to own some. */
 const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`hot/${i}`));
-/** Longer than a look at the balance takes to come, and shorter than what it remembers. */
+/** Longer than the balance check interval, shorter than the load window. */
 const HOT_MS = [20_000, 60_000] as const;
 const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
 const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
@@ -41,7 +40,7 @@ const NOBODY = (): void => {};
 export class AutoBalance {
   readonly #options: AutoBalanceOptions;
   readonly #random: SimRandom;
-  /** Nothing is balanced by itself soon after somebody has balanced by hand: so some runs see the one, some the other. */
+  /** A manual balance suppresses automatic balancing for a while, so only some runs use it. */
   readonly #byHand: boolean;
   #isSet = false;
   #hot: readonly Buffer[] = [];
@@ -58,7 +57,7 @@ export class AutoBalance {
     const dice = random.next();
     if (!this.#isSet || dice < 0.1) this.#set();
     else if (dice < 0.35) this.#allowRebuilds();
-    else if (dice < 0.5) this.#ask('tell of the balance', (admin) => admin.balance({}, TIMEOUT_MS));
+    else if (dice < 0.5) this.#ask('get balance', (admin) => admin.balance({}, TIMEOUT_MS));
     else if (dice < 0.7 || !this.#byHand) this.#show();
     else this.#ask('balance', (admin) => admin.startBalance({ dry_run: false }, TIMEOUT_MS));
   }
@@ -89,10 +88,10 @@ export class AutoBalance {
   #show(): void {
     const request = { dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS };
     this.#ask(
-      'show what balancing would do',
+      'balance dry run',
       (admin) => admin.startBalance(request, TIMEOUT_MS),
       ({ state }) => {
-        if (state !== 'planned') this.#options.failed(`a dry run of a balance is ${state}`);
+        if (state !== 'planned') this.#options.failed(`balance dry run has state ${state}`);
       },
       EXPECTED_OF_DRY_RUNS,
     );
@@ -108,20 +107,18 @@ export class AutoBalance {
     const node = this.#random.pick(nodes);
     const admin = node.node?.admin;
     if (admin === undefined) return;
-    trace.add('nemesis', `asks ${node.id} to ${what}`);
+    trace.add('nemesis', `request to ${node.id}: ${what}`);
     node.clock?.run(() => {
       void this.#options.calls.track(call(admin), TIMEOUT_MS).then((answer) => {
-        trace.add('nemesis', answer.ok ? `done: ${what}` : `refused: ${answer.error.code}`);
+        trace.add('nemesis', answer.ok ? `done: ${what}` : `rejected: ${answer.error.code}`);
         if (answer.ok) done(answer.value);
         else if (!expected.has(answer.error.code))
-          failed(`to ${what} was refused with ${answer.error.code}: ${answer.error.detail}`);
+          failed(`${what} rejected with ${answer.error.code}: ${answer.error.detail}`);
       });
     });
   }
 
-  // ------------------------------------------------------------------------------------------------------------- the load
-
-  /** Reads of hot keys come to a node; to each of them in turn, since what a process has counted goes with it. */
+  /** Sends a burst of hot-key reads. The node varies because load counters are lost when a process dies. */
   heat(): void {
     const { nodes, scheduler } = this.#options;
     const node = this.#random.pick(nodes);
@@ -142,6 +139,6 @@ export class AutoBalance {
     const held = NAMES.filter((name) => containsSlot(slots, slotOfKey(name)));
     this.#hot = this.#random.shuffle(held).slice(0, HOT_KEYS);
     this.#hotUntilMs = this.#options.scheduler.nowMs + this.#random.between(...HOT_MS);
-    this.#options.trace.add('nemesis', `${this.#hot.length} keys of s${id} are read again and again`);
+    this.#options.trace.add('nemesis', `${this.#hot.length} keys of s${id} become hot`);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Somebody has replicas compared while clients work and things go wrong, and writes come just as each log is marked for it: they must not be
- * disturbed by that, nor may replicas be found to differ that do not.
+ * The `verify` fault: runs replica verification during other faults, with writes timed around its checkpoint. The
+ * writes must be unaffected, and no false difference may be reported.
  */
 import type { AdminService, VerifyRequest, VerifyView } from '../../../../src/kv/api/index.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
@@ -14,7 +14,7 @@ export interface AuditorOptions {
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
   readonly trace: Trace;
-  /** Clients write and read keys of these slots. */
+  /** Makes clients write and read keys in these slots. */
   readonly renew: (slots: SlotRanges) => void;
   readonly failed: (what: string) => void;
 }
@@ -22,7 +22,7 @@ export interface AuditorOptions {
 const REQUEST: VerifyRequest = { shards: [], plan: null, mib_per_s: 64, give_up_ms: 5_000 };
 const TIMEOUT_MS = 3_000;
 const LOOK_MS = 250;
-/** A mark is in the log a few milliseconds after it was asked for. */
+/** The checkpoint enters the log a few milliseconds after the request. */
 const WRITES = 6;
 const WRITES_WITHIN_MS = 15;
 const EXPECTED: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'not_found', 'unavailable']);
@@ -46,12 +46,12 @@ export class Auditor {
     const node = random.pick(nodes);
     const shards = node.node?.maps.map?.shards.map(({ id }) => `s${id}`) ?? [];
     if (this.#run !== null || shards.length === 0) return;
-    trace.add('nemesis', `asks ${node.id} to compare replicas`);
+    trace.add('nemesis', `request to ${node.id}: verify`);
     this.#ask(node, (admin) =>
       admin.verify({ ...REQUEST, shards }, TIMEOUT_MS).then((answer) => {
         if (answer.ok) this.#follow(node, answer.value.id);
         else if (!EXPECTED.has(answer.error.code))
-          this.#options.failed(`a verification was refused with ${answer.error.code}: ${answer.error.detail}`);
+          this.#options.failed(`verification rejected with ${answer.error.code}: ${answer.error.detail}`);
       }),
     );
     for (let i = 0; i < WRITES; i++)
@@ -65,13 +65,13 @@ export class Auditor {
 
   #follow(node: SimNode, id: string): void {
     const run = { node, id };
-    // Another node may have been asked before this one had answered.
+    // Another verification may have started before this response arrived.
     if (this.#ended || this.#run !== null) return this.#cancel(run);
     this.#run = run;
     const look = (): void => {
       if (this.#run !== run) return;
       const { node: life } = node;
-      // Its runs are gone with the process.
+      // A verification does not survive its process.
       if (life === null) this.#run = null;
       else
         this.#ask(node, (admin) =>
@@ -96,7 +96,7 @@ export class Auditor {
     }
   }
 
-  /** Nothing is to be under way when all is looked at in the end. */
+  /** Cancels the running verification so that it cannot interfere with the final checks. */
   end(): void {
     this.#ended = true;
     const run = this.#run;

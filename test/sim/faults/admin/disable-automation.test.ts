@@ -5,7 +5,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import { Trace } from '../../common/trace.js';
 import { SwitchOff } from './disable-automation.js';
 
-/** What it says to a cluster that answers as it is told to. */
+/** Records the requests sent to a stub whose responses succeed when `isOk`. */
 function switchOff(isOk: (nowMs: number) => boolean) {
   const scheduler = new SimScheduler();
   const said: string[] = [];
@@ -27,8 +27,8 @@ function switchOff(isOk: (nowMs: number) => boolean) {
   return { off, scheduler, said };
 }
 
-describe('switching off what a cluster does by itself', () => {
-  it('is over only when what was asked for before must have come, and says both again until then', async () => {
+describe('DisableAutomation', () => {
+  it('repeats both requests until earlier ones must have arrived', async () => {
     const { off, scheduler, said } = switchOff(() => true);
     off.begin();
     await scheduler.runFor(5_000);
@@ -39,7 +39,7 @@ describe('switching off what a cluster does by itself', () => {
     expect(scheduler.idle).toBe(true);
   });
 
-  it('goes on as long as nobody has confirmed it', async () => {
+  it('keeps retrying until a request succeeds', async () => {
     const { off, scheduler } = switchOff((nowMs) => nowMs > 20_000);
     off.begin();
     await scheduler.runFor(20_000);

@@ -1,9 +1,6 @@
 /**
- * Whoever set that the cluster balances by itself, or makes replicas of nodes anew that stay away, takes it back before the end: one
- * that rests must not begin anything any more, also ten seconds later. Nodes whose disk is lost stay away for good.
- *
- * What was set before may be under way still, or come from a process that slept: so this is said again for as long as such a
- * request may take, and it is over when it was last confirmed after that.
+ * Switches automatic balancing and rebuilding off in the recovery phase, so that the cluster becomes quiescent. An
+ * earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -19,7 +16,7 @@ export interface SwitchOffOptions {
 
 const TIMEOUT_MS = 3_000;
 const AGAIN_MS = 500;
-/** Longer than any request of the nemesis may take. */
+/** Longer than the timeout of any nemesis request. */
 const PATIENCE_MS = 6_000;
 
 export class SwitchOff {
@@ -31,7 +28,6 @@ export class SwitchOff {
     this.#options = options;
   }
 
-  /** Nothing begins by itself any more. */
   get over(): boolean {
     return this.#over;
   }
@@ -58,7 +54,7 @@ export class SwitchOff {
       const rebuilds = await admin.changeSettings({ rebuild_after: null }, TIMEOUT_MS);
       if (!balance.ok || !rebuilds.ok || askedMs < this.#begunMs + PATIENCE_MS || this.#over) return;
       this.#over = true;
-      trace.add('nemesis', 'nothing begins by itself any more');
+      trace.add('nemesis', 'automatic balancing and rebuilding disabled');
     };
     node.clock?.run(() => void ask());
   }

@@ -1,4 +1,4 @@
-/** What may be answered to who asks for plans while a cluster suffers, by a node with an old map, or where it cannot be done. */
+/** Error codes that a plan request may legitimately return during faults. */
 export const EXPECTED_OF_PLANS: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
@@ -7,5 +7,5 @@ export const EXPECTED_OF_PLANS: ReadonlySet<string> = new Set([
   'unavailable',
 ]);
 
-/** The same of a dry run: it neither waits for another plan, nor does anybody have to confirm it. */
+/** A dry run neither conflicts with another plan nor needs a commit, so it has fewer. */
 export const EXPECTED_OF_DRY_RUNS: ReadonlySet<string> = new Set(['plan_impossible', 'unavailable']);

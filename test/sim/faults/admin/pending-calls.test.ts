@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { SimScheduler } from '../../../support/clock.js';
 import { OpenCalls } from './pending-calls.js';
 
-describe('calls of operators', () => {
-  it('are open until they are answered, or whoever was asked has given them up', async () => {
+describe('PendingCalls', () => {
+  it('tracks a call until it settles or times out', async () => {
     const scheduler = new SimScheduler();
     const calls = new OpenCalls(scheduler);
     expect(calls.none).toBe(true);
@@ -19,7 +19,7 @@ describe('calls of operators', () => {
     expect(await asked).toBe('done');
     expect(calls.none).toBe(true);
 
-    // Who was asked has died, and never says so.
+    // A call to a node that dies never settles.
     void calls.track(new Promise(() => {}), 5_000);
     await scheduler.runFor(4_999);
     expect(calls.none).toBe(false);

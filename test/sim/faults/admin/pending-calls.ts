@@ -1,8 +1,8 @@
-/** Calls of operators that may still have an effect: a plan must not begin when all has been found to be at rest. */
+/** Tracks admin calls that may still take effect, so that no plan starts after the cluster is declared quiescent. */
 import type { SimScheduler } from '../../../support/clock.js';
 
 interface Call {
-  /** Whoever was asked has given it up by then; or has died, and never says so. */
+  /** By this time the node has either timed the call out or died. */
   readonly untilMs: number;
   over: boolean;
 }
@@ -15,7 +15,7 @@ export class OpenCalls {
     this.#scheduler = scheduler;
   }
 
-  /** The answer, as it is. */
+  /** Tracks the call and passes its result through. */
   async track<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
     const call = { untilMs: this.#scheduler.nowMs + timeoutMs, over: false };
     this.#calls.push(call);

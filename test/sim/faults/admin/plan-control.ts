@@ -1,6 +1,6 @@
 /**
- * Somebody who pauses, resumes and cancels the plan that runs, at whatever step it is. Whoever pauses also resumes, at the
- * latest in the calm: else the plan would never end.
+ * The `plan_control` fault: pauses, resumes and cancels the running plan at random moments. Paused plans are resumed in
+ * the recovery phase at the latest.
  */
 import type { AdminService, PlanAction } from '../../../../src/kv/api/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -16,7 +16,7 @@ export interface OperatorOptions {
   readonly failed: (what: string) => void;
 }
 
-/** What may be answered while a cluster suffers; and to who comes too late: the plan is over, or being ended. */
+/** Errors expected during faults. `conflict` means that the plan has ended or is ending. */
 const EXPECTED: ReadonlySet<string> = new Set(['no_leader', 'unavailable', 'outcome_unknown', 'conflict']);
 const TIMEOUT_MS = 3_000;
 const RESUME_EVERY_MS = 500;
@@ -42,11 +42,11 @@ export class Operator {
       void admin.latestPlan({}, TIMEOUT_MS).then((found) => {
         if (!found.ok || !['running', 'paused'].includes(found.value.state)) return undefined;
         const { id } = found.value;
-        trace.add('nemesis', `asks ${node.id} to ${action} plan ${id}`);
-        // A plan that stands still shows nothing.
+        trace.add('nemesis', `request to ${node.id}: ${action} plan ${id}`);
+        // Resume soon, since a paused plan exercises nothing.
         if (action === 'pause') scheduler.after(random.between(100, 3_000), () => this.#steer('resume'));
         return this.#ask(admin, id, action).then(() => {
-          // One that is being undone cannot be paused, or nobody would ever undo the rest.
+          // A plan that is rolling back must reject a pause, or the rollback would never finish.
           if (action === 'cancel' && random.chance(0.5)) return this.#ask(admin, id, 'pause');
           return undefined;
         });
@@ -58,10 +58,10 @@ export class Operator {
     const answer = await admin[`${action}Plan`]({ id }, TIMEOUT_MS);
     if (answer.ok) this.#options.trace.add('nemesis', `plan ${id} is ${answer.value.state}`);
     else if (!EXPECTED.has(answer.error.code))
-      this.#options.failed(`to ${action} plan ${id} was refused with ${answer.error.code}: ${answer.error.detail}`);
+      this.#options.failed(`${action} of plan ${id} rejected with ${answer.error.code}: ${answer.error.detail}`);
   }
 
-  /** A pause may be on its way still. */
+  /** Keeps resuming the plan, because a pause request may still be in flight. */
   calm(): void {
     this.#calm = true;
     this.#steer('resume');

@@ -13,7 +13,7 @@ import { PlanOptions } from './random-reshards.js';
 const RUNNING: Result<PlanView> = { ok: true, value: { id: 'p1', state: 'running', created: '', moves: [] } };
 const refusal = (code: 'conflict' | 'internal'): Result<PlanView> => ({ ok: false, error: { code, detail: 'd' } });
 
-/** What is asked in a hundred goes of a cluster that answers in this way. */
+/** Triggers the fault 100 times against a stub, and returns the requests sent and violations reported. */
 async function asked(answer: (request: ReshardRequest) => Result<PlanView>, slowDisks = false) {
   const { map } = await MemoryController.cluster(4, 3);
   const scheduler = new SimScheduler();
@@ -44,8 +44,8 @@ async function asked(answer: (request: ReshardRequest) => Result<PlanView>, slow
 
 const isShown = ({ max_pause_ms: maxPauseMs }: ReshardRequest): boolean => maxPauseMs === SHOWN_ONLY_PAUSE_MS;
 
-describe('plans with all that can be asked for', () => {
-  it('are asked for in all ways, and rates only where they do not last beyond the calm', async () => {
+describe('RandomReshards', () => {
+  it('uses every option, but no rate limit with slow disks', async () => {
     const { requests } = await asked(() => RUNNING);
     const begun = requests.filter(({ dry_run }) => !dry_run);
     const keys = new Set(begun.flatMap((request) => Object.keys(request)));
@@ -56,22 +56,22 @@ describe('plans with all that can be asked for', () => {
     expect(slow.requests.some((request) => 'max_rate_bytes' in request)).toBe(false);
   });
 
-  it('are told apart by their pause from those that are only to be shown', async () => {
+  it('marks dry runs with a distinctive pause budget', async () => {
     const { requests } = await asked(() => RUNNING);
     expect(requests.filter(isShown).length).toBeGreaterThan(10);
     expect(requests.every((request) => isShown(request) === request.dry_run)).toBe(true);
   });
 
-  it('fail a run where a dry run begins something, or an answer was not to be expected', async () => {
+  it('reports a dry run that starts a plan, and unexpected errors', async () => {
     const { failures } = await asked(({ dry_run }) => (dry_run ? RUNNING : refusal('internal')));
     expect(failures.some((what) => /^a dry run of .*: it is running$/.test(what))).toBe(true);
-    expect(failures.some((what) => /was refused with internal: d$/.test(what))).toBe(true);
+    expect(failures.some((what) => /rejected with internal: d$/.test(what))).toBe(true);
   });
 
-  it('are asked for again while another one runs, but not for ever', async () => {
+  it('retries a limited number of times on conflict', async () => {
     const { requests, failures } = await asked(() => refusal('conflict'));
-    // A dry run has nothing to wait for.
-    expect(failures.filter((what) => !/"dry_run":true.* was refused with conflict/.test(what))).toEqual([]);
+    // A conflict is never legitimate for a dry run.
+    expect(failures.filter((what) => !/"dry_run":true.* rejected with conflict/.test(what))).toEqual([]);
     expect(failures.length).toBeGreaterThan(10);
     const begun = requests.filter(({ dry_run }) => !dry_run);
     const times = begun.filter((request) => request === begun[0]).length;

@@ -1,7 +1,7 @@
 /**
- * Reshards with all that can be asked for beside a number of shards: by bytes or keys, with weights, without some shards and nodes,
- * slowly, or with pauses so short that imports are given up. And dry runs of the same, which must show what they are asked for
- * and change nothing: they ask for a pause that nobody else asks for, so that a plan with it gives them away (books.ts).
+ * The `plan_options` fault: reshards with random options (by bytes or keys, weights, exclusions, rate limits, pause
+ * budgets), and dry runs of the same. Dry runs use a distinctive pause budget, so the accounting invariant notices if
+ * one is executed.
  */
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
@@ -19,21 +19,21 @@ export interface PlanOptionsOptions {
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
   readonly trace: Trace;
-  /** What plans may be held to; null: nothing. */
+  /** Choices for `max_pause_ms`. null omits the option. */
   readonly pausesMs: readonly (number | null)[];
-  /** Disks take long for each step: batches that go one by one, as they do where a rate is set, would go on beyond the calm. */
+  /** Disables rate limits, which serialize batches and on slow disks would outlast the recovery phase. */
   readonly slowDisks: boolean;
   readonly failed: (what: string) => void;
   readonly calls: OpenCalls;
 }
 
 const TIMEOUT_MS = 5_000;
-/** Mostly somebody else's plan runs, or something is away: it is asked again as soon as that may be over. */
+/** Transient errors, usually caused by another running plan. */
 const AGAIN: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'unavailable']);
 const RETRY_MS = 150;
 const RETRIES = 40;
 const WEIGHTS = [0.01, 0.3, 0.5, 1, 1, 2, 3.7, 100] as const;
-/** Bytes a second; the largest slots hold 40,000 bytes. */
+/** Bytes per second. The largest slots hold 40,000 bytes. */
 const RATES = [20_000, 100_000] as const;
 
 export class PlanOptions {
@@ -58,7 +58,7 @@ export class PlanOptions {
     this.#active = false;
   }
 
-  /** By a map that may be old: what is named may be gone, and what is to be made may be there already. */
+  /** Draws a request. The map may be stale, so the shards it names may no longer exist. */
   #wish(map: ShardMap): ReshardRequest {
     const random = this.#random;
     const shards = random.int(1, 4);
@@ -105,13 +105,13 @@ export class PlanOptions {
     if (admin === undefined) return again();
     const what = JSON.stringify(request);
     const expected = request.dry_run ? EXPECTED_OF_DRY_RUNS : EXPECTED_OF_PLANS;
-    trace.add('nemesis', `asks ${node.id} for ${what}`);
+    trace.add('nemesis', `request to ${node.id}: reshard ${what}`);
     node.clock?.run(() => {
       void this.#options.calls.track(admin.reshard(request, TIMEOUT_MS), TIMEOUT_MS).then((answer) => {
         if (answer.ok) return done(answer.value);
         const { code, detail } = answer.error;
-        trace.add('nemesis', `refused: ${code}`);
-        if (!expected.has(code)) failed(`${what} was refused with ${code}: ${detail}`);
+        trace.add('nemesis', `rejected: ${code}`);
+        if (!expected.has(code)) failed(`${what} rejected with ${code}: ${detail}`);
         else if (AGAIN.has(code)) again();
       });
     });

@@ -18,7 +18,7 @@ const put = (idempotency: object | null): KvCommand =>
   }) as unknown as KvCommand;
 const stored = { kind: 'stored', revision: 1, version: 1, created: true } as unknown as KvResult;
 
-it('nobody hears that a write without an idempotency key was carried out, and its key goes', async () => {
+it('drops the response to a write without an idempotency key, then deletes its key', async () => {
   const scheduler = new SimScheduler();
   const log: string[] = [];
   const answers = new LostAnswers({

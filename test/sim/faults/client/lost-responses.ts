@@ -1,7 +1,6 @@
 /**
- * A write without an idempotency key has just been carried out, and nobody hears of it: the lines to the node that did it break, and so do
- * those of its clients. A moment later others remove the key. Whoever sends such a write again, or takes silence for a refusal, shows it
- * by that (F50). By chance answers are lost now and then, but hardly ever of the few writes for which it matters.
+ * The `lost_response` fault: breaks connections just after a write without an idempotency key is applied, then deletes
+ * the key. This exposes a client or node that retries the write or reports it as rejected.
  */
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
@@ -21,14 +20,14 @@ export interface LostAnswersOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** Clients remove keys of these slots. */
+  /** Makes clients delete keys in these slots. */
   readonly remove: (slots: SlotRanges) => void;
 }
 
 const LIKELIHOOD = 0.5;
-/** As long as an answer may be on its way. */
+/** Long enough to catch the response. */
 const BROKEN_MS = 40;
-/** For writes of each kind of condition: few have any, and these are sent again by other rules. */
+/** Minimum interval per kind of condition. Conditional writes are rare and have their own retry rules. */
 const PAUSE_MS = 1_500;
 
 export class LostAnswers {
@@ -39,7 +38,6 @@ export class LostAnswers {
     this.#options = options;
   }
 
-  /** A shard has applied a command, which nobody had applied before. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
     const { http, leaders, network, nodes, random, remove, scheduler, trace } = this.#options;
     if (command.kind !== 'put' || command.idempotency !== null || answer.kind !== 'stored') return;
@@ -50,7 +48,7 @@ export class LostAnswers {
     const slot = slotOfKey(command.key);
     const byClient = random.chance(0.5);
     scheduler.after(0, () => {
-      trace.add('nemesis', `the answer to a write in slot ${slot} is lost on its way from ${leader}`);
+      trace.add('nemesis', `dropping the response from ${leader} to a write in slot ${slot}`);
       if (byClient) http.breakOff(BROKEN_MS);
       else for (const { id } of nodes) if (id !== leader) network.resetConnection(id, leader);
     });

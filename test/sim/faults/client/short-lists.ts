@@ -1,7 +1,6 @@
 /**
- * A shard's page of a list ends early where its values are large, and other shards' pages do not: whoever puts them together must not go
- * past the first end (F65). Nor does a read that large values have cut short say that nothing comes behind. It takes megabytes to get there,
- * which no seed has. So in some runs there is room for less than was asked for.
+ * In some runs, lowers the byte limits of list pages and engine reads, which would otherwise take megabytes to reach. A
+ * merged list must not skip past a shard's short page, and a short read must not be taken for the end of the range.
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
@@ -10,7 +9,7 @@ import { SimEngine } from '../../../support/sim-engine-handle.js';
 import { type StandIn, standIn, withStandIns } from '../../common/spy.js';
 
 const LIKELIHOOD = 0.3;
-/** Of a read: some rows, and not so few that a state takes long to send. */
+/** A few rows per read, but enough to keep snapshot transfers quick. */
 const READ_BYTES = 1_000;
 
 export class ShortLists {
@@ -21,7 +20,7 @@ export class ShortLists {
   constructor(random: SimRandom) {
     this.#random = random;
     this.#pages = random.chance(LIKELIHOOD);
-    // Not where pages are as short: those end first.
+    // Short pages would end first and mask short reads.
     this.#reads = !this.#pages && random.fork('reads').chance(LIKELIHOOD);
   }
 

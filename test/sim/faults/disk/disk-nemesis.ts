@@ -1,6 +1,6 @@
 /**
- * Disks that stall, fill up, fail a sync, rot, come back empty or as they once were. What is lost for good hits one node of a run at most, and
- * none where groups have two members: never a majority of a group, since of a majority's loss no store recovers.
+ * Disk faults: stalls, full disks, failed syncs, corruption, wipes and rollbacks. Permanent data loss affects at most
+ * one node per run, and none if groups have two members, because no store survives the loss of a majority.
  */
 import { keyOfRecord, Table } from '../../../../src/kv/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
@@ -17,16 +17,16 @@ export interface DiskNemesisOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly nodes: readonly SimNode[];
-  /** The last entry of a group that anybody has seen committed. */
+  /** Returns the last entry seen committed in the group. */
   readonly committed: (group: GroupId) => { readonly index: number; readonly term: number } | null;
-  /** Members of the smallest group. */
+  /** Size of the smallest group. */
   readonly replicas: number;
-  /** Members of groups change by more than the cluster itself sees fit. */
+  /** True if other faults cause membership changes. */
   readonly membersChange: boolean;
-  /** This node's loss might be one too many, as members change now. */
+  /** True if the current membership could not tolerate losing this node. */
   readonly spared: (node: SimNode) => boolean;
   readonly reviveWithin: (node: SimNode, limitMs: number) => void;
-  /** Clients read a key at a node whose disk has lost a bit of its value. */
+  /** Makes a client read the key at the node where its value is corrupt. */
   readonly readRotten: (node: string, key: string) => void;
 }
 
@@ -76,12 +76,12 @@ export class DiskNemesis {
     this.#oldCopy.end();
   }
 
-  /** A process that has ended itself is started again by whoever watches it. */
+  /** Restarts a process that has exited, as a supervisor would. */
   ended(node: SimNode): void {
     this.#options.reviveWithin(node, 5_000);
   }
 
-  /** What the sync has not written is only in the page cache, and goes with the next power cut. */
+  /** Fails the next sync, and sometimes cuts power later to drop the unwritten data from the page cache. */
   #failSync(node: SimNode): void {
     const { random, reviveWithin, scheduler, trace } = this.#options;
     trace.add('nemesis', `the next sync of ${node.id} fails`);
@@ -95,7 +95,7 @@ export class DiskNemesis {
     });
   }
 
-  /** A disk that answers, but late: longer than an election takes, in some cases (F37). */
+  /** Slows syncs down, sometimes beyond the election timeout. */
   #stall(node: SimNode): void {
     const mostMs = this.#random.pick([300, 1_500, 4_000]);
     this.#options.trace.add('nemesis', `syncs of ${node.id} take up to ${mostMs} ms`);
@@ -106,25 +106,25 @@ export class DiskNemesis {
   #fill(node: SimNode): void {
     const freeBytes = this.#random.int(0, 3_000);
     this.#options.trace.add('nemesis', `the disk of ${node.id} has ${freeBytes} bytes left`);
-    // Others may fill a disk faster than anybody looks.
+    // Half the time the free-space check gives no warning, as when another program fills the disk quickly.
     node.limitDisk(freeBytes, freeBytes % 2 === 0);
     this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.limitDisk(Number.POSITIVE_INFINITY));
   }
 
-  /** False: this node's loss would be one too many. */
+  /** True if the cluster can tolerate permanent damage to this node. */
   #mayLose(node: SimNode): boolean {
     const { replicas, spared } = this.#options;
     if (replicas < 3 || (this.#victim !== null && this.#victim !== node) || spared(node)) return false;
     return node.harm === 'none' || node.harm === 'rotten';
   }
 
-  /** Once, or again: what it has promised since is known. */
+  /** A node may be rolled back repeatedly, since what it has persisted in between is tracked. */
   #mayAge(node: SimNode): boolean {
     if (node.harm === 'old') return !this.#options.spared(node);
     return this.#mayLose(node) && node.harm === 'none';
   }
 
-  /** One that has all it had: what else it may have lost could not be told from what it loses now. */
+  /** Selects the node as this run's victim. It must be undamaged, so that any loss can be attributed. */
   #claim(node: SimNode): boolean {
     if (!this.#mayLose(node) || node.harm !== 'none') return false;
     this.#victim = node;
@@ -134,14 +134,13 @@ export class DiskNemesis {
   #rot(node: SimNode): void {
     if (!this.#mayLose(node)) return;
     let where: Rot = this.#random.chance(0.4) ? 'log' : 'row';
-    // A process has its log in memory: what happens to the file shows when it starts again.
+    // A running process has its log in memory, so log corruption only shows after a restart.
     if (where === 'log' || this.#random.chance(0.5)) {
       node.crash('kill');
       this.#options.reviveWithin(node, 3_000);
     }
-    // By a chance of its own: seeds that are known for what rot did to a row remain what they are, as far as they can.
     if (where === 'row' && this.#random.fork(`block ${++this.#rots}`).chance(0.1)) where = 'block';
-    // Of the values themselves in every other run, which somebody then looks at: of rows of all kinds they are few.
+    // Values are a small share of all rows, so target them half the time and have a client read them.
     const values = where === 'row' && this.#random.fork(`value ${this.#rots}`).chance(0.5);
     const rotten = node.rot(this.#random, where, values ? isRecord : undefined);
     if (rotten === null) return;
@@ -150,7 +149,7 @@ export class DiskNemesis {
     this.#victim = node;
     this.#options.trace.add(
       'nemesis',
-      `${where === 'block' ? 'a block rots' : 'a bit flips'} on the disk of ${node.id}: ${what}`,
+      `${where === 'block' ? 'corrupt block' : 'bit flip'} on the disk of ${node.id}: ${what}`,
     );
   }
 
@@ -158,7 +157,7 @@ export class DiskNemesis {
     if (!this.#claim(node)) return;
     node.crash('power-cut');
     node.wipe();
-    this.#options.trace.add('nemesis', `${node.id} gets an empty disk`);
+    this.#options.trace.add('nemesis', `wiping the disk of ${node.id}`);
     this.#options.reviveWithin(node, 3_000);
   }
 }

@@ -14,7 +14,6 @@ interface Other {
   role: string;
   holds: number;
   up: boolean;
-  /** Nodes of its voters. */
   voters: readonly string[];
 }
 
@@ -24,7 +23,7 @@ const confOf = (voters: readonly string[], learners: readonly string[] = []) => 
   return { voters: members(voters), outgoing: [], learners: members(learners), learnersNext: [], autoLeave: false };
 };
 
-/** Three nodes, of which n1 gets its old disk back as soon as the other two can do without it. */
+/** Three nodes. n1 is rolled back as soon as that is safe for the other two. */
 class Trio {
   readonly scheduler = new SimScheduler();
   readonly others: Record<string, Other> = {
@@ -32,7 +31,7 @@ class Trio {
     n3: { promised: PROMISED, role: 'follower', holds: 20, up: true, voters: ALL },
   };
   membersChange = false;
-  /** Of n1, as long as it runs. */
+  /** The configuration of n1's replica. */
   own: { learners: readonly string[]; confIndex: number } = { learners: [], confIndex: 0 };
   groups: readonly number[] = [GROUP];
   begun = false;
@@ -100,8 +99,8 @@ class Trio {
   }
 }
 
-describe('an old copy of a disk', () => {
-  it('is put back when the others hold all that the node has promised (F26)', async () => {
+describe('DiskRollback', () => {
+  it('rolls back once the peers hold everything the node has persisted', async () => {
     const trio = new Trio();
     await trio.play();
     expect(trio.exchangedMs).not.toBeNull();
@@ -110,13 +109,13 @@ describe('an old copy of a disk', () => {
 
   it.each<[string, Partial<Other>]>([
     ['is down', { up: false }],
-    ['lacks an entry that the node has confirmed', { holds: 19 }],
-    ['has not heard of its term', { promised: { ...PROMISED, term: 3 } }],
+    ['lacks an entry that the node acknowledged', { holds: 19 }],
+    ['is in an earlier term', { promised: { ...PROMISED, term: 3 } }],
     ['may still vote in its term', { promised: { ...PROMISED, vote: 0 } }],
     ['campaigns in its term', { role: 'candidate' }],
-    ['is of a later term, but lacks what is committed', { promised: { ...PROMISED, term: 5 }, holds: 17 }],
-    ['is of a later term and lacks what a leader may yet commit', { promised: { ...PROMISED, term: 5 }, holds: 19 }],
-  ])('is not put back while another one %s', async (_, state) => {
+    ['is in a later term but lacks a committed entry', { promised: { ...PROMISED, term: 5 }, holds: 17 }],
+    ['is in a later term but lacks an entry that may still commit', { promised: { ...PROMISED, term: 5 }, holds: 19 }],
+  ])('does not roll back while a peer %s', async (_, state) => {
     const trio = new Trio();
     Object.assign(trio.others['n3']!, state);
     await trio.play();
@@ -124,7 +123,7 @@ describe('an old copy of a disk', () => {
     expect(trio.revivedMs).not.toBeNull();
   });
 
-  it('does not care for what is confirmed, but not committed, once all others are of a later term', async () => {
+  it('ignores uncommitted entries once all peers are in a later term', async () => {
     const trio = new Trio();
     for (const other of Object.values(trio.others))
       Object.assign(other, { promised: { ...PROMISED, term: 5, vote: 0 }, holds: 18 });
@@ -133,17 +132,17 @@ describe('an old copy of a disk', () => {
   });
 });
 
-describe('an old copy of a disk, where members change', () => {
+describe('DiskRollback with membership changes', () => {
   const trioOf = (change: Partial<Pick<Trio, 'own' | 'groups'>> = {}): Trio =>
     Object.assign(new Trio(), { membersChange: true }, change);
 
-  it('is put back under the configuration that it was taken under', async () => {
+  it('rolls back if the configuration is unchanged', async () => {
     const trio = trioOf();
     await trio.play();
     expect(trio.exchangedMs).not.toBeNull();
   });
 
-  it('is not put back where anybody knows of another one', async () => {
+  it('does not roll back if a peer has a different configuration', async () => {
     const trio = trioOf();
     await trio.play(() => {
       trio.others['n3']!.voters = ['n1', 'n2', 'n4'];
@@ -153,7 +152,7 @@ describe('an old copy of a disk, where members change', () => {
     expect(trio.revivedMs).not.toBeNull();
   });
 
-  it('is not put back where the node has come into another group since, or left one', async () => {
+  it('does not roll back if the node has joined or left a group', async () => {
     for (const groups of [[GROUP, 2], []]) {
       const trio = trioOf();
       await trio.play(() => {
@@ -167,7 +166,7 @@ describe('an old copy of a disk, where members change', () => {
   it.each([
     ['a member is being added', { learners: ['n4'], confIndex: 0 }],
     ['its configuration is not on the disk yet', { learners: [], confIndex: 21 }],
-  ])('is not even taken while %s', async (_, own) => {
+  ])('takes no copy while %s', async (_, own) => {
     const trio = trioOf({ own });
     await trio.play();
     expect(trio.begun).toBe(false);

@@ -1,7 +1,7 @@
 /**
- * A leader is cut off while its disk takes seconds to sync: what it is still asked for stays on its way to the disk. The
- * next leader's entries then take the same places, and the old sync, when it ends, must not count for them (F9, the ABA race).
- * The power may fail before they are synced, too.
+ * The `late_sync` fault: isolates a leader whose syncs take seconds. The next leader overwrites its pending entries,
+ * and the old sync must not count for the new ones when it completes (an ABA race). Sometimes power fails before they
+ * are synced.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -17,14 +17,14 @@ export interface LateSyncOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** And starts the node again later. */
+  /** Cuts power and restarts the node later. */
   readonly powerCut: (node: SimNode) => void;
 }
 
-/** Longer than an election, so that the new entries find the old sync under way. */
+/** Longer than an election, so that the old sync is still in flight when the new entries arrive. */
 const SYNC_MIN_MS = 2_500;
 const SYNC_MAX_MS = 6_000;
-/** By then there is another leader, or there is none to be had. */
+/** Heal after this long even if no leader is elected. */
 const LIMIT_MS = 5_000;
 const POWER_CUT_CHANCE = 0.3;
 
@@ -50,13 +50,13 @@ export class LateSync {
     const { node: id, group } = random.pick(views);
     const victim = { node: nodes.find((node) => node.id === id)!, group };
     this.#victim = victim;
-    trace.add('nemesis', `late sync: ${id} is cut off, and its syncs take seconds`);
+    trace.add('nemesis', `late_sync: isolating ${id} and slowing its syncs`);
     victim.node.setSyncLatency(SYNC_MAX_MS, SYNC_MIN_MS);
     network.isolate(id, nodes);
     scheduler.after(LIMIT_MS, () => this.#rejoin(victim));
   }
 
-  /** Early, with the new leader's first entries; or when there are more. */
+  /** Heals shortly after a successor is elected. */
   elected(view: ReplicaView): void {
     const victim = this.#victim;
     if (victim === null || view.group !== victim.group || view.node === victim.node.id) return;
@@ -68,7 +68,7 @@ export class LateSync {
     if (this.#victim !== victim) return;
     this.#victim = null;
     const { network, powerCut, random, scheduler, trace } = this.#options;
-    trace.add('nemesis', `late sync: ${victim.node.id} is back`);
+    trace.add('nemesis', `late_sync: reconnecting ${victim.node.id}`);
     network.heal();
     if (random.chance(POWER_CUT_CHANCE))
       scheduler.after(random.between(0, SYNC_MAX_MS), () => {

@@ -1,9 +1,7 @@
 /**
- * Processes that die amid a step. Other crashes come at a time of their own, and in simulated time next to everything takes none:
- * between a frame and the turn that handles it, between an answer of the disk and whoever waits for it, between two files
- * that one step of the log writes, no clock ever stands. So these are counted: the process dies in its n-th step from now
- * on (a timer, a frame, an answer of disk or engine), before it or so many `await`s into it; or at the n-th change that it asks
- * its disk for. Often it does so while it starts, and again when it starts anew.
+ * The `mid_step_crash` fault: kills a process in the middle of an event. Most work takes no simulated time, so a timed
+ * crash can never fall between two awaits or two disk writes. These crashes are placed by counting events, promise
+ * continuations or disk operations instead. They often hit startup, several times in a row.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -17,7 +15,7 @@ export interface MidStepOptions {
   readonly revive: (node: SimNode) => void;
 }
 
-/** A node that never gets through its start is as good as one that is gone. */
+/** Limit on consecutive crashes during startup, so that the node eventually returns. */
 const STARTS_MAX = 3;
 
 export class MidStep {
@@ -30,7 +28,7 @@ export class MidStep {
     this.#random = options.random;
   }
 
-  /** The node dies soon; or now, and then amid its start. */
+  /** Schedules a mid-step crash, or crashes the node now so that the mid-step crash can hit its startup. */
   strike(node: SimNode): void {
     if (!node.up || this.#random.chance(0.7)) {
       node.dieAmid(this.#death(node, STARTS_MAX));
@@ -45,7 +43,7 @@ export class MidStep {
     const amid = random.pick(['steps', 'steps', 'changes', 'segments'] as const);
     return {
       amid,
-      // A start is some dozen steps; what a loaded node does in a second, some hundred; a segment comes in about ten changes.
+      // Startup takes dozens of events, a busy second hundreds, and a segment roll about ten disk operations.
       after: random.int(0, amid === 'segments' ? 10 : random.pick([3, 30, 300])),
       continuations: random.chance(0.3) ? null : random.int(0, random.pick([0, 3, 15])),
       kind: random.chance(0.4) ? 'kill' : 'power-cut',
@@ -62,7 +60,7 @@ export class MidStep {
     });
   }
 
-  /** Whoever lives, lives on. */
+  /** Cancels all scheduled crashes. */
   end(): void {
     this.#active = false;
     for (const node of this.#options.nodes) node.dieAmid(null);

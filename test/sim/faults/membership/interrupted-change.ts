@@ -1,11 +1,9 @@
 /**
- * Takes the office from leaders while members of their group change. A change is a learner that catches up, then two entries
- * a round trip apart (joint consensus, section 4.3 of Ongaro's dissertation): what the next leader has to finish is in its log only
- * if the office passes within that round trip, which chance alone meets once in thousands of changes.
+ * Deposes leaders during a membership change. Joint consensus takes two entries one round trip apart (Raft
+ * dissertation, section 4.3), and a random fault almost never leaves the next leader with a half-finished change.
  *
- * Or the leader is asked to hand over within that round trip, and the order to take over gets lost: as long as it waits for its heir
- * it takes no further step, and once it has given up it must go on by itself. In a group that is seldom written to, as the
- * controller's is, nothing else brings that about.
+ * Alternatively, starts a leadership transfer in that window and drops the TimeoutNow. When the transfer times out, the
+ * leader must resume the change on its own, even if the group receives no writes.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -19,21 +17,21 @@ export interface ChangeAmbushOptions {
   readonly network: Pick<SimNetwork, 'filterRaft'>;
   readonly random: SimRandom;
   readonly handOver: (view: ReplicaView, to?: string) => void;
-  /** Crashes the leader's node and starts it again soon. */
+  /** Crashes the leader's node and restarts it quickly. */
   readonly bounce: (view: ReplicaView) => void;
 }
 
-/** Now, in the step's own round trip, or while a learner catches up. */
+/** Immediately, within the round trip, or while a learner catches up. */
 const DELAYS_MS = [0, 5, 50, 300] as const;
-/** A group that is never led for long never gets its change done. */
+/** Mean time between faults, so that the change can still finish. */
 const PACE_MS = 1_500;
 const IN_VAIN = 0.5;
-/** Longer than a leader waits for its heir, by a clock that may be slow. */
+/** Longer than the transfer timeout, even on a slow clock. */
 const LOST_MS = 1_500;
 
 export class ChangeAmbush {
   readonly #options: ChangeAmbushOptions;
-  /** Not in all runs: most changes are to end, so that others can begin. */
+  /** Enabled in only some runs, so that most changes finish and others can start. */
   readonly #lurks: boolean;
   readonly #vain: SimRandom;
   #nextMs = 0;
@@ -44,7 +42,7 @@ export class ChangeAmbush {
     this.#vain = options.random.fork('in vain');
   }
 
-  /** A leader has gone over to another configuration; if to a joint one, the entry that leaves it is on its way. */
+  /** Called when a leader switches configuration. If it is joint, the entry that leaves it is in flight. */
   reconfigured(view: ReplicaView): void {
     const { scheduler, network, handOver } = this.#options;
     const { voters, outgoing } = view.replica.conf;
@@ -56,7 +54,6 @@ export class ChangeAmbush {
     scheduler.after(LOST_MS, () => network.filterRaft(null));
   }
 
-  /** A leader has committed something. */
   committed(view: ReplicaView): void {
     const { scheduler, random, handOver, bounce } = this.#options;
     const { learners, outgoing } = view.replica.conf;

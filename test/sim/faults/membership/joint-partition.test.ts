@@ -41,7 +41,7 @@ function world(seed: number) {
 
 const SPLIT = ['heals', 'splits n1,n4 from n2,n3,n5'];
 
-/** What happens under the first seed that fits. */
+/** Returns the fixture of the first seed whose log matches. */
 function worldWhere(fits: (log: readonly string[]) => boolean) {
   for (let seed = 1; ; seed++) {
     const found = world(seed);
@@ -50,15 +50,15 @@ function worldWhere(fits: (log: readonly string[]) => boolean) {
   }
 }
 
-describe('a rift', () => {
-  it('leaves a majority of the new voters, and none of the old, with the leader', () => {
+describe('JointPartition', () => {
+  it('gives the leader a majority of the new voters but not of the old', () => {
     expect(sideOf('n1', joint([1, 2, 4], [1, 2, 3]))).toEqual(['n1', 'n4']);
     expect(sideOf('n1', joint([1, 2, 3, 4, 6], [1, 2, 3, 4, 5]))).toEqual(['n1', 'n6', 'n2']);
     expect(sideOf('n1', joint([1, 2], [1, 2, 3]))).toBeNull();
     expect(sideOf('n1', joint([1, 2, 3], []))).toBeNull();
   });
 
-  it('lasts until both sides have had time to elect somebody', async () => {
+  it('lasts long enough for an election on either side', async () => {
     const { log, rift, scheduler } = worldWhere((found) => found.length === 2);
     expect(log.splice(0)).toEqual(SPLIT);
     rift.committed(leader('n2', 4));
@@ -69,7 +69,7 @@ describe('a rift', () => {
     expect(log).toEqual(['heals']);
   });
 
-  it('wakes a leader that sleeps when the others have acknowledged a write, and asks it', async () => {
+  it('resumes a paused leader and reads from it after the other side acknowledges a write', async () => {
     const { log, rift, scheduler } = worldWhere((found) => found.length === 3);
     expect(log.splice(0)).toEqual([...SPLIT, 'n1 sleeps']);
     rift.committed(leader('n1', 3));
@@ -81,7 +81,7 @@ describe('a rift', () => {
     expect(log).toEqual(['heals']);
   });
 
-  it('wakes it in any case', async () => {
+  it('resumes the leader even if no successor is elected', async () => {
     const { log, scheduler } = worldWhere((found) => found.length === 3);
     log.splice(0);
     await scheduler.runFor(10_000);

@@ -1,11 +1,9 @@
 /**
- * A group falls apart along the line between two configurations (section 4.3 of Ongaro's dissertation, F21). Its leader has just
- * gone over to a joint one, and those who stay behind have not heard of that: of them a majority of the old voters can elect a
- * leader and commit. On the other side are the leader and newcomers, a majority of the new voters and not of the old: they must
- * neither elect anybody nor confirm a read. By chance networks hardly ever part so within the round trip that it takes.
+ * The `joint_partition` fault: partitions a group just as its leader enters a joint configuration (Raft dissertation,
+ * section 4.3). One side is a majority of the old voters, which has not seen the change and can elect a leader. The
+ * other is a majority of only the new voters, which must neither elect a leader nor confirm a read.
  *
- * In half of all cases the leader sleeps until the others have acknowledged a write, and is asked as it wakes: it still
- * takes itself for one then, and all whom it reaches agree.
+ * Half the time, the leader is paused until the other side acknowledges a write, and is read from as it resumes.
  */
 import type { ConfState } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -21,26 +19,25 @@ export interface RiftOptions {
   readonly nodes: readonly Pick<SimNode, 'id'>[];
   readonly random: SimRandom;
   readonly trace: Trace;
-  /** The node's process does nothing until the answer is called. */
+  /** Pauses the node's process and returns a function that resumes it. */
   readonly pause: (node: string) => () => void;
-  /** Clients who know no other node read these keys of this shard there. */
+  /** Reads the keys through this node only. */
   readonly readAt: (node: string, shard: number, keys: readonly string[]) => void;
-  /** Clients who know no other node write keys of this shard there. Resolves with them when that is over. */
+  /** Writes keys of the shard through this node only. Resolves with the keys when done. */
   readonly renewAt: (node: string, shard: number) => Promise<readonly string[]>;
 }
 
 interface Torn {
   readonly view: ReplicaView;
   readonly term: number;
-  /** null: it is awake. */
+  /** Resumes the leader; null if it is not paused. */
   readonly wake: (() => void) | null;
 }
 
-/** Others are to end as they would. */
 const TORN = 0.7;
-/** Both sides need an election timeout or two, and the time to commit something. */
+/** Long enough for two election timeouts and a commit. */
 const TORN_MS = 6_000;
-/** Before it steps down; and its newcomers have to be heard of again. */
+/** Long enough to reach the new voters, but too short for the leader to step down. */
 const ASKED_MS = 400;
 
 export class Rift {
@@ -51,7 +48,6 @@ export class Rift {
     this.#options = options;
   }
 
-  /** A leader has gone over to another configuration. */
   reconfigured(view: ReplicaView): void {
     const { network, nodes, pause, random, scheduler, trace } = this.#options;
     const side = sideOf(view.node, view.replica.conf);
@@ -60,7 +56,7 @@ export class Rift {
     const sleeps = random.chance(0.5) && view.group !== 0;
     trace.add(
       'nemesis',
-      `rift: ${side} of group ${view.group} part from ${others}${sleeps ? `, ${view.node} sleeps` : ''}`,
+      `joint_partition: group ${view.group}, ${side} from ${others}${sleeps ? `, pausing ${view.node}` : ''}`,
     );
     network.heal();
     network.split(side, others);
@@ -71,20 +67,19 @@ export class Rift {
     });
   }
 
-  /** A leader has committed something. */
   committed({ node: successor, group, replica }: ReplicaView): void {
     const torn = this.#torn;
     if (torn === null || torn.wake === null || group !== torn.view.group || replica.term <= torn.term) return;
     const { readAt, renewAt, scheduler, trace } = this.#options;
     const { node } = torn.view;
-    // Asked once, by whoever has seen the others commit first.
+    // Only the first commit triggers the read.
     this.#torn = { ...torn, wake: null };
     const asked = this.#torn;
-    // Others may take the one that sleeps for the leader yet, and wait for it.
+    // Write at the successor, because other nodes may still forward to the paused leader.
     void renewAt(successor, group).then((keys) => {
       torn.wake?.();
       if (this.#torn !== asked) return;
-      trace.add('nemesis', `rift: ${node} wakes, and is asked for ${keys}`);
+      trace.add('nemesis', `joint_partition: resuming ${node} and reading ${keys}`);
       readAt(node, group, keys);
       scheduler.after(ASKED_MS, () => {
         if (this.#torn === asked) this.end();
@@ -100,7 +95,10 @@ export class Rift {
   }
 }
 
-/** The leader, newcomers and as few others as make a majority of the new voters; null: they would be one of the old voters, too. */
+/**
+ * Returns a minimal majority of the new voters, preferring the leader and added members. Returns null if it would also
+ * be a majority of the old voters.
+ */
 export function sideOf(leader: string, { voters, outgoing }: ConfState): readonly string[] | null {
   if (outgoing.length === 0) return null;
   const isOld = (id: number): boolean => outgoing.some((member) => member.id === id);

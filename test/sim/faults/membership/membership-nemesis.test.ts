@@ -11,7 +11,7 @@ interface Asked {
   readonly changes: { readonly add: readonly string[]; readonly remove: readonly string[] }[];
 }
 
-/** Nodes n1 to n4, of which the first three host a shard; n1's disk is as it is said to be. */
+/** Creates nodes n1 to n4, with a shard on the first three. `disk` is the damage to n1. */
 async function roster(
   harm: boolean,
   disk: DiskHarm = 'none',
@@ -58,24 +58,24 @@ async function roster(
   return { asked, nemesis, mayLose: (id: string) => nemesis.mayLose(nodes.find((one) => one.id === id)!) };
 }
 
-describe('members that change while a disk may be lost', () => {
-  it('leave each shard three of them, and drain the node only that has lost its disk', async () => {
+describe('MembershipNemesis with disk loss', () => {
+  it('never shrinks a shard, and drains only the damaged node', async () => {
     const { asked, nemesis } = await roster(true, 'wiped');
     for (let i = 0; i < 300; i++) nemesis.begin();
     expect([...asked.drained]).toEqual(['n1']);
     expect(asked.changes.length).toBeGreaterThan(50);
     expect(asked.changes.filter(({ add, remove }) => remove.length > add.length)).toEqual([]);
-    // What is lost takes nothing over.
+    // A damaged node gets no new replicas.
     expect(asked.changes.flatMap(({ add }) => add)).not.toContain('n1');
   });
 
-  it('drain nobody as long as all disks are there', async () => {
+  it('drains no node while all disks are intact', async () => {
     const { asked, nemesis } = await roster(true);
     for (let i = 0; i < 300; i++) nemesis.begin();
     expect(asked.drained.size).toBe(0);
   });
 
-  it('spare the disks of all while a node is drained, and of nodes that are not in the cluster', async () => {
+  it('forbids disk loss during a drain and on nodes outside the cluster', async () => {
     const { mayLose } = await roster(true);
     expect(mayLose('n2')).toBe(true);
     expect(mayLose('n9')).toBe(false);
@@ -83,7 +83,7 @@ describe('members that change while a disk may be lost', () => {
     expect(draining.mayLose('n2')).toBe(false);
   });
 
-  it('spare them where a shard has two members, and where nothing is to be lost', async () => {
+  it('forbids disk loss if a shard has two members or the fault is disabled', async () => {
     const two = await roster(true, 'none', (controller) => {
       controller.apply({ kind: 'reshard', shards: 2, replicas: 2 });
     });

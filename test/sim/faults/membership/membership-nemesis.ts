@@ -1,12 +1,10 @@
 /**
- * Nodes that come and go while everything else happens: late ones join, members of shards are changed by hand, nodes are
- * drained; and in some seeds nodes stay away for so long that what they held is rebuilt elsewhere, and come back while that
- * goes on, or after it. What the product promises is that all of it comes to an end in the calm, and that nobody notices.
+ * The `membership` fault: joins nodes, changes shard members and drains nodes. In some seeds a node stays down long
+ * enough for its replicas to be rebuilt elsewhere, and returns during or after the rebuild.
  *
- * Where a disk may be lost for good beside that (`members_harm`), a majority of each group must be left of whatever its members
- * become. So groups have three members at least, of which one at most is lost: nothing is taken from a shard without
- * anything in its place, and of two configurations on the way from one to the other each has its majority. And only the
- * node that has lost its disk is drained: for what leaves another one there might be no place but on a disk that is gone.
+ * With `membership_disk_loss`, every configuration must survive the permanent loss of one node. Members are then only
+ * removed together with a replacement, and only the damaged node is drained, since draining another could leave the
+ * damaged one as the only destination.
  */
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
@@ -23,13 +21,13 @@ export interface RosterNemesisOptions {
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
   readonly trace: Trace;
-  /** A node may lose its disk meanwhile. */
+  /** True if a node may lose its disk in this run. */
   readonly harm: boolean;
   readonly revive: (node: SimNode) => void;
   readonly failed: (what: string) => void;
 }
 
-/** What may be answered while a cluster suffers, by a node with an old map, or where it cannot be done. */
+/** Error codes that membership requests may legitimately return during faults. */
 const EXPECTED: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
@@ -39,36 +37,36 @@ const EXPECTED: ReadonlySet<string> = new Set([
   'unavailable',
 ]);
 const TIMEOUT_MS = 4_000;
-/** Ten seconds of silence make a node down; then it is for the setting to say when it has been so for too long. */
+/** Longer than the 10 s after which a node is declared down, plus the rebuild delay. */
 const AWAY_MS = [13_000, 35_000] as const;
-/** Too short for anybody to call it down. */
+/** Too short for the node to be declared down. */
 const DEAF_MS = [2_000, 7_000] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 1_000, 4_000, null];
-/** Of a run: each takes a node off for good. */
+/** Per run, since each drain removes a node permanently. */
 const DRAINS_MAX = 2;
-/** Of what is asked for, where no node is to join any more. */
+/** Probability that an action is a drain. */
 const DRAINS = 0.2;
-/** In some runs, until there are no more nodes than replicas, and beyond: what is asked for then must be refused (F41). */
+/** The same in runs that keep draining until too few nodes remain and the request must be rejected. */
 const DRAINS_TO_THE_LAST = 0.6;
 const GOES_AGAIN = 0.4;
-/** In so many runs members are taken out of their shard and put back in while they hear nothing. */
+/** Share of runs that remove and re-add a member while it is paused. */
 const COMEBACKS = 0.3;
 const COMEBACK_PACE_MS = 500;
-/** As few as may lose one. */
+/** The smallest group that tolerates a failure. */
 const MEMBERS_MIN = 3;
 
 export class RosterNemesis {
   readonly #options: RosterNemesisOptions;
   readonly #random: SimRandom;
-  /** Of what came later: all else is drawn as it was before. null: nothing is rebuilt in this run. */
+  /** null if this run rebuilds no replicas. */
   readonly #rebuilds: SimRandom | null;
   readonly #toTheLast: boolean;
   readonly #turns: SimRandom;
-  /** Where two go at a time, neither is a place for what the other one holds. null: one after the other. */
+  /** Set if this run drains two nodes at once. Neither may then receive the other's replicas. */
   readonly #pairs: SimRandom | null;
-  /** null: none in this run. */
+  /** null if this run re-adds no members. */
   readonly #comebacks: SimRandom | null;
-  /** Shards that are about to be retired, and whose members were to change all the same. */
+  /** Retiring shards for which a membership change was already requested. */
   readonly #dying = new Set<GroupId>();
   #drains = 0;
   #rebuildAfterMs: number | null = null;
@@ -93,7 +91,7 @@ export class RosterNemesis {
     if (this.#rebuilds !== null) this.#rebuild(this.#rebuilds);
     const late = this.#options.nodes.find((node) => !node.started);
     if (late !== undefined && this.#random.chance(0.4)) {
-      this.#options.trace.add('nemesis', `${late.id} is to join`);
+      this.#options.trace.add('nemesis', `starting ${late.id} to join`);
       this.#options.revive(late);
     } else if (this.#drainIsDue()) this.#drain();
     else this.#change();
@@ -101,7 +99,7 @@ export class RosterNemesis {
 
   #rebuild(random: SimRandom): void {
     const { scheduler, nodes, revive } = this.#options;
-    // Only where there is a node more than a shard needs there is a place to rebuild anything.
+    // A rebuild needs a spare node.
     const late = nodes.find((node) => !node.started);
     if (late !== undefined) return revive(late);
     if (this.#rebuildAfterMs === null || random.chance(0.1)) {
@@ -122,11 +120,11 @@ export class RosterNemesis {
     const shards = newestMap(this.#options.nodes)?.shards ?? [];
     const hosts = nodes.filter(({ id }) => shards.some(({ members }) => members.some((member) => member.node === id)));
     if (hosts.length === 0) return;
-    // One at a time: of the loss of two no shard of three recovers.
+    // One at a time, since a shard of three cannot lose two members.
     this.#sendAway(random.pick(hosts), random.between(...AWAY_MS));
   }
 
-  /** It wakes up as a member still, but under another replica's id than the one that it has (F24). False: not now. */
+  /** Removes and re-adds a paused member, which resumes with an outdated replica id. Returns false if skipped. */
   #comeback(random: SimRandom): boolean {
     const { nodes, scheduler } = this.#options;
     const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MEMBERS_MIN) ?? [];
@@ -156,12 +154,12 @@ export class RosterNemesis {
     const { clock } = node;
     if (clock === null || node.paused || scheduler.nowMs < this.#awayUntilMs) return;
     this.#awayUntilMs = scheduler.nowMs + awayMs;
-    trace.add('nemesis', `${node.id} stays away for ${awayMs.toFixed(0)} ms`);
+    trace.add('nemesis', `pausing ${node.id} for ${awayMs.toFixed(0)} ms`);
     clock.pause();
     scheduler.after(awayMs, () => clock.resume());
   }
 
-  /** Of this node's loss, for good, each group recovers: it is one of at least three, and nobody waits for it to take anything over. */
+  /** True if every group can tolerate losing this node: all have three members or more, and no drain depends on it. */
   mayLose(node: SimNode): boolean {
     const map = newestMap(this.#options.nodes);
     if (!this.#options.harm || map === null || !map.nodes.some(({ id }) => id === node.id)) return false;
@@ -190,7 +188,7 @@ export class RosterNemesis {
     this.#ask(`drain ${id}`, (admin) => admin.removeNode({ id }, TIMEOUT_MS), done);
   }
 
-  /** This shard has removed records. One that has given away its last slot is retired soon after, whatever happens to its members then. */
+  /** Called when a shard purges records. If it has no slots left, races a membership change against its retirement. */
   purged(group: GroupId): void {
     const shard = newestMap(this.#options.nodes)?.shards.find(({ id }) => id === group);
     if (shard === undefined || shard.slots.length > 0 || this.#dying.has(group)) return;
@@ -206,7 +204,7 @@ export class RosterNemesis {
     const isLost = (id: string): boolean => this.#options.nodes.some((node) => node.id === id && node.harm !== 'none');
     const others = map.nodes.flatMap(({ id }) => (members.includes(id) || isLost(id) ? [] : [id]));
     const add = others.length > 0 && this.#random.chance(0.7) ? [this.#random.pick(others)] : [];
-    // Fewer than three only where as many go as come: the loss of one node must not be that of the shard.
+    // Keep three members, so that the shard still tolerates a failure.
     const spare = (members.length > MEMBERS_MIN || given !== null) && !this.#options.harm;
     const goes = given !== null || this.#random.chance(0.7);
     const remove = (spare || add.length > 0) && goes ? [this.#random.pick(members)] : [];
@@ -219,8 +217,8 @@ export class RosterNemesis {
   }
 
   /**
-   * A leader has gone over to another configuration. Whoever is still to catch up in it is to leave the cluster, too: the change has to be
-   * given up. That such a node hears nothing meanwhile keeps the change from being done before.
+   * Sometimes drains a learner that was just added, which forces the change to be aborted. The learner is paused so
+   * that it cannot catch up first.
    */
   reconfigured({ replica }: ReplicaView): void {
     const { harm, nodes } = this.#options;
@@ -240,13 +238,13 @@ export class RosterNemesis {
     const node = random.pick(nodes);
     const admin = node.node?.admin;
     if (admin === undefined) return;
-    trace.add('nemesis', `asks ${node.id} to ${what}`);
+    trace.add('nemesis', `request to ${node.id}: ${what}`);
     node.clock?.run(() => {
       void call(admin).then((answer) => {
-        trace.add('nemesis', answer.ok ? `begun: ${what}` : `refused: ${answer.error.code}`);
+        trace.add('nemesis', answer.ok ? `accepted: ${what}` : `rejected: ${answer.error.code}`);
         if (answer.ok) done();
         else if (!EXPECTED.has(answer.error.code)) {
-          failed(`to ${what} was refused with ${answer.error.code}: ${answer.error.detail}`);
+          failed(`${what} rejected with ${answer.error.code}: ${answer.error.detail}`);
         }
       });
     });

@@ -40,15 +40,15 @@ function world(destination = 'n2') {
     ],
     failed: (what) => failed.push(what),
   });
-  /** Chance decides whether it comes to anything. */
+  /** Repeats the trigger, because the fault fires only with some probability. */
   const freeze = (): void => {
     for (let i = 0; i < 30; i++) headless.applied(FREEZE, FROZEN, 1);
   };
   return { scheduler, failed, source, headless, freeze, muted: () => muted };
 }
 
-describe('a controller without a majority', () => {
-  it('comes as slots are frozen, and they must not stay so', async () => {
+describe('ControllerOutage', () => {
+  it('starts at a freeze and reports slots that stay frozen', async () => {
     const { scheduler, failed, freeze, muted } = world();
     freeze();
     expect(muted()).toBe(true);
@@ -57,7 +57,7 @@ describe('a controller without a majority', () => {
     expect(failed).toEqual([expect.stringContaining('slot 1 of s1 is frozen by move 7')]);
   });
 
-  it('does no harm where they are thawed or installed, another leader would have to know of it, or no disk takes a thaw', async () => {
+  it('reports nothing after a thaw, an install, a leader change or stalled commits', async () => {
     const thawed = world();
     const installed = world();
     const deposed = world();
@@ -73,7 +73,7 @@ describe('a controller without a majority', () => {
     }
   });
 
-  it('does not come where nothing of the move crosses the network', () => {
+  it('does not start if one node leads both shards', () => {
     const { freeze, muted } = world('n1');
     freeze();
     expect(muted()).toBe(false);

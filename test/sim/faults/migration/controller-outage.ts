@@ -1,10 +1,9 @@
 /**
- * The controller loses its majority amid a move, and shards go on: all that its replicas say to each other is lost, and nothing
- * else. Slots are frozen just then, and what is to install them comes too late. Nobody drives the move any more; but clients wait
- * for these slots, so whoever has frozen them must thaw them by itself (resharding.md: what a pause may be does not depend on the
- * controller).
+ * The `controller_outage` fault: the controller loses its quorum just as slots are frozen, and the Install is delayed.
+ * The source must thaw the slots on its own, because the write pause may not depend on the controller
+ * (docs/design/migration.md).
  *
- * In some cases the destination does not hear of that either: then they must stay frozen, since what installs them may come at last.
+ * Sometimes the Bar is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
 import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/store/index.js';
 import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
@@ -21,7 +20,7 @@ export interface HeadlessOptions {
   readonly network: Pick<SimNetwork, 'filterRaft' | 'delayRpc'>;
   readonly random: SimRandom;
   readonly trace: Trace;
-  /** Of processes that run. */
+  /** Leaders whose process is not paused. */
   readonly leaders: () => readonly ReplicaView[];
   readonly failed: (what: string) => void;
 }
@@ -29,17 +28,17 @@ export interface HeadlessOptions {
 type Freeze = Extract<KvCommand, { readonly kind: 'freeze' }>;
 
 const LIKELIHOOD = 0.5;
-/** That Bar comes as late as Install does. */
+/** Probability that the Bar is delayed as well. */
 const SILENCE = 0.3;
-/** A pause of five seconds, the two that a driver has to thaw, and some attempts at it. */
+/** A 5 s pause budget, the driver's 2 s to thaw, and a few retries. */
 const THAWED_MS = 16_000;
 const PAUSE_MS = 10_000;
-/** Both shards must have had their leaders all along. */
+/** Interval for checking that both shards keep their leaders. */
 const LOOK_MS = 500;
-/** A commit that takes longer waits for a full disk, and so would a thaw: in a group of two, one is enough. */
+/** A commit that takes more polls than this is blocked by a full disk, which would block a thaw too. */
 const COMMIT_LOOKS = 4;
 
-/** It has led without a break, if the same says the same of itself later. null: nobody leads. */
+/** Identifies an uninterrupted leadership by node and term. null: no leader. */
 const officeOf = (view: ReplicaView | undefined): string | null =>
   view === undefined ? null : `${view.node} ${view.replica.term}`;
 
@@ -53,7 +52,6 @@ export class Headless {
     this.#options = options;
   }
 
-  /** A shard has applied a command, which nobody had applied before. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
     const { random, scheduler } = this.#options;
     if (command.kind === 'install' && answer.kind === 'installed') this.#installed.add(command.move);
@@ -69,17 +67,14 @@ export class Headless {
     const officesOf = (): readonly (string | null)[] =>
       [from, to].map((shard) => officeOf(newestLeaderOf(leaders(), shard)));
     const before = officesOf();
-    // What stays on one node cannot be held up.
+    // Local calls cannot be delayed.
     if (newestLeaderOf(leaders(), from)?.node === newestLeaderOf(leaders(), to)?.node) return;
     this.#nextMs = scheduler.nowMs + THAWED_MS + PAUSE_MS;
     const late: readonly KvCommand['kind'][] = random.chance(SILENCE) ? ['install', 'bar'] : ['install'];
-    trace.add(
-      'nemesis',
-      `the controller has no majority any more; of move ${freeze.move} come late: ${late.join(', ')}`,
-    );
+    trace.add('nemesis', `controller loses its quorum; delaying ${late.join(', ')} of move ${freeze.move}`);
     network.filterRaft((frame) => without(frame, 0, () => true));
     network.delayRpc((frame) => isStepOf(frame, freeze.move, late), THAWED_MS);
-    // Without a leader of either that can write nobody could.
+    // A thaw is only required if both shards keep a leader that can commit.
     let stayed = !late.includes('bar');
     const logs: (readonly number[])[] = [];
     for (let afterMs = 0; afterMs <= THAWED_MS; afterMs += LOOK_MS) {
@@ -103,11 +98,11 @@ export class Headless {
     const source = newestLeaderOf(this.#options.leaders(), from)?.replica.machine as KvStateMachine | undefined;
     const slot = slots[0]![0];
     if (source?.stateOf(slot) !== SlotState.Frozen || source.moveOf(slot) !== move || this.#installed.has(move)) return;
-    this.#options.failed(`slot ${slot} of s${from} is frozen by move ${move} for ${THAWED_MS} ms, and nobody thaws it`);
+    this.#options.failed(`slot ${slot} of s${from} is frozen by move ${move} after ${THAWED_MS} ms`);
   }
 
   #letGo(): void {
-    this.#options.trace.add('nemesis', 'the controller has its majority again');
+    this.#options.trace.add('nemesis', 'controller regains its quorum');
     this.#options.network.filterRaft(null);
   }
 

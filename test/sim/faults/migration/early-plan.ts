@@ -1,6 +1,6 @@
 /**
- * A plan that is asked for as soon as there is a map: shards may be given slots before they have taken those that they own from the
- * start (F51). An operator's script does that, a person hardly ever.
+ * Starts a move as soon as the first shard map exists, as a script might. A shard can then be sent slots before it has
+ * initialized its own.
  */
 import { formatSlots, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -16,7 +16,7 @@ export interface EarlyPlanOptions {
 const RETRY_MS = 5;
 const TIMEOUT_MS = 3_000;
 
-/** All slots of the last shard go to the first, which can hardly be ready for them. */
+/** Moves all slots of the last shard to the first, retrying until the request is accepted. */
 export function planEarly(options: EarlyPlanOptions): void {
   const { node, scheduler, trace } = options;
   const again = (): void => {
@@ -29,7 +29,7 @@ export function planEarly(options: EarlyPlanOptions): void {
   const request = { slots: formatSlots(last.slots), to: shardName(first.id), dry_run: false };
   node.clock!.run(() => {
     void node.node!.admin.move(request, TIMEOUT_MS).then((answer) => {
-      if (answer.ok) trace.add('nemesis', `${node.id} has begun plan ${answer.value.id} early`);
+      if (answer.ok) trace.add('nemesis', `${node.id} started early plan ${answer.value.id}`);
       else again();
     });
   });

@@ -22,7 +22,7 @@ const frozen: KvResult = { kind: 'frozen', receipt: RECEIPT };
 const freeze = (round: number): KvCommand => ({ kind: 'freeze', move: 7, round, slots });
 const bar = (round: number): KvCommand => ({ kind: 'bar', move: 7, round, slots });
 
-/** What comes again to the leader of shard 2 when these commands have been applied, each by the shard with its number. */
+/** Reports each [shard, command, result] as applied, and returns the steps replayed to shard 2. */
 async function late(faults: readonly Fault[], ...applied: readonly [number, KvCommand, KvResult][]): Promise<string[]> {
   const scheduler = new SimScheduler();
   const proposed: string[] = [];
@@ -31,7 +31,7 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
     machine: { clockMs: 5 },
     propose: (bytes: Uint8Array) => {
       const decoded = decodeCommand(bytes);
-      if (!('command' in decoded)) throw new Error('bytes that are no command');
+      if (!('command' in decoded)) throw new Error('undecodable command');
       proposed.push(`${decoded.command.kind} ${'round' in decoded.command ? decoded.command.round : ''}`);
     },
   };
@@ -53,20 +53,20 @@ const rounds = Array.from({ length: 10 }, (_, i): [number, KvCommand, KvResult][
   [2, bar(i + 1), { kind: 'ok' }],
 ]).flat();
 
-describe('late steps', () => {
-  it('follow on later ones: Bars of earlier rounds, and the Install of a round that is barred', async () => {
+describe('ReplayedSteps', () => {
+  it('replays earlier Bars, and the Install of a barred round', async () => {
     const found = await late(['late_step'], ...rounds);
     expect(found.filter((step) => step.startsWith('bar')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('install')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('freeze'))).toEqual([]);
   });
 
-  it('repeat the Freeze of each later round once, where there are heirs', async () => {
+  it('duplicates the Freeze of each later round with restarted_leader', async () => {
     const applied = [1, 2, 2, 3].map((round): [number, KvCommand, KvResult] => [2, freeze(round), frozen]);
     expect(await late(['heir'], ...applied)).toEqual(['freeze 2', 'freeze 3']);
   });
 
-  it('bring no others in their wake, and are none where it is not in the seed', async () => {
+  it('does not cascade, and does nothing unless enabled', async () => {
     const again = Array.from({ length: 50 }, (): [number, KvCommand, KvResult] => [2, bar(1), { kind: 'ok' }]);
     expect((await late(['late_step'], ...again)).length).toBeLessThanOrEqual(1);
     expect(await late(['late_install'], ...rounds)).toEqual([]);

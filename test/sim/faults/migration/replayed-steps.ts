@@ -1,10 +1,9 @@
 /**
- * Steps of moves that come again, long after: whoever sends one repeats it until it is answered, and the network may hold a
- * repetition up for as long as it likes (F45, F54 to F57). What the network does by itself (`late_rpc`) seldom meets the moment in
- * which an old step could do harm: another round of the same move, or another move of the same slots. So steps are kept as a shard
- * has carried them out, and proposed to its leader again right behind a later one. It is for the guards to refuse them.
+ * The `replayed_step` fault: proposes old migration commands again right after a newer one. The guards must reject
+ * them. Retries and network delay make such duplicates possible, but `late_rpc` rarely hits the dangerous moments: a
+ * later round of the same move, or a later move of the same slots.
  *
- * So it is with keys whose time comes while their slots are frozen: who has found them due may have done so before that.
+ * Also proposes the expiry of keys in frozen slots, as a scan that started before the freeze would.
  */
 import {
   encodeCommand,
@@ -34,23 +33,22 @@ type Step = Extract<KvCommand, { readonly move: number }>;
 type Install = Extract<KvCommand, { readonly kind: 'install' }>;
 type Freeze = Extract<KvCommand, { readonly kind: 'freeze' }>;
 
-/** A key with a time to live. */
 interface Mortal {
   readonly key: Uint8Array;
   readonly revision: number;
   readonly dueMs: number;
 }
 
-/** Of a shard: some moves back, since most have half a dozen steps here. */
+/** Steps retained per shard: a few moves of about six steps each. */
 const KEPT_MAX = 24;
 const DELAYS_MS = [0, 2, 10, 100] as const;
-/** Until it has been found and removed. */
+/** Roughly how long an expired key stays before it is deleted. */
 const JUST_DUE_MS = 200;
 const NOBODY_WAITS = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
 const roundOf = (step: Step): number => ('round' in step ? step.round : 0);
 
-/** Of a move's steps of one kind there may be several: freezes by round, purges by what they found. */
+/** Distinguishes steps of the same kind and move: purges by content, others by round. */
 const nameOf = (step: Step): string =>
   step.kind === 'purge' ? `${step.parts[0]!.slot} ${step.parts[0]!.digest}` : `${roundOf(step)}`;
 
@@ -62,12 +60,12 @@ export class LateSteps {
   readonly #options: LateStepsOptions;
   readonly #likelihood: number;
   readonly #kept = new Map<number, Step[]>();
-  /** Sent, or not, to whoever imports: by the digest it is clear that they do no harm, whenever they come. */
+  /** The latest possible Install of each move, whether or not it was sent. Its digest makes it safe at any time. */
   readonly #installs = new Map<number, Install>();
   #mortals: Mortal[] = [];
-  /** Where leaders change between rounds, and answers get lost with them, the Freeze of each later round comes twice. */
+  /** Whether to duplicate the Freeze of later rounds, as happens when a leader change loses the response. */
   readonly #echoes: boolean;
-  /** By move, the latest round whose Freeze has come twice. */
+  /** The latest duplicated round of each move. */
   readonly #echoed = new Map<number, number>();
 
   constructor(options: LateStepsOptions) {
@@ -76,7 +74,6 @@ export class LateSteps {
     this.#echoes = options.faults.has('heir');
   }
 
-  /** A shard has applied a command, which nobody had applied before. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
     if (this.#echoes && command.kind === 'freeze' && answer.kind === 'frozen') this.#echo(group, command);
     if (this.#likelihood === 0) return;
@@ -85,7 +82,7 @@ export class LateSteps {
     if (!isStep(command)) return;
     const kept = this.#kept.get(group) ?? [];
     this.#kept.set(group, kept);
-    // What comes again brings nothing else in its wake.
+    // A replayed step must not trigger further replays.
     if (answer.kind === 'stale' || answer.kind === 'busy' || kept.some((other) => isSame(other, command))) return;
     if (command.kind === 'freeze' && answer.kind === 'frozen') {
       this.#freezes(command, answer.receipt);
@@ -96,12 +93,12 @@ export class LateSteps {
     if (kept.length > KEPT_MAX) kept.shift();
   }
 
-  /** Its answer must be of this round, not of one that was thawed (F56). */
+  /** Duplicates a Freeze. It must return this round's receipt, not that of a thawed round. */
   #echo(group: number, freeze: Freeze): void {
     if (freeze.round <= (this.#echoed.get(freeze.move) ?? 1)) return;
     this.#echoed.set(freeze.move, freeze.round);
     this.#options.scheduler.after(0, () =>
-      this.#propose(group, freeze, `freeze of move ${freeze.move}, round ${freeze.round},`),
+      this.#propose(group, freeze, `freeze of move ${freeze.move}, round ${freeze.round}`),
     );
   }
 
@@ -112,7 +109,7 @@ export class LateSteps {
       if (!containsSlot(slots, slotOfKey(Buffer.from(key)))) continue;
       const expire: KvCommand = { kind: 'expire', keys: [{ key: Buffer.from(key), revision }], idempotency: [] };
       scheduler.after(Math.max(0, dueMs - scheduler.nowMs) + JUST_DUE_MS / 2, () =>
-        this.#propose(group, expire, 'what is due'),
+        this.#propose(group, expire, 'expire'),
       );
     }
   }
@@ -128,11 +125,11 @@ export class LateSteps {
     const alike = earlier.filter((other) => other.kind === command.kind);
     const among = [alike, earlier].find((steps) => steps.length > 0 && random.chance(0.6)) ?? kept;
     const late: Step[] = among.length > 0 ? [random.pick(among)] : [];
-    // A round that is barred is over, whatever else comes late (F56).
+    // A barred round must reject its Install, whatever else is replayed.
     const install = this.#installs.get(command.move);
     if (command.kind === 'bar' && install !== undefined) late.push(install);
     scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => {
-      for (const step of late) this.#propose(group, step, `${step.kind} of move ${step.move}, round ${roundOf(step)},`);
+      for (const step of late) this.#propose(group, step, `${step.kind} of move ${step.move}, round ${roundOf(step)}`);
     });
   }
 
@@ -141,7 +138,7 @@ export class LateSteps {
     const leader = leaderOf(leaders(), group);
     if (leader === undefined) return;
     const { clockMs } = leader.replica.machine as KvStateMachine;
-    trace.add('nemesis', `${what} comes to s${group} late`);
+    trace.add('nemesis', `replaying to s${group}: ${what}`);
     nodes
       .find(({ id }) => id === leader.node)
       ?.clock?.run(() => {

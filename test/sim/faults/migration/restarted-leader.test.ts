@@ -27,13 +27,13 @@ function world(leads: () => string | null) {
   return { scheduler, log, heirs };
 }
 
-/** Chance decides whether it comes to anything. */
+/** Repeats the trigger, because the fault fires only with some probability. */
 function often(heirs: Heirs, command: KvCommand, answer: KvResult, group = 1): void {
   for (let i = 0; i < 30; i++) heirs.applied(command, answer, group);
 }
 
-describe('an heir', () => {
-  it('is another member, restarts as slots are frozen, and leads when it is up again', async () => {
+describe('RestartedLeader', () => {
+  it('restarts a follower at a freeze, then transfers leadership to it', async () => {
     const { scheduler, log, heirs } = world(() => 'n2');
     often(heirs, freeze, { kind: 'stale' });
     often(heirs, freeze, { kind: 'frozen', receipt: frozen }, 2);
@@ -48,7 +48,7 @@ describe('an heir', () => {
     expect(log).toHaveLength(3);
   });
 
-  it('is left alone where it leads already, or nobody does', async () => {
+  it('skips the transfer if that node already leads or there is no leader', async () => {
     for (const after of [null, 'n1', 'n3']) {
       let leads: string | null = 'n2';
       const { scheduler, log, heirs } = world(() => leads);

@@ -1,7 +1,6 @@
 /**
- * Amid a move the source's office goes to a member that has just restarted. What that one knows of the move it has read back
- * from its disk; what it has counted since, others number differently: a copy must not go on from where its predecessor's stood
- * (F54), and nothing that a round has promised may be forgotten.
+ * The `restarted_leader` fault: during a move, transfers the source's leadership to a member that has just restarted.
+ * It must recover the move's state from disk, and must not resume the copy from its predecessor's change cursor.
  */
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -14,13 +13,13 @@ export interface HeirsOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** Crashes a node and starts it again at once. */
+  /** Crashes a node and restarts it quickly. */
   readonly bounce: (node: string) => void;
   readonly handOver: (view: ReplicaView, to: string) => void;
 }
 
 const LIKELIHOOD = 0.4;
-/** Until it is up again and has what the leader has, or nearly. */
+/** Time for the node to restart and roughly catch up. */
 const READY_MS = [600, 2_500] as const;
 const PAUSE_MS = 3_000;
 
@@ -32,7 +31,6 @@ export class Heirs {
     this.#options = options;
   }
 
-  /** A shard has applied a command, which nobody had applied before. */
   applied(command: KvCommand, answer: KvResult, group: number): void {
     const { leaders, random, scheduler } = this.#options;
     const moves = command.kind === 'freeze' ? answer.kind === 'frozen' : command.kind === 'thaw';
@@ -46,7 +44,7 @@ export class Heirs {
 
   #prepare(group: number, heir: string): void {
     const { bounce, handOver, leaders, random, scheduler, trace } = this.#options;
-    trace.add('nemesis', `heir: ${heir} restarts, and is to lead s${group}`);
+    trace.add('nemesis', `restarted_leader: restarting ${heir} to lead s${group}`);
     bounce(heir);
     scheduler.after(random.between(...READY_MS), () => {
       const leader = leaderOf(leaders(), group);

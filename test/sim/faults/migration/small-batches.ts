@@ -1,12 +1,12 @@
 /**
- * A slot that is larger than a batch may be goes alone. It takes a megabyte to be that, or thousands of keys, which no slot has here: so in
- * some runs batches are small.
+ * In some runs, lowers the migration batch limits so that a slot can exceed them and must move alone. No simulated slot
+ * reaches the production limits.
  */
 import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.js';
 import type { SimRandom } from '../../../support/random.js';
 
 const LIKELIHOOD = 0.2;
-/** Of a slot that clients contend for it is less; of others some fit. */
+/** Smaller than a contended slot, but large enough for several others. */
 const SMALL: Pick<DriverSettings, 'batchKeys' | 'batchBytes'> = { batchKeys: 8, batchBytes: 1_000 };
 
 export class SmallBatches {
@@ -16,7 +16,7 @@ export class SmallBatches {
     this.#strikes = random.chance(LIKELIHOOD);
   }
 
-  /** One simulation at a time in a process. */
+  /** Overrides global defaults while `run` runs, so a process can run only one simulation at a time. */
   async during<T>(run: () => Promise<T>): Promise<T> {
     if (!this.#strikes) return run();
     const { batchKeys, batchBytes } = DRIVER_DEFAULTS;

@@ -7,7 +7,7 @@ import { tornPage } from './torn-pages.js';
 
 const RECORDS = ['a', 'b', 'c'].map((text) => Buffer.from(text));
 
-/** What goes in one breath with the last page. */
+/** An Install that is sent together with the last page. */
 const INSTALL = new Uint8Array(
   encodeCommand(
     { kind: 'install', move: 7, slots: [[1, 2]], round: 1, digest: '0'.repeat(32), revision: 1, clock_ms: 0 },
@@ -23,8 +23,8 @@ function frameOf(kind: number, method: number, records: readonly Buffer[]): Buff
   return Buffer.concat([header, pack({ shard: 3, commands: [new Uint8Array(encodeCommand(page, 0)), INSTALL] })]);
 }
 
-describe('a torn page', () => {
-  it('lacks one record, and is else what was sent', () => {
+describe('tornPage', () => {
+  it('removes one record and leaves the rest intact', () => {
     const frame = frameOf(0, Method.Page, RECORDS);
     const torn = Buffer.from(tornPage(frame, new SimRandom(1))!);
     expect(torn.subarray(0, HEADER_BYTES)).toEqual(frame.subarray(0, HEADER_BYTES));
@@ -34,7 +34,7 @@ describe('a torn page', () => {
     expect(commands.slice(1).map((bytes) => Buffer.from(bytes))).toEqual([Buffer.from(INSTALL)]);
     expect(command.length).toBeGreaterThan(COMMAND_HEAD_BYTES);
     const decoded = decodeCommand(command);
-    if (!('command' in decoded) || decoded.command.kind !== 'page') throw new Error('it is no page any more');
+    if (!('command' in decoded) || decoded.command.kind !== 'page') throw new Error('expected a page');
     const { move, slots, records } = decoded.command;
     expect([move, slots]).toEqual([7, [[1, 2]]]);
     const left = records.map((record) => Buffer.from(record).toString());
@@ -42,7 +42,7 @@ describe('a torn page', () => {
     expect(['a', 'b', 'c']).toEqual(expect.arrayContaining(left));
   });
 
-  it('is nothing else: not an answer, not another request, not a page without records', () => {
+  it('ignores responses, other requests and empty pages', () => {
     const random = new SimRandom(1);
     expect(tornPage(frameOf(1, Method.Page, RECORDS), random)).toBeNull();
     expect(tornPage(frameOf(0, Method.Copy, RECORDS), random)).toBeNull();

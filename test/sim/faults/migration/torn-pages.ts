@@ -1,6 +1,6 @@
 /**
- * A page that is not what the source sent: a record is missing, though every checksum is right, as after a fault of the
- * sender's own or of whatever stands between two nodes. Nobody can tell from the page; only the digest of the slots (F52).
+ * The `torn_page` fault: removes a record from a migration page while keeping its checksums valid, as a bug in the
+ * sender might. Only the slot digest can detect this.
  */
 
 import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
@@ -13,7 +13,7 @@ interface PageRequest {
   readonly commands: readonly Uint8Array[];
 }
 
-/** The frame without one of the records in it; null for a frame that is no page, or an empty one. */
+/** Returns the frame with one record removed, or null unless it carries a non-empty page. */
 export function tornPage(frame: Uint8Array, random: SimRandom): Uint8Array | null {
   if (requestedMethod(frame) !== Method.Page) return null;
   const request = unpack(Buffer.from(frame.subarray(HEADER_BYTES))) as PageRequest;

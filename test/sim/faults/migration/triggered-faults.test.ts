@@ -36,7 +36,7 @@ function ambushed(faults: readonly Fault[]) {
   return { scheduler, network, asked, ambush };
 }
 
-/** What clients were asked for while the pages of a move went by. */
+/** Returns the client traffic triggered by the pages of one move. */
 async function hastes(faults: readonly Fault[], pages: number, records: number): Promise<string[]> {
   const { scheduler, asked, ambush } = ambushed(faults);
   ambush.applied(begun, { kind: 'ok' }, 1);
@@ -45,21 +45,21 @@ async function hastes(faults: readonly Fault[], pages: number, records: number):
   return asked.filter((what) => what !== 'lend');
 }
 
-describe('an ambush on a move', () => {
-  it('waits for a page, and lets the move get away after a few strikes', async () => {
+describe('TriggeredFaults', () => {
+  it('triggers traffic on a page, a limited number of times per move', async () => {
     const asked = await hastes(['haste'], 100, 1);
     expect(asked.length).toBeGreaterThan(0);
     expect(asked.length).toBeLessThan(3);
     expect(new Set(asked)).toEqual(new Set(['remove']));
   });
 
-  it('leaves pages without records alone, and everything where it is not in the seed', async () => {
+  it('ignores empty pages, and does nothing unless enabled', async () => {
     expect(await hastes(['haste'], 100, 0)).toEqual([]);
     expect(await hastes(['kill'], 100, 1)).toEqual([]);
   });
 });
 
-it('what is about to be copied gets keys that soon expire', () => {
+it('writes short-lived keys into slots that are about to be copied', () => {
   const asked = (faults: readonly Fault[]): ReadonlySet<string> => {
     const { ambush, asked } = ambushed(faults);
     for (let i = 0; i < 20; i++) ambush.applied(begun, { kind: 'ok' }, 1);
@@ -69,7 +69,7 @@ it('what is about to be copied gets keys that soon expire', () => {
   expect(asked(['kill'])).toEqual(new Set());
 });
 
-describe('an Install that comes late', () => {
+describe('late_install', () => {
   const install = (move: number): Buffer => {
     const header = Buffer.alloc(HEADER_BYTES);
     header[2] = Method.Page;
@@ -95,7 +95,7 @@ describe('an Install that comes late', () => {
     clock_ms: 0,
   };
 
-  it('is of the move that has frozen, is late each time it is sent, and not for ever', async () => {
+  it('delays every Install of the frozen move for a limited time', async () => {
     const { ambush, network, scheduler } = ambushed(['late_install']);
     ambush.applied(begun, { kind: 'ok' }, 1);
     expect(network.rpcDelayMs(install(MOVE))).toBeNull();

@@ -1,12 +1,11 @@
 /**
- * What goes wrong while a slot is being copied. A copy takes a few milliseconds of a minute: what is to happen amid one by
- * chance hardly ever does. So this waits for the page of a move to be applied, or its freeze, and then, each in seeds of its own:
+ * Faults triggered by the steps of a slot migration. A copy lasts only milliseconds, so randomly timed faults rarely
+ * hit one.
  *
- *   haste     clients write, delete and read what is being copied: changes that have to follow, removals above all (F52); and list it
- *   oust      the controller's leader hands over: its successor aborts the import, and what was on its way comes too late (F55); or it
- *             finds installed what took several rounds, and has to learn of which one that was
- *   hang_up   the connection on which the driver waits for the copy breaks: it asks for all of it again (F56)
- *   late_install  the command to install is under way until the pause is over, and comes when the driver counts on it no more (F56)
+ *   migration_traffic    clients write, delete, read and list keys in the slots being copied
+ *   controller_transfer  the controller changes leader, which must abort the import or find the installed round
+ *   copy_reset           the connection on which the driver awaits the copy breaks, so it requests the copy again
+ *   late_install         the Install arrives after the pause budget has run out
  */
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
@@ -26,34 +25,34 @@ export interface AmbushOptions {
   readonly random: SimRandom;
   readonly faults: ReadonlySet<Fault>;
   readonly leaders: () => readonly ReplicaView[];
-  /** Asks this leader to hand over to another member. */
+  /** Transfers leadership to a random member. */
   readonly handOver: (view: ReplicaView) => void;
-  /** Clients turn to keys of these slots at once: mostly to remove them, or to write them anew and read them, or they write some that soon expire. */
+  /** Directs a burst of client traffic at these slots. */
   readonly hurry: (slots: SlotRanges, what: Haste) => void;
   readonly trace: Trace;
 }
 
-/** Of one move. More of them, and the slots never arrive; or what was removed is back before anybody could miss it. */
+/** Limits per move. With more, it never finishes, or deleted keys are rewritten before a lost delete can show. */
 const HASTES_MAX = 2;
 const HANG_UPS_MAX = 2;
 
 const LATE_INSTALLS_MAX = 2;
-/** Of a move by hand (see `max_pause_ms`), and of the impatient plans of the nemesis. */
+/** Install delays, chosen to exceed the short and the long `max_pause_ms` that the nemesis uses. */
 const PAUSES_MS = [
   { least: 10, most: 400 },
   { least: 4_900, most: 9_000 },
 ] as const;
 
-/** What a move has still to go through. */
+/** The faults still to be injected into one move. */
 interface Victim {
-  /** The shard that it takes its slots from. */
+  /** The source shard. */
   readonly source: number;
   hastes: number;
   hangUps: number;
   lateInstalls: number;
 }
 
-/** A driver that never stays long enough for a move would keep every plan from its end. */
+/** Minimum time between controller transfers, so that plans can still finish. */
 const OUST_PAUSE_MS = 4_000;
 
 export class Ambush {
@@ -85,23 +84,23 @@ export class Ambush {
     const { hurry } = this.#options;
     if (answer.kind === 'ok' && command.kind === 'begin_export') {
       this.#victims.set(command.move, this.#victimOf(group));
-      // Their time comes while the slots freeze, or have just gone (F64).
+      // These keys expire while the slots are frozen or just after they have moved.
       if (this.#loans.chance(this.#haste)) hurry(command.slots, 'lend');
     }
     if (answer.kind === 'frozen' && command.kind === 'freeze') {
       this.#frozen(command.move);
-      // Pages of it are read while the slots change hands (F65).
+      // List while the slots change owner.
       if (this.#lists.chance(this.#haste)) this.#soon(() => hurry(command.slots, 'list'));
     }
     if (answer.kind === 'installed' && command.kind === 'install') this.#installed(command);
-    // A page without records leaves nothing behind that could do harm.
+    // An empty page leaves no data behind that could go stale.
     if (answer.kind === 'ok' && command.kind === 'page' && command.records.length > 0)
       this.#copied(command.move, command.slots);
   }
 
   #installed({ slots, round }: Extract<KvCommand, { kind: 'install' }>): void {
     const { hurry, scheduler } = this.#options;
-    // The destination serves, and the source does not know yet that it has given the slots away (F51).
+    // The destination now serves the slots, and the source has not learned that yet.
     if (this.#random.chance(this.#haste)) this.#soon(() => hurry(slots, 'renew'));
     if (round > 1 && this.#lists.chance(this.#oust)) scheduler.after(0, () => this.#oustDriver());
   }
@@ -120,7 +119,7 @@ export class Ambush {
     if (victim === undefined || victim.lateInstalls === 0 || !this.#random.chance(this.#lateInstall)) return;
     victim.lateInstalls--;
     const { least, most } = this.#random.pick(PAUSES_MS);
-    this.#options.trace.add('nemesis', `Installs of move ${move} come late`);
+    this.#options.trace.add('nemesis', `delaying Installs of move ${move}`);
     this.#options.network.delayRpc((frame) => isInstallOf(frame, move), this.#random.between(least, most));
   }
 
@@ -159,7 +158,7 @@ export class Ambush {
     const driver = this.#leaderOf(0)?.node;
     const source = this.#leaderOf(from)?.node;
     if (driver === undefined || source === undefined || driver === source) return;
-    trace.add('nemesis', `the connection from ${driver} to ${source} breaks amid a copy of move ${move}`);
+    trace.add('nemesis', `resetting the connection from ${driver} to ${source} during the copy of move ${move}`);
     network.resetConnection(driver, source);
   }
 }

@@ -9,10 +9,9 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((node) => ({ node }));
 const leader = (node: string, term: number, group = 1): ReplicaView =>
   ({ node, group, replica: { term, members: MEMBERS } }) as unknown as ReplicaView;
 
-/** In the stream of this seed nothing is handed over. */
+/** A seed that draws no leadership transfer. */
 const CUT_OFF_BY_TIME = 2;
 
-/** Before it are reads, so that it happens amid a round. */
 const CUT_OFF = ['heals', 'splits n1 from n2,n3'];
 const READS = 'reads some of s1 at n1';
 const cutOffIn = (log: readonly string[]): string[] => log.filter((line) => CUT_OFF.includes(line));
@@ -43,8 +42,8 @@ function world(seed = CUT_OFF_BY_TIME, all = ['n1', 'n2', 'n3']) {
   return { scheduler, log, doubt };
 }
 
-describe('a deposed leader', () => {
-  it('is read from when its successor has acknowledged a write, and let in again', async () => {
+describe('DeposedLeaderRead', () => {
+  it('reads from the old leader after its successor acknowledges a write, then heals', async () => {
     const { scheduler, log, doubt } = world();
     doubt.begin();
     await scheduler.runFor(100);
@@ -61,7 +60,7 @@ describe('a deposed leader', () => {
     expect(log).toEqual([]);
   });
 
-  it('is cut off, in half of all cases, as the one campaigns to whom it has handed over', async () => {
+  it('half the time, transfers leadership and isolates the leader when the transferee campaigns', async () => {
     const heirs: string[] = [];
     for (let seed = 1; seed <= 40; seed++) {
       const { scheduler, log, doubt } = world(seed);
@@ -81,7 +80,7 @@ describe('a deposed leader', () => {
     expect(new Set(heirs)).toEqual(new Set(['n2', 'n3']));
   });
 
-  it('is asked by one that has no replica and was cut off along with it, in half of all cases where there is one', async () => {
+  it('half the time, reads through a non-member that is isolated with the leader', async () => {
     const asked: string[] = [];
     for (let seed = 1; seed <= 40; seed++) {
       const { scheduler, log, doubt } = world(seed, ['n1', 'n2', 'n3', 'n4', 'n5']);
@@ -105,7 +104,7 @@ describe('a deposed leader', () => {
     expect(new Set(asked)).toEqual(new Set(['n4', 'n5']));
   });
 
-  it('is let in again where nobody succeeds it', async () => {
+  it('heals if no successor is elected', async () => {
     const { scheduler, log, doubt } = world();
     doubt.begin();
     await scheduler.runFor(10_000);

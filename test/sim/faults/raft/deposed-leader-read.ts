@@ -1,12 +1,12 @@
 /**
- * A leader that was deposed and does not know it yet is read from (section 6.4 of Ongaro's dissertation: ReadIndex). It is cut off
- * with a round of heartbeats under way; when its successor has committed something a key is written there, and, as soon as that
- * is acknowledged, read where the old leader is, which is let in again at the same time: what it hears first may be the
- * answers to its old round. By chance alone all of that hardly ever comes together before it steps down by itself. Half of
- * them hand over, and are cut off as their successor begins to campaign: who has not heard of it is far from stepping down.
+ * The `deposed_leader_read` fault: reads from a leader that has been replaced without noticing (ReadIndex, Raft
+ * dissertation, section 6.4).
  *
- * In half of all cases a node without a replica of the shard, where there is one, is cut off along with it: that one is asked, and passes
- * the question on to the leader that it knows.
+ * The leader is isolated with a heartbeat round in flight. Once its successor acknowledges a write, the key is read at
+ * the old leader and the partition heals, so the first messages it receives may be responses to that old round.
+ *
+ * Half the time the election is forced by a leadership transfer, long before the old leader would step down. Half the
+ * time a non-member is isolated with it and forwards the read.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -22,21 +22,21 @@ export interface DoubtOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** Clients who know no other node read keys of this shard there: these, or some. */
+  /** Reads the keys (null: some keys of the shard) through this node only. */
   readonly readAt: (node: string, shard: number, keys: readonly string[] | null) => void;
-  /** Keys of the shard are written by clients who do not know these nodes. Resolves with them when that is acknowledged, or has failed. */
+  /** Writes keys of the shard, avoiding these nodes. Resolves with the keys when the writes succeed or fail. */
   readonly renewElsewhere: (nodes: readonly string[], shard: number) => Promise<readonly string[]>;
   readonly handOver: (view: ReplicaView, to: string) => void;
 }
 
-/** A leader without a majority steps down after one to two election timeouts of a second. */
+/** A leader without a quorum steps down within two election timeouts of 1 s. */
 const CUT_OFF_MS = 4_000;
 const READS = 4;
 const READS_WITHIN_MS = 8;
 const STAGGER_MS = [0, 1, 5] as const;
-/** Around the time at which it is let in again. */
+/** Reads sent around the time the partition heals. */
 const LAST_READS = 3;
-/** Until a question that was passed on has reached the leader. */
+/** Time for a forwarded read to reach the leader. */
 const PASSED_ON_MS = 20;
 
 export class Doubt {
@@ -44,7 +44,7 @@ export class Doubt {
   readonly #handOvers: SimRandom;
   #deposed: ReplicaView | null = null;
   #cut = false;
-  /** Cut off with the leader; null: nobody. */
+  /** The non-member isolated with the leader, if any. */
   #companion: string | null = null;
 
   constructor(options: DoubtOptions) {
@@ -59,7 +59,7 @@ export class Doubt {
     const deposed = random.pick(views);
     this.#deposed = deposed;
     this.#cut = false;
-    // So that it is cut off amid a round, whose answers it gets when it is let in again.
+    // Start read rounds whose responses the partition will hold back.
     for (let i = 0; i < READS; i++) {
       scheduler.after(random.between(0, READS_WITHIN_MS), () => readAt(deposed.node, deposed.group, null));
     }
@@ -82,7 +82,7 @@ export class Doubt {
     return strangers.length > 0 && companions.chance(0.5) ? companions.pick(strangers).id : null;
   }
 
-  /** A replica has become a candidate: nobody has heard of it yet. */
+  /** Called when a replica becomes a candidate, before its messages are delivered. */
   campaigns(view: ReplicaView): void {
     const deposed = this.#deposed;
     if (deposed !== null && view.group === deposed.group && view.node !== deposed.node) this.#cutOff(deposed);
@@ -92,7 +92,7 @@ export class Doubt {
     const { network, nodes, trace } = this.#options;
     if (this.#deposed !== deposed || this.#cut) return;
     this.#cut = true;
-    trace.add('nemesis', `doubt: ${deposed.node}, who leads s${deposed.group}, is cut off`);
+    trace.add('nemesis', `deposed_leader_read: isolating ${deposed.node}, leader of s${deposed.group}`);
     network.heal();
     const side = this.#companion === null ? [deposed.node] : [deposed.node, this.#companion];
     network.split(
@@ -101,7 +101,6 @@ export class Doubt {
     );
   }
 
-  /** A leader has committed something. */
   committed(view: ReplicaView): void {
     const { random, readAt, renewElsewhere, scheduler, trace } = this.#options;
     const deposed = this.#deposed;
@@ -110,7 +109,7 @@ export class Doubt {
     const companion = this.#companion;
     const asked = companion ?? deposed.node;
     void renewElsewhere(companion === null ? [asked] : [deposed.node, asked], deposed.group).then((keys) => {
-      trace.add('nemesis', `doubt: ${asked} is asked, and let in again`);
+      trace.add('nemesis', `deposed_leader_read: reading at ${asked} and healing`);
       const staggerMs = random.pick(STAGGER_MS);
       for (let i = 0; i < LAST_READS; i++) {
         const delayMs = i === 0 ? 0 : this.#handOvers.between(0, staggerMs);

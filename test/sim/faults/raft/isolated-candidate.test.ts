@@ -32,8 +32,8 @@ function world() {
   return { scheduler, log, stillborn };
 }
 
-describe('an election of which nobody hears', () => {
-  it('cuts the candidate off and has the leader go on in the same moment, and heals later', async () => {
+describe('IsolatedCandidate', () => {
+  it('isolates the candidate as it resumes the leader, and heals later', async () => {
     const { scheduler, log, stillborn } = world();
     stillborn.begin();
     for (const other of [view('n2', 2), view('n1')]) stillborn.campaigns(other);
@@ -45,7 +45,7 @@ describe('an election of which nobody hears', () => {
     expect(log).toEqual(['heals']);
   });
 
-  it('does not keep a leader silent for ever', async () => {
+  it('resumes the leader if no candidate appears', async () => {
     const { scheduler, log, stillborn } = world();
     stillborn.begin();
     stillborn.begin();

@@ -1,8 +1,7 @@
 /**
- * An election of which nobody hears. A leader is silent for so long that a follower is granted the pre-votes of the others; the
- * moment it has begun its term it is cut off, and the leader is there again. Both lead their lives from then on: the one
- * ignores what is of an earlier term, the others grant nobody a vote as long as they hear from a leader. Unless the leader
- * learns that there is a later term, the node that was cut off never takes part again (F17; section 9.6 of Ongaro's dissertation).
+ * The `isolated_candidate` fault: pauses a leader until a follower wins the pre-vote, then isolates that candidate and
+ * resumes the leader. After healing, the candidate ignores the older term and its peers deny it votes. It can only
+ * rejoin if the leader learns of the higher term (Raft dissertation, section 9.6).
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -20,13 +19,12 @@ export interface StillbornOptions {
   readonly leaders: () => readonly ReplicaView[];
 }
 
-/** Elections begin after one to two election timeouts of a second. */
+/** An election starts within two election timeouts of 1 s. */
 const SILENCE_MS = 4_000;
 const CUT_OFF_MS = [500, 4_000] as const;
 
 export class Stillborn {
   readonly #options: StillbornOptions;
-  /** Whose leader is silent. */
   #silent: ReplicaView | null = null;
   #cut = 0;
 
@@ -39,7 +37,7 @@ export class Stillborn {
     const views = leaders();
     if (this.#silent !== null || views.length === 0) return;
     const silent = random.pick(views);
-    trace.add('nemesis', `stillborn: ${silent.node} is silent until somebody wants to lead group ${silent.group}`);
+    trace.add('nemesis', `isolated_candidate: pausing ${silent.node}, leader of group ${silent.group}`);
     this.#clockOf(silent)?.pause();
     this.#silent = silent;
     scheduler.after(SILENCE_MS, () => {
@@ -47,12 +45,11 @@ export class Stillborn {
     });
   }
 
-  /** A replica has become a candidate. */
   campaigns(view: ReplicaView): void {
     const { network, nodes, random, scheduler, trace } = this.#options;
     const silent = this.#silent;
     if (silent === null || view.group !== silent.group || view.node === silent.node) return;
-    trace.add('nemesis', `stillborn: ${view.node} is cut off`);
+    trace.add('nemesis', `isolated_candidate: isolating ${view.node}`);
     network.heal();
     network.isolate(view.node, nodes);
     this.end();

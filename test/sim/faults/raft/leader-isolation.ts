@@ -1,7 +1,6 @@
 /**
- * Cuts leaders off in the moment they are elected, one after another, while voters restart: the schedules behind two
- * leaders in a term (a vote that was not durable, F1) and behind figure 8 of the Raft paper (F2). Chance alone meets them
- * once in a lifetime; watching roles, which every operator can do, brings them about every few seconds.
+ * The `leader_isolation` fault: isolates successive leaders right after their election, while voters restart. This
+ * produces the schedules that expose a non-durable vote (two leaders in one term) and figure 8 of the Raft paper.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
@@ -17,20 +16,19 @@ export interface CoupOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** Clients who know no other node write some of the shard's keys there. */
+  /** Writes some of the shard's keys through this node only. */
   readonly renewAt: (node: string, shard: number) => void;
-  /** Crashes a node and starts it again soon. */
+  /** Crashes a node and restarts it quickly. */
   readonly bounce: (node: SimNode) => void;
 }
 
-/** Right now, before anybody has heard of the new leader; as soon as it has committed anything; in between; or later. */
+/** When to isolate a new leader: before its first message, at its first commit, or after a short or long delay. */
 type Moment = 'now' | 'commit' | 'soon' | 'later';
 const MOMENTS: readonly Moment[] = ['now', 'now', 'commit', 'commit', 'soon', 'later'];
 
 /**
- * Figure 8: a leader is cut off with entries that nobody else has, the next one before anybody has heard of it, and the
- * one after that, which may be the first again, as soon as it has committed anything. Who was cut off second has the
- * newer entry then.
+ * Figure 8: the first leader is isolated with unreplicated entries, the second before its first message, and the third
+ * (possibly the first again) at its first commit. The second then holds the entry with the newer term.
  */
 const FIGURE_8: readonly Moment[] = ['now', 'commit'];
 
@@ -38,13 +36,13 @@ export class Coup {
   readonly #options: CoupOptions;
   #group = -1;
   #cut = '';
-  /** A new leader that is left alone until it commits something. */
+  /** A new leader to isolate at its first commit. */
   #awaited: ReplicaView | null = null;
-  /** Leaders still to be cut off. */
+  /** Number of leaders still to isolate. */
   #left = 0;
-  /** When the next of them are; after that chance decides. */
+  /** Timing of the next isolations. Once empty, timing is random. */
   #script: Moment[] = [];
-  /** Of the blow that is planned, and of the end that is. */
+  /** Generation counters that invalidate the scheduled isolation and the scheduled end. */
   #blow = 0;
   #end = 0;
 
@@ -52,7 +50,7 @@ export class Coup {
     this.#options = options;
   }
 
-  /** Cuts the present leader of a group off, and waits for the next. */
+  /** Isolates a group's current leader and waits for its successor. */
   begin(): void {
     const { leaders, random } = this.#options;
     const shards = leaders().filter((view) => view.group !== 0);
@@ -63,7 +61,7 @@ export class Coup {
     this.#script = random.chance(0.6) ? [...FIGURE_8] : [];
     this.#left = this.#script.length + random.int(1, 4);
     this.#isolate(view.node);
-    // It takes them, for it does not know yet that it is cut off.
+    // The leader still accepts writes, since it has not noticed the partition.
     if (this.#script.length > 0 && view.group !== 0) this.#options.renewAt(view.node, view.group);
   }
 
@@ -104,7 +102,7 @@ export class Coup {
 
   #isolate(node: string): void {
     const { network, nodes, random, scheduler, trace } = this.#options;
-    trace.add('nemesis', `coup: ${node} is cut off`);
+    trace.add('nemesis', `leader_isolation: isolating ${node}`);
     network.heal();
     this.#cut = node;
     network.isolate(node, nodes);
@@ -115,7 +113,7 @@ export class Coup {
       this.#blow++;
       this.#left = 0;
       this.#awaited = null;
-      trace.add('nemesis', 'coup ends');
+      trace.add('nemesis', 'leader_isolation: healed');
       network.heal();
     });
   }

@@ -73,8 +73,8 @@ function world(seed: number) {
   return { scheduler, log, muffle, arrives };
 }
 
-describe('a frame', () => {
-  it('loses the messages of one group that are meant, or goes as it is', () => {
+describe('dropMessages', () => {
+  it('removes only the matching messages of one group', () => {
     const frame = frameOf([1, append], [2, append], [1, beat]);
     const isAppend = ({ type }: Message): boolean => type === MessageType.Append;
     expect(kindsIn(without(frame, 1 as never, isAppend))).toEqual([
@@ -86,8 +86,8 @@ describe('a frame', () => {
   });
 });
 
-describe('a leader', () => {
-  it('loses what follows on the first half of a change of members, and nothing else, and falls', async () => {
+describe('MessageDrop', () => {
+  it('drops only the entries that follow a joint configuration, then deposes the leader', async () => {
     const { scheduler, log, muffle, arrives } = world(1);
     expect(arrives('n1', 'n2')).toEqual(['all']);
     for (let i = 0; i < 20; i++) muffle.reconfigured(leader(['n2']));
@@ -102,7 +102,7 @@ describe('a leader', () => {
     expect(arrives('n1', 'n2')).toEqual(['all']);
   });
 
-  it('is not heard in one way or another, now and then', () => {
+  it('drops one message type to or from the leader', () => {
     const lost = new Set<string>();
     for (let seed = 1; seed <= 40; seed++) {
       const { muffle, arrives } = world(seed);
@@ -111,7 +111,7 @@ describe('a leader', () => {
       muffle.end();
       expect(arrives('n1', 'n2')).toEqual(['all']);
     }
-    // Entries or a heartbeat; or what was taken, while what was refused arrives.
+    // Entries, heartbeats or successful append responses are dropped; rejections still arrive.
     expect([...lost].sort()).toEqual(['0 from it, 1 to it', '1 from it, 0 to it']);
   });
 });

@@ -1,13 +1,12 @@
 /**
- * One kind of what a leader says or hears is lost for a moment, and all else arrives; then the leader falls. Whole networks that
- * fail leave leader and followers with the same picture, mostly; here they part:
+ * The `message_drop` fault: briefly drops one type of Raft message to or from a leader, then deposes it. Unlike a
+ * partition, this leaves leader and followers with different views.
  *
- *   entries   followers hear from heartbeats what is committed, and not what has followed. If that was the first half of a
- *             change of members, the next leader begins in between (section 4.3 of Ongaro's dissertation, F18); what the old
- *             one has left in its own log is overwritten when it is back (F3).
- *   answers   followers hold what the leader does not know to be committed: the next one has to find out (F2). Clients write there
- *             meanwhile; and elsewhere while it is cut off, so that it may get a snapshot that is beyond what they still wait for
- *   beats     followers get entries, and no heartbeat: neither they nor the leader may take that for silence, or for reads (F10)
+ *   entries     Followers learn the commit index but not the entries after it. The next leader may start in a joint
+ *               configuration (Raft dissertation, section 4.3), and the old leader's tail is overwritten.
+ *   acks        Followers hold entries that the leader has not seen committed. It may later receive a snapshot that
+ *               skips proposals its clients still wait for.
+ *   heartbeats  Followers get only entries. That must neither count as silence nor confirm reads.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
@@ -26,11 +25,11 @@ export interface MuffleOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
-  /** Clients who know no other node write keys of this shard there. */
+  /** Writes keys of the shard through this node only. */
   readonly renewAt: (node: string, shard: number) => void;
-  /** Clients who do not know these nodes write keys of the shard. */
+  /** Writes keys of the shard, avoiding these nodes. */
   readonly renewElsewhere: (nodes: readonly string[], shard: number) => void;
-  /** Crashes the leader's node and starts it again later. */
+  /** Crashes the node and restarts it later. */
   readonly crash: (node: string) => void;
 }
 
@@ -43,13 +42,13 @@ const LOST: Readonly<Record<Kind, (message: Message) => boolean>> = {
 };
 
 const KINDS: readonly Kind[] = ['entries', 'entries', 'answers', 'beats'];
-/** A heartbeat comes every 100 ms. */
+/** Longer than the 100 ms heartbeat interval. */
 const MUFFLED_MS = [120, 700] as const;
-/** Others are to end as they would. */
+/** Probabilities of firing on entering a joint configuration and a final one. */
 const HALFWAY = 0.7;
 const SETTLING = 0.3;
 const CUT_OFF_MS = [1_500, 4_000] as const;
-/** By then there may be a successor. */
+/** Write times by which a successor may have been elected. */
 const RENEWED_MS = [1_200, 1_400, 1_800] as const;
 
 export class Muffle {
@@ -66,10 +65,7 @@ export class Muffle {
     if (views.length > 0) this.#muffle(random.pick(views), random.pick(KINDS));
   }
 
-  /**
-   * A leader has gone over to another configuration: a joint one, which the next entry leaves, is where to strike; and now and then the last one,
-   * which the next entry makes known for good.
-   */
+  /** Drops the entry after a configuration change: the one that leaves a joint configuration or settles a final one. */
   reconfigured(view: ReplicaView): void {
     const { random } = this.#options;
     if (random.chance(view.replica.conf.outgoing.length > 0 ? HALFWAY : SETTLING)) this.#muffle(view, 'entries');
@@ -79,7 +75,7 @@ export class Muffle {
     const { network, random, scheduler, trace } = this.#options;
     if (this.#muffled !== null) return;
     this.#muffled = view;
-    trace.add('nemesis', `muffle: ${kind} of ${view.node}, who leads group ${view.group}, are lost`);
+    trace.add('nemesis', `message_drop: dropping ${kind} of ${view.node}, leader of group ${view.group}`);
     network.filterRaft((frame, from, to) =>
       (kind === 'answers' ? to : from) === view.node ? without(frame, view.group, LOST[kind]) : frame,
     );
@@ -92,7 +88,7 @@ export class Muffle {
   #fall({ node, group }: ReplicaView): void {
     const { crash, network, nodes, random, renewElsewhere, scheduler, trace } = this.#options;
     const cutOff = random.chance(0.5);
-    trace.add('nemesis', `muffle: ${node} ${cutOff ? 'is cut off' : 'falls'}`);
+    trace.add('nemesis', `message_drop: ${cutOff ? 'isolating' : 'crashing'} ${node}`);
     this.end();
     if (!cutOff) return crash(node);
     network.isolate(node, nodes);

@@ -1,4 +1,4 @@
-/** More reads at once than a replica lets wait (F42), as from many nodes whose clients do not stop asking a group. */
+/** The `read_flood` fault: sends a replica more concurrent reads than it may queue. */
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
@@ -12,7 +12,7 @@ export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): 
   const groups = host?.groups() ?? [];
   if (host === undefined || groups.length === 0) return;
   const replica = host.get(random.pick(groups))!;
-  trace.add('nemesis', `${READS} reads of group ${replica.group} come to ${node.id}`);
+  trace.add('nemesis', `sending ${READS} reads of group ${replica.group} to ${node.id}`);
   node.clock?.run(() => {
     for (let i = 0; i < READS; i++) replica.read(NOBODY);
   });

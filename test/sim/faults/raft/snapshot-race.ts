@@ -1,12 +1,9 @@
 /**
- * A snapshot reaches a follower that has more than it holds, and does not know yet what of it is committed (F8).
+ * The `snapshot_race` fault: delivers a snapshot to a follower whose log already extends beyond it.
  *
- * By disks that are slow, and one connection that breaks. A follower takes entries as fast as they come, but its disk syncs
- * none, so that the leader hears nothing and compacts beyond what it believes the follower has. The others sync now and then:
- * commits come in steps, and entries of the next step have been sent before this one was taken. In the moment of a step
- * the connection to the follower breaks, with the news of it; when it is back, only a snapshot can help as far as the leader knows.
- * Once that has come the follower hears no more, or what it might have thrown away would be sent again, until its
- * disk is done and it has acknowledged all that it had before.
+ * The follower receives entries but its syncs stall, so the leader compacts past its match index. Its connection then
+ * breaks just as the commit index advances, and the leader falls back to a snapshot. After that the follower receives
+ * nothing until it has acknowledged its earlier entries, so any that it wrongly discarded are not resent.
  */
 import type { Progress, Replica } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
@@ -25,17 +22,17 @@ export interface SnapshotRaceOptions {
   readonly leaders: () => readonly ReplicaView[];
 }
 
-/** So long the race is waited for. */
+/** How long to wait for the right moment. */
 const LIMIT_MS = 6_000;
 const FOLLOWER_SYNC_MS = 5_000;
-/** Until the rows of what was just committed are in the engine, and so in the snapshot. */
+/** Time for the committed rows to reach the engine, and thus the snapshot. */
 const ROWS_MS = 50;
 /** Long enough for a heartbeat to find the connection gone. */
 const SEVERED_MS = 130;
-/** How long the snapshot, and then the acknowledgement, is waited for. */
+/** Timeouts for the snapshot and for the acknowledgement. */
 const STREAM_LIMIT_MS = 1_500;
 const ACKNOWLEDGED_LIMIT_MS = 8_000;
-/** How often the leader's view of the follower is looked at: less than a heartbeat's way there and back. */
+/** Interval for polling the follower's progress; shorter than a heartbeat round trip. */
 const LOOK_MS = 2;
 
 interface Race {
@@ -56,7 +53,7 @@ export class SnapshotRace {
   begin(): void {
     const { leaders, nodes, random, scheduler, trace } = this.#options;
     if (this.#race !== null) return;
-    // One whose log is known to the leader: it is sent entries as they come.
+    // Only followers in the replicate state receive entries without acknowledging them.
     const pairs = leaders().flatMap(({ node, group, replica }) =>
       group === 0 || replica.members.length < 3
         ? []
@@ -74,7 +71,7 @@ export class SnapshotRace {
     const stepMs = random.between(300, 900);
     trace.add(
       'nemesis',
-      `snapshot race: ${follower} syncs nothing, others but ${leader} every ${stepMs.toFixed(0)} ms`,
+      `snapshot_race: syncs stall on ${follower} and take ${stepMs.toFixed(0)} ms on others except ${leader}`,
     );
     for (const node of nodes) {
       if (node.id === follower) node.setSyncLatency(FOLLOWER_SYNC_MS, FOLLOWER_SYNC_MS / 2);
@@ -85,7 +82,7 @@ export class SnapshotRace {
     });
   }
 
-  /** The leader has just committed something: is the follower in the right place? */
+  /** Cuts the connection if the follower's match index is compacted and it holds uncommitted entries. */
   committed({ node, group, replica }: ReplicaView): void {
     const race = this.#race;
     if (race === null || this.#cut || group !== race.group || node !== race.leader) return;
@@ -95,7 +92,7 @@ export class SnapshotRace {
     if (!compacted || seen.state !== 'replicate' || seen.next <= commit + 1) return;
     this.#cut = true;
     const { network, scheduler, trace } = this.#options;
-    trace.add('nemesis', `snapshot race: ${race.follower} does not hear that entry ${commit} is committed`);
+    trace.add('nemesis', `snapshot_race: hiding commit ${commit} from ${race.follower}`);
     network.partition(race.leader, race.follower, true);
     scheduler.after(ROWS_MS, () => {
       network.sever(race.leader, race.follower, SEVERED_MS);
@@ -112,17 +109,17 @@ export class SnapshotRace {
     });
   }
 
-  /** The snapshot is there. */
+  /** Blocks messages to the follower once it has the snapshot. */
   #silence(race: Race, replica: Replica, commit: number): void {
     const { network, nodes, trace } = this.#options;
-    trace.add('nemesis', `snapshot race: ${race.follower} has the snapshot and hears nothing more for a while`);
+    trace.add('nemesis', `snapshot_race: ${race.follower} has the snapshot; blocking further messages`);
     network.partition(race.leader, race.follower, true);
     for (const node of nodes) node.setSyncLatency(null);
     const acknowledged = (): boolean => (progressOf(replica, race.follower)?.match ?? 0) > commit;
     this.#await(race, ACKNOWLEDGED_LIMIT_MS, acknowledged, () => this.#over(race));
   }
 
-  /** Goes on when it holds; or ends the race when it takes too long. */
+  /** Calls `then` once the condition holds, or ends the race on timeout. */
   #await(race: Race, limitMs: number, holds: () => boolean, then: () => void): void {
     const { scheduler } = this.#options;
     const untilMs = scheduler.nowMs + limitMs;
@@ -147,7 +144,6 @@ export class SnapshotRace {
   }
 }
 
-/** What the leader believes of the replica on this node. */
 function progressOf(leader: Replica, node: string): Progress | undefined {
   return leader.status().progress.find(({ id }) => leader.nodeOf(id) === node);
 }

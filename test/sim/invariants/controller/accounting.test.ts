@@ -1,4 +1,3 @@
-/** The audit of the controller's books, itself audited: quiet where shards have done what the books say, and not otherwise. */
 import { describe, expect, it } from 'vitest';
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
 import { EntryKind, index, term } from '../../../../src/raft/index.js';
@@ -51,7 +50,7 @@ class World {
   blank = true;
   unsettled: (group: number) => string | null = () => null;
   move = 0;
-  /** Each look finds that space has been given back since the last one. */
+  /** If true, every check sees a new `reclaim` call. */
   reclaims = true;
   #looks = 0;
   readonly books: Books = new Books({
@@ -74,7 +73,7 @@ class World {
     for (const command of commands) this.controller.apply(command);
   }
 
-  /** A batch of the running plan begins. */
+  /** Starts a batch of the running plan. */
   start(slots: SlotRanges = SLOTS, planMove = 'm1'): void {
     const { id: plan } = this.controller.latest;
     const result = this.controller.apply({ kind: 'start_batch', plan, planMove, slots });
@@ -104,7 +103,7 @@ class World {
     this.apply({ kind: 'batch_done', move: this.move, pause_ms: pauseMs });
   }
 
-  /** The latest plan, as far as its slots go: each move is one batch, for which nothing goes wrong. */
+  /** Completes each move of the latest plan in one successful batch. */
   carryOut(): void {
     for (const { id, slots } of this.controller.latest.moves) {
       this.start(slots, id);
@@ -121,7 +120,7 @@ class World {
     this.apply({ kind: 'plan_finished', plan, warnings: [] });
   }
 
-  /** From now on it shows these failures of every move, one after the other. */
+  /** Makes successive `plan` calls report these failure counts. */
   count(...failures: readonly number[]): void {
     const { machine } = this.controller;
     const told = [...failures];
@@ -135,7 +134,7 @@ class World {
     };
   }
 
-  /** From now on it shows another map than it has. */
+  /** Makes the controller report an altered map. */
   lie(change: (map: ShardMap) => ShardMap): void {
     const map = change(this.controller.map);
     this.controller.machine.map = () => map;
@@ -151,8 +150,8 @@ async function audited(play: (world: World) => void, nodes = 3): Promise<string[
 const move: ControllerCommand = { kind: 'move', slots: SLOTS, to: 2 };
 const finished: ControllerCommand = { kind: 'plan_finished', plan: 'p1', warnings: [] };
 
-describe('the books of the controller', () => {
-  it('are true where shards have done what they say', async () => {
+describe('ControllerAccounting', () => {
+  it('accepts a plan that matches what the shards did', async () => {
     const wrong = await audited((world) => {
       world.apply(move);
       world.start();
@@ -166,7 +165,7 @@ describe('the books of the controller', () => {
     expect(wrong).toEqual([]);
   });
 
-  it('are false where members have changed before a majority of them knows it for good', async () => {
+  it('detects a membership change that finishes before it is settled', async () => {
     for (const known of [true, false]) {
       const wrong = await audited((world) => {
         const members = world.controller.map.shards[0]!.members;
@@ -182,7 +181,7 @@ describe('the books of the controller', () => {
         const [change] = world.controller.machine.changes();
         world.unsettled = (group) => (known ? null : `s${group} is not settled`);
         world.apply({ kind: 'members_changed', change: change!.id, taken: false });
-        // It is over: said again, it changes nothing.
+        // A repeated command has no effect.
         world.apply({ kind: 'members_changed', change: change!.id, taken: false });
       });
       expect(wrong).toEqual(known ? [] : [expect.stringContaining('s1 is not settled')]);
@@ -198,7 +197,7 @@ describe('the books of the controller', () => {
     expect(grown).toEqual([expect.stringContaining('s1 is not settled')]);
   });
 
-  it('are false where somebody is still to join after a change that was given up', async () => {
+  it('detects a joining member left over from an aborted change', async () => {
     for (const cleared of [true, false]) {
       const wrong = await audited((world) => {
         const seen = world.controller.map.shards[0]!.members.map(({ replica }) => replica);
@@ -211,15 +210,15 @@ describe('the books of the controller', () => {
           world.lie((map) => ({ ...map, shards: map.shards.map((s) => (s.id === 1 ? { ...s, joining } : s)) }));
         world.apply({ kind: 'members_changed', change, taken: false });
       }, 4);
-      expect(wrong).toEqual(cleared ? [] : [expect.stringMatching(/nothing changes any more.*n4.*still to join/)]);
+      expect(wrong).toEqual(cleared ? [] : [expect.stringMatching(/the change has finished.*n4.*still joining/)]);
     }
   });
 
-  it('are kept by who applies a command, not by one who could not for rotten rows', async () => {
+  it('ignores a replica that fails to apply a command', async () => {
     const wrong = await audited((world) => {
       const next = index(world.controller.index + 1);
       const data = encodeControllerCommand(move, 1_000);
-      // It was never opened, so it cannot even read what there is.
+      // This state machine was never opened, so `apply` throws.
       const unable = new ControllerStateMachine();
       expect(() => unable.apply({ term: term(1), index: next, kind: EntryKind.Command, data })).toThrow();
       world.apply(move);
@@ -228,7 +227,7 @@ describe('the books of the controller', () => {
     expect(wrong).toEqual([]);
   });
 
-  it('are false where a receipt is not what the shards said, or nobody has installed', async () => {
+  it('detects a wrong receipt, and a publish without an install', async () => {
     for (const lie of [{ keys: 4 }, { installIndex: 49 }, { revision: 11 }, { freeze_clock_ms: 0 }]) {
       const wrong = await audited((world) => {
         world.apply(move);
@@ -245,10 +244,10 @@ describe('the books of the controller', () => {
       world.freeze();
       world.publish();
     });
-    expect(early).toEqual([expect.stringContaining('nobody has installed')]);
+    expect(early).toEqual([expect.stringContaining('was never installed')]);
   });
 
-  it('are false where an abort, or an undone export, is not known', async () => {
+  it('detects an abort that either shard has not recorded', async () => {
     const undo = (...steps: [string, KvResult][]): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
@@ -259,12 +258,12 @@ describe('the books of the controller', () => {
       });
     expect(await undo(['abort_import', { kind: 'aborted' }], ['unfreeze', { kind: 'ok' }])).toEqual([]);
     expect(await undo(['abort_import', { kind: 'aborted' }])).toEqual([
-      expect.stringContaining('does not serve again'),
+      expect.stringContaining('has not resumed serving'),
     ]);
     expect(await undo(['unfreeze', { kind: 'ok' }])).toEqual([expect.stringContaining('not recorded the abort')]);
   });
 
-  it('F62: are false where an attempt that failed is not counted, or one that only lost its driver is', async () => {
+  it('counts failed attempts, except those caused by a driver change', async () => {
     const fail = (reason: string, ...counted: [number, number]): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
@@ -278,13 +277,11 @@ describe('the books of the controller', () => {
       });
     expect(await fail('r', 2, 3)).toEqual([]);
     expect(await fail(DRIVER_ENDED, 2, 2)).toEqual([]);
-    expect(await fail('r', 2, 2)).toEqual([
-      expect.stringContaining('3 attempts have failed, last because r; counted are 2'),
-    ]);
-    expect(await fail(DRIVER_ENDED, 2, 3)).toEqual([expect.stringContaining('counted are 3')]);
+    expect(await fail('r', 2, 2)).toEqual([expect.stringContaining('expected 3 failed attempts (last: r), found 2')]);
+    expect(await fail(DRIVER_ENDED, 2, 3)).toEqual([expect.stringContaining('found 3')]);
   });
 
-  it('are false where the source is not rid of what it gave, or slots were frozen longer than they say', async () => {
+  it('detects an unpurged source and an understated pause', async () => {
     const end = (change: (world: World) => void, sleptMs = 0): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
@@ -296,7 +293,7 @@ describe('the books of the controller', () => {
         world.publish();
         change(world);
       });
-    // Of a machine that slept meanwhile, the clock did not go on.
+    // A suspended host cannot measure the time it was suspended.
     const slept = (sleptMs: number, pauseMs: number): Promise<string[]> => end((world) => world.done(pauseMs), sleptMs);
     expect(await end((world) => world.done(480))).toEqual([]);
     expect(await end((world) => world.done(400))).toEqual([
@@ -308,10 +305,10 @@ describe('the books of the controller', () => {
       world.place = { ...NOWHERE, state: 'purging', move: world.move };
       world.done(500);
     });
-    expect(left).toEqual([expect.stringContaining('s1 is not rid of slot 0')]);
+    expect(left).toEqual([expect.stringContaining('s1 has not purged slot 0')]);
   });
 
-  it('count rounds that were thawed, and leave out what another driver has begun', async () => {
+  it('includes thawed rounds in the pause, unless the driver changed', async () => {
     const play = (change: (world: World) => void): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
@@ -330,14 +327,13 @@ describe('the books of the controller', () => {
     expect(await play((world) => world.books.newDriver())).toEqual([]);
   });
 
-  it('F62: are false where a source freezes something else beside what is installed', async () => {
+  it('detects overlapping freezes on one source', async () => {
     const beside = (before: (world: World) => void): Promise<string[]> =>
       audited((world) => {
         world.apply(move);
         world.start();
         world.freeze();
         before(world);
-        // Of another move.
         world.shard({ kind: 'freeze', round: 1, move: world.move + 1 }, { kind: 'frozen', receipt: FROZEN });
         world.install();
         world.publish();
@@ -349,7 +345,7 @@ describe('the books of the controller', () => {
     expect(await beside((world) => world.books.newDriver())).toEqual([]);
   });
 
-  it('F61: are false where a plan ends and its source was not told to give space back', async () => {
+  it('detects a finished plan whose source did not reclaim space', async () => {
     for (const reclaims of [true, false]) {
       const wrong = await audited((world) => {
         world.reclaims = reclaims;
@@ -361,11 +357,11 @@ describe('the books of the controller', () => {
         world.done();
         world.apply(finished);
       });
-      expect(wrong).toEqual(reclaims ? [] : [expect.stringContaining('s1 was not told to give back the space')]);
+      expect(wrong).toEqual(reclaims ? [] : [expect.stringContaining('s1 did not reclaim space')]);
     }
   });
 
-  it('are false where a shard is retired that is not blank', async () => {
+  it('detects the retirement of a non-empty shard', async () => {
     const retire = (blank: boolean): Promise<string[]> =>
       audited((world) => {
         world.apply({ kind: 'reshard', shards: 1 });
@@ -382,10 +378,10 @@ describe('the books of the controller', () => {
   });
 });
 
-describe('the end of a plan', () => {
+describe('ControllerAccounting at the end of a plan', () => {
   const RESHARD = { kind: 'reshard', shards: 2 } as const;
   const STATS = Array.from({ length: 100 }, (_, slot) => ({ slot, keys: 1, bytes: 10 * (slot + 1) }));
-  /** Gives the slots of one shard to the other, or some of them. */
+  /** Returns a map transformation that reassigns the slots. */
   const given =
     (from: number, to: number, slots: SlotRanges) =>
     (map: ShardMap): ShardMap => {
@@ -398,15 +394,15 @@ describe('the end of a plan', () => {
 
   it.each<[string, ControllerCommand]>([
     ['with weights', { ...RESHARD, weights: [[2, 3.7]] }],
-    ['with a shard more, and without another', { ...RESHARD, shards: 3, excludeShards: [1] }],
+    ['that adds one shard and excludes another', { ...RESHARD, shards: 3, excludeShards: [1] }],
     ['by bytes', { ...RESHARD, by: 'bytes', figures: snapshotSlotStats(1, STATS, []) }],
     [
-      'by keys, by weight, onto a shard more',
+      'by keys and weight, onto a new shard',
       { ...RESHARD, shards: 3, by: 'keys', weights: [[3, 2]], figures: snapshotSlotStats(1, STATS, []) },
     ],
-    ['by keys, where there are none', { ...RESHARD, shards: 1, by: 'keys', figures: snapshotSlotStats(1, [], []) }],
+    ['by keys on an empty store', { ...RESHARD, shards: 1, by: 'keys', figures: snapshotSlotStats(1, [], []) }],
     ['that balances', { kind: 'balance', moves: [{ from: 1, to: 2, slots: SLOTS }], auto: false, cause: 'c' }],
-  ])('is in order: a plan %s', async (_, command) => {
+  ])('accepts a plan %s', async (_, command) => {
     const wrong = await audited((world) => {
       world.apply(command);
       expect(world.controller.latest.moves.length).toBeGreaterThan(0);
@@ -417,7 +413,7 @@ describe('the end of a plan', () => {
     expect(wrong).toEqual([]);
   });
 
-  it('is in order of a plan that was cancelled half-way', async () => {
+  it('accepts a plan cancelled halfway', async () => {
     const wrong = await audited((world) => {
       world.apply({ ...RESHARD, weights: [[2, 3]] });
       world.start([[8_000, 8_009]]);
@@ -432,7 +428,7 @@ describe('the end of a plan', () => {
     expect(wrong).toEqual([]);
   });
 
-  it('is not what was asked for where slots are elsewhere, or shares not by weight', async () => {
+  it('detects misplaced slots and shares that ignore weights', async () => {
     const play = (command: ControllerCommand, change: (map: ShardMap) => ShardMap): Promise<string[]> =>
       audited((world) => {
         world.apply(command);
@@ -441,7 +437,7 @@ describe('the end of a plan', () => {
         world.finish();
       });
     const weighed: ControllerCommand = { ...RESHARD, weights: [[2, 3]] };
-    // The same number of slots comes back, so that shares are right: but nobody has moved them.
+    // Swapping slots keeps the shares right, but no move accounts for it.
     const exchanged = (map: ShardMap): ShardMap => given(1, 2, [[0, 4]])(given(2, 1, [[16_000, 16_004]])(map));
     expect(await play(weighed, exchanged)).toEqual([expect.stringMatching(/plan_finished .* slot 0 is with s2/)]);
     expect(await play(move, given(2, 1, [[3, 3]]))).toEqual([expect.stringContaining('slot 3 is with s1')]);
@@ -452,11 +448,11 @@ describe('the end of a plan', () => {
     expect(await play(weighed, even)).toEqual([expect.stringContaining('s1 had 8192 and has 4096')]);
   });
 
-  it('is looked at where there was nothing to do, too', async () => {
+  it('checks a plan with no moves', async () => {
     const idle = await audited((world) => world.apply(RESHARD));
     expect(idle).toEqual([]);
     const wrong = await audited((world) => {
-      // As even as it can be by this map, which is not the one that it goes by.
+      // The planner sees an even map, while the invariant sees an uneven one.
       world.lie(given(1, 2, [[0, 99]]));
       world.apply(RESHARD);
     });
@@ -464,19 +460,19 @@ describe('the end of a plan', () => {
   });
 });
 
-describe('the beginning of a plan', () => {
-  it('is none of a dry run', async () => {
+describe('ControllerAccounting at the start of a plan', () => {
+  it('detects an executed dry run', async () => {
     const shown = { max_pause_ms: SHOWN_ONLY_PAUSE_MS };
     for (const command of [
       { kind: 'reshard', shards: 3, ...shown },
       { ...move, ...shown },
     ] as ControllerCommand[]) {
       const wrong = await audited((world) => world.apply(command));
-      expect(wrong).toEqual([expect.stringContaining('plan p1 was only to be shown')]);
+      expect(wrong).toEqual([expect.stringContaining('plan p1 was a dry run')]);
     }
   });
 
-  it('comes by itself only where that is allowed', async () => {
+  it('detects automatic balancing while it is disabled', async () => {
     const balance: ControllerCommand = {
       kind: 'balance',
       moves: [{ from: 1, to: 2, slots: SLOTS }],
@@ -495,10 +491,10 @@ describe('the beginning of a plan', () => {
       const { balance: settings, ...others } = machine.settings();
       machine.settings = () => ({ ...others, balance: { ...settings, auto: false } });
     });
-    expect(forbidden).toEqual([expect.stringContaining('balances by itself, which nobody has allowed')]);
+    expect(forbidden).toEqual([expect.stringContaining('started while automatic balancing is disabled')]);
   });
 
-  it('does not take the place of a plan that has moved something', async () => {
+  it('detects a reused plan id', async () => {
     const { apply } = ControllerStateMachine.prototype;
     const play = (): Promise<string[]> =>
       audited((world) => {
@@ -513,13 +509,13 @@ describe('the beginning of a plan', () => {
       return result?.kind === 'plan_started' ? { ...result, plan: 'p1' } : result;
     };
     try {
-      expect(await play()).toEqual([expect.stringContaining('plan p1 is another now')]);
+      expect(await play()).toEqual([expect.stringContaining('plan id p1 was reused')]);
     } finally {
       ControllerStateMachine.prototype.apply = apply;
     }
   });
 
-  it('sees to the weights that were asked for', async () => {
+  it('detects weights that differ from the request', async () => {
     const wrong = await audited((world) => {
       world.controller.apply({ kind: 'reshard', shards: 2, weights: [[1, 2]] });
       const map = world.controller.map;

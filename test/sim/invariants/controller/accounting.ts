@@ -1,21 +1,16 @@
 /**
- * The controller's books are true: what its log says of plans and batches, against what shards have done. Stands in front of
- * `ControllerStateMachine.apply` while a simulation runs, and is told of every command of a move that a shard applies.
+ * Checks the controller's record of plans and batches against what the shards actually did.
  *
- *   a plan begins  not what was only to be shown, nor by itself where that is not allowed, nor in place of one that has moved something; its
- *                  weights and places are those asked for, and its sources own what they are to give
- *   start_batch    not while the plan is paused or ends
- *   publish        what its receipt says is what the source was frozen with and the destination has installed (invariant 8); nothing else
- *                  of that source was frozen meanwhile, unless it was to be thawed or undone by then (F62)
- *   batch_aborted  the destination has recorded the abort, and the source serves again; it counts as a failure of its move, so that the
- *                  plan gives up some day, unless nothing but its driver was lost
- *   batch_done     nothing of the move is left at the source; the receipt's pause is no shorter than that of its slots
- *   members_changed  a majority of the members knows of it for good (F18); as many replicas are
- *                  kept from now on as were asked for, and nobody is still to join
- *   shard_retired  the shard owns nothing and has purged everything
- *   plan_finished  sums are those of the receipts, and slots are where its moves have brought them; done: what was asked for has
- *                  come about, as even as it has to be and with no move too many (shares.ts), and sources have been told to give back
- *                  the space of what has left them (F61)
+ *   plan start       not a dry run, a forbidden automatic balance or a reused id; weights and placement are as
+ *                    requested; sources own the slots they are to give
+ *   start_batch      the plan is neither paused nor ending
+ *   publish          the receipt matches the source's Freeze and the destination's Install; the source froze no
+ *                    other batch at the same time, unless the round was abandoned
+ *   batch_aborted    both shards have recorded the abort; it counts as a failure unless only the driver changed
+ *   batch_done       the source has purged the slots; the reported pause covers the time they were frozen
+ *   members_changed  the change is durable on a majority; the replica count is as requested; no one is still joining
+ *   shard_retired    the shard owns nothing and has purged everything
+ *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts); sources reclaimed space
  */
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.js';
@@ -47,56 +42,56 @@ import { arrivedFault, begunFault, ownersFault, reshardFault, sourcesFault } fro
 
 export interface BooksOptions {
   readonly nowMs: () => number;
-  /** Where a slot stands in a shard. */
+  /** Returns a slot's status in a shard. */
   readonly placeOf: (group: GroupId, slot: number) => Place;
-  /** No slot of this shard stands anywhere: nothing is left in it. */
+  /** True if the shard has no slot in any state. */
   readonly isBlank: (group: GroupId) => boolean;
-  /** How often replicas of this shard have been told to give space back. */
+  /** Counts the `reclaim` calls on the shard's replicas. */
   readonly reclaims: (group: GroupId) => number;
-  /** What is missing until no restart can make the group need those who have left it; null: nothing. */
+  /** Explains why the group's last membership change is not settled, or returns null. */
   readonly unsettled: (group: GroupId) => string | null;
   readonly failed: (what: string) => void;
-  /** A node may measure less than the time that has passed. */
+  /** True if clock rates vary, so a node may measure less time than has passed. */
   readonly clocksDiffer: () => boolean;
-  /** For how long machines have slept until now, all together: whoever measured a pause meanwhile may have slept through it. */
+  /** Total suspended time of all hosts, which a measured pause may miss. */
   readonly sleptMs: () => number;
 }
 
-/** One attempt at a batch, as its shards saw it. */
+/** One attempt at a batch, as observed on its shards. */
 interface Attempt {
   /** By round. */
   readonly frozen: Map<number, FreezeReceipt>;
   installed: { readonly round: number; readonly index: number; readonly sums: SlotTotals } | null;
   aborted: boolean;
   undone: boolean;
-  /** Since when its slots are frozen, by time that nobody has slept through; null: they are not. */
+  /** When the slots were frozen, excluding suspended time; null if they are not frozen. */
   frozeMs: number | null;
   longestMs: number;
   /** The shard that was frozen. */
   source: GroupId | null;
-  /** Its source froze something else meanwhile. */
+  /** True if the source froze another batch at the same time. */
   beside: boolean;
-  /** Its driver has given that round up, or all of it. */
+  /** True if the driver barred a round or aborted the import. */
   givenUp: boolean;
-  /** Who drove it when it began. */
+  /** The driver generation that started the attempt. */
   readonly office: number;
 }
 
 type PlanCommand = Extract<CheckedCommand, { kind: 'reshard' | 'move' | 'balance' }>;
 
-/** What the plan that runs has been told. */
+/** The expected state of the running plan. */
 interface Course {
   readonly id: string;
   paused: boolean;
   ends: boolean;
   readonly asked: PlanCommand;
-  /** As it was asked for. */
+  /** The map when the plan was requested. */
   readonly before: ShardMap;
-  /** By shard, before it began. */
+  /** `reclaim` counts per shard when the plan started. */
   readonly reclaims: ReadonlyMap<GroupId, number>;
 }
 
-/** Dry runs ask for this pause, and nobody else does: no plan may ever have it. */
+/** The pause budget that only dry runs use, so no real plan may have it. */
 export const SHOWN_ONLY_PAUSE_MS = 59_999;
 
 const LATE_MS = 50;
@@ -104,10 +99,10 @@ const LATE_MS = 50;
 export class Books {
   readonly #options: BooksOptions;
   readonly #attempts = new Map<MoveId, Attempt>();
-  /** How many replicas there are to be after a change, where that was said. */
+  /** The requested replica count, by membership change. */
   readonly #replicas = new Map<number, number>();
   #course: Course | null = null;
-  /** Plans that had something to move. */
+  /** Ids of plans that had moves. */
   readonly #moving = new Set<string>();
   #index = 0;
   #office = 0;
@@ -116,7 +111,6 @@ export class Books {
     this.#options = options;
   }
 
-  /** Listens while `run` runs; one simulation at a time in a process. */
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     return withStandIns(run, [
@@ -140,7 +134,7 @@ export class Books {
     ]);
   }
 
-  /** What was measured before is not known any more: also where the same node drives on, after a leadership that it kept. */
+  /** Called when a plan driver starts. It has no earlier measurements, even on the same node. */
   newDriver(): void {
     this.#office++;
   }
@@ -164,14 +158,12 @@ export class Books {
     return fresh;
   }
 
-  // ---------------------------------------------------------------------------------------------------------- the shards
-
-  /** The first time that a shard's entry is applied. What is wrong, or null. */
+  /** Records a shard command when the first replica applies it. */
   applied(command: KvCommand, answer: KvResult, group: GroupId): string | null {
     if (isWrite(command) || !('move' in command)) return null;
     const attempt = this.#attempt(command.move);
     if (command.kind === 'freeze' && answer.kind === 'frozen') {
-      // Told again, also long after, it froze nothing.
+      // A duplicate Freeze does not freeze anything.
       if (!attempt.frozen.has(command.round)) this.#freeze(attempt, group);
       attempt.frozen.set(command.round, answer.receipt);
     } else if (command.kind === 'install' && answer.kind === 'installed') {
@@ -201,8 +193,6 @@ export class Books {
     attempt.frozeMs = null;
   }
 
-  // ------------------------------------------------------------------------------------------------------ the controller
-
   #entry(machine: ControllerStateMachine, entry: Entry, apply: () => ControllerResult | null): ControllerResult | null {
     if (entry.index <= this.#index || entry.kind !== EntryKind.Command) return apply();
     const decoded = decodeControllerCommand(entry.data);
@@ -216,10 +206,11 @@ export class Books {
       group: command.kind === 'members_changed' ? groupChanged(machine, command.change) : null,
     };
     const result = apply();
-    // Not before: where rows are rotten nothing was applied, and others will.
+    // Advance only after `apply`, which throws on a corrupt replica. Another replica will apply the entry.
     this.#index = entry.index;
     const wrong = result === null ? null : this.#judge(machine, command, result, before);
-    if (wrong !== null) this.#options.failed(`books: ${command.kind} at index ${entry.index}: ${wrong}`);
+    if (wrong !== null)
+      this.#options.failed(`controller accounting: ${command.kind} at index ${entry.index}: ${wrong}`);
     return result;
   }
 
@@ -230,7 +221,7 @@ export class Books {
     { batch, failures, map, group }: Before,
   ): string | null {
     if (result.kind === 'plan_started') {
-      if (map === null || !asksForPlan(command)) return `plan ${result.plan} was begun by nobody`;
+      if (map === null || !asksForPlan(command)) return `plan ${result.plan} started without a request`;
       const reclaims = new Map(map.shards.map(({ id }) => [id, this.#options.reclaims(id)]));
       return this.#begin(machine, {
         id: result.plan,
@@ -255,15 +246,15 @@ export class Books {
         return null;
       case 'batch_aborted':
         return batch === undefined
-          ? 'there was no such batch'
+          ? 'unknown batch'
           : (this.#aborted(command.move) ?? failuresFault(batch, failures, failuresOf(machine, batch)));
       case 'batch_done':
-        return batch === undefined ? 'there was no such batch' : this.#done(machine, batch);
+        return batch === undefined ? 'unknown batch' : this.#done(machine, batch);
       case 'members_changed':
         return group === null ? null : this.#membersChanged(machine, group);
       case 'shard_retired':
         if (machine.changes().some(({ group: changed }) => changed === command.shard))
-          return `the members of ${shardName(command.shard)} are to be changed for ever`;
+          return `retired shard ${shardName(command.shard)} has a pending membership change`;
         return this.#options.isBlank(command.shard) ? null : `${shardName(command.shard)} has not purged everything`;
       case 'plan_finished':
         return this.#finished(machine, command.plan);
@@ -276,43 +267,43 @@ export class Books {
     const due = group.givenUp ? undefined : this.#replicas.get(group.change);
     const found = groupsOf(machine.map()!).find(([id]) => id === group.id)?.[1];
     if (due !== undefined && found?.replicas !== due)
-      return `${due} replicas were asked for, ${found?.replicas} are kept`;
+      return `${due} replicas were requested, but the map has ${found?.replicas}`;
     if (found !== undefined && found.joining.length > 0)
-      return `nothing changes any more, and ${JSON.stringify(found.joining)} are still to join`;
+      return `the change has finished, but ${JSON.stringify(found.joining)} are still joining`;
     const first = group.members[0]?.replica;
     if (found !== undefined && found.members.findIndex(({ replica }) => replica === first) > 0)
-      return `replica ${first} was to lead, and is still a member: now it is ${found.members[0]!.replica}`;
+      return `the preferred leader changed from replica ${first}, still a member, to ${found.members[0]!.replica}`;
     return areOthers(machine, group) ? this.#options.unsettled(group.id) : null;
   }
 
   #begin(machine: ControllerStateMachine, course: Course): string | null {
-    if (this.#course !== null) return `plan ${this.#course.id} runs`;
+    if (this.#course !== null) return `plan ${this.#course.id} is still running`;
     const plan = machine.plan(course.id);
-    if (plan === null) return `plan ${course.id} is not there`;
-    if (this.#moving.has(plan.id)) return `plan ${plan.id} is another now: what it has moved is forgotten`;
-    if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to where they are`;
+    if (plan === null) return `plan ${course.id} does not exist`;
+    if (this.#moving.has(plan.id)) return `plan id ${plan.id} was reused`;
+    if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to their current owner`;
     if (plan.moves.length > 0) this.#moving.add(plan.id);
     const { asked, before } = course;
-    if (plan.max_pause_ms === SHOWN_ONLY_PAUSE_MS) return `plan ${plan.id} was only to be shown`;
+    if (plan.max_pause_ms === SHOWN_ONLY_PAUSE_MS) return `plan ${plan.id} was a dry run`;
     if (asked.kind === 'balance' && asked.auto && !machine.settings().balance.auto)
-      return `plan ${plan.id} balances by itself, which nobody has allowed`;
+      return `plan ${plan.id} started while automatic balancing is disabled`;
     const wrong =
       sourcesFault(before, plan.moves) ??
       (asked.kind === 'reshard' ? begunFault({ before, after: machine.map()!, asked }) : null);
     if (wrong !== null) return wrong;
-    // There was nothing to do: that must be true.
+    // A plan with nothing to do must already satisfy the request.
     if (plan.status === 'done') return endFault(machine.map()!, plan, course);
     this.#course = course;
     return null;
   }
 
   #started(): string | null {
-    if (this.#course === null) return 'no plan runs';
-    return this.#course.paused || this.#course.ends ? `plan ${this.#course.id} is paused, or ends` : null;
+    if (this.#course === null) return 'no plan is running';
+    return this.#course.paused || this.#course.ends ? `plan ${this.#course.id} is paused or ending` : null;
   }
 
   #steered(action: 'pause' | 'resume' | 'cancel'): string | null {
-    if (this.#course === null) return 'no plan runs';
+    if (this.#course === null) return 'no plan is running';
     if (action === 'cancel') this.#course.ends = true;
     else this.#course.paused = action === 'pause';
     return null;
@@ -320,7 +311,7 @@ export class Books {
 
   #published(move: MoveId, receipt: BatchReceipt): string | null {
     const { installed, frozen, beside, givenUp, office, source } = this.#attempt(move);
-    if (installed === null) return `nobody has installed move ${move}`;
+    if (installed === null) return `move ${move} was never installed`;
     if (beside && !givenUp && office === this.#office)
       return `${shardName(source!)} froze something else while slots of move ${move} were frozen`;
     const froze = frozen.get(installed.round);
@@ -355,20 +346,20 @@ export class Books {
   #aborted(move: MoveId): string | null {
     const { aborted, undone } = this.#attempt(move);
     if (!aborted) return `the destination of move ${move} has not recorded the abort`;
-    return undone ? null : `the source of move ${move} does not serve again`;
+    return undone ? null : `the source of move ${move} has not resumed serving`;
   }
 
   #done(machine: ControllerStateMachine, { plan, receipt, move, from, slots }: Batch): string | null {
     for (const slot of eachSlot(slots)) {
       const place = this.#options.placeOf(from, slot);
-      if (place.move === move) return `${shardName(from)} is not rid of slot ${slot}: ${JSON.stringify(place)}`;
+      if (place.move === move) return `${shardName(from)} has not purged slot ${slot}: ${JSON.stringify(place)}`;
     }
     const { longestMs, office } = this.#attempt(move);
-    // A driver that took over knows of the last pause only what stamps say.
+    // A driver that took over can only estimate the pause from timestamps.
     if (office !== this.#office || this.#options.clocksDiffer()) return null;
     const { pause_ms: pauseMs } = machine.receipts(plan)[receipt - 1] ?? { pause_ms: null };
     return (pauseMs ?? 0) + LATE_MS < longestMs
-      ? `move ${move} tells of a pause of ${pauseMs} ms; its slots were frozen for ${longestMs} ms`
+      ? `move ${move} reports a pause of ${pauseMs} ms; its slots were frozen for ${longestMs} ms`
       : null;
   }
 
@@ -383,8 +374,8 @@ export class Books {
   }
 
   /**
-   * Of a plan that nobody has ended. Shards that are retired lose their files as a whole. So does a member that leaves, which is
-   * all that is due where the others are away.
+   * Checks that the sources of a completed plan reclaimed space. Retired shards are exempt because their files are
+   * deleted. So is a shard that lost a member, which may have been the only reachable one.
    */
   #spaceFault(machine: ControllerStateMachine, plan: PlanState, { before, reclaims }: Course): string | null {
     const { id, moves, reason, retiring, status } = plan;
@@ -393,21 +384,21 @@ export class Books {
       if (moved.length === 0 || retiring.includes(from)) continue;
       if (anyHasLeft(groupOf(before, from)?.members ?? [], membersOf(machine, from))) continue;
       if (this.#options.reclaims(from) <= (reclaims.get(from) ?? 0))
-        return `${shardName(from)} was not told to give back the space of what plan ${id} has moved`;
+        return `${shardName(from)} did not reclaim space after plan ${id}`;
     }
     return null;
   }
 }
 
-/** As things stood before the entry. */
+/** Controller state captured before an entry is applied. */
 interface Before {
-  /** That the command is about. */
+  /** The batch that the command refers to. */
   readonly batch: Batch | undefined;
-  /** Of its move. */
+  /** Failed attempts of that batch's move. */
   readonly failures: number;
-  /** Where a plan is asked for. */
+  /** Set if the command requests a plan. */
   readonly map: ShardMap | null;
-  /** Whose members are said to have changed. */
+  /** Set if the command finishes a membership change. */
   readonly group: ChangedGroup | null;
 }
 
@@ -433,7 +424,9 @@ function groupChanged(machine: ControllerStateMachine, change: number): ChangedG
 const anyHasLeft = (before: readonly ShardMember[], now: readonly ShardMember[]): boolean =>
   before.some(({ replica }) => !now.some((member) => member.replica === replica));
 
-/** Also where somebody has only come: after a restart under the old configuration, two of three that had been two elect nobody. */
+/**
+ * Additions count too: a group grown from two to three needs both old members if it restarts in the old configuration.
+ */
 function areOthers(machine: ControllerStateMachine, { id, members }: ChangedGroup): boolean {
   const now = membersOf(machine, id);
   return now.length !== members.length || anyHasLeft(members, now);
@@ -445,15 +438,15 @@ const asksForPlan = (command: CheckedCommand): command is PlanCommand =>
 const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: Batch): number =>
   machine.plan(plan)?.moves.find(({ id }) => id === planMove)?.failures ?? 0;
 
-/** Only failures in a row end a plan. */
+/** A success must reset the failure count, since only consecutive failures end a plan. */
 function forgivenFault(machine: ControllerStateMachine, batch: Batch | undefined): string | null {
   const failures = batch === undefined ? 0 : failuresOf(machine, batch);
-  return failures === 0 ? null : `${failures} attempts that failed before still count`;
+  return failures === 0 ? null : `${failures} earlier failures are still counted`;
 }
 
 function failuresFault({ reason }: Batch, before: number, after: number): string | null {
   const due = reason === DRIVER_ENDED ? before : before + 1;
-  return after === due ? null : `${due} attempts have failed, last because ${reason}; counted are ${after}`;
+  return after === due ? null : `expected ${due} failed attempts (last: ${reason}), found ${after}`;
 }
 
 function endFault(after: ShardMap, { status, moves }: PlanState, { asked, before }: Course): string | null {
@@ -472,7 +465,7 @@ function endFault(after: ShardMap, { status, moves }: PlanState, { asked, before
   }
 }
 
-/** Each move says what its receipts come to. */
+/** Checks that each move's totals equal the sum of its receipts. */
 function sumsFault(machine: ControllerStateMachine, plan: PlanState): string | null {
   const receipts = machine.receipts(plan.id);
   for (const move of plan.moves) {

@@ -1,10 +1,10 @@
-/** The map of every epoch stays what it was when it was made, whoever is asked for it and however late (HistoricalQueries). */
+/** Checks that the shard map of an epoch never changes, on any replica or in later historical queries. */
 import type { Replica } from '../../../../src/raft/index.js';
 import type { ControllerStateMachine, ShardMap } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, isWhole } from '../invariant.js';
 
 export class OldMaps implements Invariant {
-  readonly name = 'old maps stay';
+  readonly name = 'immutable maps';
   /** By epoch. */
   readonly #maps = new Map<number, string>();
   /** A map is never changed in place. */
@@ -24,11 +24,11 @@ export class OldMaps implements Invariant {
     return null;
   }
 
-  /** Of this replica: what it says of any epoch that was seen, or null. */
+  /** Queries the replica for every epoch seen so far. Returns the violation, or null. */
   recall(machine: Pick<ControllerStateMachine, 'mapAt'>): string | null {
     for (const [epoch, text] of this.#maps) {
       const now = JSON.stringify(machine.mapAt(epoch));
-      if (now !== text) return `${this.name}: epoch ${epoch} is told as ${now}, it was ${text}`;
+      if (now !== text) return `${this.name}: epoch ${epoch} is returned as ${now}, it was ${text}`;
     }
     return null;
   }

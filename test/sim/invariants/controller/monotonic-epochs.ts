@@ -1,7 +1,7 @@
-/** No process ever goes back to an older map (F59): who waits for an epoch, or has been told one, relies on it. */
+/** Checks that no process goes back to an older shard map. */
 export interface Maps {
   readonly epoch: number;
-  /** The answer ends the subscription. */
+  /** Returns an unsubscribe function. */
   onChange(listener: () => void): () => void;
 }
 
@@ -12,11 +12,11 @@ export interface MapHolder {
 
 export class EpochsGrow {
   readonly #watched = new WeakSet<object>();
-  /** Of each holder, as of the last look, which is after every step. */
+  /** Each holder's process at the previous check. */
   readonly #nodes: MapHolder['node'][] = [];
   #wrong: string | null = null;
 
-  /** null: holds. */
+  /** Returns the violation, or null. */
   check(holders: readonly MapHolder[]): string | null {
     for (let i = 0; i < holders.length; i++) {
       const { id, node } = holders[i]!;
@@ -29,12 +29,12 @@ export class EpochsGrow {
     return this.#wrong;
   }
 
-  /** At each change: the next may follow at once, and hide what was wrong. */
+  /** Subscribes instead of polling, because a second change could hide the first. */
   #watch(id: string, maps: Maps): void {
     let highest = maps.epoch;
     maps.onChange(() => {
       const { epoch } = maps;
-      if (epoch < highest) this.#wrong ??= `epochs grow: ${id} went back from epoch ${highest} to ${epoch}`;
+      if (epoch < highest) this.#wrong ??= `monotonic epochs: ${id} went back from epoch ${highest} to ${epoch}`;
       highest = Math.max(highest, epoch);
     });
   }

@@ -1,4 +1,3 @@
-/** What a plan has to come to, itself tested: quiet about what the product plans, and not about what is less than was asked for. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
@@ -43,7 +42,7 @@ const SECOND: SlotRanges = [[HALF, SLOT_COUNT - 1]];
 
 const two: ShardMap = (await MemoryController.cluster(3, 2)).map;
 
-/** The map with these slots and weights; shards that are not named are gone. */
+/** Returns a map with exactly these shards, slots and weights. */
 const mapOf = (shards: Record<number, SlotRanges>, weights: Record<number, number> = {}): ShardMap => ({
   ...two,
   shards: Object.entries(shards).map(([id, slots]) => ({
@@ -66,7 +65,7 @@ const move = (from: number, to: number, first: number, last: number): SlotMove =
   slots: [[first, last]],
 });
 
-/** The map that comes of these moves; new shards have nothing before. */
+/** Applies the moves to the map and removes the `gone` shards. */
 function moved(map: ShardMap, moves: readonly SlotMove[], gone: readonly number[] = []): ShardMap {
   const slots = new Map(map.shards.map((shard) => [shard.id, shard.slots]));
   for (const one of moves) {
@@ -77,7 +76,7 @@ function moved(map: ShardMap, moves: readonly SlotMove[], gone: readonly number[
   return { ...map, shards: shards.filter(({ id }) => !gone.includes(id)) };
 }
 
-/** Every tenth slot holds something: as many bytes as `bytesOf` says. */
+/** Statistics in which every tenth slot holds `bytesOf(slot)` bytes. */
 const figures = (bytesOf: (slot: number) => number) =>
   snapshotSlotStats(
     1,
@@ -85,10 +84,10 @@ const figures = (bytesOf: (slot: number) => number) =>
     [],
   );
 
-describe('what has changed hands', () => {
+describe('slot ownership checks', () => {
   const moves = [{ from: 1, to: 2, moved: [[0, 9]] as SlotRanges }];
 
-  it('is what the moves have brought about, and no more', () => {
+  it('require owners to change exactly as the moves specify', () => {
     const before = mapOf({ 1: FIRST, 2: SECOND });
     const after = moved(before, [move(1, 2, 0, 9)]);
     expect(ownersFault(before, after, moves)).toBeNull();
@@ -97,7 +96,7 @@ describe('what has changed hands', () => {
     expect(ownersFault(before, after, [...moves, ...moves])).toMatch('slot 0 has moved from s1, it was with s2');
   });
 
-  it('is taken only from who owns it, and once', () => {
+  it('require each slot to be taken once, from its owner', () => {
     const before = mapOf({ 1: FIRST, 2: SECOND });
     expect(sourcesFault(before, [move(1, 2, 0, 9), move(2, 1, HALF, HALF)])).toBeNull();
     expect(sourcesFault(before, [move(1, 2, HALF - 1, HALF)])).toMatch(`s1 is to give ${HALF},`);
@@ -105,10 +104,10 @@ describe('what has changed hands', () => {
   });
 });
 
-describe('a reshard by slots', () => {
+describe('checks of a reshard by slots', () => {
   const before = mapOf({ 1: FIRST, 2: SECOND });
 
-  it('comes to shares in proportion to the weights, each less than a slot away from its ideal', () => {
+  it('require shares within one slot of the weighted ideal', () => {
     // 16,384 by 3 to 1: 12,288 and 4,096.
     const weights = { weights: [[1, 3]] as const };
     const moves = [move(2, 1, HALF, HALF + 4_095)];
@@ -126,12 +125,12 @@ describe('a reshard by slots', () => {
     );
   });
 
-  it('goes by the weights that the map has already', () => {
+  it('use the weights already in the map', () => {
     const weighed = mapOf({ 1: FIRST, 2: SECOND }, { 2: 3 });
     expect(reshardFault(reshard(weighed, weighed), [])).toMatch('s1 had 8192 and has 8192, its share is 4096.000');
   });
 
-  it('takes nothing from what is excluded, and gives nothing to it', () => {
+  it('require excluded shards to stay unchanged', () => {
     const three = mapOf({ 1: [[0, 99]], 2: [[100, HALF - 1]], 3: SECOND });
     const moves = [move(3, 2, HALF, HALF + 49)];
     const asked = { excludeShards: [1] };
@@ -142,13 +141,13 @@ describe('a reshard by slots', () => {
     );
   });
 
-  it('makes no shard on an excluded node', () => {
+  it('detect a new shard on an excluded node', () => {
     const made = mapOf({ 1: FIRST, 2: SECOND, 3: [] });
     expect(begunFault(reshard(before, made))).toBeNull();
-    expect(begunFault(reshard(before, made, { excludeNodes: ['n2'] }))).toBe('s3 is made on n2, which is excluded');
+    expect(begunFault(reshard(before, made, { excludeNodes: ['n2'] }))).toBe('s3 is placed on n2, which is excluded');
   });
 
-  it('puts no two replicas of a new shard on one host while another has none', () => {
+  it('detect two replicas on one host while another host is free', () => {
     const nodes = ['h1', 'h1', 'h2', 'h2'].map((host, i) => ({ ...two.nodes[0]!, id: `n${i + 1}`, labels: { host } }));
     const hosted = { ...before, nodes };
     const madeOn = (...ids: readonly string[]): ShardMap => {
@@ -163,40 +162,40 @@ describe('a reshard by slots', () => {
     expect(begunFault(reshard(hosted, madeOn('n1', 'n3')))).toBeNull();
     expect(begunFault(reshard(hosted, madeOn('n1', 'n2', 'n3')))).toBeNull();
     const crowded = madeOn('n1', 'n2');
-    expect(begunFault(reshard(hosted, crowded))).toBe('s3 is made with two replicas on host h1, and none on n3');
+    expect(begunFault(reshard(hosted, crowded))).toBe('s3 is placed with two replicas on host h1, and none on n3');
     expect(begunFault(reshard(hosted, crowded, { excludeNodes: ['n3'], downNodes: ['n4'] }))).toBeNull();
   });
 
-  it('ends with as many shards as were asked for, and moves no slot that need not', () => {
-    expect(reshardFault(reshard(before, before, { shards: 3 }), [])).toBe('there are 2 shards, 3 were asked for');
+  it('require the requested shard count and minimal movement', () => {
+    expect(reshardFault(reshard(before, before, { shards: 3 }), [])).toBe('there are 2 shards, expected 3');
     const crossed = [move(1, 2, 0, 9), move(2, 1, HALF, HALF + 9)];
-    expect(reshardFault(reshard(before, moved(before, crossed)), crossed)).toBe('20 slots moved, 0 would have done');
+    expect(reshardFault(reshard(before, moved(before, crossed)), crossed)).toBe('20 slots moved, 0 needed');
     const even = mapOf({ 1: [[0, 5_460]], 2: [[5_461, 10_921]], 3: [[10_922, 16_383]] });
     const needless = [move(3, 1, 10_922, 10_922)];
     const three = reshard(even, moved(even, needless), { shards: 3 });
-    expect(reshardFault(three, needless)).toBe('1 slots moved, 0 would have done');
+    expect(reshardFault(three, needless)).toBe('1 slots moved, 0 needed');
     const back = [move(1, 2, 0, 9), move(2, 1, 0, 9)];
     expect(reshardFault(reshard(before, before), back)).toMatch('20 slots moved, 0 of them');
   });
 });
 
-describe('a reshard by bytes', () => {
+describe('checks of a reshard by bytes', () => {
   const before = mapOf({ 1: FIRST, 2: SECOND });
-  // s1 has 820 slots that hold something, s2 818: with ten bytes each they are ten bytes away from their share.
+  // s1 has 820 non-empty slots and s2 has 818, so each is ten bytes from its share.
   const even = { by: 'bytes', figures: figures(() => 10) } as const;
   const uneven = { by: 'bytes', figures: figures((slot) => (slot < 100 ? 30 : 10)) } as const;
 
-  it('moves nothing where shares are even', () => {
+  it('accept no moves if shares are even', () => {
     expect(reshardFault(reshard(before, before, even), [])).toBeNull();
   });
 
-  it('is not even where a share is off by more than the largest slot', () => {
+  it('detect a share that is off by more than the largest slot', () => {
     expect(reshardFault(reshard(before, before, uneven), [])).toMatch('more than 30 from it');
     const due: SlotMove[] = Array.from({ length: 10 }, (_, i) => move(1, 2, 1_000 + 10 * i, 1_000 + 10 * i));
     expect(reshardFault(reshard(before, moved(before, due), uneven), due)).toBeNull();
   });
 
-  it('moves no empty slot, none that is better where it was, and none to who has enough', () => {
+  it('detect empty, needless and counterproductive moves', () => {
     const empty = [move(1, 2, 1, 1)];
     expect(reshardFault(reshard(before, moved(before, empty), even), empty)).toBe(
       'slot 1 of s1 holds no bytes, and has moved',
@@ -208,7 +207,7 @@ describe('a reshard by bytes', () => {
     expect(reshardFault(reshard(before, moved(before, wrong), large), wrong)).toMatch('it has taken');
   });
 
-  it('shares slots out where nothing is held, but only for the sake of shards that come or go', () => {
+  it('allow moves on an empty store only if shards are added or removed', () => {
     const nothing = { by: 'keys', figures: snapshotSlotStats(1, [], []) } as const;
     const lopsided = mapOf({ 1: [[0, 99]], 2: [[100, SLOT_COUNT - 1]] });
     expect(reshardFault(reshard(lopsided, lopsided, nothing), [])).toBeNull();
@@ -222,7 +221,7 @@ describe('a reshard by bytes', () => {
   });
 });
 
-describe('what the product plans', () => {
+describe('the production planner', () => {
   const weight = fc.constantFrom(0.01, 0.5, 1, 1, 2, 3.7, 100);
   const wishes = fc.record({
     shards: fc.integer({ min: 1, max: 5 }),
@@ -235,7 +234,7 @@ describe('what the product plans', () => {
     cuts: fc.tuple(fc.integer({ min: 1, max: 8_000 }), fc.integer({ min: 8_001, max: SLOT_COUNT - 2 })),
   });
 
-  it('has none of these faults, whatever is asked for', () => {
+  it('passes these checks for random requests', () => {
     let planned = 0;
     fc.assert(
       fc.property(wishes, ({ sizes, cuts: [a, b], ...wish }) => {
@@ -262,7 +261,7 @@ describe('what the product plans', () => {
   });
 });
 
-describe('a dry run', () => {
+describe('checkDryRun', () => {
   const ROW = {
     weight: 1,
     excluded: false,
@@ -283,15 +282,15 @@ describe('a dry run', () => {
   };
   const ASKED: ReshardRequest = { shards: 2, dry_run: true };
 
-  it('shows what was asked for', () => {
+  it('requires the preview to match the request', () => {
     const even = view([row('s1', 10_000, HALF), row('s2', 6_384, HALF)]);
     expect(shownFault(ASKED, even)).toBeNull();
-    expect(shownFault({ ...ASKED, shards: 3 }, even)).toBe('2 shards are left, 3 were asked for');
+    expect(shownFault({ ...ASKED, shards: 3 }, even)).toBe('2 shards are left, expected 3');
     expect(shownFault(ASKED, view(even.balance, { state: 'running' }))).toBe('it is running');
     expect(shownFault({ ...ASKED, weights: { s1: 2 } }, even)).toBe('s1 has weight 1, not 2');
   });
 
-  it('leaves out what is excluded, and comes to all slots', () => {
+  it('requires unchanged excluded shards and full slot coverage', () => {
     const excluded = row('s1', 384, 384, { excluded: true });
     expect(
       shownFault({ ...ASKED, shards: 3 }, view([excluded, row('s2', 9_000, 8_000), row('s3', 7_000, 8_000)])),
@@ -301,7 +300,7 @@ describe('a dry run', () => {
     expect(shownFault(ASKED, view([row('s1', 10_000, HALF), row('s2', 6_384, 8_000)]))).toMatch('come to 16192 slots');
   });
 
-  it('by bytes gives nothing to who has more than its share', () => {
+  it('detects bytes moved to a shard above its share', () => {
     const bytes = (bytes_before: number, bytes_after: number) =>
       ({ bytes_before, bytes_after }) as unknown as typeof ROW;
     const asked: ReshardRequest = { ...ASKED, by: 'bytes' };

@@ -1,18 +1,16 @@
 /**
- * What a plan has to come to, by what was asked for and by the map of before. Said once more without the product's planner:
- * which slots go is for the planner to say, but not this.
+ * Specifies the required outcome of a plan, independently of the planner, which may choose any slots that satisfy it.
  *
- *   any plan   it takes slots only from who owns them; what its moves have brought about is all that has changed hands
- *   reshard    as many shards as were asked for, with the weights that were asked for; what is excluded has what it had; shards
- *              that are made keep away from excluded nodes, and their replicas from each other; no slot has moved that has not
- *              come to another shard. And of what is shared out among the others, by weight:
- *     slots         no share is a slot or more away from its ideal, and a shard either gives or takes
- *     bytes, keys   as they were when the plan was made: no share is further than the largest slot from its ideal; who had more
- *                   than its share has taken nothing, who had less has given nothing; a slot that is empty has stayed, and so
- *                   has each whose way back would make the two shards more even. Of a shard that goes all slots go
- *                   somewhere, also empty ones; where nothing is held at all, slots are shared out, if shards come or go.
+ * Every plan takes slots only from their owners, and ownership changes only through its moves. A reshard produces the
+ * requested shard count and weights, leaves excluded shards unchanged, keeps new shards off excluded nodes and spreads
+ * their replicas across hosts. Shares follow the weights:
  *
- * A dry run says what would come of it: the same, as far as it can be seen in its answer.
+ *   by slots       Each share is within one slot of its ideal, and no more slots move than necessary.
+ *   by bytes/keys  Each share is within the largest slot of its ideal. Shards above it only give, shards below only
+ *                  take. Empty slots stay, as do slots whose move worsens the balance, unless their shard is retired.
+ *                  An empty store is balanced by slots, and only if shards are added or removed.
+ *
+ * Dry runs are held to the same rules, as far as their response shows.
  */
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
@@ -34,35 +32,35 @@ import {
 
 export type ReshardCommand = Extract<CheckedCommand, { kind: 'reshard' }>;
 
-/** One that takes part: what it has before and after, of whatever is shared out. */
+/** A shard's amount of the balanced quantity before and after the plan. */
 export interface Party {
   readonly name: string;
   readonly weight: number;
-  /** False: it goes, and has no share. */
+  /** False if the shard is retired. */
   readonly stays: boolean;
   readonly before: number;
   readonly after: number;
 }
 
-/** Ideals are fractions. */
+/** Tolerance for floating-point error. */
 const HAIR = 1e-6;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 
-/** The share that each should have, in the order given. */
+/** Returns each shard's ideal share, in the order given. */
 function idealsOf(parties: readonly Party[]): number[] {
   const total = sum(parties.map(({ before }) => before));
   const weights = sum(parties.map(({ stays, weight }) => (stays ? weight : 0)));
   return parties.map(({ stays, weight }) => (stays ? (total * weight) / weights : 0));
 }
 
-/** `within`: so far from its ideal a share may be. */
+/** `within` is the allowed distance from the ideal. */
 export function sharesFault(parties: readonly Party[], within: number): string | null {
   const ideals = idealsOf(parties);
   for (const [i, { name, stays, before, after }] of parties.entries()) {
     const ideal = ideals[i]!;
     const share = `${name} had ${before} and has ${after}, its share is ${ideal.toFixed(3)}`;
-    if (!stays && after !== 0) return `${name} goes, and keeps ${after}`;
+    if (!stays && after !== 0) return `${name} is retired but keeps ${after}`;
     if (Math.abs(after - ideal) > within + HAIR) return `${share}: more than ${within} from it`;
     if (before > ideal + HAIR && after > before + HAIR) return `${share}: it has taken`;
     if (before < ideal - HAIR && after < before - HAIR) return `${share}: it has given`;
@@ -70,16 +68,14 @@ export function sharesFault(parties: readonly Party[], within: number): string |
   return null;
 }
 
-// -------------------------------------------------------------------------------------------------------------- any plan
-
-/** By slot; 0: nobody. */
+/** Returns the owner of each slot, or 0 for none. */
 function ownersOf({ shards }: ShardMap): Int32Array {
   const owners = new Int32Array(SLOT_COUNT);
   for (const { id, slots } of shards) for (const [first, last] of slots) owners.fill(id, first, last + 1);
   return owners;
 }
 
-/** As soon as it is begun: a move takes only what its source owns, and no other move takes that. */
+/** Checks at the start of a plan that each slot is taken from its owner, by one move only. */
 export function sourcesFault(before: ShardMap, moves: readonly SlotMove[]): string | null {
   const left = new Map(before.shards.map(({ id, slots }) => [id, slots]));
   for (const { from, slots } of moves) {
@@ -108,15 +104,13 @@ export function ownersFault(
   return slot < 0 ? null : `slot ${slot} is with s${found[slot]}, by its moves it is with s${due[slot]}`;
 }
 
-/** The shard has all of them now. */
+/** Checks that shard `to` owns all of the slots. */
 export function arrivedFault(after: ShardMap, slots: SlotRanges, to: GroupId): string | null {
   const owners = ownersOf(after);
   for (const slot of eachSlot(slots))
-    if (owners[slot] !== to) return `slot ${slot} was to come to ${shardName(to)}, and is with s${owners[slot]}`;
+    if (owners[slot] !== to) return `slot ${slot} should be with ${shardName(to)}, but is with s${owners[slot]}`;
   return null;
 }
-
-// --------------------------------------------------------------------------------------------------------------- reshard
 
 export interface Reshard {
   readonly before: ShardMap;
@@ -127,7 +121,7 @@ export interface Reshard {
 const shardOf = ({ shards }: ShardMap, id: GroupId) => shards.find((shard) => shard.id === id);
 const slotsIn = (map: ShardMap, id: GroupId): SlotRanges => shardOf(map, id)?.slots ?? NO_SLOTS;
 
-/** As soon as it is begun: weights, and places of the shards that are made. */
+/** Checks the weights and the placement of new shards at the start of a reshard. */
 export function begunFault({ before, after, asked }: Reshard): string | null {
   const wanted = new Map([...before.shards.map(({ id, weight }) => [id, weight] as const), ...asked.weights]);
   for (const { id, weight, members } of after.shards) {
@@ -135,19 +129,19 @@ export function begunFault({ before, after, asked }: Reshard): string | null {
     if (weight !== due) return `${shardName(id)} has weight ${weight}, not ${due}`;
     if (shardOf(before, id) !== undefined) continue;
     const wrong = members.find(({ node }) => asked.excludeNodes.includes(node));
-    if (wrong !== undefined) return `${shardName(id)} is made on ${wrong.node}, which is excluded`;
+    if (wrong !== undefined) return `${shardName(id)} is placed on ${wrong.node}, which is excluded`;
     const barred = [...asked.excludeNodes, ...asked.downNodes, ...before.draining];
     const down = members.find(({ node }) => asked.downNodes.includes(node));
     const spare = before.nodes.find((one) => !barred.includes(one.id) && members.every(({ node }) => node !== one.id));
     if (down !== undefined && spare !== undefined)
-      return `${shardName(id)} is made on ${down.node}, which is down, and not on ${spare.id}`;
+      return `${shardName(id)} is placed on ${down.node}, which is down, instead of ${spare.id}`;
     const crowded = crowdFault(before, members, barred);
-    if (crowded !== null) return `${shardName(id)} is made with ${crowded}`;
+    if (crowded !== null) return `${shardName(id)} is placed with ${crowded}`;
   }
   return null;
 }
 
-/** Two replicas on one host, though there is another one that has none. */
+/** Detects two replicas on one host while another host has none. */
 function crowdFault(
   { nodes }: ShardMap,
   members: readonly { readonly node: string }[],
@@ -160,11 +154,10 @@ function crowdFault(
   return twice === undefined || free === undefined ? null : `two replicas on host ${twice}, and none on ${free.id}`;
 }
 
-/** Of a plan that is done. */
+/** Checks the outcome of a completed reshard. */
 export function reshardFault(reshard: Reshard, moves: readonly SlotMove[]): string | null {
   const { before, after, asked } = reshard;
-  if (after.shards.length !== asked.shards)
-    return `there are ${after.shards.length} shards, ${asked.shards} were asked for`;
+  if (after.shards.length !== asked.shards) return `there are ${after.shards.length} shards, expected ${asked.shards}`;
   for (const id of asked.excludeShards) {
     const [had, has] = [slotsIn(before, id), slotsIn(after, id)];
     if (!equalSlots(had, has))
@@ -173,7 +166,7 @@ export function reshardFault(reshard: Reshard, moves: readonly SlotMove[]): stri
   const was = ownersOf(before);
   const changed = ownersOf(after).filter((owner, slot) => owner !== was[slot]).length;
   const moved = sum(moves.map(({ slots }) => countSlots(slots)));
-  if (moved > changed) return `${moved} slots moved, ${changed} of them to where they had not been`;
+  if (moved > changed) return `${moved} slots moved, ${changed} of them to a new owner`;
   return evenFault(reshard, moves);
 }
 
@@ -198,10 +191,10 @@ function evenFault(reshard: Reshard, moves: readonly SlotMove[]): string | null 
   if (wrong !== null) return wrong;
   const moved = sum(moves.map(({ slots }) => countSlots(slots)));
   const needed = leastMoved([...parties.values()]);
-  return moved > needed ? `${moved} slots moved, ${needed} would have done` : null;
+  return moved > needed ? `${moved} slots moved, ${needed} needed` : null;
 }
 
-/** So many slots must go for each to have its ideal, rounded up or down: what some have beyond that, or others lack of it. */
+/** Returns the minimum number of slots to move for every shard to reach its ideal, rounded either way. */
 function leastMoved(parties: readonly Party[]): number {
   const ideals = idealsOf(parties);
   const over = parties.map(({ before }, i) => Math.max(0, before - Math.ceil(ideals[i]! - HAIR)));
@@ -209,7 +202,7 @@ function leastMoved(parties: readonly Party[]): number {
   return Math.max(sum(over), sum(short));
 }
 
-/** By the figures that the command holds; null: it goes by slots. */
+/** Returns slot sizes from the command's statistics, or null for a reshard by slots. */
 function sizesOf({ by, figures }: ReshardCommand): ((slot: number) => number) | null {
   if (by === 'slots' || figures === null) return null;
   const sizes = new Map<number, number>();
@@ -217,7 +210,7 @@ function sizesOf({ by, figures }: ReshardCommand): ((slot: number) => number) | 
   return (slot) => sizes.get(slot) ?? 0;
 }
 
-/** Those that are not excluded. */
+/** Returns the shares of the shards that are not excluded. */
 function partiesOf({ before, after, asked }: Reshard, measure: (slots: SlotRanges) => number): Map<GroupId, Party> {
   const ids = new Set([...before.shards, ...after.shards].map(({ id }) => id));
   const parties = new Map<GroupId, Party>();
@@ -250,23 +243,21 @@ function sizesFault(
       const size = sizeOf(slot);
       if (size === 0) return `slot ${slot} of ${shardName(from)} holds no ${reshard.asked.by}, and has moved`;
       if (size < more - HAIR)
-        return `slot ${slot} of ${size} has moved from ${shardName(from)} to ${shardName(to)}, which is ${more.toFixed(3)} further above its share`;
+        return `slot ${slot} of ${size} has moved from s${from} to s${to}, now ${more.toFixed(3)} further above its share`;
     }
   }
   return null;
 }
 
-// --------------------------------------------------------------------------------------------------------------- dry run
-
 type BalanceRow = NonNullable<PlanView['balance']>[number];
 
-/** What a dry run shows must be what was asked for. */
+/** Checks that a dry run's preview satisfies the request. */
 export function shownFault({ shards, by = 'slots', weights = {} }: ReshardRequest, view: PlanView): string | null {
   if (view.state !== 'planned') return `it is ${view.state}`;
   const retired = view.retired_shards ?? [];
   const rows = view.balance ?? [];
   const stay = rows.filter(({ shard }) => !retired.includes(shard));
-  if (stay.length !== shards) return `${stay.length} shards are left, ${shards} were asked for`;
+  if (stay.length !== shards) return `${stay.length} shards are left, expected ${shards}`;
   for (const count of [(row: BalanceRow) => row.slots_before, (row: BalanceRow) => row.slots_after])
     if (sum(rows.map(count)) !== SLOT_COUNT) return `shares come to ${sum(rows.map(count))} slots`;
   const moved = rows.find(({ excluded, slots_before, slots_after }) => excluded && slots_before !== slots_after);

@@ -1,6 +1,6 @@
 /**
- * What somebody asks of the controller stands in its log at most once, and not at all where the answer was that it has certainly not been
- * carried out: asked for again after that it is done once. Listens to all who ask while a simulation runs.
+ * Checks that each admin command appears in the controller's log at most once, and not at all if the caller was told
+ * that it was not applied.
  */
 import { ControllerClient } from '../../../../src/kv/cluster/controller-client.js';
 import { type Entry, EntryKind } from '../../../../src/raft/index.js';
@@ -12,7 +12,7 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { standIn, withStandIns } from '../../common/spy.js';
 
-/** The controller's own drivers propose none of these, but for a member's new address. */
+/** Commands that only callers propose. The exception is a member's address update. */
 const ASKED: ReadonlySet<string> = new Set([
   'register_node',
   'reshard',
@@ -24,9 +24,9 @@ const ASKED: ReadonlySet<string> = new Set([
 
 export class AskedOnce {
   readonly #failed: (what: string) => void;
-  /** By what was asked for: how often it may stand in the log at most, less how often it does. */
+  /** By command: how many more times it may appear in the log. */
   readonly #left = new Map<string, number>();
-  /** By registration: whether the map had its node when it first stood in the log. */
+  /** By registration: whether the node was already in the map when it first appeared in the log. */
   readonly #ofKnownNode = new Map<string, boolean>();
   #index = 0;
 
@@ -66,8 +66,8 @@ export class AskedOnce {
   }
 
   /**
-   * Its leader has seen that a member's address or labels are not those of the map any more. A node whose own map is too old to have that member
-   * may have asked for the same.
+   * True if the controller leader may have proposed this registration itself, to update a member's address or labels. A
+   * node with an old map may have proposed the same command.
    */
   #isNewAddress(what: string, machine: ControllerStateMachine): boolean {
     const command = JSON.parse(what) as ControllerCommand;
@@ -81,11 +81,11 @@ export class AskedOnce {
     if (what === null) return;
     const left = (this.#left.get(what) ?? 0) + by;
     this.#left.set(what, left);
-    if (left < 0) this.#failed(`the controller's log has it more often than it was asked for: ${what}`);
+    if (left < 0) this.#failed(`controller command logged more often than it was proposed: ${what}`);
   }
 }
 
-/** Null: not of a kind that is only asked for. */
+/** Serializes a tracked command. Returns null for other kinds. */
 function textOf(data: Uint8Array): string | null {
   const decoded = decodeControllerCommand(data);
   return decoded.ok && ASKED.has(decoded.command.kind) ? JSON.stringify(decoded.command) : null;

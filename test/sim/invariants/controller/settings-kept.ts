@@ -1,7 +1,4 @@
-/**
- * Who changes a setting changes that one and no other: rebuilding that was allowed is not forbidden by whoever sets a limit of the balance.
- * Stands in front of the controller's state machines while a simulation runs.
- */
+/** Checks that a controller command changes only the settings that it names. */
 import { type Entry, EntryKind } from '../../../../src/raft/index.js';
 import {
   type CheckedCommand,
@@ -45,7 +42,7 @@ function changeFault(before: Settings, after: Settings, entry: Entry): string | 
   const decoded = entry.kind === EntryKind.Command ? decodeControllerCommand(entry.data) : null;
   const due = decoded?.ok === true ? changed(before, decoded.command) : before;
   const [found, wanted] = [JSON.stringify(after), JSON.stringify(due)];
-  return found === wanted ? null : `were to be ${wanted}, and are ${found}`;
+  return found === wanted ? null : `expected ${wanted}, found ${found}`;
 }
 
 function changed(before: Settings, command: CheckedCommand): Settings {

@@ -1,4 +1,4 @@
-/** In every epoch each slot has exactly one owner: no map forgets one, none gives it twice. */
+/** Checks that every shard map assigns each slot to exactly one shard. */
 import { type ControllerStateMachine, SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, isWhole } from '../invariant.js';
 
@@ -22,9 +22,9 @@ export class SlotsCovered implements Invariant {
 function gapIn(ranges: SlotRanges): string | null {
   let next = 0;
   for (const [first, last] of [...ranges].sort(([a], [b]) => a - b)) {
-    if (first > next) return `slots ${next}-${first - 1} belong to nobody`;
+    if (first > next) return `slots ${next}-${first - 1} have no owner`;
     if (first < next) return `slot ${first} belongs to two shards`;
     next = last + 1;
   }
-  return next === SLOT_COUNT ? null : `slots ${next}-${SLOT_COUNT - 1} belong to nobody`;
+  return next === SLOT_COUNT ? null : `slots ${next}-${SLOT_COUNT - 1} have no owner`;
 }

@@ -1,6 +1,6 @@
 /**
- * What a replica has applied is in its own log for certain (F9, F31). Else a power cut leaves it with a state that is
- * beyond its log, of entries that the group may have replaced since.
+ * Checks that a replica applies only entries that are durable in its own log. Otherwise a power cut could leave its
+ * state ahead of its log.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';

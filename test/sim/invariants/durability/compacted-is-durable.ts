@@ -1,17 +1,17 @@
 /**
- * What the log has let go of is in the state for good (F7, F31): a power cut takes back rows that no flush has covered, and only the log
- * could bring them again.
+ * Checks that the log is compacted only up to the engine's flushed index. A power cut loses unflushed rows, and only
+ * the log can restore them.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { isCorruption } from '../../../../src/raft/runtime/context/corruption.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
 
-/** Of the replica's engine: what a power cut leaves of this row at least. */
+/** Returns a row's value as of the last flush of the replica's engine. */
 export type Durable = (replica: Replica, key: Buffer) => Buffer | undefined;
 
 export class ForgottenIsDurable implements Invariant {
-  readonly name = 'what the log forgets is durable in the state';
+  readonly name = 'compacted is durable';
   readonly #durable: Durable;
   readonly #checked = new WeakMap<Replica, number>();
 
@@ -27,13 +27,13 @@ export class ForgottenIsDurable implements Invariant {
       this.#checked.set(replica, forgotten);
       const index = indexOf(this.#durable(replica, META_KEY));
       if (index !== null && index < forgotten)
-        return `${node} has forgotten entries of ${nameOf(group)} up to ${forgotten}, and a power cut may leave it with the state of ${index}`;
+        return `${node} compacted ${nameOf(group)} up to ${forgotten}, but flushed only up to ${index}`;
     }
     return null;
   }
 }
 
-/** null: the row has rotted, which nobody has noticed yet. */
+/** Returns null if the row is corrupt. */
 function indexOf(row: Buffer | undefined): number | null {
   try {
     return row === undefined ? 0 : decodeMeta(row).index;

@@ -1,6 +1,6 @@
 /**
- * A bit that flips in a log at rest changes nothing, or the groups that it may have touched are called damaged, or the log does not open
- * (F34). Tried on copies: of the bits that faults flip in real disks, next to none hit the last batch, which looks most like a torn tail.
+ * Checks that a bit flip in a synced log is harmless or detected. It is tried on copies because the `corruption` fault
+ * rarely hits the last batch, where corruption is easiest to mistake for a torn tail.
  */
 import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
@@ -12,7 +12,10 @@ import { nameOf } from '../invariant.js';
 
 type Found = ReadonlyMap<GroupId, RecoveredGroup>;
 
-/** One bit of the last batch and one anywhere. What is wrong, or null; it may be wrong for as long as the log has something to sync. */
+/**
+ * Flips one bit in the last batch and one at random. Returns the violation, or null. May report a false violation while
+ * the log has unsynced data.
+ */
 export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
   const names = [...copy.keys()].sort();
   const usedBytes = (name: string): number => copy.get(name)!.findLastIndex((byte) => byte !== 0) + 1;
@@ -26,7 +29,7 @@ export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
     const bytes = Buffer.from(copy.get(name)!);
     bytes[byte]! ^= 1 << random.int(0, 7);
     const changed = changedUnnoticed(sound, foundUnlessCorrupt(new Map(copy).set(name, bytes), random));
-    if (changed !== null) return `a bit flips in ${name} at ${byte}: ${nameOf(changed)} is another, and not damaged`;
+    if (changed !== null) return `bit flip in ${name} at ${byte} silently changed the log of ${nameOf(changed)}`;
   }
   return null;
 }

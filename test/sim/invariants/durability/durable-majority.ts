@@ -1,11 +1,11 @@
-/** What a leader takes for committed is durable on a majority of the voters, of both halves of a joint configuration (F32). */
+/** Checks that an entry committed by a leader is durable on a majority, in both halves of a joint configuration. */
 import { type ConfState, index, type Member, type Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
-/** By node: does its disk hold this entry? */
+/** True if the entry is durable on the node. */
 export type Holds = (node: string, group: number, index: number, term: number) => boolean;
 
-/** Who holds it of a half that lacks a majority; null: no half does. */
+/** Returns the holders in a half that lacks a majority, or null if both halves have one. */
 function tooFew({ voters, outgoing }: ConfState, holds: (member: Member) => boolean): readonly string[] | null {
   for (const half of [voters, outgoing]) {
     const holders = half.filter(holds);
@@ -14,7 +14,7 @@ function tooFew({ voters, outgoing }: ConfState, holds: (member: Member) => bool
   return null;
 }
 
-/** As of the last look. */
+/** A replica's state at the previous check. */
 interface Seen {
   readonly role: Replica['role'];
   readonly commit: number;
@@ -35,15 +35,15 @@ export class DurableMajority implements Invariant {
       const { role, commit, conf } = replica;
       const before = this.#seen.get(replica) ?? { role, commit: 0, conf };
       this.#seen.set(replica, { role, commit, conf });
-      // What it knew as a follower others have committed, and answer for.
+      // A commit index learned as a follower was checked on that leader.
       if (role !== 'leader' || before.role !== 'leader' || commit <= before.commit) continue;
       const term = replica.termAt(index(commit));
       if (term === null) continue;
       const holds = ({ node: at }: Member): boolean => this.#holds(at, group, commit, term);
       const few = tooFew(conf, holds);
-      // By the configuration of before the entries that were committed with it, which one of them may have ended.
+      // The commit may itself have changed the configuration, so the previous one counts too.
       if (few === null || tooFew(before.conf, holds) === null) continue;
-      return `${node} took entry ${commit} of ${nameOf(group)} for committed, which is durable on ${few.join(', ') || 'no node'} only`;
+      return `${node} committed entry ${commit} of ${nameOf(group)}, durable on ${few.join(', ') || 'no node'} only`;
     }
     return null;
   }

@@ -1,4 +1,4 @@
-/** What a replica takes for synced is on its disk, also where entries were replaced while a sync was under way (F9). */
+/** Checks that a replica's stable index is durable, even if entries were overwritten while a sync was in flight. */
 
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 import type { Holds } from './durable-majority.js';
@@ -13,14 +13,14 @@ export class StableIsDurable implements Invariant {
 
   check({ replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      // What is applied has an invariant of its own.
+      // `AppliedIsDurable` covers applied entries.
       if (replica.applied === replica.lastIndex) continue;
       const { stableIndex, firstIndex } = replica.status();
-      // Before the first entry is a snapshot. Until that is synced the mark is of the log that it replaces, and nothing goes by it.
+      // While a snapshot is being synced, the stable index still refers to the replaced log and is unused.
       if (stableIndex <= replica.applied || stableIndex < firstIndex) continue;
       const term = replica.termAt(stableIndex);
       if (term !== null && !this.#holds(node, group, stableIndex, term))
-        return `${node} takes entry ${stableIndex} of ${nameOf(group)}, of term ${term}, for synced, which its disk may lose`;
+        return `${node} marks entry ${stableIndex} of ${nameOf(group)}, of term ${term}, stable before it is durable`;
     }
     return null;
   }

@@ -1,25 +1,23 @@
 /**
- * Each batch of the log says up to where its segment was synced before it, and by that recovery tells a torn tail from corruption (F34).
- * One that says too much does harm only if a power cut keeps it and tears what came before.
+ * Checks the synced offset in each log batch header, which recovery uses to tell a torn tail from corruption. An
+ * overstated offset would otherwise show only if a power cut kept that batch and tore an earlier one.
  */
 import { BATCH_HEADER_BYTES } from '../../../../src/raft/log/segments/record-codec.js';
 
-/** In a batch's header (record-codec.ts). */
+/** Field offsets in a batch header. */
 const OFFSET_AT = 32;
 const SYNCED_AT = 36;
 
 const wordAt = (bytes: Uint8Array, at: number): number =>
   new DataView(bytes.buffer, bytes.byteOffset).getUint32(at, true);
 
-/** Not zeros, nor the header that a segment begins with. */
+/** True if the write is a batch, as opposed to zero fill or a segment header. */
 export const isBatchAt = (bytes: Uint8Array, offset: number): boolean =>
   offset !== 0 && bytes.length >= BATCH_HEADER_BYTES && wordAt(bytes, OFFSET_AT) === offset;
 
-/** Of bytes that are written at `offset` into a segment which a power cut may change from `unsyncedFrom` on. What is wrong, or null. */
+/** Checks a write at `offset` to a segment that is synced below `unsyncedFrom`. Returns the violation, or null. */
 export function syncedFault(bytes: Uint8Array, offset: number, unsyncedFrom: number): string | null {
   if (!isBatchAt(bytes, offset)) return null;
   const said = wordAt(bytes, SYNCED_AT);
-  return said > unsyncedFrom
-    ? `a batch says that ${said} bytes of its segment are synced, and ${unsyncedFrom} are`
-    : null;
+  return said > unsyncedFrom ? `a batch claims ${said} synced bytes, but only ${unsyncedFrom} are synced` : null;
 }

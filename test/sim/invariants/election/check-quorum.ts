@@ -1,28 +1,27 @@
 /**
- * A leader that reaches no majority gives up before long (CheckQuorum, section 6.2 of the thesis): else who asks it waits for
- * nothing, and a network that lets some through keeps the group from electing another one.
+ * Checks that a leader that cannot reach a quorum steps down (CheckQuorum, Raft dissertation, section 6.2). Otherwise
+ * clients wait in vain, and a partial partition can block a new election.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
 
-/** Two election timeouts of 1 s, by clocks that may be slow, and what was on its way. */
+/** Two election timeouts of 1 s on a slow clock, plus messages in flight. */
 const LIMIT_MS = 3_500;
 
 export interface LeadersStepDownOptions {
-  /** Whether what `from` sends gets to `to` and is answered there. */
+  /** True if `to` is running and receives messages from `from`. */
   readonly reaches: (from: string, to: string) => boolean;
-  /** It does nothing now. */
   readonly asleep: (node: string) => boolean;
-  /** Since when it has been at work: while it was not, nobody may have asked here. */
+  /** When the node last resumed. A pause may fall entirely between two checks. */
   readonly awakeSinceMs: (node: string) => number;
-  /** How long an answer may have been under way, or come again: a leader that gets one takes its sender for there. */
+  /** Maximum delay of a reordered or duplicated response, which the leader counts as contact. */
   readonly lateMs: () => number;
 }
 
 export class LeadersStepDown implements Invariant {
-  readonly name = 'leaders without a majority step down';
+  readonly name = 'check quorum';
   readonly #options: LeadersStepDownOptions;
-  /** Since when it has reached too few. */
+  /** When each leader lost its quorum. */
   readonly #alone = new WeakMap<Replica, number>();
 
   constructor(options: LeadersStepDownOptions) {

@@ -1,4 +1,4 @@
-/** Whoever leads a term has been given the votes of a quorum for that term (dissertation, sections 3.4 and 4.3; F21). */
+/** Checks that a leader received the votes of a quorum in its term (Raft dissertation, sections 3.4 and 4.3). */
 import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
 import { type CoreListener, isQuorum } from '../core-listener.js';
 
@@ -20,14 +20,14 @@ export class ElectedByQuorum implements CoreListener {
     if (type === MessageType.VoteResponse && !reject && term === core.term) this.#ballotOf(core).votes.add(from);
   }
 
-  /** Nobody campaigns with a change of members to apply: at its first Ready a leader has the configuration that elected it. */
+  /** No replica campaigns with an unapplied change, so a leader's first Ready has the configuration that elected it. */
   said(core: RaftCore): void {
     if (core.role !== 'leader') return;
     const ballot = this.#ballotOf(core);
     ballot.won ||= isQuorum(core.conf, (id) => ballot.votes.has(id));
     if (!ballot.won)
       this.#failed(
-        `elected by a quorum: replica ${core.id} leads term ${core.term} by the votes of ${[...ballot.votes]} among ${JSON.stringify(core.conf)}`,
+        `elected by quorum: replica ${core.id} leads term ${core.term} with votes ${[...ballot.votes]} of ${JSON.stringify(core.conf)}`,
       );
   }
 

@@ -1,8 +1,10 @@
-/** Election restriction (dissertation, section 3.6.1; F2): no vote, and no promise of one, for a log that is less up to date than the voter's. */
+/**
+ * Checks that no vote or pre-vote goes to a log less up to date than the voter's (Raft dissertation, section 3.6.1).
+ */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
-/** The log of who asks for a vote is at least as good as this core's. */
+/** True if the candidate's log is at least as up to date as this core's. */
 export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean {
   const lastTerm = core.termAt(core.lastIndex) ?? 0;
   return logTerm > lastTerm || (logTerm === lastTerm && index >= core.lastIndex);
@@ -10,7 +12,7 @@ export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean
 
 export class ElectionRestriction implements CoreListener {
   readonly #failed: (what: string) => void;
-  /** Candidates, each with its term, whose log was good enough when they asked. */
+  /** The candidates, with their terms, whose requests showed an up-to-date log. */
   readonly #worthy = new WeakMap<RaftCore, Set<string>>();
 
   constructor(failed: (what: string) => void) {
@@ -31,8 +33,6 @@ export class ElectionRestriction implements CoreListener {
   #sends(core: RaftCore, { type, to, term, reject }: Message): void {
     if (reject || (type !== MessageType.VoteResponse && type !== MessageType.PreVoteResponse)) return;
     if (!this.#worthy.get(core)?.has(`${to} ${term}`))
-      this.#failed(
-        `election restriction: replica ${core.id} is for ${to} in term ${term}, whose log is behind its own`,
-      );
+      this.#failed(`election restriction: replica ${core.id} voted for ${to} in term ${term}, whose log is behind`);
   }
 }

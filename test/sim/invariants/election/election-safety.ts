@@ -1,4 +1,4 @@
-/** Election safety (dissertation, figure 3.2): at most one leader in a term of a group. */
+/** Checks that a group has at most one leader per term (Raft dissertation, figure 3.2). */
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
 export class ElectionSafety implements Invariant {

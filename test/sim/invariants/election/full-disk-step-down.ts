@@ -1,27 +1,29 @@
 /**
- * A leader that has refused somebody because its disk is full gives way where a majority has room without it, also where nothing of its group
- * waits for that disk (F36): else the shard goes on refusing what they could take.
+ * Checks that a leader that rejects writes because of a full disk steps down if a majority has space, even if it has no
+ * write pending. Otherwise the shard would keep rejecting writes that it could accept.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
 import { QuorumPace } from './quorum-latency.js';
 
-/** To find out that the others commit what this disk does not hold takes two election timeouts of 1 s, by clocks that may be slow. */
+/** Detection takes two election timeouts of 1 s, possibly on a slow clock. */
 const LIMIT_MS = 3_500;
 
 export interface FullLeadersOptions {
   readonly full: (node: string) => boolean;
-  /** What `from` sends gets to `to`, which is awake, and is answered there. */
+  /** True if `to` is running and receives messages from `from`. */
   readonly reaches: (from: string, to: string) => boolean;
   readonly asleep: (node: string) => boolean;
 }
 
 export class FullLeaders implements Invariant {
-  readonly name = 'leaders with a full disk give way';
+  readonly name = 'full-disk step-down';
   readonly #options: FullLeadersOptions;
-  /** The term in which it last refused anything for that reason. */
+  /** The term of each replica's last disk-full rejection. */
   readonly #refused = new WeakMap<Replica, number>();
-  /** Where its log ended then, if nothing of it waited for the disk: only a further entry can show that others do better. */
+  /**
+   * Its last index at that time, if fully synced. It must append another entry to find out whether followers commit.
+   */
   readonly #idleAt = new WeakMap<Replica, number>();
   readonly #since = new WeakMap<Replica, { readonly term: number; readonly sinceMs: number }>();
   readonly #pace = new QuorumPace();
@@ -30,7 +32,7 @@ export class FullLeaders implements Invariant {
     this.#options = options;
   }
 
-  /** It has refused a proposal because its disk is full. */
+  /** Called when the replica rejects a proposal because its disk is full. */
   refused(replica: Replica): void {
     const { term, stableIndex, lastIndex, transferTo } = replica.status();
     this.#refused.set(replica, term);
@@ -46,15 +48,15 @@ export class FullLeaders implements Invariant {
         this.#refused.get(replica) === replica.term &&
         this.#idleAt.get(replica) === replica.lastIndex
       )
-        return `${node} refuses writes to ${nameOf(group)}, and does not find out whether others have room`;
-      // Where the disk is full anew, it takes somebody new to ask.
+        return `${node} rejects writes to ${nameOf(group)} without probing whether its followers have space`;
+      // If the disk fills again, only a new rejection restarts the check.
       if (!this.#options.full(node)) this.#refused.delete(replica);
       const known = this.#since.get(replica);
       const slack = replica.role === 'leader' ? this.#pace.slack(replica, nowMs) : 1;
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);
       else if (known?.term !== replica.term) this.#since.set(replica, { term: replica.term, sinceMs: nowMs });
       else if (nowMs - known.sinceMs > LIMIT_MS * slack)
-        return `${node} has led ${nameOf(group)} for ${nowMs - known.sinceMs} ms with a full disk, and a majority has room`;
+        return `${node} has led ${nameOf(group)} for ${nowMs - known.sinceMs} ms with a full disk; a majority has space`;
     }
     return null;
   }
@@ -64,7 +66,7 @@ export class FullLeaders implements Invariant {
     if (replica.role !== 'leader' || this.#refused.get(replica) !== replica.term) return false;
     if (replica.damage !== null || asleep(node) || !full(node)) return false;
     const { voters, outgoing } = replica.conf;
-    // One whose disk has stalled lacks what the leader has sent to find out.
+    // A follower with a stalled disk does not count, since it has not synced the probe entry.
     const able = replicas.filter(
       (other) =>
         other.group === group &&

@@ -1,6 +1,6 @@
 /**
- * Who hears of a later term goes over to it (dissertation, figure 3.1; F16). But requests for votes may be ignored (section 4.2.3), and a
- * pre-vote that is granted is of a term that has not begun (section 9.6).
+ * Checks that a replica adopts any higher term it sees (Raft dissertation, figure 3.1). Exceptions: vote requests may
+ * be ignored (section 4.2.3), and a granted pre-vote carries a term that has not started (section 9.6).
  */
 import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
@@ -21,6 +21,6 @@ export class LaterTermsAreLearned implements CoreListener {
   said(core: RaftCore): void {
     const told = this.#told.get(core) ?? 0;
     if (core.term < told)
-      this.#failed(`later terms are learned: replica ${core.id} has heard of term ${told}, and stays in ${core.term}`);
+      this.#failed(`higher term adopted: replica ${core.id} saw term ${told} but stayed in ${core.term}`);
   }
 }

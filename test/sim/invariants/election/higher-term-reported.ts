@@ -1,4 +1,7 @@
-/** A leader or candidate of an earlier term is told of the later one (dissertation, figure 3.1; F16, F17): else each may wait for the other for ever. */
+/**
+ * Checks that a request from an older term gets a reply with the current one (Raft dissertation, figure 3.1). Otherwise
+ * both sides could wait for each other forever.
+ */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
@@ -11,7 +14,7 @@ const REQUESTS: readonly MessageType[] = [
 
 export class LaterTermsAreTold implements CoreListener {
   readonly #failed: (what: string) => void;
-  /** The last outdated request since the Ready before. */
+  /** The last outdated request since the previous Ready. */
   readonly #outdated = new WeakMap<RaftCore, Message>();
 
   constructor(failed: (what: string) => void) {
@@ -28,7 +31,7 @@ export class LaterTermsAreTold implements CoreListener {
     this.#outdated.delete(core);
     if (!messages.some(({ to, term }) => to === request.from && term > request.term))
       this.#failed(
-        `later terms are told: replica ${core.id} is in term ${core.term}, and leaves ${request.from} in term ${request.term}`,
+        `higher term reported: replica ${core.id} in term ${core.term} ignored ${request.from} in term ${request.term}`,
       );
   }
 }

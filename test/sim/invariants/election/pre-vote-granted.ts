@@ -1,6 +1,6 @@
 /**
- * Who asks about a later term with a log that is good enough is not refused, by a learner neither: that may have been promoted without knowing
- * it (F23). The group would be without a leader only for as long as it needs just that vote.
+ * Checks that a pre-vote for a higher term with an up-to-date log is never rejected. This includes learners, which may
+ * have been promoted without learning of it.
  */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
@@ -8,7 +8,7 @@ import { isUpToDate } from './election-restriction.js';
 
 export class WorthyAreNotRefused implements CoreListener {
   readonly #failed: (what: string) => void;
-  /** Who may be refused, of those who have asked since the Ready before. */
+  /** Candidates since the previous Ready that may legitimately be rejected. */
   readonly #unworthy = new WeakMap<RaftCore, Set<number>>();
 
   constructor(failed: (what: string) => void) {
@@ -30,6 +30,6 @@ export class WorthyAreNotRefused implements CoreListener {
       ({ type, reject, to }) => type === MessageType.PreVoteResponse && reject && !unworthy.has(to),
     );
     if (refusal !== undefined)
-      this.#failed(`the worthy are not refused: replica ${core.id} is against ${refusal.to} for no reason`);
+      this.#failed(`pre-vote granted: replica ${core.id} rejected eligible candidate ${refusal.to}`);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * How long the others of a group lately took to commit an entry. A leader may wait for its own disk for twice as long before it calls that
- * slow, or full: where all disks are slow nobody does better (F37).
+ * Estimates a group's recent commit latency. A leader may wait twice that long for its own disk before stepping down,
+ * since a new leader is no help if all disks are slow.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 
@@ -9,17 +9,17 @@ const REMEMBERED = 0.8;
 
 interface Pace {
   readonly term: number;
-  /** Was not committed then. */
+  /** The index being timed. */
   readonly last: number;
   readonly sinceMs: number;
-  /** Entries before it, the slowest for longest: it depends on when a disk was last synced whether one takes that long or twice. */
+  /** Decaying maximum of earlier latencies, which vary by a factor of two with the timing of syncs. */
   readonly tookMs: number;
 }
 
 export class QuorumPace {
   readonly #paces = new WeakMap<Replica, Pace>();
 
-  /** How many times as long as where disks are quick this leader may take to give way. To be asked all along. */
+  /** Returns the factor (at least 1) by which to extend the step-down limit. Must be called on every check. */
   slack(replica: Replica, nowMs: number): number {
     const { commit, lastIndex, term } = replica.status();
     let pace = this.#paces.get(replica);

@@ -1,12 +1,15 @@
-/** A vote that was refused is lost for that term: a candidate who went on asking in it might keep a split vote up for ever (dissertation, section 3.4). */
+/**
+ * Checks that a candidate does not request votes again in a term in which it was rejected. That could prolong a split
+ * vote forever (Raft dissertation, section 3.4).
+ */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
 interface Campaign {
   readonly term: number;
-  /** Who has refused, and who has not, by the first answer of each. */
+  /** Whether each voter's first response was a rejection. */
   readonly refusals: Map<number, boolean>;
-  /** As of the Ready before: what this one asks may be of before the refusal. */
+  /** As of the previous Ready, because requests in the current one may predate the rejection. */
   refused: boolean;
 }
 
@@ -30,7 +33,7 @@ export class RefusedCandidates implements CoreListener {
     const campaign = core.role === 'candidate' ? this.#campaigns.get(core) : undefined;
     if (campaign?.term !== core.term) return;
     if (campaign.refused && [...messages, ...messagesAfterAppend].some(({ type }) => type === MessageType.Vote))
-      this.#failed(`refused candidates begin anew: replica ${core.id} asks again in term ${core.term}`);
+      this.#failed(`rejected candidate: replica ${core.id} requested votes again in term ${core.term}`);
     campaign.refused = [...campaign.refusals.values()].includes(true);
   }
 }

@@ -1,27 +1,23 @@
 /**
- * A leader whose own disk has become slow gives way (F37): it answers only from what is durable with it, so that clients would wait
- * for this disk although a majority has committed without it.
+ * Checks that a leader with a slow disk steps down. It applies only locally durable entries, so clients would wait for
+ * its disk even though a majority has committed.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 import { QuorumPace } from './quorum-latency.js';
 
-/**
- * Two election timeouts of 1 s, by clocks that may be slow: one until what is durable has caught up with what was committed before,
- * one for what is committed now.
- */
+/** Two election timeouts of 1 s on a slow clock: one to finish the previous measurement, one for the current one. */
 const LIMIT_MS = 2_600;
 
 interface Mark {
-  /** Was committed then. */
+  /** The commit index at `sinceMs`. */
   readonly commit: number;
   readonly term: number;
   readonly sinceMs: number;
 }
 
 export class SlowLeaders implements Invariant {
-  readonly name = 'leaders with a slow disk give way';
-  /** It does nothing now. */
+  readonly name = 'slow-disk step-down';
   readonly #asleep: (node: string) => boolean;
   readonly #marks = new WeakMap<Replica, Mark>();
   readonly #pace = new QuorumPace();
@@ -30,10 +26,10 @@ export class SlowLeaders implements Invariant {
     this.#asleep = asleep;
   }
 
-  /** Of all leaders: what is wrong here is that nothing moves. */
+  /** Checks unchanged replicas too, since the violation is a lack of progress. */
   check({ nowMs, replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      // Not by role: one that has stopped keeps its last while its node waits for the disk, but nobody waits for it any more.
+      // Not `role`, which a stopped replica keeps while its node waits for the disk.
       if (!replica.isLeader || this.#asleep(node)) {
         this.#marks.delete(replica);
         continue;
@@ -44,7 +40,7 @@ export class SlowLeaders implements Invariant {
       if (mark === undefined || mark.term !== term || stableIndex >= mark.commit)
         this.#marks.set(replica, { commit, term, sinceMs: nowMs });
       else if (nowMs - mark.sinceMs > limitMs)
-        return `${node} leads ${nameOf(group)}, whose entry ${mark.commit} was committed ${nowMs - mark.sinceMs} ms ago and is not durable there yet`;
+        return `${node} leads ${nameOf(group)} but has not synced entry ${mark.commit}, committed ${nowMs - mark.sinceMs} ms ago`;
     }
     return null;
   }

@@ -1,33 +1,33 @@
 /**
- * No node's clock decides alone: what shards call the time, by which keys expire, runs ahead of true time no further than two nodes'
- * clocks have ever done, but for the distance that leaders may keep from the median (F13, F64).
+ * Checks that one fast clock cannot expire keys early. A shard's time may be no further ahead than the second fastest
+ * clock has ever been, plus the distance that a leader may keep from the median.
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
-/** 500 ms from the median, and what half a round trip of at most 500 ms hides. */
+/** 500 ms from the median, plus half of a round trip of up to 500 ms. */
 const DISTANCE_MS = 750;
 
 export interface AgreedTimeOptions {
-  /** Since 1970. */
+  /** True Unix time. */
   readonly trueMs: () => number;
-  /** Of each node, always in the same order; null while it is down. */
+  /** Each node's wall clock, in a fixed order; null while it is down. */
   readonly clocksMs: () => readonly (number | null)[];
-  /** How far clocks that run at different rates may have parted since leaders heard of them. */
+  /** How far differing clock rates may have moved the clocks apart. */
   readonly driftMs: () => number;
 }
 
 export class AgreedTime implements Invariant {
-  readonly name = 'no clock decides alone';
+  readonly name = 'cluster time bound';
   readonly #options: AgreedTimeOptions;
-  /** The most that each clock has been ahead. Not at the same time: what a node has said counts for a while. */
+  /** The most that each clock has ever been ahead. Past values count because peers keep a sample for a while. */
   #leadsMs: readonly number[] = [];
 
   constructor(options: AgreedTimeOptions) {
     this.#options = options;
   }
 
-  /** A clock may be ahead, tell the others, and be set back, all while nothing is written. */
+  /** Samples the clocks even while no replica changes, since a clock may jump ahead and back in that time. */
   look(): void {
     const { clocksMs, trueMs } = this.#options;
     const nowMs = trueMs();
@@ -43,7 +43,7 @@ export class AgreedTime implements Invariant {
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
       if (machine instanceof KvStateMachine && machine.clockMs > mostMs)
-        return `${nameOf(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead, two clocks never more than ${aheadMs.toFixed(0)} ms`;
+        return `${nameOf(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead; second fastest clock: ${aheadMs} ms`;
     }
     return null;
   }

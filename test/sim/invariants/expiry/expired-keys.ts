@@ -1,4 +1,4 @@
-/** Keys whose time has come are not listed, and go from the disk (F64). By the rows themselves: what the product takes for due is what is judged. */
+/** Checks that expired keys are not listed, and are found by the expiry scan. Reads the engine's rows directly. */
 
 import {
   keyExpiryKey,
@@ -15,7 +15,7 @@ import { standIn, withStandIns } from '../../common/spy.js';
 
 type Rows = Pick<SimEngine, 'first'>;
 
-/** A key that was due before this time and is still there, or null. */
+/** Returns a key that expired before `byMs` and is still stored, or null. */
 export function overdueKey(rows: Rows, byMs: number): string | null {
   const row = rows.first(tableStart(Table.KeyExpiry), keyExpiryKey(byMs));
   return row === undefined ? null : subjectOfExpiry(row.key).toString();
@@ -24,7 +24,7 @@ export function overdueKey(rows: Rows, byMs: number): string | null {
 export class ExpiredKeys {
   readonly #rowsOf: (machine: KvStateMachine) => Rows | undefined;
   readonly #failed: (what: string) => void;
-  /** How many searches for what is due are under way. */
+  /** Number of expiry scans in flight. */
   readonly #searches = new WeakMap<KvStateMachine, number>();
 
   constructor(rowsOf: (machine: KvStateMachine) => Rows | undefined, failed: (what: string) => void) {
@@ -74,23 +74,23 @@ export class ExpiredKeys {
     void Promise.allSettled([search]).then(() => count(-1));
   }
 
-  /** What a leader overlooks the next one finds: at the end nothing shows of it. */
+  /** Checked immediately, because the next leader's scan would hide an overlooked key. */
   #nothingDue(machine: KvStateMachine, nowMs: number): void {
     const rows = (this.#searches.get(machine) ?? 0) > 0 ? undefined : this.#rowsOf(machine);
     const key = rows === undefined ? null : overdueKey(rows, nowMs);
     if (key !== null && machine.serves(slotOfKey(Buffer.from(key))))
-      this.#failed(`expiry: ${key} is due, and its shard does not look for it`);
+      this.#failed(`expiry: ${key} has expired, but its shard skips the scan`);
   }
 
-  /** A page is of the rows as they are when it is asked for, and of the clock among them. */
+  /** A page reflects the rows and the stored clock at the time of the request. */
   async #listing(machine: KvStateMachine, page: ReturnType<KvStateMachine['listPage']>): Promise<void> {
     const meta = this.#rowsOf(machine)?.first(META_KEY, tableStart(Table.Meta + 1));
-    // A failure is for the one who has asked.
+    // The caller handles errors.
     const found = await page.catch(() => null);
     if (found === null || meta === undefined) return;
     const { clockMs } = decodeMeta(meta.value);
     const gone = found.items.find(({ expires_ms: expiresMs }) => expiresMs !== 0 && expiresMs <= clockMs);
     if (gone !== undefined)
-      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, and its time had come at ${gone.expires_ms}`);
+      this.#failed(`expiry: ${gone.key} was listed at ${clockMs}, but expired at ${gone.expires_ms}`);
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Keys live for as long as they were asked to (F64). So a leader's stamps go on at half the pace of time at least, whatever is done to wall
- * clocks; and where these are true, a write with a time to live is not stamped with a time that is past. `agreed-time.ts` has the other bound.
+ * Checks the proposal timestamps on which TTLs depend. They must advance at half of real time or faster, whatever the
+ * wall clocks do. With accurate clocks, a write with a TTL must not get a timestamp in the past. cluster-time-bound.ts
+ * checks the upper bound.
  */
 import { ProposalClock } from '../../../../src/kv/cluster/proposal-clock.js';
 import { decodeCommand, hasTtl } from '../../../../src/kv/store/index.js';
@@ -9,20 +10,20 @@ import { before, standIn, withStandIns } from '../../common/spy.js';
 import { CLOCK_RATE_OFF } from '../../runner/cluster-shape.js';
 
 const PACE_MIN = 0.5 * (1 - CLOCK_RATE_OFF);
-/** Stamps are whole milliseconds. */
+/** Timestamps are whole milliseconds. */
 const ROUNDING_MS = 2;
 /**
- * A sleep of up to a second is not noticed (clock-parting.ts). What the others have said of the time is behind by as much then, and a leader's own
- * clock may be half a second from that (architecture decision 8).
+ * A suspend of under a second goes undetected and leaves the peers' clock samples behind by that much. The leader's own
+ * clock corrects only half a second of it.
  */
 const UNNOTICED_SLEEP_MS = 500;
 
 export interface StampsKeepTimeOptions {
-  /** Since 1970. */
+  /** True Unix time. */
   readonly trueMs: () => number;
-  /** For how long machines have slept until now, all together. */
+  /** Total suspended time of all hosts. */
   readonly sleptMs: () => number;
-  /** How much too early a key may expire. */
+  /** How early a key may expire. */
   readonly earlyMs: () => number;
   readonly failed: (what: string) => void;
 }
@@ -61,7 +62,7 @@ export class StampsKeepTime {
     this.#last.set(clock, { stampMs: stampMs, awakeMs });
     const [grownMs, passedMs] = [stampMs - last.stampMs, awakeMs - last.awakeMs];
     if (grownMs < Math.max(0, PACE_MIN * passedMs - ROUNDING_MS))
-      failed(`stamps keep time: they have gone on by ${grownMs} ms in ${passedMs.toFixed(0)} ms`);
+      failed(`timestamps advanced by only ${grownMs} ms in ${passedMs.toFixed(0)} ms`);
   }
 
   proposed(command: Buffer): void {
@@ -70,6 +71,6 @@ export class StampsKeepTime {
     const decoded = decodeCommand(command);
     const behindMs = 'stampMs' in decoded ? trueMs() - decoded.stampMs : 0;
     if (behindMs > earlyMs() + Math.min(sleptMs(), UNNOTICED_SLEEP_MS))
-      failed(`stamps keep time: a time to live is counted from ${behindMs.toFixed(0)} ms ago`);
+      failed(`a write with a TTL got a timestamp ${behindMs.toFixed(0)} ms in the past`);
   }
 }

@@ -1,22 +1,21 @@
 /**
- * A write with an idempotency key has one effect (F50): whoever applies it again, before or after its slot has moved, gives
- * the first answer. Runs are shorter than answers are remembered. One without such a key is never sent again once it may have had one.
+ * Checks that a write takes effect at most once. With an idempotency key, a repeat must return the first result, even
+ * after the slot has moved. Without one, the write must not be applied twice.
  */
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 
 type WriteCommand = Extract<KvCommand, { readonly idempotency: unknown; readonly key: unknown }>;
 
-/** Values that no two operations of the workload write. */
+/** Matches the values that are unique to one workload operation. */
 const OWN = /^(c\d+-|h)\d+(\.*)$/;
 
 export class OneEffect {
-  /** By key and idempotency key: the fingerprint that came first, and its answer. */
+  /** The first fingerprint and result, by key and idempotency key. */
   readonly #answers = new Map<string, { readonly fingerprint: string; readonly answer: string }>();
 
-  /** By key and value, of writes without an idempotency key: the revision. */
+  /** Revisions of writes without an idempotency key, by key and value. */
   readonly #stored = new Map<string, string>();
 
-  /** The first time that an entry is applied. What is wrong, or null. */
   applied(command: KvCommand, answer: KvResult): string | null {
     if (!isWrite(command)) return null;
     return command.idempotency === null ? this.#unkeyed(command, answer) : this.#keyed(command, answer);
@@ -29,7 +28,7 @@ export class OneEffect {
     const name = `${Buffer.from(command.key).toString('latin1')}=${value}`;
     const first = this.#stored.get(name);
     this.#stored.set(name, `${answer.revision}`);
-    return first === undefined ? null : `one effect: ${name} was stored as ${first}, and again as ${answer.revision}`;
+    return first === undefined ? null : `at most once: ${name} was stored as ${first}, and again as ${answer.revision}`;
   }
 
   #keyed(command: WriteCommand, answer: KvResult): string | null {
@@ -47,6 +46,6 @@ export class OneEffect {
     const due = first.fingerprint === fingerprint ? first.answer : '{"kind":"conflict"}';
     return now === due
       ? null
-      : `one effect: ${command.kind} of ${key} under idempotency key ${command.idempotency.key} was answered ${now}, before ${due}`;
+      : `at most once: ${command.kind} of ${key} (${command.idempotency.key}) returned ${now}, expected ${due}`;
   }
 }

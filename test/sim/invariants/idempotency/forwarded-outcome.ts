@@ -1,7 +1,6 @@
 /**
- * A write that another node has passed on, and that was proposed here, is refused only if its proposal was (F50): after a refusal the other
- * node sends it again, or tells its client that it has certainly not been carried out. A history shows that only where the entry survives its
- * leader and no idempotency key hides the second effect.
+ * Checks that a forwarded write is reported as rejected only if it cannot be in the log. After a rejection, the
+ * forwarding node retries it or tells the client that it was not applied.
  */
 import { decodeForwardReply } from '../../../../src/kv/routing/forward-codec.js';
 import { type Handler, Rpc } from '../../../../src/kv/rpc/rpc.js';
@@ -15,7 +14,7 @@ interface Write {
 
 export class UnknownStaysUnknown {
   readonly #failed: (what: string) => void;
-  /** The one whose handler runs just now. */
+  /** The write whose handler is currently running. */
   #handled: Write | null = null;
 
   constructor(failed: (what: string) => void) {
@@ -65,7 +64,7 @@ export class UnknownStaysUnknown {
             !(answer instanceof Error) &&
             decodeForwardReply(Buffer.from(answer)).kind === 'rejected'
           )
-            this.#failed(`unknown stays unknown: ${from} is told that a write was refused which may be in the log`);
+            this.#failed(`forwarded outcome: ${from} got a rejection for a write that may be in the log`);
           reply(answer);
         });
       } finally {

@@ -11,7 +11,7 @@ it.each([
   [{ 'If-None-Match': '*' }, lost, false],
   [{ 'If-Match': '"7"' }, lost, true],
   [{ 'Idempotency-Key': 'a' }, lost, true],
-])('a write with %j that met %s may go to the next node: %s', async (headers, error, may) => {
+])('retrying a write with %j after %s is safe: %s', async (headers, error, may) => {
   const failed: string[] = [];
   const rule = new SentOnce((what) => failed.push(what));
   for (const node of ['n1', 'n2']) {

@@ -1,6 +1,6 @@
 /**
- * A write that may have been carried out is not sent again, unless an idempotency key or a revision keeps it from a second effect (F50).
- * The history shows that only where somebody else writes in between. Clients give each such write a value of its own.
+ * Checks that the client does not retry a write with an unknown outcome unless an idempotency key or a revision
+ * condition makes that safe. Writes are identified by their unique values.
  */
 import { type HttpRequest, NotSent } from '../../../../src/kv/client/index.js';
 
@@ -16,7 +16,7 @@ export class SentOnce {
     if (method !== 'PUT' || 'Idempotency-Key' in headers || (headers['If-Match'] ?? '*') !== '*') return;
     const write = `${new URL(url).pathname} ${Buffer.from(body ?? [])}`;
     if (this.#inDoubt.has(write))
-      this.#failed(`sent once: a client repeats what may have been carried out: ${write.slice(0, 60)}`);
+      this.#failed(`unsafe retry of a write with an unknown outcome: ${write.slice(0, 60)}`);
     answer.catch((error: unknown) => {
       if (!(error instanceof NotSent)) this.#inDoubt.add(write);
     });

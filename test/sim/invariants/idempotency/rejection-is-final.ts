@@ -1,7 +1,6 @@
 /**
- * Whoever is told that his proposal was refused may make it again: so it must never be committed, whatever the leader that took it has
- * missed since (F50). And nobody waits for an entry that the replica has gone past: whatever he was told later would be a guess. Listens
- * to all proposals while a simulation runs.
+ * Checks that a rejected proposal is never committed, since its caller may retry it. Also checks that no proposal is
+ * left pending after its index is applied or its replica stops.
  */
 import type { GroupId, ProposalRejection, ProposalWaiter } from '../../../../src/raft/index.js';
 import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
@@ -15,16 +14,16 @@ interface Place {
   readonly term: number;
 }
 
-/** Of the entry that is committed there; undefined: none is yet. */
+/** Returns the term of the committed entry at this index, if any. */
 export type TermAt = (group: GroupId, index: number) => number | undefined;
 
 export class RefusedForGood implements Invariant {
-  readonly name = 'proposals are answered in their turn';
+  readonly name = 'proposals are resolved';
   readonly #onRefusal: (replica: Replica, reason: ProposalRejection) => void;
-  /** Those that are not answered yet; `place` once they are in the log. */
+  /** Pending proposals, with their log position once appended. */
   readonly #open = new Map<ProposalWaiter, { readonly replica: Replica; place: Place | null }>();
   readonly #refused: Place[] = [];
-  /** Since the last look. */
+  /** Replicas stopped since the previous check. */
   readonly #stopped: Replica[] = [];
 
   constructor(onRefusal: (replica: Replica, reason: ProposalRejection) => void) {
@@ -83,21 +82,21 @@ export class RefusedForGood implements Invariant {
   check({ replicas }: ClusterState): string | null {
     const owing = this.#stopped.splice(0).find(({ pendingProposals: unanswered }) => unanswered > 0);
     if (owing !== undefined)
-      return `a replica of ${nameOf(owing.group)} has stopped, and ${owing.pendingProposals} wait for it`;
+      return `a replica of ${nameOf(owing.group)} stopped with ${owing.pendingProposals} requests pending`;
     for (const { replica, place } of this.#open.values()) {
       if (place === null || place.index > replica.applied || !isWhole(replica)) continue;
       const node = replicas.find((view) => view.replica === replica)?.node;
       if (node !== undefined)
-        return `somebody waits at ${node} for entry ${place.index} of ${nameOf(place.group)}, which has come to ${replica.applied}`;
+        return `proposal ${place.index} of ${nameOf(place.group)} is pending on ${node}, applied ${replica.applied}`;
     }
     return null;
   }
 
-  /** At the end: what is wrong, or null. */
+  /** Called at the end of a run. Returns the violation, or null. */
   fault(termAt: TermAt): string | null {
     const wrong = this.#refused.find(({ group, index, term }) => termAt(group, index) === term);
     return wrong === undefined
       ? null
-      : `entry ${wrong.index} of ${nameOf(wrong.group)}, of term ${wrong.term}, is committed, and who proposed it was told that it was refused`;
+      : `entry ${wrong.index} of ${nameOf(wrong.group)}, of term ${wrong.term}, is committed but was rejected`;
   }
 }

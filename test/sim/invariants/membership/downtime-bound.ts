@@ -1,11 +1,11 @@
-/** Nobody is called down for longer than it is since he was last taken to be there: by that time replicas are rebuilt elsewhere. */
+/** Checks that a peer's reported downtime, which triggers rebuilds, is no longer than the time since it was last up. */
 import { NodeLiveness } from '../../../../src/kv/peers/node-liveness.js';
 import { before, withStandIns } from '../../common/spy.js';
 import { CLOCK_RATE_OFF } from '../../runner/cluster-shape.js';
 
 type Observer = Pick<NodeLiveness, 'downForMs'>;
 
-/** Absences grow by a second at a time. */
+/** Downtime is counted in steps of one second. */
 const TOLERANCE_MS = 1_000;
 
 export class TrueAbsences {
@@ -27,7 +27,7 @@ export class TrueAbsences {
     ]);
   }
 
-  /** Each node greets each other one every second. */
+  /** Called for each node heartbeat, once a second per peer. */
   greets(observer: Observer, peer: string): void {
     const thereMs = this.#thereMs.get(observer) ?? new Map<string, number>();
     this.#thereMs.set(observer, thereMs);
@@ -36,7 +36,7 @@ export class TrueAbsences {
     const awayMs = this.#nowMs() - (thereMs.get(peer) ?? 0);
     if (downMs !== null && downMs > awayMs * (1 + CLOCK_RATE_OFF) + TOLERANCE_MS)
       this.#failed(
-        `true absences: ${peer} is called down for ${downMs.toFixed(0)} ms, and was there ${awayMs.toFixed(0)} ms ago`,
+        `downtime bound: ${peer} is reported down for ${downMs.toFixed(0)} ms, but was up ${awayMs.toFixed(0)} ms ago`,
       );
   }
 }

@@ -2,15 +2,15 @@ import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../../../src/shardctrl/index.js';
 import { NoSecondBeginning } from './no-replica-resurrection.js';
 
-describe('no second beginning', () => {
+describe('NoReplicaResurrection', () => {
   const map = { shards: [{ id: 1, members: [{ node: 'n1', replica: 1 }] }] } as unknown as ShardMap;
 
   it.each([
-    ['the same again', [1, 2], [1, 2], false],
-    ['the same of a shard that is retired', [2, 1], [2, 1], false],
-    ['one with another id', [1, 2], [1, 3], true],
-    ['one that is still a member', [1, 1], [1, 1], true],
-    ['the controller', [0, 1], [0, 1], true],
+    ['detects the same replica', [1, 2], [1, 2], false],
+    ['detects the same replica of a retired shard', [2, 1], [2, 1], false],
+    ['accepts a new id', [1, 2], [1, 3], true],
+    ['accepts a replica that is still a member', [1, 1], [1, 1], true],
+    ['accepts the controller', [0, 1], [0, 1], true],
   ] as const)('after a removal, %s', (_what, [group, id], [madeGroup, madeId], holds) => {
     const failed: string[] = [];
     const invariant = new NoSecondBeginning(

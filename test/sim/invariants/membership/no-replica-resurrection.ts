@@ -1,6 +1,6 @@
 /**
- * A shard's replica that was removed is not made again (F59): it would be empty, under the name of one that has voted and confirmed
- * entries. Mostly nobody talks to it, and it is removed once more: by the calm nothing shows that it was there.
+ * Checks that a removed shard replica is never created again. It would be empty, under an id that has voted and
+ * acknowledged entries. Such a replica is usually removed again soon, so the final checks would miss it.
  */
 import { type GroupId, ReplicaHost, type ReplicaId } from '../../../../src/raft/index.js';
 import { CONTROLLER_GROUP, groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
@@ -10,7 +10,7 @@ import { nameOf } from '../invariant.js';
 export class NoSecondBeginning {
   readonly #newestMap: () => ShardMap | null;
   readonly #failed: (what: string) => void;
-  /** By group and id, which name one replica for ever (F24). */
+  /** Keyed by group and replica id, which is never reused. */
   readonly #removed = new Set<string>();
 
   constructor(newestMap: () => ShardMap | null, failed: (what: string) => void) {
@@ -38,12 +38,12 @@ export class NoSecondBeginning {
   }
 
   made(group: GroupId, id: ReplicaId): void {
-    // A founder that has lost its disk begins the controller anew, and cannot know better.
+    // A wiped initial member cannot avoid bootstrapping the controller again.
     if (group === CONTROLLER_GROUP || !this.#removed.has(`${group} ${id}`)) return;
     const map = this.#newestMap();
     const members = map === null ? [] : (groupOf(map, group)?.members ?? []);
-    // One that the controller still wants is not a mistake of whoever makes it.
+    // The node is not at fault if the map still lists the replica.
     if (members.some(({ replica }) => replica === id)) return;
-    this.#failed(`no second beginning: replica ${id} of ${nameOf(group)} was removed, and is made again`);
+    this.#failed(`replica resurrection: replica ${id} of ${nameOf(group)} was removed and created again`);
   }
 }

@@ -1,4 +1,7 @@
-/** A leader appends a change of members only when the one before is in force (dissertation, section 4.1; F21), and was known to who asked for it (F57). */
+/**
+ * Checks that a leader appends a configuration change only after the previous one is applied (Raft dissertation,
+ * section 4.1), and only if the request was based on the current configuration.
+ */
 import { type Entry, EntryKind, index, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
@@ -14,7 +17,7 @@ export class OneChangeAtATime implements CoreListener {
   tookChange({ id, confIndex }: RaftCore, seenAt: number | null): void {
     if (seenAt !== null && seenAt !== confIndex)
       this.#failed(
-        `one change at a time: leader ${id} has the members of entry ${confIndex}, and takes what was meant for those of ${seenAt}`,
+        `one change at a time: leader ${id} at configuration ${confIndex} accepted a change based on ${seenAt}`,
       );
   }
 
@@ -23,7 +26,7 @@ export class OneChangeAtATime implements CoreListener {
     const open = core.entriesFrom(index(core.appliedIndex + 1), Number.POSITIVE_INFINITY).filter(isChange);
     if (open.length > 1)
       this.#failed(
-        `one change at a time: leader ${core.id} has changes of members at ${open.map((entry) => entry.index)}, none in force`,
+        `one change at a time: leader ${core.id} has unapplied changes at ${open.map((entry) => entry.index)}`,
       );
   }
 }

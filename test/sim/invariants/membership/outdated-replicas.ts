@@ -1,23 +1,23 @@
 /**
- * A node whose own map names it as a member under a later replica's id gives up the one that it has, as soon as it can ask the
- * controller (F24). If it does not, the change is given up in the end, and by the calm nothing shows that it could have been done.
+ * Checks that a node removes its old replica once its map lists it under a newer replica id and the controller is
+ * reachable. Otherwise the membership change is eventually aborted, which the final checks would not notice.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
 
-/** Several questions to the controller, of which some may be lost. */
+/** Allows for several lost controller requests. */
 const LIMIT_MS = 15_000;
 
 export interface OutdatedReplicasOptions {
   readonly mapOf: (node: string) => ShardMap | null;
   readonly reaches: (from: string, to: string) => boolean;
-  /** It has left the cluster for good: nobody answers it, its map stays the last that it had, and its files stay as they are. */
+  /** True if the node was removed from the cluster, so its map and files no longer change. */
   readonly isGone: (node: string) => boolean;
 }
 
 export class OutdatedReplicas implements Invariant {
-  readonly name = 'outdated replicas make room';
+  readonly name = 'outdated replicas are removed';
   readonly #options: OutdatedReplicasOptions;
   readonly #sinceMs = new WeakMap<Replica, number>();
 
@@ -35,7 +35,7 @@ export class OutdatedReplicas implements Invariant {
       const sinceMs = canAsk ? (this.#sinceMs.get(replica) ?? nowMs) : nowMs;
       this.#sinceMs.set(replica, sinceMs);
       if (nowMs - sinceMs > LIMIT_MS)
-        return `${node} keeps replica ${replica.id} of ${nameOf(group)}, and has known for ${LIMIT_MS} ms that it is to have another`;
+        return `${node} keeps replica ${replica.id} of ${nameOf(group)} ${LIMIT_MS} ms after it was superseded`;
     }
     return null;
   }

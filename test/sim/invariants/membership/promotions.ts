@@ -1,11 +1,11 @@
 /**
- * Who becomes a voter has been a learner, and had what was committed a while before the change was proposed (sections 4.2.1 and
- * 4.2.2 of the thesis, F22): else the group may have to wait for it as soon as it counts.
+ * Checks that a new voter was a learner first and had nearly caught up (Raft dissertation, section 4.2.1). Otherwise
+ * commits could stall as soon as it counts towards the quorum.
  */
 import type { Replica, ReplicaId } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, isWhole, nameOf, type ReplicaView } from '../invariant.js';
 
-/** The product looks back by one to two heartbeats of 100 ms of its own clock. */
+/** Allowed lag. The implementation allows one or two heartbeats of 100 ms. */
 const WHILE_MS = 1_000;
 const KEPT_MS = 30_000;
 
@@ -24,7 +24,7 @@ interface Known {
 export class Promotions implements Invariant {
   readonly name = 'voters have caught up';
   readonly #known = new WeakMap<Replica, Known>();
-  /** By group: all that have ever been learners, or were there when the group was made. */
+  /** By group: the initial voters and every replica that has been a learner. */
   readonly #probed = new Map<number, Set<ReplicaId>>();
 
   check(state: ClusterState): string | null {
@@ -59,7 +59,7 @@ export class Promotions implements Invariant {
       const newcomer = state.replicas.find((other) => other.group === group && other.node === node);
       const due = committedBefore(known.moments, confIndex);
       if (newcomer !== undefined && newcomer.replica.lastIndex < due)
-        return `${node} is a voter of ${nameOf(group)} by entry ${confIndex}, and its log ends at ${newcomer.replica.lastIndex}; ${due} was committed long before`;
+        return `${node} became a voter of ${nameOf(group)} at ${confIndex} with a log up to ${newcomer.replica.lastIndex}, expected ${due}`;
     }
     return null;
   }
@@ -72,10 +72,10 @@ function remember(moments: Moment[], atMs: number, last: number, commit: number)
   while (moments[0]!.atMs < atMs - KEPT_MS) moments.shift();
 }
 
-/** What this leader knew to be committed a while before it had this entry; 0: it is not known. */
+/** Returns the leader's commit index `MAX_LAG_MS` before it appended the entry, or 0 if unknown. */
 function committedBefore(moments: readonly Moment[], entry: number): number {
   const first = moments.findIndex(({ last }) => last >= entry);
-  // At the first look it may have been there already.
+  // If the first sample has the entry, its append time is unknown.
   if (first <= 0) return 0;
   const untilMs = moments[first]!.atMs - WHILE_MS;
   return moments.findLast(({ atMs }) => atMs <= untilMs)?.commit ?? 0;

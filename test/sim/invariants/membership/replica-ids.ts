@@ -1,20 +1,20 @@
-/** A replica's id names one replica on one node, for ever (F24): who has left a group never comes back under the same. */
+/** Checks that a replica id always refers to the same node and never rejoins a group after its removal. */
 import type { NodeId, Replica, ReplicaId } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
 
 interface Group {
   readonly nodes: Map<ReplicaId, NodeId>;
-  /** Those that a committed configuration had, and a later one has no more: since which. */
+  /** The configuration index at which each id was removed. */
   readonly left: Map<ReplicaId, number>;
-  /** Of the newest committed configuration that was seen. */
+  /** Index of the newest committed configuration seen. */
   newest: number;
   members: ReadonlySet<ReplicaId>;
 }
 
 export class ReplicaIds implements Invariant {
-  readonly name = 'replica ids are not used again';
+  readonly name = 'replica ids are not reused';
   readonly #groups = new Map<number, Group>();
-  /** The committed configuration that was looked at last. */
+  /** Index of the last committed configuration checked on each replica. */
   readonly #seen = new WeakMap<Replica, number>();
 
   check(state: ClusterState): string | null {
@@ -27,7 +27,7 @@ export class ReplicaIds implements Invariant {
       for (const member of members) {
         const before = known.nodes.get(member.id);
         if (before !== undefined && before !== member.node)
-          return `replica ${member.id} of ${nameOf(group)} is on ${member.node} by the word of ${node}, it was on ${before}`;
+          return `replica ${member.id} of ${nameOf(group)} is on ${member.node} according to ${node}, it was on ${before}`;
         known.nodes.set(member.id, member.node);
       }
       if (replica.confIndex > replica.commit || replica.confIndex <= known.newest) continue;

@@ -1,6 +1,6 @@
 /**
- * A replica can answer whomever it listens to, member of its configuration or not (dissertation, section 4.1): one that has missed a change of
- * members would else never tell its new leader what it lacks.
+ * Checks that a replica can reply to every sender it accepts, even one outside its configuration (Raft dissertation,
+ * section 4.1). Otherwise a replica that missed a membership change could never catch up from the new leader.
  */
 import { GroupPeers } from '../../../../src/raft/runtime/group-peers.js';
 import { standIn, withStandIns } from '../../common/spy.js';
@@ -22,7 +22,7 @@ export class AnswersHaveAWay {
           function (this: GroupPeers, id, from) {
             const listens = recognize.call(this, id, from);
             if (listens && this.nodeOf(id) !== from)
-              failed(`answers have a way: replica ${id} on ${from} is listened to, and cannot be answered`);
+              failed(`reply route: accepted a message from replica ${id} on ${from} but cannot reply to it`);
             return listens;
           },
       ),

@@ -1,25 +1,24 @@
 /**
- * A change of members is over when a majority of the new ones know for good that they are the members (F18): those that
- * restart may be back under the configuration before, and have to ask for votes whoever counted in that. Who has left is needed until then;
- * and where two have become three, so is each of the two.
+ * Checks that a membership change is reported as settled only once a majority of the new members has persisted its
+ * commit. Until then, restarted replicas may fall back to the old configuration and need its voters.
  */
 import type { ConfState, Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
 
-/** A node's disk says, or said until it was lost, that this entry of the group was committed. */
+/** True if the node has persisted that the entry is committed. */
 export type Knows = (node: string, group: number, index: number) => boolean;
 
 interface Configuration {
-  /** By the earliest word of it: after a restart a replica names a later entry for the configuration that it has. */
+  /** The lowest index reported for this configuration. A restarted replica reports a later one. */
   readonly since: number;
   readonly voters: ConfState['voters'];
 }
 
 export class SettledMembers implements Invariant {
-  readonly name = 'a group needs none of those that were its members only before';
+  readonly name = 'settled membership';
   readonly #knows: Knows;
   readonly #newest = new Map<number, Configuration>();
-  /** Groups whose latest change no leader has called settled yet. */
+  /** Groups whose latest change no leader has reported as settled yet. */
   readonly #unproven = new Set<number>();
   readonly #seen = new WeakMap<Replica, number>();
 
@@ -27,7 +26,6 @@ export class SettledMembers implements Invariant {
     this.#knows = knows;
   }
 
-  /** A leader's word that it is over is judged here; whoever lets members go asks for `missing`. */
   check({ changed }: ClusterState): string | null {
     for (const { node, group, replica } of changed) {
       this.#note(group, replica);
@@ -35,7 +33,7 @@ export class SettledMembers implements Invariant {
       if (replica.confIndex < this.#newest.get(group)!.since) continue;
       this.#unproven.delete(group);
       const missing = this.missing(group);
-      if (missing !== null) return `${node} calls a change settled: ${missing}`;
+      if (missing !== null) return `${node} reports a change as settled: ${missing}`;
     }
     return null;
   }
@@ -51,12 +49,12 @@ export class SettledMembers implements Invariant {
     if (known !== undefined) this.#unproven.add(group);
   }
 
-  /** What is missing until the group can do with any majority of its members; null: nothing. */
+  /** Explains why the group's latest configuration is not settled, or returns null. */
   missing(group: number): string | null {
     const { since, voters } = this.#newest.get(group) ?? { since: 0, voters: [] };
     const know = voters.filter(({ node }) => this.#knows(node, group, since));
     if (2 * know.length > voters.length) return null;
     const names = JSON.stringify(voters);
-    return `of the members of ${nameOf(group)}, ${names}, only ${know.map(({ node }) => node)} know for good that they are, since entry ${since}`;
+    return `of ${nameOf(group)} ${names}, only ${know.map(({ node }) => node)} persisted commit ${since}`;
   }
 }

@@ -1,4 +1,3 @@
-/** The watch over verdicts, itself watched: it is quiet about what the store does, and not about a wrong answer. */
 import { describe, expect, it } from 'vitest';
 import { encodeCommand, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
@@ -14,7 +13,7 @@ const KEY = keysIn(SLOTS, 1)[0]!;
 
 type Doctor = (answer: KvResult, command: KvCommand) => KvResult;
 
-/** Replicas whose machines are listened to, with answers that may be doctored. */
+/** Creates checked replicas whose results can be tampered with. */
 class Listener {
   readonly wrong: string[] = [];
   readonly #verdicts = new Verdicts((what) => this.wrong.push(what));
@@ -66,8 +65,8 @@ const lying =
   (answer, command) =>
     command.kind === kind ? lie : answer;
 
-describe('verdicts against the guards table', () => {
-  it('is quiet about a whole move, with refusals, repetitions, a thaw, an abort and left-overs', async () => {
+describe('CommandChecker', () => {
+  it('accepts a full move with rejections, duplicates, a thaw, an abort and leftovers', async () => {
     const listener = new Listener();
     const source = await listener.replica(1);
     await source.run(...exporting, ...exporting, step('begin_export', MOVE - 1), freezing(1), freezing(1), thaw(1));
@@ -90,28 +89,28 @@ describe('verdicts against the guards table', () => {
   });
 
   it.each<[string, Doctor, KvCommand]>([
-    ['a refused step that is answered as done', lying('freeze', { kind: 'ok' }), freezing(1, MOVE + 1)],
-    ['an accepted step that is answered as refused', lying('freeze', { kind: 'stale' }), freezing(1)],
-    ['another refusal', lying('begin_export', { kind: 'busy' }), step('begin_export', MOVE - 1)],
-  ])('is not quiet about %s', async (_, doctor, command) => {
+    ['a rejected step reported as accepted', lying('freeze', { kind: 'ok' }), freezing(1, MOVE + 1)],
+    ['an accepted step reported as rejected', lying('freeze', { kind: 'stale' }), freezing(1)],
+    ['the wrong kind of rejection', lying('begin_export', { kind: 'busy' }), step('begin_export', MOVE - 1)],
+  ])('detects %s', async (_, doctor, command) => {
     const listener = new Listener();
     const source = await listener.replica(1, (answer, each) => (each === command ? doctor(answer, each) : answer));
     await source.run(...exporting);
     expect(listener.wrong).toEqual([]);
     await source.run(command);
     expect(listener.wrong).toHaveLength(1);
-    expect(listener.wrong[0]).toMatch(/^guards table: s1 at index 4: .* answered \w+, the table says \w+/);
+    expect(listener.wrong[0]).toMatch(/^guards table: s1 at index 4: .* returned \w+, expected \w+/);
   });
 
-  it('is not quiet about a write that is taken while frozen', async () => {
+  it('detects a write accepted in a frozen slot', async () => {
     const lie: KvResult = { kind: 'stored', created: false, revision: 2, version: 2 };
     const listener = new Listener();
     const source = await listener.replica(1, (answer) => (answer.kind === 'not_serving' ? lie : answer));
     await source.run(...exporting, freezing(1), put(KEY, 'late'));
-    expect(listener.wrong).toEqual([expect.stringContaining('which is frozen, was answered stored')]);
+    expect(listener.wrong).toEqual([expect.stringContaining('which is frozen, returned stored')]);
   });
 
-  it('F51: is not quiet about a read that is answered where its slot is not served', async () => {
+  it('detects a read from a slot that is not served', async () => {
     const wrong: string[] = [];
     const verdicts = new Verdicts((what) => wrong.push(what));
     const shard = await Machine.create();
@@ -125,10 +124,10 @@ describe('verdicts against the guards table', () => {
     expect(refused.kind).toBe('not_serving');
     expect(wrong).toEqual([]);
     verdicts.read(machine, key, served);
-    expect(wrong).toEqual([expect.stringContaining('was answered found')]);
+    expect(wrong).toEqual([expect.stringContaining('returned found')]);
   });
 
-  it('is not quiet about an Install whose digest differs', async () => {
+  it('detects an Install with a different digest', async () => {
     const lie: KvResult = {
       kind: 'installed',
       index: 1,
@@ -139,10 +138,10 @@ describe('verdicts against the guards table', () => {
     const digest = 'ab'.repeat(16);
     await target.run({ kind: 'page', move: MOVE, slots: SLOTS, records: [] });
     await target.run({ kind: 'install', move: MOVE, round: 1, slots: SLOTS, digest, revision: 0, clock_ms: 0 });
-    expect(listener.wrong).toEqual([expect.stringContaining('answered installed, but digests differ')]);
+    expect(listener.wrong).toEqual([expect.stringContaining('returned installed, but digests differ')]);
   });
 
-  it('is not quiet about a revision that is given twice', async () => {
+  it('detects a reused revision', async () => {
     const lie: KvResult = { kind: 'stored', created: false, revision: 1, version: 2 };
     const listener = new Listener();
     const shard = await listener.replica(1, (answer) => (answer.kind === 'stored' && !answer.created ? lie : answer));
@@ -150,16 +149,16 @@ describe('verdicts against the guards table', () => {
     expect(listener.wrong).toEqual([expect.stringContaining('a write was given revision 1 after 1')]);
   });
 
-  it('is not quiet about a slot that is elsewhere than its answer says', async () => {
+  it('detects a slot state that differs from the model', async () => {
     const listener = new Listener();
     const source = await listener.replica(1);
     await source.run(...exporting);
-    await source.shard.run(freezing(1)); // unheard
+    await source.shard.run(freezing(1)); // bypasses the checker
     await source.run(freezing(2));
     expect(listener.wrong).toHaveLength(1);
   });
 
-  it('compares replicas with the one that was first, and knows what those skipped that begin with a snapshot', async () => {
+  it('compares replicas with the first, and handles one restored from a snapshot', async () => {
     const listener = new Listener();
     const first = await listener.replica(1);
     await first.run(...exporting);
@@ -168,7 +167,7 @@ describe('verdicts against the guards table', () => {
     await first.run(freezing(1));
     expect(listener.wrong).toEqual([]);
     await second.run(freezing(1));
-    expect(listener.wrong).toEqual([expect.stringMatching(/answered \{"kind":"stale"\} here, .*"frozen".* elsewhere/)]);
+    expect(listener.wrong).toEqual([expect.stringMatching(/returned \{"kind":"stale"\} here, .*"frozen".* elsewhere/)]);
     // A replica that was given the state at index 4, and is the first to apply the next entry.
     const third = await listener.replica(1);
     for (const command of [...exporting, freezing(1)]) await third.shard.run(command);

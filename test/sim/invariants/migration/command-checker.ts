@@ -1,12 +1,7 @@
 /**
- * Every command that a shard accepts or refuses is what the guards table says. The log of a group is one: whoever applies
- * an entry first is judged by the table (slot-reference.ts), whoever applies it later must answer the same. So nothing is
- * lost where a replica jumps over entries by a snapshot: another one has applied them.
- *
- * It listens in at the port of the state machine, by standing in front of `KvStateMachine`'s methods while a simulation
- * runs; the group is read from the name of the engine that the machine is opened on.
- *
- * Reads have no entry in the log: each is judged by where its slot stands in the replica that answers it (F51).
+ * Spies on `KvStateMachine` and checks every command result. The first replica to apply an entry is checked against the
+ * guards table (slot-model.ts) and the command invariants. Later replicas must return the same result for migration
+ * steps. Reads are checked against the slot's state on the replica that serves them.
  */
 import { type KvCommand, type KvResult, KvStateMachine, type LookupResult } from '../../../../src/kv/store/index.js';
 import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.js';
@@ -23,16 +18,16 @@ interface Group {
   readonly reference: SlotReference;
   readonly counters: CountersGrow;
   readonly answers: Map<number, string>;
-  /** The highest entry that anybody has applied. */
+  /** The highest index applied by any replica. */
   index: number;
 }
 
-/** Is told of each command the first time it is applied anywhere, and by which group, and says what is wrong, or null. */
+/** Sees each command when the first replica applies it. Returns the violation, or null. */
 export interface CommandInvariant {
   applied(command: KvCommand, answer: KvResult, group: number): string | null;
 }
 
-/** Is told of each command the first time it is applied anywhere, by which group. */
+/** Called for each command when the first replica applies it. */
 export type AppliedListener = (group: number, command: KvCommand, answer: KvResult) => void;
 
 export class Verdicts {
@@ -40,7 +35,7 @@ export class Verdicts {
   readonly #invariants: readonly CommandInvariant[];
   readonly #groups = new Map<number, Group>();
   readonly #groupOf = new WeakMap<object, Group>();
-  /** Entries judged by the table; for the test that it judges at all. */
+  /** Number of entries checked, for tests. */
   judged = 0;
   #onApplied: AppliedListener = () => {};
 
@@ -49,22 +44,21 @@ export class Verdicts {
     this.#invariants = invariants;
   }
 
-  /** Told while the command is being applied: whatever it does about it, it does later. */
+  /** The listener runs inside `apply`, so it must schedule any reaction for later. */
   onApplied(listener: AppliedListener): void {
     this.#onApplied = listener;
   }
 
-  /** Where a slot stands in a shard, by the commands in its log. */
+  /** Returns a slot's status according to the model. */
   placeOf(group: number, slot: number): Place {
     return this.#groups.get(group)?.reference.placeOf(slot) ?? NOWHERE;
   }
 
-  /** No slot is owned by the shard, moves, or waits to be purged. */
+  /** True if the shard has no slot that is owned, moving or being purged. */
   isBlank(group: number): boolean {
     return this.#groups.get(group)?.reference.isBlank() ?? true;
   }
 
-  /** Listens while `run` runs; one simulation at a time in a process. */
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
     return withStandIns(run, [
@@ -115,7 +109,7 @@ export class Verdicts {
 
   applied(machine: MachineView & Counters, entry: Entry, apply: () => KvResult): KvResult {
     const group = this.#groupOf.get(machine);
-    if (group === undefined) throw new Error('a machine applies that was never opened');
+    if (group === undefined) throw new Error('apply called on a state machine that was never opened');
     return entry.index > group.index ? this.#first(group, machine, entry, apply) : this.#again(group, entry, apply);
   }
 
@@ -128,10 +122,10 @@ export class Verdicts {
     const state = machine.stateOf(slot);
     const serves = state === SlotState.Own || state === SlotState.Exporting;
     if (serves === (answer.kind === 'not_serving'))
-      this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, was answered ${answer.kind}`);
+      this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${answer.kind}`);
     const expiresMs = answer.kind === 'found' ? answer.record.expires_ms : 0;
     if (expiresMs !== 0 && expiresMs <= machine.clockMs)
-      this.#failed(`expiry: a key was read at ${machine.clockMs} whose time had come at ${expiresMs}`);
+      this.#failed(`expiry: a key that expired at ${expiresMs} was read at ${machine.clockMs}`);
     return answer;
   }
 
@@ -161,10 +155,10 @@ export class Verdicts {
     const before = group.answers.get(entry.index);
     const now = JSON.stringify(answer);
     if (before !== now)
-      this.#failed(`guards table: ${group.name} at index ${entry.index}: answered ${now} here, ${before} elsewhere`);
+      this.#failed(`guards table: ${group.name} at index ${entry.index}: returned ${now} here, ${before} elsewhere`);
     return answer;
   }
 }
 
-/** Commands on slots have kinds from 4 on (command-format.ts); all others are writes and expiries of keys. */
+/** Slot commands have tags from 4 up. Lower tags are key writes and expiry. */
 const isStep = (entry: Entry): boolean => (entry.data[1] ?? 0) >= 4;

@@ -1,14 +1,13 @@
 /**
- * The guards table of resharding.md as data, written from that page and not from src/kv/store/migration/move-guards.ts: what a shard
- * must answer to a step of move `m` for one slot, and what becomes of the slot. Where the page names no answer, what
- * move-guards.ts says of itself in its head is taken as the rule.
+ * The guards table of docs/design/migration.md as data: for each migration step and slot status, the required result
+ * and the next status. Deliberately independent of the store's implementation.
  */
 import type { SlotCommand, SlotResponse } from '../../../../src/shardctrl/index.js';
 
 export type PlaceState = 'none' | 'own' | 'exporting' | 'frozen' | 'purging' | 'importing';
 export type PlaceOutcome = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
 
-/** Where a slot stands in a shard. */
+/** A slot's migration status in one shard. */
 export interface Place {
   readonly state: PlaceState;
   readonly move: number;
@@ -32,15 +31,15 @@ export type GuardedKind = SlotCommand['kind'] | 'page';
 export interface Step {
   readonly kind: GuardedKind;
   readonly move: number;
-  /** 0 for steps without one. */
+  /** 0 for steps without a round. */
   readonly round: number;
-  /** Nothing of the slot is left here from earlier. */
+  /** True if the shard has no leftover records in the slot. */
   readonly purged: boolean;
 }
 
 export interface Cell {
   readonly answer: SlotResponse['kind'];
-  /** null: refused, or done already; nothing changes. */
+  /** null if nothing changes, because the step is rejected or is a duplicate. */
   readonly next: Place | null;
 }
 
@@ -48,7 +47,7 @@ interface Row {
   readonly accepted: (place: Place, step: Step) => boolean;
   readonly answer: SlotResponse['kind'];
   readonly effect: (place: Place, step: Step) => Partial<Place>;
-  /** The first that holds. */
+  /** Results for a step that is not accepted. The first match applies. */
   readonly otherwise: readonly (readonly [SlotResponse['kind'], (place: Place, step: Step) => boolean])[];
 }
 
@@ -137,7 +136,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
       ['stale', always],
     ],
   },
-  /** If the digests are equal; else `mismatch`, and nothing changes. */
+  /** Assumes equal digests. Otherwise the result is `mismatch` and nothing changes. */
   install: {
     accepted: both(inMove('importing'), notBarred),
     answer: 'installed',
@@ -212,7 +211,7 @@ export function cell(place: Place, step: Step): Cell {
   const row = TABLE[step.kind];
   if (row.accepted(place, step)) return { answer: row.answer, next: { ...place, ...row.effect(place, step) } };
   for (const [answer, holds] of row.otherwise) if (holds(place, step)) return { answer, next: null };
-  throw new Error(`the row of ${step.kind} has no end`);
+  throw new Error(`no rule matches ${step.kind}`);
 }
 
 export const servesWrites = (place: Place): boolean => place.state === 'own' || place.state === 'exporting';

@@ -1,10 +1,10 @@
-/** A state that is opened knows what an aborted import has left in it (F55). One that does not does harm only if it is the next to lead. */
+/** Checks that a reopened state machine still tracks the records left by an aborted import, so that they get purged. */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { ALL_SLOTS, containsSlot, SlotState } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
 export class KnownLeftovers implements Invariant {
-  readonly name = 'left-overs are known';
+  readonly name = 'leftovers are tracked';
   readonly #seen = new WeakSet<object>();
 
   check({ changed }: ClusterState): string | null {

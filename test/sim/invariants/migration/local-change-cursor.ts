@@ -1,6 +1,6 @@
 /**
- * Each process numbers the changes of an export by itself: a copy goes on only from where an earlier copy of the same state began (F54).
- * One that goes on from another leader's mark misses something only where that one has counted further.
+ * Checks that a copy resumes only from a change cursor of the same state machine instance. Each process numbers an
+ * export's changes itself, so another leader's cursor could skip some.
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { before, withStandIns } from '../../common/spy.js';
@@ -26,7 +26,7 @@ export class OwnMarks {
   copies(machine: Pick<KvStateMachine, 'changeSequence'>, since: number | null): void {
     const marks = this.#marks.get(machine) ?? new Set([0]);
     if (since !== null && !marks.has(since))
-      this.#failed(`own marks: a copy goes on from change ${since}, where no copy of this state has stood`);
+      this.#failed(`local change cursor: a copy resumes from ${since}, which this state machine never issued`);
     this.#marks.set(machine, marks.add(machine.changeSequence));
   }
 }

@@ -6,7 +6,7 @@ import { ServedAfterRefusal } from './thaw-after-fence.js';
 
 const ANSWERS: Readonly<Record<string, string>> = { freeze: 'frozen', thaw: 'thawed', abort_import: 'aborted' };
 
-describe('rules that a move is held to', () => {
+describe('migration ordering rules', () => {
   it.each([
     ['unfreeze', true],
     ['freeze 1, unfreeze', false],
@@ -15,7 +15,7 @@ describe('rules that a move is held to', () => {
     ['freeze 1, bar 1, thaw 1, unfreeze', true],
     ['freeze 1, bar 1, thaw 1, freeze 2, thaw 2', false],
     ['freeze 1000000, unfreeze', true],
-  ])('%s: %s', (steps, may) => {
+  ])('ThawAfterFence: "%s" is valid: %s', (steps, may) => {
     const rule = new ServedAfterRefusal();
     const verdicts = steps.split(', ').map((step) => {
       const [kind = '', round] = step.split(' ');
@@ -27,7 +27,7 @@ describe('rules that a move is held to', () => {
     expect(verdicts.every((verdict) => verdict === null)).toBe(may);
   });
 
-  it('is copied before its cut-over and after a thaw, not between', () => {
+  it('NoCopyWhileFrozen: detects a copy between a cutover and its thaw', () => {
     const failed: string[] = [];
     const rule = new NoCopyWhileFrozen((what) => failed.push(what));
     for (const what of ['copy', 'cut_over', 'thaw', 'copy', 'cut_over'] as const) rule.asked(what, 7);
@@ -37,7 +37,7 @@ describe('rules that a move is held to', () => {
     expect(failed).toHaveLength(1);
   });
 
-  it('goes on from marks of the same state only', () => {
+  it('LocalChangeCursor: detects a cursor from another state machine', () => {
     const failed: string[] = [];
     const rule = new OwnMarks((what) => failed.push(what));
     const leader = { changeSequence: 4 };

@@ -18,8 +18,8 @@ const installed: KvResult = {
   sums: { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 },
 };
 
-describe('what a shard counts', () => {
-  it.each(['clockMs', 'revision'] as const)('must not fall: %s', (what) => {
+describe('MonotonicCounters', () => {
+  it.each(['clockMs', 'revision'] as const)('detects a decrease of %s', (what) => {
     const counters = new CountersGrow();
     const now = { clockMs: 5, revision: 5 };
     expect(counters.applied(begin, { kind: 'ok' }, now)).toBeNull();
@@ -27,7 +27,7 @@ describe('what a shard counts', () => {
     expect(counters.applied(begin, { kind: 'ok' }, { ...now, [what]: 4 })).toBe(`${what} is 4 after 5`);
   });
 
-  it.each(['clockMs', 'revision'] as const)('must have reached by an Install what the source had: %s', (what) => {
+  it.each(['clockMs', 'revision'] as const)('detects an Install that leaves %s behind the source', (what) => {
     const short = { clockMs: 9, revision: 9, [what]: 8 };
     const behind = `${what} is 8 after 9, which its source had reached`;
     expect(new CountersGrow().applied(install, installed, short)).toBe(behind);

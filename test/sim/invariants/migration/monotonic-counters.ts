@@ -1,11 +1,10 @@
 /**
- * What a shard counts never falls, and a shard that takes slots over counts on from where they have been: the clock by which
- * keys expire, so that none whose time had come is read again, and revisions, so that a key's only grow (resharding.md).
- * Told of each command the first time it is applied anywhere.
+ * Checks that a shard's clock and revision never decrease, and that an Install raises both to at least the source's.
+ * Otherwise an expired key could reappear, or a key's revision could go backwards.
  */
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 
-/** Of a machine, after the command. */
+/** The state machine's counters after a command. */
 export interface Counters {
   readonly clockMs: number;
   readonly revision: number;
@@ -14,7 +13,7 @@ export interface Counters {
 export class CountersGrow {
   #last: Counters = { clockMs: 0, revision: 0 };
 
-  /** What is wrong, or null. */
+  /** Returns the violation, or null. */
   applied(command: KvCommand, answer: KvResult, { clockMs, revision }: Counters): string | null {
     const before = this.#last;
     this.#last = { clockMs, revision };
@@ -30,7 +29,7 @@ export class CountersGrow {
   }
 }
 
-/** A write that had an effect now; under an idempotency key it may be told of an earlier one (one-effect.ts). */
+/** True for a write that certainly took effect now. With an idempotency key, the result may be an earlier one. */
 function isNew(
   command: KvCommand,
   answer: KvResult,

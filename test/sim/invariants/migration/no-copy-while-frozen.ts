@@ -1,6 +1,6 @@
 /**
- * From asking for a cut-over until asking for its thaw, slots may be frozen, answered or not: no driver has them copied then, nor the next
- * driver (F62). Clients would wait for as long as that takes, which with the few keys of a simulation is hardly any time.
+ * Checks that no driver requests a copy between a cutover and its thaw, when the slots may be frozen. Clients would be
+ * blocked for the whole copy, which the simulator's small data would not reveal.
  */
 import { ShardPortAdapter } from '../../../../src/kv/migration/shard-port-adapter.js';
 import type { MoveId } from '../../../../src/shardctrl/index.js';
@@ -29,6 +29,6 @@ export class NoCopyWhileFrozen {
     if (what === 'cut_over') this.#mayBeFrozen.add(move);
     else if (what === 'thaw') this.#mayBeFrozen.delete(move);
     else if (this.#mayBeFrozen.has(move))
-      this.#failed(`no copy while frozen: move ${move} is copied, and nobody has thawed it`);
+      this.#failed(`no copy while frozen: move ${move} is copied before being thawed`);
   }
 }

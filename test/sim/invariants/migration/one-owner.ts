@@ -1,7 +1,4 @@
-/**
- * Invariant 1 of resharding.md: for every slot at every moment at most one shard serves it. A shard's word is that of its
- * replica which has applied most: the state that its log says.
- */
+/** Checks that at most one shard serves a slot at any time, judging each shard by its most advanced replica. */
 import type { KvStateMachine } from '../../../../src/kv/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';

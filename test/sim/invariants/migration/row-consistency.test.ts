@@ -1,4 +1,3 @@
-/** The look at rows at rest, itself looked at: quiet about what the store writes, and not about any row too many, too few, or wrong. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import {
   decodeKeyExpiry,
@@ -37,8 +36,8 @@ beforeEach(async () => {
   rows = await shard.engine.range({ gte: Buffer.from([1]), lt: Buffer.from([0xff]) });
 });
 
-describe('rows at rest', () => {
-  it('are whole, also when the store is opened anew', async () => {
+describe('checkRows', () => {
+  it('accepts what the store writes, also after reopening', async () => {
     expect(fault()).toBeNull();
     expect([of(Table.Record).length, of(Table.KeyExpiry).length, of(Table.Idempotency).length]).toEqual([3, 1, 2]);
     await shard.reopen();
@@ -46,7 +45,7 @@ describe('rows at rest', () => {
   });
 
   it.each([Table.Record, Table.SlotIndex, Table.KeyExpiry, Table.Idempotency, Table.IdempotencyExpiry])(
-    'are not whole without a row of table %i',
+    'detects a missing row of table %i',
     (table) => {
       for (const lost of of(table)) {
         const whole = rows;
@@ -57,7 +56,7 @@ describe('rows at rest', () => {
     },
   );
 
-  it('are not whole with an index row, or an expiry row, of no record', () => {
+  it('detects an orphaned index or expiry row', () => {
     const whole = rows;
     const d = Buffer.from('d');
     rows = [...whole, { key: slotIndexKey(slotOfKey(d), d), value: Buffer.alloc(0) }];
@@ -69,14 +68,14 @@ describe('rows at rest', () => {
     expect(fault()).toMatch(/expiry row .* belongs to no record/);
   });
 
-  it('are not whole where an expiry row speaks of another write', () => {
+  it('detects an expiry row with the wrong revision', () => {
     const [expiry] = of(Table.KeyExpiry);
     const { slot, revision } = decodeKeyExpiry(expiry!.value)!;
     rows = [...without(expiry!), { key: expiry!.key, value: encodeKeyExpiry(slot, revision - 1) }];
     expect(fault()).toMatch(/there is no expiry row/);
   });
 
-  it('are not whole where a record is not what was counted', async () => {
+  it('detects a record that does not match the slot counters', async () => {
     const other = await Machine.create();
     await other.run({ kind: 'init', slots: EVERYTHING });
     await other.run(put('a', 'x'));
@@ -87,19 +86,19 @@ describe('rows at rest', () => {
     expect(fault()).toMatch(/sums of slot \d+ are .*; its records come to/);
   });
 
-  it('are not whole where the table of guards has the slot elsewhere, or at another round', () => {
+  it('detects a slot state or round that differs from the guards table', () => {
     const slot = slotOfKey(Buffer.from('a'));
     const at = (place: Partial<Place>) => fault((other) => (other === slot ? { ...OWNED, ...place } : OWNED));
     expect(at({ state: 'none' })).toMatch(/the row of slot \d+ says/);
     expect(at({ barredRound: 2 })).toMatch(/the row of slot \d+ says/);
   });
 
-  it('are not whole with notes of a move that is over', async () => {
+  it('detects rows left over from a move', async () => {
     await shard.run({ kind: 'begin_export', move: 7, slots: EVERYTHING });
     await shard.run(put('a', 'changed'));
     rows = await shard.engine.range({ gte: Buffer.from([1]), lt: Buffer.from([0xff]) });
     expect(fault(() => ({ ...OWNED, state: 'exporting', move: 7, floor: 7 }))).toMatch(
-      /is left of a move|is not owned/,
+      /is left over from a move|is not owned/,
     );
   });
 });

@@ -1,7 +1,7 @@
 /**
- * The rows of a shard at rest are whole: each record stands in a slot that the shard serves, with its row in the slot's index and,
- * where it has a time to live, its expiry row; idempotency records likewise; no other such rows; nothing is left of moves but
- * what the guards table says of each slot; and the sums of a slot are those of its records. All of it is added up anew here.
+ * Checks the rows of a quiescent shard. Every key and idempotency record is in an owned slot and has its index and
+ * expiry rows, with no orphans. No migration rows remain, slot states match the guards table, and each slot's counters
+ * and digest match its records.
  */
 import { addHash, digestText } from '../../../../src/kv/store/format/digest.js';
 import {
@@ -33,7 +33,7 @@ import {
 import { NOWHERE, type Place, type PlaceOutcome } from './guards-table.js';
 import { STATES } from './slot-model.js';
 
-/** What is asked of the state machine that wrote the rows. */
+/** The part of the state machine that the check needs. */
 export interface SumsView {
   slotStats(slots: SlotRanges): readonly { readonly slot: number; readonly keys: number; readonly bytes: number }[];
   slotTotals(slots: SlotRanges): SlotTotals;
@@ -76,7 +76,7 @@ class Sheet {
     this.#readRecords();
     this.#readIdempotency();
     for (const table of [Table.DirtyKey, Table.Tombstone])
-      for (const { key } of this.#of(table)) this.#wrong.push(`row ${hex(key)} is left of a move`);
+      for (const { key } of this.#of(table)) this.#wrong.push(`row ${hex(key)} is left over from a move`);
     this.#compareSums(machine);
     return this.#wrong[0] ?? null;
   }
@@ -93,7 +93,7 @@ class Sheet {
     let before = NOWHERE;
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const place = placeOf(slot);
-      // Neighbours mostly have had the same fate.
+      // Adjacent slots usually have the same status.
       if (slot > 0 && place === before && this.#saysAsBefore(slot)) continue;
       before = place;
       const { state, outcome, move, floor, freezeRound, barredRound } = place;
@@ -168,7 +168,8 @@ class Sheet {
     for (const { key: row, value } of this.#of(Table.Idempotency)) {
       const place = idOfIdempotencyRow(row);
       const { slot: number, key, token } = parseIdempotencyId(place);
-      if (number !== slotOfKey(key)) this.#wrong.push(`idempotency record ${token} of ${key} stands in slot ${number}`);
+      if (number !== slotOfKey(key))
+        this.#wrong.push(`idempotency record ${token} of ${key} is stored in slot ${number}`);
       const fault = idempotencyFault(place, value);
       if (fault !== null) this.#wrong.push(fault);
       const slot = this.#slot(number, `idempotency record ${token} of ${key}`);
@@ -205,8 +206,8 @@ class Sheet {
 }
 
 /**
- * What is wrong, or null. `rows`: all of a replica's, in any order. The shard takes part in no move, and has purged all that it gave
- * away.
+ * Returns the first violation, or null. `rows` are all rows of a replica, in any order. The shard must have no move or
+ * purge in progress.
  */
 export const faultAtRest = (
   rows: Iterable<EngineRow>,

@@ -1,7 +1,6 @@
 /**
- * One shard as the guards table has it: reads every command of the shard's log once, in order, with what it was answered,
- * and says where the answer is not what the table says. It knows places only, no records: whether anything of a slot is
- * left, and what its digest is, it asks the machine.
+ * A reference model of one shard's slot states. Replays the shard's log through the guards table and compares each
+ * result. It holds no records, so it gets leftovers and digests from the real state machine.
  */
 import { decodeCommand, isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 import { SLOT_COUNT, type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
@@ -15,7 +14,7 @@ import {
   servesWrites,
 } from './guards-table.js';
 
-/** What is asked of a `KvStateMachine`. */
+/** The part of `KvStateMachine` that the model needs. */
 export interface MachineView {
   stateOf(slot: number): SlotState;
   moveOf(slot: number): number;
@@ -24,7 +23,7 @@ export interface MachineView {
   slotTotals(slots: SlotRanges): { readonly digest: string };
 }
 
-/** The machine before a command, as far as the table needs it. */
+/** State captured before a command is applied. */
 export interface Before {
   readonly filled: ReadonlySet<number>;
   readonly digest: string | null;
@@ -47,7 +46,7 @@ const REFUSALS: ReadonlySet<string> = new Set(['stale', 'busy', 'round_over']);
 
 export class SlotReference {
   readonly #places = new Array<Place>(SLOT_COUNT).fill(NOWHERE);
-  /** What the last accepted Freeze and Install of a move were answered. */
+  /** The results of each move's last accepted Freeze and Install. */
   readonly #receipts = new Map<string, string>();
 
   placeOf(slot: number): Place {
@@ -58,7 +57,7 @@ export class SlotReference {
     return this.#places.every(({ state }) => state === 'none');
   }
 
-  /** To be asked before the command is applied; costs something for pages and installs only. */
+  /** Call before the command is applied. */
   before(command: KvCommand, machine: MachineView): Before {
     if (isWrite(command) || !('move' in command)) return { filled: new Set(), digest: null };
     return {
@@ -67,7 +66,7 @@ export class SlotReference {
     };
   }
 
-  /** What is wrong, or null. `machine`: after the command. */
+  /** Call after the command is applied. Returns the violation, or null. */
   read(command: KvCommand, answer: KvResult, before: Before, machine: MachineView): string | null {
     if (isWrite(command)) return this.#write(slotOfKey(command.key), answer);
     if (answer.kind === 'malformed' || stepsNoSlot(command)) return null;
@@ -88,10 +87,10 @@ export class SlotReference {
   #write(slot: number, answer: KvResult): string | null {
     const serves = servesWrites(this.placeOf(slot));
     if (serves !== (answer.kind === 'not_serving')) return null;
-    return `a write of slot ${slot}, which is ${this.placeOf(slot).state}, was answered ${answer.kind}`;
+    return `a write to slot ${slot}, which is ${this.placeOf(slot).state}, returned ${answer.kind}`;
   }
 
-  /** What was found due may be in slots by now that are served no more: there it stays (resharding.md, step 4). */
+  /** Expiry must skip keys whose slots stopped being served after the scan. */
   #expire({ keys, idempotency }: Extract<KvCommand, { kind: 'expire' }>, answer: KvResult): string | null {
     const served = [...keys, ...idempotency].filter(({ key }) => servesWrites(this.placeOf(slotOfKey(key)))).length;
     const gone = answer.kind === 'expired' ? answer.keys : 0;
@@ -101,7 +100,7 @@ export class SlotReference {
   #init(slots: SlotRanges, answer: KvResult): string | null {
     const places = each(slots).map((slot) => this.placeOf(slot));
     const due = places.every(({ state, floor }) => state === places[0]!.state && floor === 0) ? 'ok' : 'stale';
-    if (due !== answer.kind) return `answered ${answer.kind}, the table says ${due}`;
+    if (due !== answer.kind) return `returned ${answer.kind}, expected ${due}`;
     if (due === 'ok') {
       const owned: Place = { ...NOWHERE, state: 'own' };
       for (const slot of each(slots)) this.#places[slot] = owned;
@@ -113,21 +112,23 @@ export class SlotReference {
     const cells = this.#cells(command, before);
     const { answer: due, next } = cells[0]![1];
     if (cells.some(([, other]) => other.answer !== due || (other.next === null) !== (next === null))) {
-      return REFUSALS.has(answer.kind) ? null : `slots out of step, answered ${answer.kind}: it must be refused`;
+      return REFUSALS.has(answer.kind)
+        ? null
+        : `returned ${answer.kind} for slots in mixed states, expected a rejection`;
     }
     if (next !== null && command.kind === 'install' && command.digest !== before.digest) {
-      return answer.kind === 'mismatch' ? null : `answered ${answer.kind}, but digests differ`;
+      return answer.kind === 'mismatch' ? null : `returned ${answer.kind}, but digests differ`;
     }
     if (due !== answer.kind) {
       const slot = cells[0]![0][0]!;
-      return `answered ${answer.kind}, the table says ${due} (slot ${slot} is at ${JSON.stringify(this.placeOf(slot))})`;
+      return `returned ${answer.kind}, expected ${due} (slot ${slot} is ${JSON.stringify(this.placeOf(slot))})`;
     }
     for (const [slots, { next: place }] of cells)
       if (place !== null) for (const slot of slots) this.#places[slot] = place;
     return this.#receipt(command, answer, next !== null);
   }
 
-  /** Neighbours that stand alike share one cell, and then the place that it gives them. */
+  /** Looks up the table once for each run of adjacent slots with the same status. */
   #cells(command: MoveCommand, { filled }: Before): [slots: number[], cell: Cell][] {
     const round = 'round' in command ? command.round : 0;
     const cells: [slots: number[], cell: Cell][] = [];
@@ -144,17 +145,17 @@ export class SlotReference {
     return cells;
   }
 
-  /** A repetition is told what the first was told. */
+  /** A duplicate must return the original receipt. */
   #receipt(command: MoveCommand, answer: KvResult, first: boolean): string | null {
     if (answer.kind !== 'frozen' && answer.kind !== 'installed') return null;
     const name = `${answer.kind} ${command.move}`;
     const text = JSON.stringify(answer);
     if (first) this.#receipts.set(name, text);
-    else if (this.#receipts.get(name) !== text) return `answered ${text}, before ${this.#receipts.get(name)}`;
+    else if (this.#receipts.get(name) !== text) return `returned ${text}, originally ${this.#receipts.get(name)}`;
     return null;
   }
 
-  /** PURGING ends where nothing is left, and only in a batch of its own move. */
+  /** A slot leaves the purging state once it is empty, and only through a command of its own move. */
   #endPurge(slots: SlotRanges, move: number, machine: MachineView): void {
     const filled = new Set(machine.slotStats(slots).map(({ slot }) => slot));
     const ended = new Map<Place, Place>();
@@ -195,7 +196,7 @@ function describe(command: Exclude<KvCommand, { readonly key: Uint8Array }>): st
   return `${command.kind}${move}${round}`;
 }
 
-/** null: bytes that are no command. */
+/** Returns null if the entry cannot be decoded. */
 export function commandOf(data: Uint8Array): KvCommand | null {
   const decoded = decodeCommand(data);
   return 'command' in decoded ? decoded.command : null;

@@ -1,18 +1,17 @@
 /**
- * A source serves what it has frozen again only when the destination has promised not to install it (F51, F56): `TH_PROOF` and `UN_PROOF` of the
- * model. Without that there are two owners only where an Install is still on its way.
+ * Checks that a source resumes serving frozen slots only after the destination has fenced that round or aborted
+ * (`TH_PROOF` and `UN_PROOF` in the model). Otherwise a delayed Install would create two owners.
  */
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 
-/** In which a source freezes by itself: nobody is told of it, so nobody installs it (orphaned-moves.ts). */
+/** The round in which a source freezes an orphaned move on its own. It is never installed. */
 const OWN_ROUND = 1_000_000;
 
 export class ServedAfterRefusal {
-  /** By move: the latest round that was frozen, and the latest that will never be installed. */
+  /** By move: the latest frozen round and the latest fenced round. */
   readonly #frozen = new Map<number, number>();
   readonly #refused = new Map<number, number>();
 
-  /** The first time that an entry is applied. What is wrong, or null. */
   applied(command: KvCommand, answer: KvResult): string | null {
     if (isWrite(command) || !('move' in command)) return null;
     const { kind, move } = command;
@@ -23,7 +22,7 @@ export class ServedAfterRefusal {
     if (answer.kind !== 'thawed' && (kind !== 'unfreeze' || answer.kind !== 'ok')) return null;
     const round = kind === 'thaw' ? command.round : (this.#frozen.get(move) ?? 0);
     return round > (this.#refused.get(move) ?? 0)
-      ? `served after refusal: ${kind} of move ${move}, whose destination may still install round ${round}`
+      ? `thaw after fence: ${kind} of move ${move}, whose destination may still install round ${round}`
       : null;
   }
 }

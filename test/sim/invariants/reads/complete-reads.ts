@@ -1,4 +1,4 @@
-/** A read is served from a state that has all that anybody had committed when it was asked for (F10, F11), whichever keys that was about. */
+/** Checks that a linearizable read is served from a state that includes every entry committed before it started. */
 import type { GroupId } from '../../../../src/raft/index.js';
 import { nameOf } from '../invariant.js';
 
@@ -11,13 +11,13 @@ export class CompleteReads {
     this.#failed = failed;
   }
 
-  /** What it returns is to be called when the read is served. */
+  /** Registers a read. Call the returned function when it is served. */
   asked(replica: { readonly group: GroupId; readonly applied: number }): () => void {
     const due = this.#committed(replica.group);
     return () => {
       if (replica.applied < due)
         this.#failed(
-          `reads are complete: ${nameOf(replica.group)} serves one at index ${replica.applied}, ${due} was committed before it`,
+          `complete reads: ${nameOf(replica.group)} served index ${replica.applied}, but ${due} was committed`,
         );
     };
   }

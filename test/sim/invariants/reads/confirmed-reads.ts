@@ -1,7 +1,7 @@
 /**
- * ReadIndex (dissertation, section 6.4; F10, F12): what lets a read go ahead was said after the read was asked for. A leader has
- * such a word of a quorum, a follower of the leader. A history shows the lack of it only where the office changed hands in just that
- * moment; this sees it at any read.
+ * Checks ReadIndex (Raft dissertation, section 6.4): a read is confirmed only by messages sent after it started, from a
+ * quorum on a leader and from the leader on a follower. The history would show a violation only if leadership changed
+ * at that very moment.
  */
 import {
   type ConfState,
@@ -14,14 +14,14 @@ import { type CoreListener, isQuorum } from '../core-listener.js';
 
 type Core = Pick<RaftCore, 'id' | 'conf'>;
 
-/** Of one life of a replica. Moments are counted, as no simulated time may pass between them. */
+/** State of one Raft core. Times are logical, because no simulated time may pass between events. */
 interface Knowledge {
-  /** When it was asked: by context, or by follower and its number. */
+  /** Start time of each read, by context, or by follower and context. */
   readonly asked: Map<number | string, number>;
-  /** When the newest answer to a heartbeat was sent that it has of each member, and that to a question of its own. */
+  /** Send times of the newest heartbeat response from each member, and of the newest ReadIndex response. */
   readonly confirmed: Map<number, number>;
   answered: number;
-  /** As of the Ready before: what it answers now it may have decided then. */
+  /** The configuration at the previous Ready, under which a read may have been confirmed. */
   conf: ConfState;
 }
 
@@ -33,7 +33,7 @@ const wordsOf = ({ type, from, to, term, logTerm, context }: Message): string =>
 export class ConfirmedReads implements CoreListener {
   readonly #failed: (what: string) => void;
   readonly #knowledge = new WeakMap<Core, Knowledge>();
-  /** When an answer in these words was sent last: of several that read alike, any counts as the newest. */
+  /** The latest send time of each response. Identical responses are indistinguishable, so the latest counts. */
   readonly #sent = new Map<string, number>();
   #moment = 0;
 
@@ -41,7 +41,7 @@ export class ConfirmedReads implements CoreListener {
     this.#failed = failed;
   }
 
-  /** A question that is repeated is as old as it was. */
+  /** A retried request keeps its original start time. */
   asked(core: Core, question: number | string): void {
     const { asked } = this.#of(core);
     if (!asked.has(question)) asked.set(question, ++this.#moment);
@@ -75,7 +75,7 @@ export class ConfirmedReads implements CoreListener {
     const since = asked.get(question) ?? Number.POSITIVE_INFINITY;
     const vouches = (id: number): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
     if (answered < since && !isQuorum(core.conf, vouches) && !isQuorum(conf, vouches))
-      this.#failed(`reads are confirmed: replica ${core.id} grants one without a later word of a quorum or its leader`);
+      this.#failed(`confirmed reads: replica ${core.id} granted a read without a later confirmation`);
   }
 
   #of(core: Core): Knowledge {

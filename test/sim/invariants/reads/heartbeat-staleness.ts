@@ -1,6 +1,6 @@
 /**
- * A follower calls its state no fresher than the newest heartbeat that it has had, by when that was sent (F12). `fresh-states.ts` sees a
- * heartbeat that counts for more only where it was seconds under way, and something was committed meanwhile.
+ * Checks that a follower reports at least the age of its newest heartbeat as staleness, measured from when it was sent.
+ * staleness-bound.ts catches this only if a heartbeat is delayed for seconds while entries commit.
  */
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
@@ -9,20 +9,20 @@ import { CLOCK_RATE_OFF } from '../../runner/cluster-shape.js';
 import type { CoreListener } from '../core-listener.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
-/** Nodes look at their clocks once a tick. */
+/** Nodes sample their clocks once a tick. */
 const TOLERANCE_MS = 300;
 
 export interface NoFresherThanHeardOptions {
   readonly nowMs: () => number;
-  /** It runs, and its clocks have never stood still. */
+  /** True if the node is not paused and was never suspended. */
   readonly keepsTime: (node: string) => boolean;
 }
 
-/** By its term and the tick of that term. Where groups have the same the later one counts, which excuses more. */
+/** Identifies a heartbeat by term and tick. If groups collide, the later time wins, which is the lenient choice. */
 const nameOfBeat = ({ term, logTerm: tick }: Message): number => term * 2 ** 20 + tick;
 
 export class NoFresherThanHeard implements Invariant, CoreListener {
-  readonly name = 'a state is no fresher than what was heard';
+  readonly name = 'heartbeat staleness';
   readonly #options: NoFresherThanHeardOptions;
   readonly #sentMs = new Map<number, number>();
   readonly #heardMs = new WeakMap<object, number>();
@@ -46,7 +46,7 @@ export class NoFresherThanHeard implements Invariant, CoreListener {
   }
 
   arrives(replica: Pick<Replica, 'role'>, message: Message): void {
-    // What it learns as a leader, by the votes for it too, it still knows afterwards.
+    // Freshness gained as a leader, or from votes, remains valid after stepping down.
     if (replica.role === 'leader' || message.type === MessageType.VoteResponse)
       this.#heardMs.set(replica, this.#options.nowMs());
     else if (message.type === MessageType.Heartbeat)
@@ -60,7 +60,7 @@ export class NoFresherThanHeard implements Invariant, CoreListener {
       if (leastMs <= 0 || replica.role === 'leader' || !this.#options.keepsTime(node)) continue;
       const ageMs = replica.stalenessMs();
       if (ageMs < leastMs)
-        return `${node} calls its state of ${nameOf(group)} ${ageMs.toFixed(0)} ms old: its newest heartbeat was sent ${silentMs.toFixed(0)} ms ago`;
+        return `${node} reports ${nameOf(group)} as ${ageMs.toFixed(0)} ms stale; its last heartbeat is ${silentMs.toFixed(0)} ms old`;
     }
     return null;
   }

@@ -5,7 +5,7 @@ import { ConfirmedReads } from './confirmed-reads.js';
 
 const { HeartbeatResponse, ReadIndex, ReadIndexResponse } = MessageType;
 const NOTHING = { reads: [], messages: [], messagesAfterAppend: [] };
-const UNCONFIRMED = [expect.stringContaining('grants one without a later word')];
+const UNCONFIRMED = [expect.stringContaining('without a later confirmation')];
 
 /** Replica 1 leads. */
 function group(voters = [1, 2, 3], outgoing: number[] = []) {
@@ -32,8 +32,8 @@ function group(voters = [1, 2, 3], outgoing: number[] = []) {
   };
 }
 
-describe('F10 F12: reads are confirmed', () => {
-  it('by a quorum that has answered since, for the leader and for a follower that asks it', () => {
+describe('ConfirmedReads', () => {
+  it('accepts leader and follower reads confirmed by a later quorum', () => {
     const { ask, send, grant, failed } = group();
     ask(1);
     ask(3);
@@ -46,7 +46,7 @@ describe('F10 F12: reads are confirmed', () => {
     expect(failed).toEqual([]);
   });
 
-  it('not by an answer that was on its way already', () => {
+  it('detects confirmation by a response that was already in flight', () => {
     const { ask, send, grant, failed } = group();
     const early = send(HeartbeatResponse, 2, 1);
     ask(1);
@@ -55,7 +55,7 @@ describe('F10 F12: reads are confirmed', () => {
     expect(failed).toEqual(UNCONFIRMED);
   });
 
-  it('not by one half of a joint configuration', () => {
+  it('detects confirmation by one half of a joint configuration', () => {
     const { ask, send, grant, failed } = group([1, 4, 5], [1, 2, 3]);
     ask(1);
     send(HeartbeatResponse, 4, 1).arrive();
@@ -63,7 +63,7 @@ describe('F10 F12: reads are confirmed', () => {
     expect(failed).toEqual(UNCONFIRMED);
   });
 
-  it('not by a leader that answers a follower without asking anybody', () => {
+  it('detects a follower read granted without a quorum', () => {
     const { send, failed } = group();
     send(ReadIndex, 3, 1).arrive();
     send(ReadIndexResponse, 1, 3);
@@ -71,8 +71,8 @@ describe('F10 F12: reads are confirmed', () => {
   });
 });
 
-describe('F11: reads are complete', () => {
-  it('where they have what was committed before them, whatever is committed meanwhile', () => {
+describe('CompleteReads', () => {
+  it('requires only the entries committed before the read started', () => {
     const failed: string[] = [];
     let committed = 5;
     const invariant = new CompleteReads(
@@ -84,6 +84,6 @@ describe('F11: reads are complete', () => {
     first();
     expect(failed).toEqual([]);
     invariant.asked({ group: 1, applied: 5 })();
-    expect(failed).toEqual([expect.stringContaining('s1 serves one at index 5, 6 was committed')]);
+    expect(failed).toEqual([expect.stringContaining('s1 served index 5, but 6 was committed')]);
   });
 });

@@ -1,15 +1,12 @@
 /**
- * A replica that calls its state so and so old has all that was committed by then: stale reads are as old as they may be by its word. A
- * leader that has just been elected does not know yet what its predecessors committed, and must not vouch for less.
+ * Checks the staleness that a replica reports, on which bounded stale reads rely: it must have applied everything that
+ * was committed that long ago. This includes a new leader that has not yet learned the commit index.
  */
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
 
-/**
- * Where voters elect another leader at once the old one may reach some for an election timeout yet (src/raft/runtime/README.md, "How old a
- * state is"); and nodes look at their clocks once a tick.
- */
+/** A deposed leader may keep reaching followers for an election timeout, and nodes sample their clocks once a tick. */
 const TOLERANCE_MS = 1_300;
-/** What calls itself older than that shows nothing. */
+/** Replicas that report more staleness than this are not checked. */
 const OLDEST_MS = 5_000;
 
 interface Seen {
@@ -18,16 +15,15 @@ interface Seen {
 }
 
 export interface FreshStatesOptions {
-  /** It does nothing now. */
   readonly asleep: (node: string) => boolean;
-  /** How long a frame may be on its way: what comes over a line counts as new. */
+  /** Maximum undetectable delay of a frame. */
   readonly lateMs: () => number;
 }
 
 export class FreshStates implements Invariant {
-  readonly name = 'a state is no older than it says';
+  readonly name = 'staleness bound';
   readonly #options: FreshStatesOptions;
-  /** By group, ascending: what was known to be committed when. */
+  /** The history of each group's commit index, oldest first. */
   readonly #history = new Map<number, Seen[]>();
 
   constructor(options: FreshStatesOptions) {
@@ -44,7 +40,7 @@ export class FreshStates implements Invariant {
       if (ageMs > OLDEST_MS) continue;
       const due = this.#committedBy(group, latestMs - ageMs);
       if (replica.applied < due)
-        return `${node} calls its state of ${nameOf(group)} ${ageMs.toFixed(0)} ms old: it has applied ${replica.applied}, and ${due} was committed by then`;
+        return `${node} reports ${nameOf(group)} as ${ageMs.toFixed(0)} ms stale: applied ${replica.applied}, expected ${due}`;
     }
     return null;
   }
@@ -54,7 +50,7 @@ export class FreshStates implements Invariant {
     this.#history.set(group, history);
     if (commit > (history.at(-1)?.commit ?? 0)) history.push({ atMs, commit });
     const old = history.findIndex((seen) => seen.atMs >= atMs - 2 * OLDEST_MS);
-    // The last one before that still counts.
+    // Keep the last sample before the window.
     if (old > 1) history.splice(0, old - 1);
   }
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { WaitingReads } from './waiting-reads.js';
 
-it('knows how many reads wait and since when, in whichever order they are answered, and passes each answer on', () => {
+it('tracks the count and oldest start time of reads that complete out of order', () => {
   const told: string[] = [];
   const reads = new WaitingReads(() => told.push('counted'));
   const ask = (atMs: number) =>

@@ -1,10 +1,10 @@
-/** The reads that wait at one replica. A flood brings tens of thousands at once: each is one small object, and none is looked up. */
+/** Tracks the reads waiting at one replica. Kept cheap, because `read_flood` sends tens of thousands at once. */
 import type { Replica } from '../../../../src/raft/index.js';
 
 type Waiter = Parameters<Replica['read']>[0];
 
 export class WaitingReads {
-  /** In the order of asking. Those that were answered stay until none waits. */
+  /** In arrival order. Completed reads stay until none is waiting. */
   #reads: WaitingRead[] = [];
   #oldest = 0;
   count = 0;
@@ -14,12 +14,12 @@ export class WaitingReads {
     this.onRefused = onRefused;
   }
 
-  /** When the oldest was asked; null: none waits. */
+  /** Start time of the oldest waiting read, or null. */
   get oldestMs(): number | null {
     return this.count === 0 ? null : this.#reads[this.#oldest]!.askedMs;
   }
 
-  /** The answer stands in for `waiter`, and calls `served` before it says `ready`. */
+  /** Returns a wrapper for `waiter` that calls `served` before `ready`. */
   add(askedMs: number, waiter: Waiter, served: () => void): Waiter {
     const read = new WaitingRead(this, askedMs, waiter, served);
     this.#reads.push(read);

@@ -1,4 +1,4 @@
-/** A follower who answers heartbeats and lacks entries is sent an Append again and again: all that is in flight may have been lost (F42). */
+/** Checks that a leader keeps sending Appends to a responsive follower that lags, since earlier ones may be lost. */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import { TICKS_PER_HEARTBEAT } from '../../../../src/raft/runtime/context/environment.js';
 import type { CoreListener } from '../core-listener.js';
@@ -7,11 +7,11 @@ const LIMIT_TICKS = 5 * TICKS_PER_HEARTBEAT;
 
 interface Office {
   readonly term: number;
-  /** The leader's own ticks, as its heartbeats tell them: a process that is paused owes nothing. */
+  /** The leader's tick count, read from its heartbeats, so that pauses do not count. */
   now: number;
-  /** When each follower was last sent an Append, or needed none. */
+  /** The tick at which each follower last got an Append or needed none. */
   readonly served: Map<number, number>;
-  /** Who has answered since the Ready before, and has not been served for long. */
+  /** Overdue followers that have responded since the previous Ready. */
   readonly due: number[];
 }
 
@@ -38,9 +38,7 @@ export class LaggardsAreAsked implements CoreListener {
     }
     for (let id = office.due.pop(); id !== undefined; id = office.due.pop()) {
       if (isOverdue(office, id) && lags(core, id))
-        this.#failed(
-          `laggards are asked: leader ${core.id} has long sent nothing to ${id}, who answers and lacks entries`,
-        );
+        this.#failed(`append retry: leader ${core.id} stopped sending to ${id}, which responds and lacks entries`);
       office.served.set(id, office.now);
     }
   }
@@ -56,7 +54,7 @@ export class LaggardsAreAsked implements CoreListener {
 
 const isOverdue = ({ now, served }: Office, id: number): boolean => now - (served.get(id) ?? now) > LIMIT_TICKS;
 
-/** Those who need a snapshot are sent that. */
+/** Excludes followers that need a snapshot. */
 const lags = (core: RaftCore, id: number): boolean =>
   core
     .status()

@@ -1,11 +1,8 @@
 /**
- * What waits is bounded (F42; the table "What is bounded" of src/raft/runtime/README.md). Numbers are taken from outside as far
- * as they can be: bytes are added up from the log's entries, reads are counted at the replica's door, so that a counter which
- * is wrong does not hide a queue that grows.
+ * Checks the limits on in-flight appends, uncommitted bytes and waiting reads. Sizes are measured independently where
+ * possible, so that a wrong counter cannot hide a growing queue.
  *
- * Not here, because no load of the simulator fills it, and a check that cannot fail is no check: rows on their way into an
- * engine (16 MiB; raft/runtime/applied-state.test.ts) and the window of a snapshot's pages (four of 256 KiB;
- * raft/runtime/snapshots.test.ts). The queues of the transport are the simulated network's own, with production's limits.
+ * The engine write backlog and the snapshot window are too large for the simulated load to fill. Unit tests cover them.
  */
 import { type Entry, EntryKind, index, type Progress } from '../../../../src/raft/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
@@ -20,11 +17,11 @@ export interface QueueLimits {
   readonly maxUncommittedBytes: number;
 }
 
-/** As the core counts them: an entry costs more than its data. */
+/** The per-entry overhead that the Raft core counts. */
 const ENTRY_OVERHEAD_BYTES = 32;
-/** Of `PendingReads`. */
+/** The limit of `PendingReads`. */
 export const READS_MAX = 65_536;
-/** A window that has overflown stays so for as long as its follower is slow. */
+/** Polling is enough, because an overflowed window stays so while its follower is slow. */
 const LOOK_MS = 100;
 
 interface Uncommitted {
@@ -39,7 +36,7 @@ const bytesOf = (entries: readonly Entry[]): number =>
 const uncommittedBytes = (replica: Replica): number =>
   bytesOf(replica.entriesFrom(index(replica.commit + 1), Number.POSITIVE_INFINITY));
 
-/** What is counted for nothing stands in the way of what a leader could take; else there is no bound. */
+/** Checks the uncommitted-bytes counter. Too high blocks proposals; too low removes the bound. */
 function miscounted({ node, group, replica }: ReplicaView): string | null {
   const counted = replica.status().uncommittedBytes;
   const held = uncommittedBytes(replica);
@@ -47,14 +44,14 @@ function miscounted({ node, group, replica }: ReplicaView): string | null {
 }
 
 export class BoundedQueues implements Invariant {
-  readonly name = 'queues are bounded';
+  readonly name = 'bounded queues';
   readonly #limits: () => QueueLimits;
   readonly #uncommitted = new WeakMap<Replica, Uncommitted>();
-  /** By group: the biggest entry that a leader has had, and how far that was looked at. */
+  /** By group: the largest entry seen on a leader, and the last index scanned. */
   readonly #biggest = new Map<number, { bytes: number; seen: number }>();
   #nextMs = 0;
   readonly #reads = new WeakMap<Replica, WaitingReads>();
-  /** The fullest that each has been, for the test that anything fills them at all. */
+  /** High-water marks, for tests. */
   readonly peaks = { inflightMessages: 0, inflightBytes: 0, uncommittedBytes: 0, refusedReads: 0 };
 
   constructor(limits: () => QueueLimits) {
@@ -76,8 +73,8 @@ export class BoundedQueues implements Invariant {
   }
 
   /**
-   * Once a leader holds that much, it takes no more; something always goes when nothing is uncommitted, however big it is. What a
-   * leader was elected with counts for it, but is nothing that it has taken.
+   * Checks that a leader accepts no proposal beyond the limit. A proposal of any size is allowed if nothing is
+   * uncommitted, and entries inherited at election may exceed the limit.
    */
   #uncommittedGrows({ node, group, replica }: ReplicaView): string | null {
     const { term, lastIndex: last } = replica;
@@ -89,16 +86,16 @@ export class BoundedQueues implements Invariant {
     const { maxUncommittedBytes } = this.#limits();
     const grew = before !== undefined && before.term === term && before.last < last && before.bytes > 0;
     if (!grew || bytes <= before.bytes || bytes <= maxUncommittedBytes) return null;
-    // A change of members always goes: there is one at a time.
+    // Configuration changes are exempt, since only one is pending at a time.
     const taken = replica.entriesFrom(index(before.last + 1), Number.POSITIVE_INFINITY);
     if (taken.every(({ kind }) => kind !== EntryKind.Command)) return null;
-    return `${node} leads ${nameOf(group)} and took proposals up to ${bytes} uncommitted bytes on top of ${before.bytes}; the limit is ${maxUncommittedBytes}`;
+    return `${node} ${nameOf(group)}: uncommitted bytes grew from ${before.bytes} to ${bytes}; the limit is ${maxUncommittedBytes}`;
   }
 
   #look(group: number, replica: Replica): { readonly bytes: number } {
     const known = this.#biggest.get(group) ?? { bytes: 0, seen: 0 };
     this.#biggest.set(group, known);
-    // From where another leader's log may differ, once more.
+    // Rescan above the commit index, where another leader's log may differ.
     const from = Math.min(known.seen, replica.commit) + 1;
     for (const entry of replica.entriesFrom(index(from), Number.POSITIVE_INFINITY))
       known.bytes = Math.max(known.bytes, bytesOf([entry]));
@@ -121,16 +118,16 @@ export class BoundedQueues implements Invariant {
     const { inflightMessages, match, next } = progress;
     const { peaks } = this;
     peaks.inflightMessages = Math.max(peaks.inflightMessages, inflightMessages);
-    if (inflightMessages > maxInflightMessages) return `${inflightMessages} messages (${maxInflightMessages} may be)`;
-    // The last message may be of one entry, however big.
+    if (inflightMessages > maxInflightMessages) return `${inflightMessages} messages (limit ${maxInflightMessages})`;
+    // The last message may exceed the limit by one entry.
     const bytesMax = maxInflightBytes + biggest;
     const sent = replica.entriesFrom(index(match + 1), 2 * bytesMax).filter((entry) => entry.index < next);
     const bytes = progress.id === replica.id ? 0 : Math.max(bytesOf(sent), progress.inflightBytes);
     peaks.inflightBytes = Math.max(peaks.inflightBytes, bytes);
-    return bytes > bytesMax ? `${bytes} bytes (${maxInflightBytes} and an entry of ${biggest} may be)` : null;
+    return bytes > bytesMax ? `${bytes} bytes (limit ${maxInflightBytes} plus an entry of ${biggest})` : null;
   }
 
-  /** When the oldest read was asked that still waits at this replica; null: none does. */
+  /** Returns the start time of the oldest read waiting at the replica, or null. */
   oldestReadMs(replica: Replica): number | null {
     return this.#reads.get(replica)?.oldestMs ?? null;
   }
@@ -144,7 +141,7 @@ export class BoundedQueues implements Invariant {
     return reads;
   }
 
-  /** Stands in front of each replica's reads while `run` runs: how many wait there? `complete` judges what they are served from. */
+  /** Spies on reads while `run` runs, counting those that wait and passing each to `complete`. */
   countingReads<T>(
     nowMs: () => number,
     failed: (what: string) => void,
@@ -161,7 +158,7 @@ export class BoundedQueues implements Invariant {
             const waiting = self.#readsAt(this);
             read.call(this, waiting.add(nowMs(), waiter, complete.asked(this)));
             if (waiting.count > READS_MAX)
-              failed(`queues are bounded: ${waiting.count} reads wait at a replica of ${nameOf(this.group)}`);
+              failed(`bounded queues: ${waiting.count} reads wait at a replica of ${nameOf(this.group)}`);
           },
       ),
     ]);

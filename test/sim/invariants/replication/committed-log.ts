@@ -1,8 +1,7 @@
 /**
- * State machine safety (dissertation, figure 3.2), seen at the log: what one replica holds as committed at an index, every
- * replica that has that index committed holds too. The first to commit an entry writes it into the book. A leader must
- * hold everything that was committed in earlier terms than its own (leader completeness): one whose votes come late, when
- * a later term has begun, need not know what happened in that.
+ * Checks state machine safety and leader completeness (Raft dissertation, figure 3.2). All replicas must commit the
+ * same entry at each index, and a leader must hold every entry committed in an earlier term. A leader elected by
+ * delayed votes need not hold entries committed in later terms.
  */
 import { crc32c } from '@node-rs/crc32';
 import { index, type Replica } from '../../../../src/raft/index.js';
@@ -19,18 +18,18 @@ interface Book {
 export class CommittedLog implements Invariant {
   readonly name = 'state machine safety and leader completeness';
   readonly #books = new Map<number, Book>();
-  /** How far each life of each replica has been compared. */
+  /** The last index compared for each replica instance. */
   readonly #seen = new WeakMap<Replica, number>();
   readonly #leads = new WeakMap<Replica, number>();
 
-  /** The last entry of a group that anybody has ever seen committed; null: none. */
+  /** Returns the last entry seen committed in the group, or null. */
   last(group: number): { readonly index: number; readonly term: number } | null {
     const book = this.#books.get(group);
     const last = (book?.terms.length ?? 1) - 1;
     return last === 0 ? null : { index: last, term: book!.terms[last]! };
   }
 
-  /** Of the entry that somebody has seen committed there. */
+  /** Returns the term of the committed entry at this index, if any. */
   termAt(group: number, at: number): number | undefined {
     return this.#books.get(group)?.terms[at];
   }
@@ -65,7 +64,7 @@ export class CommittedLog implements Invariant {
           book.sums.push(sum);
           book.committedIn.push(replica.term);
         } else if (book.terms[at] !== undefined && (book.terms[at] !== entry.term || book.sums[at] !== sum)) {
-          return `committed entry ${at} is of term ${entry.term}, but another replica committed one of term ${book.terms[at]}`;
+          return `committed entry ${at} (term ${entry.term}) differs from another replica's (term ${book.terms[at]})`;
         }
       }
     }
@@ -84,7 +83,7 @@ export class CommittedLog implements Invariant {
       return `leads term ${replica.term} with a log up to ${replica.lastIndex}; ${last} is committed`;
     const term = replica.termAt(last);
     if (term !== null && term !== book.terms[last]) {
-      return `leads term ${replica.term}, but its entry ${last} is of term ${term}; committed is one of term ${book.terms[last]}`;
+      return `leads term ${replica.term}, but its entry ${last} has term ${term}, not ${book.terms[last]}`;
     }
     return null;
   }

@@ -1,15 +1,15 @@
 /**
- * F30: any two replicas of a group at the same applied index have the same state, whenever they were opened. Its hash goes over rows, and the controller answers
- * from memory: so what it says is compared too.
+ * Checks that replicas at the same applied index have the same state. The state hash covers only rows, so the
+ * controller's in-memory state is compared as well.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
 import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
 
-/** States of the newest indexes of each group; replicas further apart than this are not compared. */
+/** Number of recent indexes retained per group. Replicas further apart are not compared. */
 const KEPT = 4_000;
 
-/** By name, as text. */
+/** Serialized parts of the state, by name. */
 type State = Readonly<Record<string, string>>;
 
 export class EqualState implements Invariant {

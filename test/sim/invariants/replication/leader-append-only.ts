@@ -1,4 +1,4 @@
-/** Leader append-only (dissertation, figure 3.2): a leader never overwrites or removes entries of its log, it only adds. */
+/** Checks that a leader never overwrites or removes entries in its log (Raft dissertation, figure 3.2). */
 import { index, type Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
@@ -30,6 +30,6 @@ export class LeaderAppendOnly implements Invariant {
     const now = replica.termAt(index(seen.last));
     // null: compacted since.
     if (now === null || now === seen.lastTerm) return null;
-    return `leads term ${term}, and its entry ${seen.last} has become one of term ${now}, it was of term ${seen.lastTerm}`;
+    return `leads term ${term}, and its entry ${seen.last} changed from term ${seen.lastTerm} to ${now}`;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Log matching (dissertation, figure 3.2): if two logs hold an entry of the same index and term, they are equal up to it.
- * Checked where the two logs overlap in memory, from the last common entry backwards.
+ * Checks that two logs with an entry of the same index and term agree up to that entry (Raft dissertation, figure 3.2).
+ * Compares the uncompacted overlap, from the end backwards.
  */
 import { index, type Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
@@ -28,7 +28,7 @@ function differ(a: Replica, b: Replica): string | null {
     if (left === null || right === null) return null;
     if (left === right) matching ||= at;
     else if (matching > 0) return `agree on entry ${matching}, but entry ${at} is of term ${left} here, ${right} there`;
-    // Below what both have committed there is nothing left that the committed log does not check.
+    // `CommittedLog` checks the entries that both have committed.
     if (matching > 0 && at < Math.min(a.commit, b.commit)) return null;
   }
   return null;

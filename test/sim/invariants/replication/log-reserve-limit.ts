@@ -1,6 +1,6 @@
 /**
- * What a node's leaders keep of their logs for followers on their way back is bounded, all together (F42); and none is refused its part, which
- * costs a follower another snapshot, while there is room for it. By what each has last said that it needs, not by the reserve's own sum.
+ * Checks the node-wide budget for log entries retained for catching-up followers. A request must be granted exactly if
+ * it fits, since a denial costs the follower another snapshot. Usage is summed independently.
  */
 import { LogReserve } from '../../../../src/raft/runtime/snapshot/log-reserve.js';
 import { before, standIn, withStandIns } from '../../common/spy.js';
@@ -8,7 +8,7 @@ import { before, standIn, withStandIns } from '../../common/spy.js';
 export class ReserveIsUsed {
   readonly #limitBytes: number;
   readonly #failed: (what: string) => void;
-  /** Of each process, by who keeps them. */
+  /** Granted bytes by reserve and holder. */
   readonly #keptBytes = new WeakMap<object, Map<object, number>>();
 
   constructor(limitBytes: number, failed: (what: string) => void) {
@@ -42,7 +42,7 @@ export class ReserveIsUsed {
     if (granted) kept.set(holder, bytes);
     if (granted === others + bytes <= this.#limitBytes) return;
     this.#failed(
-      `the reserve of logs: a leader is ${granted ? 'granted' : 'refused'} ${bytes} bytes, and others keep ${others} of ${this.#limitBytes}`,
+      `log reserve: ${granted ? 'granted' : 'denied'} ${bytes} bytes, and others keep ${others} of ${this.#limitBytes}`,
     );
   }
 }

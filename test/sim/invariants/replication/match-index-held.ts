@@ -1,26 +1,25 @@
 /**
- * What a leader believes that a follower has confirmed, that follower has: it may have been committed on its word. Only one
- * that got an old copy of its disk may have forgotten it (F26), and not for long where its leader stays: the first heartbeat
- * that names a commit index beyond its log finds it out.
+ * Checks that a follower holds all entries up to its leader's match index, since commits rely on that. A rolled-back
+ * follower is exempt only until a heartbeat carries a commit index beyond its log, which must expose the rollback.
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
 
-/** How often the follower is to be seen with a leader that it has just heard of, before it must have been found out. */
+/** Checks with recent leader contact after which a rollback must have been detected. */
 const LOOKS = 8;
 const HEARD_MS = 150;
 
 export interface ConfirmedIsHeldOptions {
-  /** It has got an old copy of its disk. */
+  /** True if the node's disk was rolled back. */
   readonly forgetful: (node: string) => boolean;
-  /** What is on its disk nobody answers for. */
+  /** True if the node's disk is corrupt or wiped. */
   readonly lost: (node: string) => boolean;
 }
 
 export class ConfirmedIsHeld implements Invariant {
-  readonly name = 'what was confirmed is held';
+  readonly name = 'match index is held';
   readonly #options: ConfirmedIsHeldOptions;
-  /** By follower: how often it was seen behind what its leader believes. */
+  /** By follower: the number of checks that found it behind its match index. */
   readonly #looks = new WeakMap<Replica, number>();
 
   constructor(options: ConfirmedIsHeldOptions) {
@@ -34,7 +33,7 @@ export class ConfirmedIsHeld implements Invariant {
         const node = leader.replica.nodeOf(id);
         const follower = state.replicas.find((view) => view.group === leader.group && view.node === node);
         if (follower === undefined || !this.#forgot(leader, follower, match)) continue;
-        return `${leader.node} counts on ${nameOf(leader.group)} up to ${match} being on ${node}, whose log ends at ${follower.replica.lastIndex}`;
+        return `${leader.node} has match ${match} for ${nameOf(leader.group)} on ${node}, whose log ends at ${follower.replica.lastIndex}`;
       }
     }
     return null;
@@ -44,7 +43,7 @@ export class ConfirmedIsHeld implements Invariant {
     const { damage, lastIndex, term } = replica;
     if (damage !== null || term !== leader.replica.term || match <= lastIndex || this.#options.lost(node)) return false;
     if (!this.#options.forgetful(node)) return true;
-    // The leader says no more of the commit index than what it believes the follower to have.
+    // The follower can only notice once it receives a commit index beyond its log.
     if (leader.replica.commit <= lastIndex || replica.leaderAgeMs() > HEARD_MS) return false;
     const looks = (this.#looks.get(replica) ?? 0) + 1;
     this.#looks.set(replica, looks);

@@ -1,13 +1,13 @@
 /**
- * A leader commits by counting replicas only entries of its own term (dissertation, section 3.6.2; F2). That an earlier one is
- * then overwritten takes three more elections, as in figure 3.7: this sees the first step.
+ * Checks that a leader commits by counting replicas only for entries of its own term (Raft dissertation, section
+ * 3.6.2). Actually losing an entry that way takes three more elections (figure 3.7).
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
 
 export class OwnTermCommits implements Invariant {
   readonly name = 'leaders commit in their own term';
-  /** Of leaders, as of the last look. */
+  /** Each leader's state at the previous check. */
   readonly #seen = new WeakMap<Replica, { readonly term: number; readonly commit: number }>();
 
   check({ changed }: ClusterState): string | null {

@@ -1,6 +1,6 @@
 /**
- * The power fails while a log begins a new segment, and the next process dies while it clears up after that. The third builds on what it finds: no
- * power cut may bring back what the two have left half done (F32). Chance hardly ever strikes twice within so few changes of a disk.
+ * Cuts power while the log starts a new segment, then kills the next process during its cleanup. Once a third process
+ * has recovered, no power cut may bring the half-finished segment back.
  */
 
 import type { SimRandom } from '../../../support/random.js';
@@ -11,13 +11,13 @@ import { carryOut, put, remove, send, shardsAtHand } from '../helpers/direct-req
 import { awaitOrder } from '../helpers/membership.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** A follower is sent what it lacks again, and so begins the segment again. */
+/** The leader resends the entry, so the follower starts the segment again in each round. */
 const ROUNDS = 3;
-/** Changes of the disk, from the making of a segment on, until something of it is durable; and until it is in use. */
+/** Disk operations from creating a segment until part of it is durable (3), or until it is in use (7). */
 const ROLL_CHANGES = [3, 3, 3, 7] as const;
-/** From its removal on: it takes a second one to make that durable. */
+/** Disk operations from its removal. The second one makes the removal durable. */
 const CLEARING_CHANGES = [1, 1, 1, 1, 0, 2] as const;
-/** Connections are made anew, and its disk may need 150 ms for each of several syncs. */
+/** Allows for reconnecting and several 150 ms syncs. */
 const DEATH_MS = 2_000;
 const POWER_CUTS = 3;
 
@@ -30,14 +30,14 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const { id, key, members } = random.pick(shards);
   const leader = cluster.node(leaderOf(cluster.replicas(), id)!.node);
   const node = random.pick(members.filter((member) => member !== leader));
-  // No segment has room for it.
+  // Too large for the current segment.
   void send(leader, put(key, SEGMENT_BYTES));
   for (let round = 0; round < ROUNDS; round++) if (!(await dieTwice(stage, node, random))) break;
-  if (await awaitOrder(stage, `${node.id} has died amid a new segment`))
-    await carryOut(stage, node, [remove(key)], 'after its deaths');
+  if (await awaitOrder(stage, `${node.id} crashed during a segment roll`))
+    await carryOut(stage, node, [remove(key)], 'after the crashes');
 }
 
-/** It runs again afterwards. False: it has begun no segment. */
+/** Leaves the node running. Returns false if it started no segment. */
 async function dieTwice({ until }: Stage, node: SimNode, random: SimRandom): Promise<boolean> {
   node.dieAmid(death('power-cut', random.int(1, random.pick(ROLL_CHANGES))));
   const died = await until(() => !node.up, DEATH_MS);
@@ -47,7 +47,7 @@ async function dieTwice({ until }: Stage, node: SimNode, random: SimRandom): Pro
   node.dieAmid(null);
   if (!diedAgain) return died;
   node.start();
-  // Its log has taken its first step, and nothing has come yet for which it would begin the segment again.
+  // Let the log take its first step, before the entry arrives again.
   await until(() => false, 0.01);
   for (let cut = 0; cut < POWER_CUTS; cut++) node.imaginePowerCut(random);
   return true;

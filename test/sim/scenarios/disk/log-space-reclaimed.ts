@@ -1,7 +1,7 @@
 /**
- * One shard is written to until many segments are full, while other groups are idle. What those still need must not keep all segments on the
- * disks. And where one of them wakes up and compacts its log just while that is copied, nothing that it has forgotten comes back.
- * The ordinary load writes too little for the one; and amid it no time passes while a segment is copied.
+ * Fills many log segments from one shard while other groups are idle. The idle groups' entries must not pin all
+ * segments on disk. If an idle group compacts while its entries are being copied, the compacted entries must not
+ * return.
  */
 import type { KvRequest } from '../../../../src/kv/api/index.js';
 import { RecordType, recordsOf } from '../../../../src/raft/log/segments/record-codec.js';
@@ -16,18 +16,18 @@ import { leaderOf } from '../../invariants/invariant.js';
 import { carryOut, put, remove, type ShardAtHand, send, shardsAtHand } from '../helpers/direct-requests.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** Under a lower limit an idle shard keeps too little to be copied in steps; under a higher one a busy shard never compacts. */
+/** Below this range an idle shard has too little to copy in several steps; above it a busy shard never compacts. */
 const LOG_BYTES = { min: 4_000, max: 20_000 };
 const FLOOD_SEGMENTS = 7;
-/** A step of copying is over after one of them, where steps are small. */
+/** One such entry fills a small copy step. */
 const SLEEPER_BYTES = 1_024;
-/** Twice what is needed and three segments may be wasted (segmented-log.ts); as many again for zeros ahead, and records of which only a part is needed. */
+/** The log may waste three segments; three more allow for zero fill and partly live records. */
 const WASTED_SEGMENTS = 6;
-/** The most that is around an entry which was written alone: a batch and a record. */
+/** Maximum batch and record overhead of an entry. */
 const AROUND_BYTES = 128;
-/** Many syncs of 150 ms. */
+/** Allows for many 150 ms syncs. */
 const TIDY_MS = 5_000;
-/** Until followers have applied what was written, and their rows have it: only that is compacted, and only with the next write. */
+/** Time for followers to apply the writes, so that the next write can compact them. */
 const SETTLE_MS = 200;
 
 export const busyAndIdle: Epilogue = { name: 'busy and idle', likelihood: 0.25, play };
@@ -41,7 +41,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
     return;
   await lull(stage, sleeper, random);
   const flood = Array.from({ length: FLOOD_SEGMENTS }, () => put(key, SEGMENT_BYTES));
-  // That a log is compacted goes to the disk with the write after that.
+  // A compaction is persisted with the following write.
   const done = await inRounds(stage, random.pick(members), [flood, [put(key, 10)], [remove(key)]]);
   for (const member of sleeper.members) {
     member.logTap = null;
@@ -61,8 +61,8 @@ async function inRounds(stage: Stage, node: SimNode, rounds: readonly (readonly 
 }
 
 /**
- * The shard's log is left with some small entries, beside one of the controller's, which keeps their segment when they are forgotten. As soon as
- * a log has copied the first of them, it slows down, and the shard gets a write that has it compact.
+ * Leaves small entries in the shard's log, next to a controller entry that keeps their segment alive. When a log copies
+ * the first of them, slows that log down and triggers a compaction of the shard.
  */
 async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: SimRandom): Promise<void> {
   const asked = random.pick(members);
@@ -80,14 +80,14 @@ async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: Sim
     node.logTap = (bytes, offset) => {
       if (!isBatchAt(bytes, offset) || copiesOf(id, bytes) !== 1) return;
       for (const member of members) member.logTap = null;
-      // A follower may hear only with the next heartbeat that the write is committed.
+      // A follower may not learn of the commit until the next heartbeat.
       node.slowLogDown(random.between(30, 60));
       stage.scheduler.after(0, () => void send(asked, compacting));
     };
   }
 }
 
-/** How many records of the batch are copies of the group's entries. */
+/** Counts the records in the batch that are copies of the group's entries. */
 function copiesOf(group: number, batch: Uint8Array): number {
   const records = [...recordsOf(Buffer.from(batch.buffer, batch.byteOffset, batch.length))];
   return records.filter((record) => record.type === RecordType.Moved && record.group === group).length;
@@ -98,7 +98,7 @@ async function givesSpaceBack({ fail, until }: Stage, node: SimNode, random: Sim
     fail(`the log of ${node.id} ${waste(node.logFiles(), random)}`);
 }
 
-/** In words; null: it is within bounds. */
+/** Describes excessive disk usage, or returns null. */
 function waste(files: DiskCopy, random: SimRandom): string | null {
   const usedBytes = [...files.values()].reduce((sum, file) => sum + file.length, 0);
   const beyondBytes = usedBytes - WASTED_SEGMENTS * SEGMENT_BYTES;

@@ -1,6 +1,6 @@
 /**
- * Some of a shard's disks are nearly full. It takes data as long as a majority has room; else only deletions, and reads go on (F36). Amid faults
- * disks fill one at a time, and nobody can tell who has heard of it.
+ * Marks some of a shard's disks as nearly full. It must accept puts exactly while a majority has space. Reads and
+ * deletes must always work.
  */
 import { shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -20,9 +20,9 @@ import {
 import { membersOf } from '../helpers/membership.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** Nodes tell each other every second, by clocks that may be slow. */
+/** Nodes report their disk status once a second, possibly on a slow clock. */
 const TOLD_MS = 1_300;
-/** Who waits for room asks again several times meanwhile. */
+/** Long enough for several retries. */
 const TIMEOUT_MS = 200;
 
 export const nearlyFull: Epilogue = { name: 'nearly full', likelihood: 0.07, play };
@@ -34,24 +34,24 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const { key, members } = shard;
   const hosts = members.map(({ id }) => id);
   if (!(await stage.until(() => areConnected(stage.network, hosts), CALM_LIMIT_MS)))
-    return stage.fail(`in a calm cluster members of ${shardName(shard.id)} are not connected`);
-  // On either side of the edge.
+    return stage.fail(`members of ${shardName(shard.id)} did not reconnect`);
+  // Test both sides of the threshold.
   const majority = Math.floor(members.length / 2) + 1;
   const withRoom = random.chance(0.7) ? majority - 1 : majority;
   const crowded = random.shuffle(members).slice(withRoom);
   for (const node of crowded) node.limitDisk(Number.POSITIVE_INFINITY, true);
   await stage.until(() => false, TOLD_MS);
-  const when = `with room on ${withRoom} of the ${members.length} disks of ${shardName(shard.id)}`;
+  const when = `with space on ${withRoom} of the ${members.length} disks of ${shardName(shard.id)}`;
   if (withRoom < majority) await takesNoData(stage, shard, crowded, when);
   const taken = withRoom < majority ? [] : [put(key, 10)];
   await carryOut(stage, random.pick(members), [...taken, get(key), remove(key)], when);
   for (const node of crowded) node.limitDisk(Number.POSITIVE_INFINITY);
-  // All are to hear of it before the next scene, too.
+  // Let the new status propagate before the next scenario.
   await stage.until(() => false, TOLD_MS);
-  await carryOut(stage, random.pick(members), [put(key, 10), remove(key)], 'with room again');
+  await carryOut(stage, random.pick(members), [put(key, 10), remove(key)], 'after freeing space');
 }
 
-/** Neither from who asks the leader nor from who asks another. */
+/** Checks that a put is rejected through every member. */
 async function takesNoData(
   stage: Stage,
   { id, key, members }: ShardAtHand,
@@ -59,9 +59,9 @@ async function takesNoData(
   when: string,
 ): Promise<void> {
   const outcomes = await awaited(stage, Promise.all(members.map((node) => send(node, put(key, 10), TIMEOUT_MS))));
-  // The controller may have given the shard a member with room meanwhile.
+  // The controller may have added a member with space in the meantime.
   const hosts = membersOf(stage, id);
   const withRoom = hosts.filter((host) => !crowded.some((node) => node.id === host));
   if (2 * withRoom.length > hosts.length) return;
-  if (outcomes?.some(({ kind }) => kind === 'stored')) stage.fail(`${when} a put is taken`);
+  if (outcomes?.some(({ kind }) => kind === 'stored')) stage.fail(`a put was accepted ${when}`);
 }

@@ -1,6 +1,6 @@
 /**
- * A leader writes several entries at once, and only the first reaches anybody before he is cut off. Back among the others he keeps that one
- * and loses the rest (section 3.5 of the dissertation): his log is cut amid what it wrote as one, and has to open like that (F34).
+ * A leader writes several entries in one log batch and replicates only the first before it is deposed. Its log is then
+ * truncated in the middle of that batch (Raft dissertation, section 3.5) and must still recover.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import { without } from '../../../support/raft-frames.js';
@@ -36,10 +36,10 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
     void send(node, put(Buffer.from(writer.key(`batch/${i}`)), node.raft.maxMessageBytes));
   const commit = (await overtake(stage, leader, writer, 'instead'))?.replica.commit ?? 0;
   network.filterRaft(null);
-  // Where the controller has given its place to another meanwhile, it gets nothing any more.
+  // The replica stops if the controller has replaced it in the meantime.
   if (!(await until(() => leader.replica.applied >= commit || leader.replica.stopped, CALM_LIMIT_MS)))
-    return fail(`${node.id} does not catch up with ${nameOf(id)}, which it has led: ${cluster.describe()}`);
+    return fail(`former leader ${node.id} did not catch up with ${nameOf(id)}: ${cluster.describe()}`);
   node.crash(random.pick(['kill', 'power-cut'] as const));
   node.start();
-  await awaitOrder(stage, `${node.id} has started with a log that was cut`);
+  await awaitOrder(stage, `${node.id} restarted with a truncated log`);
 }

@@ -1,7 +1,6 @@
 /**
- * A follower's engine takes nothing in for a while, and amid writes of the same keys its shard is verified. So a row is on its way into the
- * engine, waits before the mark, and waits behind it, with another value each: whoever applies must find the newest (F31), and the
- * verification the one of the mark. The first is judged by the invariants, for which replicas are equal at equal indexes.
+ * Verifies a shard while a follower's engine is stalled and one key is rewritten. Different values are then in flight,
+ * queued before the checkpoint and queued after it. Applying must see the newest, and verification the checkpoint's.
  */
 import type { SimEngine } from '../../../support/sim-engine-handle.js';
 import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
@@ -11,9 +10,9 @@ import { awaitOrder } from '../helpers/membership.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Epilogue } from '../scenario.js';
 
-/** Too large for the cache of rows, which would hide where they are found. */
+/** Too large for the row cache, which would hide where a row is read from. */
 const VALUE_BYTES = 4_200;
-/** Rows gather for 32 ms before they are written; and invariants look at states every 100 ms. */
+/** Longer than the 32 ms write batching delay and the 100 ms state comparison interval. */
 const REST_MS = 120;
 const MARK_MS = 1_000;
 
@@ -42,10 +41,10 @@ export const verifiedWhileStalled: Epilogue = {
     await write();
     engine.resume();
     if (!(await until(() => verification.over, CALM_LIMIT_MS)))
-      return fail('a verification goes on although no engine stalls any more');
-    // The controller evens out replicas at any time.
+      return fail('verification did not finish after the engine resumed');
+    // The controller may rebalance replicas at any time.
     if (!(await awaitOrder(stage, 'an engine has stalled'))) return;
-    // This node may still be at one that was asked for amid the faults.
+    // The node may still be running a verification from the fault phase.
     const wrong = verification.refused ? null : verification.verdict();
     if (wrong !== null && !verification.toBeRepeated) fail(`after an engine has stalled, ${wrong}`);
   },

@@ -1,6 +1,6 @@
 /**
- * All disks of a shard are full while a key's time runs out, so that it cannot commit that the key is gone. A second later nobody is told of it
- * all the same, by a read or a list (F64); and with room all goes on (F36).
+ * Lets a key expire while all disks of its shard are full, so the deletion cannot commit. Reads and lists must still
+ * stop returning it, and the shard must recover once there is space.
  */
 import type { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { SIM_EPOCH_MS } from '../../../support/clock.js';
@@ -9,13 +9,13 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import { awaited, carryOut, contextOf, get, put, remove, send, shardsAtHand } from '../helpers/direct-requests.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** Longer than it takes to write the key, on disks that need 150 ms for each sync. */
+/** Longer than the write takes on disks with 150 ms syncs. */
 const TTL_MS = 600;
-/** README: "gone within a second of its time". */
+/** The documented limit: a key is gone within a second of its expiry. */
 const GONE_MS = 1_000;
-/** Where any clock is further from true time nobody can tell when that is. */
+/** The scenario is skipped if any clock is off by more than this. */
 const CLOCKS_OFF_MS = 100;
-/** More than a log has set aside for what is to come. */
+/** More than the log has preallocated. */
 const FILLER_BYTES = 10_000;
 const TIMEOUT_MS = 200;
 
@@ -27,19 +27,19 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const { key, members, otherKey } = random.pick(shards);
   const asked = random.pick(members);
   if (!(await carryOut(stage, asked, [put(key, 10, TTL_MS)], 'in calm'))) return;
-  // Only now it shows what the leader stamps with.
+  // Only a write reveals the leader's timestamps.
   if (!keepsTime(stage)) return;
-  // What a log gives back somebody else takes.
+  // Keep the disk full even if the log frees space.
   for (const node of members) node.limitDisk(Number.NEGATIVE_INFINITY);
   void send(asked, put(otherKey, FILLER_BYTES), TIMEOUT_MS);
   await stage.until(() => false, TTL_MS + GONE_MS + 3 * CLOCKS_OFF_MS);
   const told = keepsTime(stage) ? await awaited(stage, Promise.all(members.map((node) => toldAt(node, key)))) : null;
-  for (const how of told?.flat() ?? []) stage.fail(`more than ${GONE_MS} ms after its time a key is ${how}`);
+  for (const how of told?.flat() ?? []) stage.fail(`a key was ${how} more than ${GONE_MS} ms after it expired`);
   for (const node of members) node.limitDisk(Number.POSITIVE_INFINITY);
-  await carryOut(stage, asked, [remove(otherKey), get(key)], 'with room again');
+  await carryOut(stage, asked, [remove(otherKey), get(key)], 'after freeing space');
 }
 
-/** Those of the nodes, and what shards take for the time, which never goes back. */
+/** True if all wall clocks are accurate and no shard's clock is ahead. */
 function keepsTime({ cluster, scheduler }: Stage): boolean {
   const trueMs = SIM_EPOCH_MS + scheduler.nowMs;
   const isTrue = ({ clock }: SimNode): boolean => Math.abs((clock?.wallMs() ?? trueMs) - trueMs) <= CLOCKS_OFF_MS;
@@ -50,7 +50,7 @@ function keepsTime({ cluster, scheduler }: Stage): boolean {
   );
 }
 
-/** The ways in which this node says that the key is there. */
+/** Describes the requests to this node that return the key. */
 async function toldAt(node: SimNode, key: Buffer): Promise<readonly string[]> {
   const range = { start: key, end: Buffer.concat([key, Buffer.alloc(1)]), limit: 1, keysOnly: true };
   const [read, list] = await Promise.all([

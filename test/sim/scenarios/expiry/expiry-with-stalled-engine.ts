@@ -1,6 +1,6 @@
 /**
- * A key goes when its time has come, also where its row was still on its way into the engine while the leader looked for what is due (F64).
- * Under load the next key that is due covers up for one that was overlooked: here it is the last that anybody writes.
+ * Checks that a key expires even if its row had not reached the engine when the leader scanned for expired keys. It is
+ * the last write, so no later expiry can trigger the scan that would hide the bug.
  */
 import { keyAfter, recordKey } from '../../../../src/kv/store/format/key-layout.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
@@ -11,9 +11,9 @@ import { unharmedMap } from '../helpers/healthy-map.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
 const TTL_MS = [100, 300] as const;
-/** Shards look for what is due ten times a second. */
+/** Longer than the 100 ms expiry scan interval. */
 const LOOKED_MS = 120;
-/** Where clocks are wrong a key may live for longer. */
+/** Generous, because clock faults can delay expiry. */
 const GONE_MS = 30_000;
 
 export const lateRows: Epilogue = {
@@ -30,13 +30,13 @@ export const lateRows: Epilogue = {
     const engine = leader.replica.engine as SimEngine;
     const client = clientOf(stage, map, random);
 
-    // A lock that is given back leaves the leader something to look for, and nothing to find. It waits for its engine first.
+    // A deleted key with a TTL triggers a scan that finds nothing. That scan waits for the stalled engine.
     const ttl = random.int(...TTL_MS);
     const released = client.put(lock, 'held', { ttl }).then(() => {
       engine.stall();
       return client.delete(lock);
     });
-    await done(stage, 'taking a lock and giving it back', released);
+    await done(stage, 'acquiring and releasing a lock', released);
     await until(() => false, ttl + LOOKED_MS);
     await done(stage, `a write of ${key}`, client.put(key, 'brief', { ttl: random.int(...TTL_MS) }));
     engine.resume();
@@ -45,7 +45,7 @@ export const lateRows: Epilogue = {
     await until(() => false, LOOKED_MS);
     const keepers = (): string[] => keepersOf(stage, shard.id, key);
     if (!(await until(() => keepers().length === 0, GONE_MS)))
-      fail(`${shardName(shard.id)} on ${keepers()} keeps ${key}, which was to live for less than a second`);
+      fail(`${shardName(shard.id)} on ${keepers()} still stores ${key}, despite a TTL under 1 s`);
   },
 };
 

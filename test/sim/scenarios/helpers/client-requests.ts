@@ -1,4 +1,4 @@
-/** How an epilogue has clients ask for something, and waits for what comes of it. */
+/** Helpers for sending client requests from a scenario and waiting for their results. */
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
 import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -7,7 +7,7 @@ import type { Stage } from '../scenario.js';
 
 /** Enough for several elections. */
 export const PATIENCE_MS = 20_000;
-/** Of so many names a dozen are in a shard that has a twentieth of the slots. */
+/** Enough candidates for a shard with 5% of the slots to own a dozen. */
 const NAMES = 300;
 
 export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id }) => `http://${id}:80`);
@@ -15,7 +15,7 @@ export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id })
 export const clientOf = ({ http }: Stage, map: ShardMap, random: SimRandom): QuorateClient =>
   http.client({ endpoints: endpointsOf(map), timeoutMs: PATIENCE_MS, direct: false, random });
 
-/** So many keys of the shard; fewer where it has hardly any slots. */
+/** Returns `count` keys that the shard owns, or fewer if it has very few slots. */
 export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, count: number): string[] {
   const keys: string[] = [];
   for (let i = 0; i < NAMES && keys.length < count; i++)
@@ -23,13 +23,13 @@ export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, cou
   return keys;
 }
 
-/** Lets time go by until `what` is done. undefined: it is not, and the run has failed. */
+/** Advances time until `work` resolves. Fails the run and returns undefined if it rejects or times out. */
 export async function done<T>({ until, fail }: Run, what: string, work: Promise<T>): Promise<T | undefined> {
   const results: T[] = [];
   work.then(
     (result) => results.push(result),
-    (error: Error) => fail(`${what} has failed: ${error.message}`),
+    (error: Error) => fail(`${what} failed: ${error.message}`),
   );
-  if (!(await until(() => results.length > 0, CALM_LIMIT_MS))) fail(`${what} has no end`);
+  if (!(await until(() => results.length > 0, CALM_LIMIT_MS))) fail(`${what} timed out`);
   return results[0];
 }

@@ -1,6 +1,6 @@
 /**
- * A driver of members remembers for ten minutes which nodes have failed it, and reads its settings when its office begins. So a scene that
- * counts on either has the controller change its leader first.
+ * Restarts the controller's drivers by changing its leader. The membership driver reads its settings at startup and
+ * remembers failed nodes for ten minutes, so some scenarios need a fresh one.
  */
 import type { NodeId } from '../../../../src/raft/index.js';
 import { CONTROLLER_GROUP, DRIVER_DEFAULTS } from '../../../../src/shardctrl/index.js';
@@ -10,12 +10,12 @@ import { leaderNodeOf, membersOf } from './membership.js';
 
 const HAND_OVER_MS = 3_000;
 
-/** On none of the nodes `not`. False: it has not come about. */
+/** Gives the controller a new leadership on a node outside `not`. Returns false if that fails. */
 export async function beginOffice(run: Run, not: readonly (NodeId | undefined)[] = []): Promise<boolean> {
   const others = (): readonly NodeId[] =>
     membersOf(run, CONTROLLER_GROUP).filter((node) => node !== leaderNodeOf(run, CONTROLLER_GROUP));
   const heir = (): NodeId | undefined => others().find((node) => !not.includes(node));
-  // Where only he will do who has it, it goes there and back.
+  // If only the current leader qualifies, transfer away and back.
   if (heir() === undefined && !(await handTo(run, others()[0]))) return false;
   return handTo(run, heir());
 }
@@ -28,8 +28,8 @@ async function handTo(run: Run, heir: NodeId | undefined): Promise<boolean> {
 }
 
 /**
- * Offices that begin meanwhile wait only so long for a newcomer: half a minute would be most of what a scene costs. None of them
- * outlasts `scene`.
+ * Shortens the learner timeout for drivers started during `body`, since the default of 30 s is expensive to simulate.
+ * Replaces the driver afterwards.
  */
 export async function withPatience(run: Run, patienceMs: number, scene: () => Promise<void>): Promise<void> {
   const { learnerTimeoutMs } = DRIVER_DEFAULTS;

@@ -1,4 +1,4 @@
-/** How others go on without somebody who takes himself for the leader, and has no time to doubt it. */
+/** Helpers for replacing a leader without letting it notice. */
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { without } from '../../../support/raft-frames.js';
 import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
@@ -10,16 +10,15 @@ const ELECTION_MS = 5_000;
 
 export interface Absence {
   readonly absent: ReplicaView;
-  /** Lets him go on. He hears nothing of his group until the network's filter is changed. */
+  /** Resumes the old leader. It receives nothing from its group until the Raft filter is changed. */
   readonly end: () => void;
 }
 
-/** The node hears nothing of that group until the network's filter is changed. */
+/** Drops the group's messages to the node until the Raft filter is changed. */
 export function deafen({ network }: Stage, node: NodeId, group: GroupId): void {
   network.filterRaft((frame, _from, to) => (to === node ? without(frame, group, () => true) : frame));
 }
 
-/** The leader's process stands still. */
 export function standStill(stage: Stage, { id, leader }: WholeShard): Absence {
   const clock = stage.cluster.node(leader.node).clock!;
   deafen(stage, leader.node, id);
@@ -27,7 +26,7 @@ export function standStill(stage: Stage, { id, leader }: WholeShard): Absence {
   return { absent: leader, end: () => clock.resume() };
 }
 
-/** The others elect one of them, who takes a write of that name. null: they have not got so far. */
+/** Waits for a successor and writes the named key through it. Returns the successor, or null on failure. */
 export async function overtake(
   { cluster, until }: Stage,
   absent: ReplicaView,

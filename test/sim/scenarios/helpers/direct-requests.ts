@@ -1,4 +1,4 @@
-/** What scenes about disks begin with: shards whose members are all well, keys of each, and requests that are waited for. */
+/** Sends key requests directly to a node's service, bypassing the client and HTTP. */
 import type { KvOutcome, KvRequest } from '../../../../src/kv/api/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { Run } from '../../cluster/run-context.js';
@@ -9,16 +9,16 @@ import { unharmedMap } from './healthy-map.js';
 export interface ShardAtHand {
   readonly id: number;
   readonly members: readonly SimNode[];
-  /** Nobody else uses these. */
+  /** Keys that the workload does not use. */
   readonly key: Buffer;
   readonly otherKey: Buffer;
 }
 
-/** Many times what an election takes, on disks that need 150 ms for each sync. */
+/** Several elections on disks with 150 ms syncs. */
 export const PATIENCE_MS = 10_000;
 const KEYS = Array.from({ length: 100 }, (_, i) => Buffer.from(`at-hand/${i}`));
 
-/** None where any disk of the cluster has come to harm. */
+/** Returns each shard with two of its keys, or nothing if any node is unhealthy. */
 export function shardsAtHand(run: Run): readonly ShardAtHand[] {
   const { cluster } = run;
   const shards = unharmedMap(run)?.shards ?? [];
@@ -46,16 +46,19 @@ export const get = (key: Buffer): KvRequest => ({
 
 export const contextOf = (timeoutMs: number) => ({ timeoutMs, noForward: false, requestId: 'epilogue' });
 
-/** Nothing comes of it where the node dies meanwhile. */
+/** Never settles if the node dies. */
 export function send(node: SimNode, request: KvRequest, timeoutMs = PATIENCE_MS): Promise<KvOutcome> {
   return new Promise((resolve) => node.clock!.run(() => node.node!.kv.execute(request, contextOf(timeoutMs), resolve)));
 }
 
-/** Lets time go by until it is there. null: something is violated. */
+/** Advances time until the promise resolves. Returns null if the run fails. */
 export const awaited = async <T>(run: Run, answer: Promise<T>): Promise<T | null> =>
-  (await done(run, 'a request of an epilogue', answer)) ?? null;
+  (await done(run, 'a scenario request', answer)) ?? null;
 
-/** One after the other. An office may change hands also in calm: what is then left in doubt is sent again. False: the run has failed. */
+/**
+ * Sends the requests in order, retrying an unknown outcome once because leadership can change even without faults.
+ * Returns false if the run fails.
+ */
 export async function carryOut(
   run: Run,
   node: SimNode,
@@ -67,7 +70,7 @@ export async function carryOut(
       let outcome = await send(node, request);
       if (outcome.kind === 'failed' && outcome.error.code === 'outcome_unknown') outcome = await send(node, request);
       if (outcome.kind !== 'failed') continue;
-      run.fail(`${when} ${node.id} refuses a ${request.kind}: ${outcome.error.detail}`);
+      run.fail(`${node.id} rejected a ${request.kind} ${when}: ${outcome.error.detail}`);
       return false;
     }
     return true;

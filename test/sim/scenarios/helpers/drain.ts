@@ -1,6 +1,6 @@
 /**
- * A drain that has been taken ends, and leaves nothing on the node's disk (F24): also where the node takes a while to learn for certain
- * that its last replica is wanted no more, and answers all along.
+ * Drains a node and checks that it is removed with an empty disk, even if it is slow to confirm the removal of its last
+ * replica.
  */
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
@@ -12,16 +12,16 @@ import { CALM_LIMIT_MS, type Run } from '../../cluster/run-context.js';
 import { isAllWell, MEMBERS_MIN, mapOf, order } from './membership.js';
 
 const LEARNS_LATE = 0.6;
-/** The driver looks once a second whether a node can go. */
+/** Longer than the 1 s interval at which the driver checks whether the node can be removed. */
 const LATE_MS = 1_500;
 
-/** Without any one of its nodes all groups can be as large as they are. */
+/** True if every group can keep its size with one node fewer. */
 export function canSpareANode(run: Run): boolean {
   const { nodes, shards } = mapOf(run);
   return isAllWell(run) && nodes.length > Math.max(MEMBERS_MIN, ...shards.map(({ members }) => members.length));
 }
 
-/** `watch` is called again and again meanwhile. */
+/** Calls `watch` repeatedly during the drain. */
 export async function drain(run: Run, id: NodeId, random: SimRandom, watch = (): void => {}): Promise<void> {
   const { cluster, fail, network, until } = run;
   if ((await order(run, (admin) => admin.removeNode({ id }, TIMEOUT_MS))) === null) return;
@@ -32,12 +32,12 @@ export async function drain(run: Run, id: NodeId, random: SimRandom, watch = ():
   }, CALM_LIMIT_MS);
   forget();
   network.clearRpcDelays();
-  if (!hasLeft) return fail(`the drain of ${id} does not end: ${cluster.describe()}`);
+  if (!hasLeft) return fail(`the drain of ${id} did not finish: ${cluster.describe()}`);
   if (!(await until(() => cluster.node(id).engines.length === 0, CALM_LIMIT_MS)))
-    fail(`${id} was there all along, and has left with ${cluster.node(id).engines.join(', ')} on its disk`);
+    fail(`${id} was removed with ${cluster.node(id).engines.join(', ')} still on its disk`);
 }
 
-/** Questions to the controller are late from the moment in which anybody has a map that gives the node nothing. The answer calls it off. */
+/** Delays controller requests as soon as any map shows the node without replicas. Returns a cancel function. */
 function holdUpLastWord({ cluster, network }: Run, id: NodeId): () => void {
   const isEmptied = (map: ShardMap): boolean =>
     groupsOf(map).every(([, { members }]) => members.every(({ node }) => node !== id));

@@ -1,4 +1,4 @@
-/** Where a scene takes a member away, or holds it up, all others must be there: it is played on shards that lack nothing. */
+/** Finds shards with all members running, for scenarios that take one member away. */
 import type { ShardMap } from '../../../../src/shardctrl/index.js';
 import type { Run } from '../../cluster/run-context.js';
 import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
@@ -9,7 +9,7 @@ export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slo
   readonly followers: readonly ReplicaView[];
 }
 
-/** Those that have slots, and so many members at least. None where a disk of the cluster has been harmed. */
+/** Returns the shards that have slots, a leader and enough members, or nothing if any node is unhealthy. */
 export function wholeShards(run: Run, membersMin: number): readonly WholeShard[] {
   const shards = unharmedMap(run)?.shards ?? [];
   const views = run.cluster.replicas();

@@ -1,12 +1,12 @@
-/** What it takes to see a write repeated after what was remembered of it has gone (F50). */
+/** Helpers for retrying a write after its idempotency record has expired. */
 import type { HttpSend } from '../../../../src/kv/client/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/store/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { Stage } from '../scenario.js';
 
 /**
- * All nodes' machines have slept for longer than answers are remembered; the answer says for how long. That is wall clocks that have gone on
- * while the monotonic ones have not, and so it takes no simulated time. A node that starts afterwards knows nothing of it.
+ * Simulates suspending all hosts for longer than idempotency records live, and returns the duration. Only the wall
+ * clocks jump, so no simulated time passes. A node started afterwards does not get the jump.
  */
 export function sleepLong({ cluster }: Stage, random: SimRandom): number {
   const sleptMs = Math.round(IDEMPOTENCY_TTL_MS * random.between(1.2, 6));
@@ -14,7 +14,7 @@ export function sleepLong({ cluster }: Stage, random: SimRandom): number {
   return sleptMs;
 }
 
-/** A client's line, on which the first answer that a write was carried out does not arrive. */
+/** A client connection that withholds the first successful response to a PUT. */
 export class HangingLine {
   readonly #http: Stage['http'];
   #breakOff: ((error: Error) => void) | null = null;
@@ -23,7 +23,7 @@ export class HangingLine {
     this.#http = http;
   }
 
-  /** The write has been carried out. */
+  /** True once the write was applied. */
   get hasHung(): boolean {
     return this.#breakOff !== null;
   }
@@ -36,7 +36,7 @@ export class HangingLine {
     });
   };
 
-  /** The client learns that there will be no answer. */
+  /** Fails the withheld request. */
   breakOff(): void {
     this.#breakOff?.(new Error('connection reset'));
   }

@@ -1,4 +1,4 @@
-/** A node that has no replica of a shard knows of its leader only what it is told. Clients that know no other node depend on that. */
+/** Sends requests through a node that has no replica of the shard and so depends on leader hints. */
 import type { HttpRequest } from '../../../../src/kv/client/index.js';
 import type { ShardEntry } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -8,11 +8,11 @@ import { unharmedMap } from './healthy-map.js';
 
 export interface Outsider {
   readonly node: string;
-  /** It can do without one of its members. */
+  /** A shard that tolerates a failure. */
   readonly shard: ShardEntry;
 }
 
-/** null: there is none. */
+/** Picks a shard and a node outside it, or returns null. */
 export function drawOutsider(stage: Stage, random: SimRandom): Outsider | null {
   const map = unharmedMap(stage);
   if (map === null) return null;
@@ -25,8 +25,8 @@ export function drawOutsider(stage: Stage, random: SimRandom): Outsider | null {
 }
 
 /**
- * One request for each key, all at once and without a client that would try again, or elsewhere: the node has to bring each to a good end by
- * itself. False: it has not, and the run has failed.
+ * Sends one request per key concurrently, without client retries, so the node must find the leader itself. Fails the
+ * run and returns false on any error.
  */
 export async function askOnce(
   stage: Stage,

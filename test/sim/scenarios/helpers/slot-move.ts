@@ -1,4 +1,4 @@
-/** One slot with a few keys in it, and another shard for it to go to: the smallest plan there is. */
+/** Helpers for the smallest possible plan: moving one slot with a few keys. */
 import { containsSlot, formatSlots, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
@@ -14,7 +14,7 @@ export interface SlotMove {
   readonly to: number;
 }
 
-/** Writes the keys. null: there are no two shards for it, or a write has failed. */
+/** Picks two shards and writes the keys. Returns null if there are too few shards or a write fails. */
 export async function prepareMove(
   stage: Stage,
   random: SimRandom,
@@ -29,18 +29,18 @@ export async function prepareMove(
   return { slot: writer.slot, from: from.id, to: to.id };
 }
 
-/** False: the controller has not taken it. */
+/** Returns false if the controller rejects the move. */
 export function beginMove(stage: Stage, { slot, to }: SlotMove, rateBytes: number | null): Promise<boolean> {
   const rate = rateBytes === null ? {} : { max_rate_bytes: rateBytes };
   const order = { slots: formatSlots([[slot, slot]]), to: shardName(to), dry_run: false, max_pause_ms: TIMEOUT_MS };
   return ask(stage, (admin) => [admin.move({ ...order, ...rate }, TIMEOUT_MS)]);
 }
 
-/** Nothing is in its way, so it must come about. */
+/** Waits for the move to finish, or fails the run. */
 export async function untilMoved({ cluster, until, fail }: Stage, { slot, to }: SlotMove): Promise<boolean> {
   const isThere = (): boolean =>
     newestMap(cluster.nodes)!.shards.some(({ id, slots }) => id === to && containsSlot(slots, slot));
   const moved = await until(() => isThere() && cluster.inOrder(), CALM_LIMIT_MS);
-  if (!moved) fail(`slot ${slot} does not get to ${shardName(to)}: ${cluster.describe()}`);
+  if (!moved) fail(`slot ${slot} did not move to ${shardName(to)}: ${cluster.describe()}`);
   return moved;
 }

@@ -1,12 +1,12 @@
-/** A client that gives a scene something to be about: a few keys, all in one slot. What comes of them is for others to judge. */
+/** Writes keys into a single slot, as test data for a scenario. */
 import type { PutOptions } from '../../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { Stage } from '../scenario.js';
 
-/** Many times what a disk needs that takes 150 ms for each sync. */
+/** Ample for disks with 150 ms syncs. */
 const TIMEOUT_MS = 2_000;
-/** Of these some are in any shard that has more than a few slots. */
+/** Enough hash tags for all but the smallest shards to own one. */
 const TAGS: readonly string[] = Array.from({ length: 300 }, (_, i) => `{scene${i}}`);
 
 export class SlotWriter {
@@ -15,7 +15,7 @@ export class SlotWriter {
   readonly #random: SimRandom;
   readonly #tag: string;
 
-  /** null: it finds no name for any of these slots. */
+  /** Returns a writer for one of the slots, or null if no hash tag maps to them. */
   static into(stage: Stage, slots: SlotRanges, random: SimRandom): SlotWriter | null {
     const tag = TAGS.find((name) => containsSlot(slots, slotOfKey(Buffer.from(name))));
     return tag === undefined ? null : new SlotWriter(stage, tag, random);
@@ -32,7 +32,7 @@ export class SlotWriter {
     return `${this.#tag}${name}`;
   }
 
-  /** False: it was not acknowledged, as when the office changes hands just now. */
+  /** Returns false if the write is not acknowledged, for example during a leader change. */
   async put(asked: string, name: string, sizeBytes: number, options: PutOptions = {}): Promise<boolean> {
     const { http, until } = this.#stage;
     const random = this.#random;

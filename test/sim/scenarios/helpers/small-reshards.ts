@@ -1,4 +1,4 @@
-/** Plans that cost next to nothing: new shards get a hundredth each of what one shard has, and no other takes part. */
+/** Cheap reshards, in which each new shard takes 1% of the largest shard's slots. */
 import type { ReshardRequest } from '../../../../src/kv/api/index.js';
 import { type ControllerStateMachine, countSlots, type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import { WEIGHT_MIN } from '../../../../src/shardctrl/planner/reshard-spec.js';
@@ -14,13 +14,11 @@ export const controllerOf = ({ cluster }: Stage): ControllerStateMachine | undef
 const namesBySize = ({ shards }: ShardMap): string[] =>
   [...shards].sort((a, b) => countSlots(b.slots) - countSlots(a.slots)).map(({ id }) => shardName(id));
 
-/** The one with the most slots. */
 export const largestShard = (map: ShardMap): string => namesBySize(map)[0]!;
 
-/** All shards but that one. */
 export const bystanders = (map: ShardMap): string[] => namesBySize(map).slice(1);
 
-/** False: it was not begun, or the run has failed. */
+/** Adds `count` small shards. Returns false if that is rejected or the run fails. */
 export async function splitOff(stage: Stage, map: ShardMap, count: number, maxPauseMs: number): Promise<boolean> {
   const retired = controllerOf(stage)?.retired();
   if (retired === undefined) return false;
@@ -30,13 +28,13 @@ export async function splitOff(stage: Stage, map: ShardMap, count: number, maxPa
   return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms: maxPauseMs, dry_run: false });
 }
 
-/** False likewise. */
+/** Runs a reshard to completion. Returns false if it is rejected or the run fails. */
 export async function reshard(stage: Stage, request: ReshardRequest): Promise<boolean> {
   const { cluster, fail, until } = stage;
   if (!(await ask(stage, (admin) => [admin.reshard(request, TIMEOUT_MS)]))) return false;
   const isDone = (): boolean =>
     newestMap(cluster.nodes)!.shards.length === request.shards && cluster.planOver() && cluster.inOrder();
   if (await until(isDone, CALM_LIMIT_MS)) return true;
-  fail(`a reshard to ${request.shards} by ${request.by ?? 'slots'} is not carried out: ${cluster.describe()}`);
+  fail(`reshard to ${request.shards} by ${request.by ?? 'slots'} did not complete: ${cluster.describe()}`);
   return false;
 }

@@ -1,6 +1,6 @@
 /**
- * A leader loses its office with a write of its own client that all members have and nobody has confirmed, and is elected again. It repeats the write
- * into the log that holds the first attempt: that one stays as it is, and the write counts once (F30, F50). Amid faults mostly another member wins.
+ * Deposes a leader with a replicated but uncommitted write, then re-elects it. It retries the write into the log that
+ * holds the first attempt. That entry must stay unchanged, and the write must take effect once.
  */
 
 import type { KvRequest } from '../../../../src/kv/api/index.js';
@@ -12,9 +12,9 @@ import { awaited, send } from '../helpers/direct-requests.js';
 import { type WholeShard, wholeShards } from '../helpers/healthy-shards.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** Several election timeouts. The controller may take the shard from this node meanwhile: then neither step comes about. */
+/** Several election timeouts. Either step may time out if the controller moves the replica. */
 const STEP_MS = 6_000;
-/** Too large for Node's pool of buffers: only a command with memory of its own enters the log without a copy (`EntryBlocks`). */
+/** Too large for Node's buffer pool, so the command enters the log without being copied. */
 const VALUE_BYTES = 32 * 1024;
 
 export const reElectedLeader: Epilogue = {
@@ -30,11 +30,11 @@ export const reElectedLeader: Epilogue = {
     await deposeAndElect(stage, shard);
     const outcome = await awaited(stage, answer);
     if (outcome !== null && outcome.kind !== 'stored')
-      stage.fail(`a key that a leader created across two of its terms is answered ${JSON.stringify(outcome)}`);
+      stage.fail(`a create retried across two terms returned ${JSON.stringify(outcome)}`);
   },
 };
 
-/** Only a write with an idempotency key is repeated. Applied twice, this one would find the key there. */
+/** The idempotency key allows the retry, and the condition would fail if the write were applied twice. */
 const creation = (key: string): KvRequest => ({
   kind: 'put',
   key: Buffer.from(key),

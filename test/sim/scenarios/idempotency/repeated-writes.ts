@@ -1,6 +1,6 @@
 /**
- * A write of each outcome is made, and all of them again, when the key is no longer as most of them found it: each gets its first answer (F50).
- * Amid faults an answer has to be lost for that, which befalls the rarer outcomes in few seeds.
+ * Performs a write with each possible outcome, then repeats them all with the same idempotency keys after the key has
+ * changed. Each must return its original response.
  */
 import { type QuorateClient, QuorateError } from '../../../../src/kv/client/index.js';
 import { clientOf, done } from '../helpers/client-requests.js';
@@ -33,7 +33,7 @@ export const repeatedWrites: Epilogue = {
     const again = first && (await done(stage, 'repeating these writes', answersOf(client)));
     client.close();
     const other = again?.findIndex((answer, i) => answer !== first?.[i]) ?? -1;
-    if (other >= 0) stage.fail(`a repeated write is answered ${again?.[other]}, before ${first?.[other]}`);
+    if (other >= 0) stage.fail(`a repeated write returned ${again?.[other]}, originally ${first?.[other]}`);
   },
 };
 

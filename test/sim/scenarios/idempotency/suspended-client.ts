@@ -1,6 +1,6 @@
 /**
- * A write is carried out, and before its client hears of it the client's machine sleeps, or its process stands still, for longer than answers
- * are remembered. Somebody else writes the key meanwhile. Whatever the client says when it goes on, that value stays (F50).
+ * Suspends or pauses a client between a write and its response, for longer than idempotency records live. Another
+ * client overwrites the key. The first client must not retry its write when it resumes.
  */
 import { type ClientClock, OutcomeUnknown, QuorateClient } from '../../../../src/kv/client/index.js';
 import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
@@ -9,7 +9,7 @@ import { unharmedMap } from '../helpers/healthy-map.js';
 import { HangingLine, sleepLong } from '../helpers/long-suspend.js';
 import type { Epilogue } from '../scenario.js';
 
-/** Else it is only its process that stands still, and the monotonic clock goes on. */
+/** Probability of a host suspend. Otherwise the process is paused and its monotonic clock advances. */
 const SLEEPS = 0.8;
 
 export const sleepingClient: Epilogue = {
@@ -33,16 +33,16 @@ export const sleepingClient: Epilogue = {
     const key = `asleep/${random.int(0, 999)}`;
 
     const first = sleeper.put(key, 'first').catch((error: Error) => {
-      if (!(error instanceof OutcomeUnknown)) fail(`a write that may have been carried out ends in: ${error.message}`);
+      if (!(error instanceof OutcomeUnknown)) fail(`a write with an unknown outcome failed with: ${error.message}`);
     });
-    if (!(await until(() => line.hasHung, CALM_LIMIT_MS))) return fail(`in a calm cluster ${key} is not written`);
+    if (!(await until(() => line.hasHung, CALM_LIMIT_MS))) return fail(`the write of ${key} timed out`);
     missedMs = sleepLong(stage, random);
-    await done(stage, 'a write after a long sleep', other.put(key, 'second'));
+    await done(stage, 'a write after a long suspend', other.put(key, 'second'));
     line.breakOff();
     const read = first.then(() => other.get(key));
-    const found = await done(stage, 'a read after a long sleep', read);
+    const found = await done(stage, 'a read after a long suspend', read);
     if (found !== undefined && `${found?.value}` !== 'second')
-      fail(`${key} is "${found?.value}": a client that was away for ${missedMs} ms has undone a later write`);
+      fail(`${key} is "${found?.value}": a client suspended for ${missedMs} ms overwrote a later write`);
     sleeper.close();
     other.close();
   },

@@ -1,6 +1,6 @@
 /**
- * All machines have slept for long, and a write comes before leaders have heard from anybody what time it is. Its answer is lost, stamps jump,
- * and the client repeats it seconds later: it has one effect (F50). Amid faults no stamp jumps by anything like the life of an idempotency key.
+ * Sends a write after a long suspend of all hosts, before the leader has fresh clock samples. The response is lost,
+ * timestamps jump past the lifetime of an idempotency record, and the client retries. The write must take effect once.
  */
 import { QuorateClient } from '../../../../src/kv/client/index.js';
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
@@ -11,9 +11,9 @@ import { unharmedMap } from '../helpers/healthy-map.js';
 import { HangingLine, sleepLong } from '../helpers/long-suspend.js';
 import type { Epilogue } from '../scenario.js';
 
-/** For so long nobody is asked for the time. */
+/** How long node heartbeats, which carry the clock samples, are delayed. */
 const UNASKED_MS = [300, 1_000] as const;
-/** Nodes greet each other every second. */
+/** Longer than the 1 s node heartbeat interval. */
 const GREETED_MS = 1_100;
 
 export const writeUponWaking: Epilogue = {
@@ -36,9 +36,9 @@ export const writeUponWaking: Epilogue = {
       if (line.hasHung) line.breakOff();
       else scheduler.after(GREETED_MS, breakOff);
     });
-    const stored = await done(stage, 'a write after a long sleep', client.put(key, 'once'));
+    const stored = await done(stage, 'a write after a long suspend', client.put(key, 'once'));
     client.close();
     if (stored !== undefined && stored.version !== 1)
-      fail(`${key} was written once, by a client that had to repeat it, and has version ${stored.version}`);
+      fail(`${key} has version ${stored.version} after one retried write`);
   },
 };

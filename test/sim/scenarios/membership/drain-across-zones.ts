@@ -1,6 +1,6 @@
 /**
- * Nodes come to stand in two zones, or on two hosts, and one is drained. For one of its replicas there is a single place away from those
- * that stay: beside the node that goes, and on the one that carries most. No successor stands closer to the others than it has to.
+ * Splits the nodes into two zones or hosts and drains one. For one replica, the only destination outside the remaining
+ * members' zone is the most loaded node. Failure domains must take priority over load.
  */
 
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
@@ -20,14 +20,14 @@ type Label = 'host' | 'zone';
 async function play(stage: Stage, random: SimRandom): Promise<void> {
   if (!canSpareANode(stage)) return;
   const shard = mapOf(stage).shards[0]!.id;
-  // One place is no choice.
+  // The planner needs at least two destinations to choose from.
   if (strangersTo(stage, shard).length < 2) {
     if (!(await change(stage, shard, [], [byLoad(stage, membersOf(stage, shard))[0]!]))) return;
   }
   const leaving = random.pick(membersOf(stage, shard));
   const label = random.pick<Label>(['host', 'zone']);
   if (!(await part(stage, label, [leaving, byLoad(stage, strangersTo(stage, shard)).at(-1)!]))) return;
-  // What has begun by now may have been placed before all had said where they stand.
+  // Changes already in progress may predate the new labels.
   const judged = new Set(changesOf(stage).map(({ id }) => id));
   await drain(stage, leaving, random, () => {
     for (const begun of changesOf(stage).filter(({ id }) => !judged.has(id))) {
@@ -38,14 +38,14 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   });
 }
 
-/** Who has fewest replicas of shards comes first. */
+/** Sorts nodes by ascending number of shard replicas. */
 function byLoad(stage: Stage, nodes: readonly NodeId[]): readonly NodeId[] {
   const shards: readonly GroupId[] = mapOf(stage).shards.map(({ id }) => id);
   const load = (node: NodeId): number => shards.filter((id) => membersOf(stage, id).includes(node)).length;
   return [...nodes].sort((a, b) => load(a) - load(b));
 }
 
-/** All start again, `some` in one place and the others in another. True: the map says so. */
+/** Restarts all nodes, giving `some` a different label value from the rest. Returns true once the map shows it. */
 async function part(stage: Stage, label: Label, some: readonly NodeId[]): Promise<boolean> {
   const { cluster, fail, until } = stage;
   const placeOf = (id: NodeId): string => (some.includes(id) ? 'here' : 'there');
@@ -53,13 +53,13 @@ async function part(stage: Stage, label: Label, some: readonly NodeId[]): Promis
   const isKnown = (): boolean =>
     mapOf(stage).nodes.every(({ id, labels }) => cluster.node(id).node !== null && labels[label] === placeOf(id));
   const known = await until(() => cluster.nodes.some(({ node }) => node?.maps.map) && isKnown(), CALM_LIMIT_MS);
-  if (!known) fail(`the map does not learn where nodes stand: ${cluster.describe()}`);
+  if (!known) fail(`the map did not pick up the new labels: ${cluster.describe()}`);
   return known;
 }
 
 const changesOf = (stage: Stage): readonly MemberChange[] => controllerOf(stage)?.changes() ?? [];
 
-/** Of the successor of a replica on `leaving`, where all nodes are there. */
+/** Checks the destination of a replica that moves off `leaving`. Assumes that all nodes are up. */
 function placeFault(
   map: ShardMap,
   label: Label,
@@ -75,5 +75,5 @@ function placeFault(
   const barred = [...were, ...(groupOf(map, group)?.avoids ?? [])];
   const better = map.nodes.find(({ id }) => !barred.includes(id) && beside(id).length < beside(successor).length);
   if (better === undefined) return null;
-  return `${nameOf(group)} goes from ${leaving} to ${successor}, which shares a ${label} with ${beside(successor)}, and not to ${better.id}`;
+  return `${nameOf(group)} moves to ${successor}, in the ${label} of ${beside(successor)}, instead of ${better.id}`;
 }

@@ -1,4 +1,4 @@
-/** A node without which a shard cannot have all its replicas is not drained: that would never end (F41). Amid faults it is seldom asked for. */
+/** Checks that a drain is rejected if a shard needs every node, since it could never finish. */
 import type { ShardMap } from '../../../../src/shardctrl/index.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { isAllWell, mapOf, order } from '../helpers/membership.js';
@@ -15,7 +15,7 @@ export const neededNode: Epilogue = {
     if (!isAllWell(stage) || map.draining.length > 0 || !needsAll(map)) return;
     const { id } = random.pick(map.nodes);
     const taken = await order(stage, (admin) => admin.removeNode({ id }, TIMEOUT_MS));
-    // Another one may have joined just now.
+    // Another node may have joined in the meantime.
     if (taken !== null && needsAll(mapOf(stage))) stage.fail(`${id} is drained, although a shard needs every node`);
   },
 };

@@ -1,4 +1,4 @@
-/** A shard is made that keeps away from all nodes but its own, and one of those is drained. That a node is avoided does not hold a drain up. */
+/** Creates a shard that avoids all nodes except its members, then drains a member. The drain must still finish. */
 import { shardName, WEIGHT_MIN } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
@@ -24,8 +24,8 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const dry = { ...request, dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS };
   const [made] = (await order(stage, (admin) => admin.reshard(dry, TIMEOUT_MS)))?.new_shards ?? [];
   if (made === undefined) return;
-  // It gets next to nothing: moves are not what this is about.
+  // Minimum weight, to keep the migration cheap.
   const light = { ...request, weights: { [made.id]: WEIGHT_MIN }, dry_run: false, max_pause_ms: TIMEOUT_MS };
   if ((await order(stage, (admin) => admin.reshard(light, TIMEOUT_MS))) === null) return;
-  if (await awaitOrder(stage, `${made.id} was made`)) await drain(stage, ids[0]!, random);
+  if (await awaitOrder(stage, `${made.id} was created`)) await drain(stage, ids[0]!, random);
 }

@@ -1,6 +1,6 @@
 /**
- * The order to take a learner in reaches a shard when its change has been given up, since the newcomer is down. Nobody wants that learner,
- * and no change is left to say so: it goes all the same (F57).
+ * Delays the request to add a learner until the change has been aborted because the node is down. The stray learner
+ * must be removed even though no change refers to it any more.
  */
 
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
@@ -17,7 +17,7 @@ import type { Epilogue, Stage } from '../scenario.js';
 export const lateLearner: Epilogue = { name: 'a learner comes late', likelihood: 0.04, play };
 
 const PATIENCE_MS = 1_000;
-/** The driver waits two seconds for an answer, and gives up at its next look. */
+/** The driver waits 2 s for a response and aborts at its next poll. */
 const LATE_MS = 3_000;
 const ARRIVAL_MS = 50;
 
@@ -28,7 +28,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const newcomer = await findNewcomer(stage, id, random);
   if (newcomer === null) return;
   await withPatience(stage, PATIENCE_MS, async () => {
-    // An order to its own node is never late.
+    // Local calls cannot be delayed.
     if (await beginOffice(stage, [newcomer, leaderNodeOf(stage, id)])) await orderInVain(stage, id, newcomer);
   });
   cluster.node(newcomer).start();
@@ -40,7 +40,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
 
 async function orderInVain(stage: Stage, shard: GroupId, newcomer: NodeId): Promise<void> {
   const { cluster, network, until } = stage;
-  // What the controller has begun by itself meanwhile may need the node.
+  // An operation that the controller has started in the meantime may need the node.
   if (!cluster.planOver()) return;
   cluster.node(newcomer).crash('kill');
   network.delayRpc(isStep, LATE_MS);

@@ -1,4 +1,4 @@
-/** The leader of a shard is to leave it while another member is down. A majority is there, before and after: nothing waits for that one (F15). */
+/** Removes a shard's leader while another member is down. A quorum remains, so the change must not wait for it. */
 import { CONTROLLER_GROUP, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
@@ -17,7 +17,7 @@ import type { Epilogue, Stage } from '../scenario.js';
 
 export const absentHeir: Epilogue = { name: 'a leader leaves while an heir is down', likelihood: 0.13, play };
 
-/** So often it is the first of the others who is down: whoever does not look takes that one. */
+/** Probability of crashing the first other voter, which a naive transfer would choose. */
 const FIRST = 0.7;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
@@ -30,7 +30,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const heirs = leader.replica.conf.voters.filter(({ node }) => node !== leader.node);
   const absent = (random.chance(FIRST) ? heirs[0]! : random.pick(heirs)).node;
   if (leaderNodeOf(stage, CONTROLLER_GROUP) === absent && !(await beginOffice(stage))) return;
-  // What the controller has begun by itself meanwhile may need the node.
+  // An operation that the controller has started in the meantime may need the node.
   if (!cluster.planOver()) return;
   cluster.node(absent).crash(random.pick(['kill', 'power-cut'] as const));
   if (!(await beginChange(stage, id, add, [leader.node]))) return;

@@ -1,4 +1,6 @@
-/** An operator says who should lead a shard while a member leaves it, and again while that comes back: his word outlasts the change. */
+/**
+ * Pins a shard's leader while a member is removed, and again while it is re-added. The pin must survive each change.
+ */
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -15,7 +17,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   if (await nameAmid(stage, id, [], [node], random)) await nameAmid(stage, id, [node], [], random);
 }
 
-/** False: the members are as before. */
+/** Returns false if the change did not complete. */
 async function nameAmid(
   stage: Stage,
   shard: GroupId,
@@ -27,10 +29,10 @@ async function nameAmid(
   const named = random.pick(others);
   if (!(await beginChange(stage, shard, add, remove))) return false;
   const led = await order(stage, (admin) => admin.transferLeader({ id: shardName(shard), to: named }, TIMEOUT_MS));
-  if (!(await awaitOrder(stage, `${named} was to lead ${shardName(shard)} amid a change`))) return false;
+  if (!(await awaitOrder(stage, `pinning ${named} as leader of ${shardName(shard)} during a change`))) return false;
   const { members, pinned } = groupOf(mapOf(stage), shard)!;
   const place = members.findIndex(({ node }) => node === named);
   if (led !== null && (place > 0 || (place === 0 && !pinned)))
-    stage.fail(`${named} was to lead ${shardName(shard)} for good, which the map has forgotten`);
+    stage.fail(`the map lost ${named} as the pinned leader of ${shardName(shard)}`);
   return true;
 }

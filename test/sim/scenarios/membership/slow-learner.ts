@@ -1,6 +1,6 @@
 /**
- * A newcomer takes longer to catch up than the driver would wait for one that is away, as with a large shard, and once it does not
- * answer in time. It has not been away for long: what the operator has ordered comes about.
+ * A learner takes longer to catch up than the timeout for unreachable learners, and misses one status request. It was
+ * only briefly unreachable, so the change must still complete.
  */
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
@@ -15,13 +15,13 @@ import type { Epilogue, Stage } from '../scenario.js';
 
 export const slowNewcomer: Epilogue = { name: 'a slow newcomer misses a question', likelihood: 0.04, play };
 
-/** A slow disk makes a replica well within it. */
+/** Long enough to create a replica on a slow disk. */
 const PATIENCE_MS = 2_500;
-/** A question that is asked then is given up when the patience would be over, had it run from the start. */
+/** A request sent after this times out just as the learner timeout would, if wrongly counted from the start. */
 const ANSWERS_MS = 1_000;
-/** Of those that are asked once it has its replica: the ones before show that it is there. */
+/** Which status request to delay. The earlier ones show that the learner is reachable. */
 const MISSED = 3;
-/** The driver has noticed by then. */
+/** Long enough for the request to time out. */
 const UNANSWERED_MS = DRIVER_DEFAULTS.callTimeoutMs + 700;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
@@ -30,7 +30,7 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   const newcomer = await findNewcomer(stage, id, random);
   if (newcomer === null) return;
   await withPatience(stage, PATIENCE_MS, async () => {
-    // A driver that asks its own node always has an answer.
+    // Local calls cannot be delayed.
     if (await beginOffice(stage, [newcomer])) await joinSlowly(stage, id, newcomer);
   });
 }
@@ -48,5 +48,5 @@ async function joinSlowly(stage: Stage, shard: GroupId, newcomer: NodeId): Promi
   network.filterRaft(null);
   const isOver = await until(() => groupOf(mapOf(stage), shard)!.joining.length === 0, CALM_LIMIT_MS);
   if (!isOver || (isThere && !membersOf(stage, shard).includes(newcomer)))
-    fail(`${newcomer} has missed one question, and does not become a member of ${shardName(shard)}`);
+    fail(`${newcomer} did not join ${shardName(shard)} after missing one status request`);
 }

@@ -1,7 +1,6 @@
 /**
- * A node is dismissed from a shard while its replica of the controller gets no entries: it hears of it from others, and removes its replica.
- * Then it starts again, with the map of its own log, in which it is still a member. It must not make anything of that (F59;
- * `invariants/no-second-beginning.ts`).
+ * Removes a node from a shard while its controller replica receives no entries, then restarts it. Its local map still
+ * lists it as a member, but it must not recreate the replica (see no-replica-resurrection.ts).
  */
 
 import { MessageType } from '../../../../src/raft/core/index.js';
@@ -14,9 +13,9 @@ import { wholeShards } from '../helpers/healthy-shards.js';
 import { awaitOrder } from '../helpers/membership.js';
 import type { Epilogue } from '../scenario.js';
 
-/** It asks for the map every second, and then has it confirmed. */
+/** The node polls the map every second and then confirms the removal. */
 const REMOVAL_MS = 3_000;
-/** Enough to start, and to make a replica. */
+/** Long enough to start and create a replica. */
 const START_MS = 500;
 
 export const startWithOldMap: Epilogue = {
@@ -40,6 +39,6 @@ export const startWithOldMap: Epilogue = {
       await until(() => false, START_MS);
     }
     network.filterRaft(null);
-    await awaitOrder(stage, `${id} has started with a map that gives it ${nameOf(group)}`);
+    await awaitOrder(stage, `${id} restarted with a map that still assigns it ${nameOf(group)}`);
   },
 };

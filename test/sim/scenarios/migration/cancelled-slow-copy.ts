@@ -1,6 +1,6 @@
 /**
- * A plan with a limited rate is cancelled amid a copy, and the same is asked for at a better rate. Such copies go one at a time: one that has
- * ended without an answer must not be in the way of the next (F63), although the same driver stays in office.
+ * Cancels a rate-limited plan during a copy, then repeats the move at a higher rate. Rate-limited copies run one at a
+ * time, and the abandoned one must not block the next under the same driver.
  */
 
 import type { KvStateMachine } from '../../../../src/kv/store/index.js';
@@ -12,7 +12,7 @@ import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
 import { controllerOf } from '../helpers/small-reshards.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** The least that can be asked for: what is written here takes seconds then. */
+/** The minimum rate, at which the copy takes seconds. */
 const SLOW_BYTES = 1_024;
 const FAST_BYTES = 1024 * 1024;
 const VALUE_BYTES = 2_000;
@@ -31,8 +31,8 @@ export const cancelledSlowCopy: Epilogue = {
     await until(() => destination()?.stateOf(move.slot) === SlotState.Importing, FIRST_PAGE_MS);
     await cancel(stage);
     if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-      return fail(`a plan that was cancelled amid a slow copy does not end: ${cluster.describe()}`);
-    // The cancel may have come too late, or not at all.
+      return fail(`a plan cancelled during a slow copy did not end: ${cluster.describe()}`);
+    // The cancellation may have been too late or rejected.
     if (destination()?.stateOf(move.slot) !== SlotState.None) return;
     if (await beginMove(stage, move, FAST_BYTES)) await untilMoved(stage, move);
   },

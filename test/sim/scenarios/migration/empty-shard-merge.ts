@@ -1,6 +1,5 @@
 /**
- * A shard that holds next to nothing is merged away by keys or bytes: its slots have to go somewhere, although they even out nothing (F58).
- * Amid faults a shard that goes has thousands of slots, and the empty ones go along with those between them.
+ * Merges away an almost empty shard by keys or bytes. Its slots must move even though they do not affect the balance.
  */
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { unharmedMap } from '../helpers/healthy-map.js';

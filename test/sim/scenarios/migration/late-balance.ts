@@ -1,6 +1,6 @@
 /**
- * An operator asks for a balance, and before that reaches the controller one of the slots that it is to move has gone elsewhere. Whatever
- * he is answered, no plan may take slots from a shard that does not own them (`invariants/books.ts`).
+ * Delays a balance request until one of its slots has moved elsewhere. No resulting plan may take slots from a shard
+ * that does not own them, which the accounting invariant checks.
  */
 import type { PlanView } from '../../../../src/kv/api/index.js';
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
@@ -23,12 +23,12 @@ export const lateBalance: Epilogue = { name: 'a balance comes late', likelihood:
 
 const HOT_KEYS = 16;
 const NAMES = 300;
-/** Over the minute that rates remember this is what counts as enough to compare. */
+/** Enough to reach the minimum load for balancing over the one-minute window. */
 const READS = 3_000;
 const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
 const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
 const READS_MS = 50;
-/** One slot has moved by then, and whoever proposes still waits. */
+/** Long enough to move one slot, but within the proposal's timeout. */
 const LATE_MS = 1_500;
 const LIMITS = { dry_run: false, max_pause_ms: TIMEOUT_MS };
 
@@ -53,12 +53,12 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   await until(() => proposed || answered, CALM_LIMIT_MS);
   const slots = `${Number.parseInt(move.slots, 10)}`;
   await order(stage, (admin) => admin.move({ slots, to: move.to, ...LIMITS }, TIMEOUT_MS));
-  if (!(await until(() => answered, CALM_LIMIT_MS))) fail('a balance that came late is not answered');
+  if (!(await until(() => answered, CALM_LIMIT_MS))) fail('the delayed balance request timed out');
   network.clearRpcDelays();
-  await awaitOrder(stage, 'a balance that came late');
+  await awaitOrder(stage, 'a delayed balance request');
 }
 
-/** Gives what a balance would do about it; null: nobody says. */
+/** Overloads the shard and returns the resulting balance dry run, or null. */
 async function overload(stage: Stage, { id, slots, members }: ShardEntry): Promise<PlanView | null> {
   const keys = Array.from({ length: NAMES }, (_, i) => Buffer.from(`hot/${i}`))
     .filter((key) => containsSlot(slots, slotOfKey(key)))

@@ -1,7 +1,6 @@
 /**
- * Just when slots are to be cut over, nobody can do it for their source: its leader is handing over, which comes to nothing, or its members
- * do not hear each other until it has none. Whoever leads afterwards may have said no before, and the move goes on all the same (F54). Amid faults
- * a move that is stuck there is set going by the next crash.
+ * Makes the source unable to propose just as a cutover arrives, through a failed leadership transfer or a lost quorum.
+ * The move must continue afterwards, even if the next leader is a node that rejected the request.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
@@ -19,7 +18,7 @@ import type { Epilogue, Stage } from '../scenario.js';
 
 const SLOTS_MAX = 20;
 const HANDS_OVER = 0.8;
-/** A leader gives a transfer up after an election timeout, and its office after two at most. */
+/** A transfer times out after one election timeout, and a leader steps down within two. */
 const UNHEARD_MS = [1_500, 2_500] as const;
 
 export const vacantSource: Epilogue = {
@@ -38,8 +37,8 @@ export const vacantSource: Epilogue = {
       async () => {
         if (!(await ask(stage, (admin) => [admin.move(move, TIMEOUT_MS)]))) return;
         if (!(await until(hasArrived, PATIENCE_MS)))
-          fail(`a move does not go on, though ${shardName(from.id)} is whole again: ${cluster.describe()}`);
-        if (!(await until(() => cluster.planOver(), CALM_LIMIT_MS))) fail(`a move has no end: ${cluster.describe()}`);
+          fail(`move is stuck although ${shardName(from.id)} has recovered: ${cluster.describe()}`);
+        if (!(await until(() => cluster.planOver(), CALM_LIMIT_MS))) fail(`move did not finish: ${cluster.describe()}`);
       },
     );
     network.filterRaft(null);

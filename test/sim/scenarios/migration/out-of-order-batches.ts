@@ -1,6 +1,6 @@
 /**
- * A batch is frozen first and published last: its destination cannot commit the Install for a while, and meanwhile the same source gives
- * another batch to another shard. Nothing is wrong with that, and the product's own verification of the plan has to say so.
+ * Delays one batch's Install so that a batch frozen later by the same source is published first. This is legitimate,
+ * and verification of the plan must accept it.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
@@ -16,7 +16,7 @@ import type { Epilogue, Stage } from '../scenario.js';
 
 /** Enough for disks that take 150 ms for each sync. */
 const PAUSE_MS = [600, 900] as const;
-/** Where the other batch does not get ahead. */
+/** Time limit in case the other batch does not overtake. */
 const UNHEARD_MS = 4_000;
 
 export const overtakenBatch: Epilogue = {
@@ -34,7 +34,7 @@ export const overtakenBatch: Epilogue = {
   },
 };
 
-/** The destination's leader does not hear what its followers hold, until another batch has been published. */
+/** Drops the destination's append responses until another batch is published. */
 function holdBack(stage: Stage, { to }: CutoverRequest): void {
   const { network, scheduler } = stage;
   const controller = controllerOf(stage);
@@ -45,7 +45,7 @@ function holdBack(stage: Stage, { to }: CutoverRequest): void {
   );
 }
 
-/** Not whether every replica is reached: with new shards the controller may even out replicas meanwhile. */
+/** Checks only the receipts, because the controller may be rebalancing replicas. */
 async function verifyPlan(stage: Stage): Promise<void> {
   const { cluster, fail, until } = stage;
   const leader = newestLeaderOf(cluster.replicas(), 0);
@@ -58,7 +58,7 @@ async function verifyPlan(stage: Stage): Promise<void> {
     shards: [],
   });
   verification.begin();
-  if (!(await until(() => verification.over, CALM_LIMIT_MS))) return fail(`the verification of ${plan} goes on`);
+  if (!(await until(() => verification.over, CALM_LIMIT_MS))) return fail(`verification of ${plan} timed out`);
   const wrong = verification.verdictOnPlan();
   if (wrong !== null) fail(wrong);
 }

@@ -1,8 +1,6 @@
 /**
- * A slot that has left is purged in several pieces, and these come again when it is empty (F60), as in `late-steps.ts`. Each but the last says
- * that something is left after it, which was true once: none may change anything now.
- *
- * It takes hundreds of records in one slot to make two pieces, which no slot has here: so pieces are small meanwhile.
+ * Purges a moved slot in several commands and replays them once it is empty. They carry outdated counts of the
+ * remaining records and must have no effect. The purge size is lowered because simulated slots are small.
  */
 import { encodeCommand, type KvStateMachine, type PurgeCommand } from '../../../../src/kv/store/index.js';
 import { PurgeScan } from '../../../../src/kv/store/migration/purge-scan.js';
@@ -58,8 +56,7 @@ async function comeAgain(
   };
   const applied = (): void => {
     over();
-    if (sums() !== before)
-      fail(`a purge that comes again changes the sums of slot ${slot} in ${nameOf(from)} from ${before} to ${sums()}`);
+    if (sums() !== before) fail(`a replayed purge changed slot ${slot} of ${nameOf(from)} from ${before} to ${sums()}`);
   };
   const command = encodeCommand(piece, machine.clockMs);
   cluster

@@ -1,7 +1,4 @@
-/**
- * A shard has given all its slots away, and one shard less is asked for: nothing is to move, and still there is something to do.
- * Amid faults a plan has to be cancelled at the right moment for that, and the next one has to ask for the number of before.
- */
+/** Reshards to one shard fewer when a shard already has no slots. The plan has no moves but must still retire it. */
 import { formatSlots, type ShardMap } from '../../../../src/shardctrl/index.js';
 import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -20,7 +17,7 @@ export const shardWithoutSlots: Epilogue = {
   },
 };
 
-/** The shard that is new since `before` returns its slots. False: that was not begun, or the run has failed. */
+/** Moves all slots off the shard added since `before`. Returns false if that is rejected or the run fails. */
 async function giveBack(stage: Stage, before: ShardMap): Promise<boolean> {
   const { cluster, until, fail } = stage;
   const slotsOfNew = () =>
@@ -37,6 +34,6 @@ async function giveBack(stage: Stage, before: ShardMap): Promise<boolean> {
   if (!(await ask(stage, (admin) => [admin.move(order, TIMEOUT_MS)]))) return false;
   if (await until(() => slotsOfNew().length === 0 && cluster.planOver() && cluster.inOrder(), CALM_LIMIT_MS))
     return true;
-  fail(`slots ${order.slots} do not get back to ${order.to}: ${cluster.describe()}`);
+  fail(`slots ${order.slots} did not move back to ${order.to}: ${cluster.describe()}`);
   return false;
 }

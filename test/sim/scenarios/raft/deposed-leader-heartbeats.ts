@@ -1,7 +1,7 @@
 /**
- * Somebody takes himself for the leader when others have long gone on without him, and has had no time to doubt it: his process stood still,
- * or the votes for him were held up on their way. His heartbeats must not say that nothing is committed beyond what he knows (F12):
- * a follower that hears nobody else would call its state fresh by them. That takes five members, so here the words themselves are judged.
+ * Creates a leader that is long deposed without knowing it, by pausing it or delaying its votes. Its heartbeats must
+ * not claim an upper bound on the commit index, or an isolated follower would consider itself fresh. Observing that
+ * takes five members, so the heartbeats are inspected directly.
  */
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { without } from '../../../support/raft-frames.js';
@@ -12,13 +12,13 @@ import { type WholeShard, wholeShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** For an election timeout he may still vouch (src/raft/runtime/README.md, "How old a state is"); his clock may be slow. */
+/** A leader may claim the bound for one election timeout, possibly on a slow clock. */
 const UNCONFIRMED_MS = 1_300;
 /** Disks may need 150 ms for each vote. */
 const VOTES_MS = 900;
-/** Some heartbeats. */
+/** A few heartbeat intervals. */
 const HEARD_MS = 350;
-/** Votes that are held up ask more of him: he must also know how old they may be. */
+/** Delayed votes are the harder case, since the leader must account for their age. */
 const STANDS_STILL = 0.25;
 
 export const overtakenLeader: Epilogue = {
@@ -42,7 +42,7 @@ export const overtakenLeader: Epilogue = {
   },
 };
 
-/** The office is handed to a follower. All vote for him, and from then on his line carries nothing of this group. null: it has not come about. */
+/** Transfers leadership to a follower, withholds its votes and isolates it from the group. Returns null on failure. */
 async function holdVotesUp(
   { cluster, network, until }: Stage,
   { id, leader, followers }: WholeShard,
@@ -68,7 +68,7 @@ async function holdVotesUp(
   return { absent: heir, end: () => cluster.node(heir.node).clock!.run(arrive) };
 }
 
-/** Nobody tells him meanwhile what has happened. */
+/** Inspects the deposed leader's heartbeats while dropping all messages to it. */
 async function hearOut(
   { network, until, fail }: Stage,
   { node, group }: ReplicaView,
@@ -78,9 +78,7 @@ async function hearOut(
     if (from !== node && to !== node) return frame;
     return without(frame, group, ({ type, index: bound }) => {
       if (from === node && type === MessageType.Heartbeat && bound < committed)
-        fail(
-          `${node}, whom nobody has confirmed for ${UNCONFIRMED_MS} ms, tells ${to} that nothing of ${nameOf(group)} is committed beyond ${bound}: ${committed} is`,
-        );
+        fail(`deposed leader ${node} of ${nameOf(group)} sent ${to} commit bound ${bound}, below ${committed}`);
       return to === node;
     });
   });

@@ -1,6 +1,6 @@
 /**
- * A node is asked to stop, and its first orders to take over get lost. It goes on trying for as long as it has time (F15). With the default
- * settings one attempt takes all of that time: so the node is first given a shorter election timeout, as an operator may.
+ * Drops the first TimeoutNow messages of a node that is shutting down. It must keep retrying the leadership transfer.
+ * The node gets a shorter election timeout, because by default one attempt uses all the time available.
  */
 
 import { MessageType } from '../../../../src/raft/core/index.js';
@@ -13,7 +13,7 @@ import { wholeShards } from '../helpers/healthy-shards.js';
 import { awaitOrder } from '../helpers/membership.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** A node has two seconds to hand over: that is five attempts. */
+/** Allows five attempts within the 2 s shutdown budget. */
 const ELECTION_TIMEOUT_MS = 400;
 const ORDERS_LOST = 2;
 /** Disks may need 150 ms for each vote. */
@@ -30,10 +30,10 @@ export const lostOrders: Epilogue = {
     const node = cluster.node(random.pick(followers).node);
     node.crash('kill');
     node.start({ electionTimeoutMs: ELECTION_TIMEOUT_MS });
-    if (!(await awaitOrder(stage, `${node.id} has got a shorter election timeout`))) return;
+    if (!(await awaitOrder(stage, `${node.id} restarted with a shorter election timeout`))) return;
     const replica = node.node!.host.get(id);
     if (replica !== undefined && (await takeOffice(stage, node, replica))) await stopUnheard(stage, node, replica);
-    // Its next life has the settings of all others again.
+    // Restore the default settings at the next start.
     node.crash('kill');
   },
 };
@@ -55,7 +55,7 @@ async function stopUnheard({ network, until, fail }: Stage, node: SimNode, repli
   node.stop(() => {});
   await until(() => !node.up, CALM_LIMIT_MS);
   network.filterRaft(null);
-  // Where it has asked nobody it knows of nobody who is well: it has only just started.
+  // A node that has just started may not have seen a healthy transferee yet.
   if (orders > 0 && replica.role === 'leader' && replica.term === term)
-    fail(`${node.id} has stopped as the leader of ${nameOf(group)}, after only ${orders} orders to take over`);
+    fail(`${node.id} stopped as leader of ${nameOf(group)} after only ${orders} transfer attempts`);
 }

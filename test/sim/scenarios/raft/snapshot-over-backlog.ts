@@ -1,8 +1,6 @@
 /**
- * A follower's engine is so far behind that committed entries wait for it; then the follower misses more than the log keeps, and is sent a
- * snapshot. What has waited is of before that, and it must go on from the snapshot as if nothing had (F7).
- *
- * It takes 16 MiB of rows to be so far behind, which would cost as much as a whole run: this engine is called saturated as soon as it stalls.
+ * Sends a snapshot to a follower whose committed entries are queued behind a stalled engine. It must discard that
+ * backlog and continue from the snapshot. A real backlog takes 16 MiB, so the engine is made to report saturation.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
@@ -16,7 +14,7 @@ import { wholeShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Epilogue, Stage } from '../scenario.js';
 
-/** A leader keeps twice its limit for a follower, and forgets only what its rows have: so many writes of half the limit are enough. */
+/** A leader retains about twice its log limit, so this many writes of half the limit force a snapshot. */
 const WRITES_MAX = 10;
 const LOG_BYTES_MAX = 20_000;
 /** Disks may need 150 ms for each sync. */
@@ -39,7 +37,7 @@ export const snapshotOverBacklog: Epilogue = {
     const engine = replica.engine as SimEngine;
     engine.stall();
     await withStandIns(async () => {
-      // With idempotency keys it would not show if they were applied once more.
+      // Idempotency keys would hide a second application.
       for (let writes = random.int(1, 3); writes > 0; writes--)
         await writer.put(leader.node, 'backlog', 10, { idempotencyKey: false });
       const { commit } = leader.replica;
@@ -55,7 +53,7 @@ export const snapshotOverBacklog: Epilogue = {
   },
 };
 
-/** True: the leader has forgotten what the follower lacks. */
+/** Drops Appends to the follower and writes until it needs a snapshot. Returns true on success. */
 async function leaveBehind(
   { cluster, network }: Stage,
   leader: ReplicaView,

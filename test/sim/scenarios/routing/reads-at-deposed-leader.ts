@@ -1,6 +1,6 @@
 /**
- * A leader wakes up to clients who know no other node, and his successor has acknowledged a write meanwhile. Whichever way they ask for it, by
- * a read or by a list, they are shown it (F10). Amid faults only reads come at such a moment (`doubt.ts`).
+ * Resumes a paused leader after its successor has acknowledged a write. Both reads and lists at the old leader must
+ * reflect that write. The `deposed_leader_read` fault covers only reads.
  */
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -13,7 +13,7 @@ import type { Epilogue, Stage } from '../scenario.js';
 export const deposedLeaderIsAsked: Epilogue = { name: 'a deposed leader is asked', likelihood: 0.1, play };
 
 const NAME = 'news';
-/** Time enough to answer by himself, and too little to step down. */
+/** Long enough to respond from local state, too short to step down. */
 const UNTOLD_MS = 200;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
@@ -34,14 +34,14 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
   end();
   const missed = successor === null ? Promise.resolve([]) : misses(client, writer.key(NAME));
   const told = scheduler.after(UNTOLD_MS, () => network.filterRaft(null));
-  const [miss] = (await done(stage, `a question to ${absent.node}, who was deposed,`, missed)) ?? [];
+  const [miss] = (await done(stage, `a read at deposed leader ${absent.node}`, missed)) ?? [];
   told.cancel();
   network.filterRaft(null);
   client.close();
   if (miss !== undefined) fail(`${writer.key(NAME)} was acknowledged, and ${miss} at ${absent.node} lacks it`);
 }
 
-/** All ask at once. In words, those that are not shown the key. */
+/** Reads and lists the key concurrently. Returns descriptions of the requests that missed it. */
 async function misses(client: QuorateClient, key: string): Promise<string[]> {
   const isListed = async (keysOnly: boolean): Promise<boolean> => {
     for await (const item of client.list({ prefix: key, keysOnly })) if (`${item.key}` === key) return true;

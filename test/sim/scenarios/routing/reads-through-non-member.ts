@@ -1,13 +1,13 @@
 /**
- * As long as a majority of a shard is there, every node answers every read of it: also one without a replica, whose only word of the shard
- * names a leader that is gone. Amid faults clients turn to another node, and nobody sees that this one would never have answered.
+ * Reads through a non-member whose cached leader has crashed. It must find the new leader. In the fault phase, client
+ * failover would hide a node that never does.
  */
 import { newestLeaderOf } from '../../invariants/invariant.js';
 import { keysOf } from '../helpers/client-requests.js';
 import { askOnce, drawOutsider } from '../helpers/non-member.js';
 import type { Epilogue } from '../scenario.js';
 
-/** Of as many slots: whom a node asks may depend on them. */
+/** Several slots, because the choice of replica may depend on the slot. */
 const KEYS = 12;
 
 export const readsFromOutside: Epilogue = {

@@ -1,6 +1,6 @@
 /**
- * A shard's leader is dismissed. Its node is there and answers, but has no replica any more, and can name no successor: whoever has known
- * that leader only by hearsay has to find the next one by himself. Amid faults the next crash or lost answer makes him forget it anyhow.
+ * Removes a shard's leader from the shard. Its node still responds but cannot name a successor, so a non-member that
+ * has cached it as the leader must find the new one on its own.
  */
 import { shardName } from '../../../../src/shardctrl/index.js';
 import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
@@ -26,7 +26,7 @@ export const dismissedLeader: Epilogue = {
     if (!(await ask(stage, (admin) => [admin.changeMembers({ id: name, add: [], remove: [leader] }, TIMEOUT_MS)])))
       return;
     if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
-      return fail(`${leader} is not dismissed from ${name}: ${cluster.describe()}`);
+      return fail(`${leader} was not removed from ${name}: ${cluster.describe()}`);
     await askOnce(stage, node, 'PUT', keys, `after ${leader} has left it`);
   },
 };

@@ -1,7 +1,6 @@
 /**
- * A follower's machine sleeps while a write is acknowledged, and a stale read with a bound lies in its sockets when it wakes. By its monotonic
- * clock it has just heard of its leader, and it has had no tick yet: it must not answer with what it had before. Amid faults hardly any such
- * read comes between the waking and the next tick.
+ * Suspends a follower during a write and delivers a bounded stale read as it resumes, before its next tick. Its
+ * monotonic clock shows recent leader contact, but it must not serve its old state.
  */
 import type { SimRandom } from '../../../support/random.js';
 import { deafen } from '../helpers/depose-leader.js';
@@ -13,11 +12,11 @@ import type { Epilogue, Stage } from '../scenario.js';
 export const readUponWaking: Epilogue = { name: 'read upon waking', likelihood: 0.1, play };
 
 const NAME = 'overslept';
-/** From the write to the read: well beyond the bound, and beyond the second of sleep that a node need not notice. */
+/** Well beyond the staleness bound, and beyond the 1 s of suspend that may go undetected. */
 const LATER_MS = [2_500, 4_000] as const;
-/** For the read to get there. */
+/** Time for the read to arrive. */
 const WAY_MS = 100;
-/** Time enough to answer by himself. */
+/** Long enough to respond from local state. */
 const UNTOLD_MS = 200;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {

@@ -1,7 +1,6 @@
 /**
- * A follower hears its leader's heartbeats and gets no entries, while a write is acknowledged. The other follower is then cut off from the leader,
- * and passes a stale read with a bound on to it: what counts is the age of its state, not when it has heard of a leader (F59). Amid faults
- * reads that are passed on mostly go to the leader.
+ * Forwards a bounded stale read to a follower that receives heartbeats but no entries. The follower must judge by the
+ * age of its state, not by its last contact with the leader.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
 import { without } from '../../../support/raft-frames.js';
@@ -14,9 +13,9 @@ import type { Epilogue, Stage } from '../scenario.js';
 export const readPassedToALaggard: Epilogue = { name: 'read passed to a laggard', likelihood: 0.1, play };
 
 const NAME = 'lagged';
-/** From the write to the read: well beyond the bound. */
+/** Delay between the write and the read, well beyond the staleness bound. */
 const LATER_MS = 2_500;
-/** Time enough to ask each member. */
+/** Long enough to try every member. */
 const CUT_OFF_MS = 3_000;
 
 async function play(stage: Stage, random: SimRandom): Promise<void> {
