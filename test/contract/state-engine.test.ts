@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
-import { spoilBlock } from '../kv/store/engine/level-image.js';
+import { corruptBlock } from '../kv/store/engine/level-image.js';
 import { SimRandom } from '../support/random.js';
 import { SimEngines } from '../support/sim-engine.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
@@ -13,7 +13,7 @@ stateEngineContract('LevelDB', async () => {
   return {
     engines: await openLevelEngines({ directory }),
     restart: () => openLevelEngines({ directory }),
-    spoil: async (name) => spoilBlock(join(directory, name)),
+    spoil: async (name) => corruptBlock(join(directory, name)),
     cleanup: () => rm(directory, { recursive: true }),
   };
 });

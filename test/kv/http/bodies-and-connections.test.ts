@@ -196,7 +196,7 @@ describe('bodies in flight', () => {
       expect((await api.call('PUT', `/v1/kv/c-${chunked}`, { body: '123', chunked })).status).toBe(201);
     }
     clock.mockRestore();
-    const reply = parseRaw(await stalled.until((text) => text.includes('so slowly')));
+    const reply = parseRaw(await stalled.until((text) => text.includes('request body stalled')));
     expect(reply.status).toBe(429);
     expect(api.api.inflightBytes()).toBe(0);
     stalled.socket.destroy();
@@ -236,7 +236,7 @@ describe('bodies in flight', () => {
     const now = performance.now();
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => now + 6_000);
     socket.write(chunk(3));
-    expect(parseRaw(await socket.until((text) => text.includes('so slowly'))).status).toBe(429);
+    expect(parseRaw(await socket.until((text) => text.includes('request body stalled'))).status).toBe(429);
     clock.mockRestore();
     expect(api.api.inflightBytes()).toBe(0);
     socket.socket.destroy();

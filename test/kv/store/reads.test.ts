@@ -1,14 +1,15 @@
-/** How much of the engine is read for a page. */
-import { expect, it, vi } from 'vitest';
+/** Tests how much data exports, purges and lists read from the engine. */
+import { describe, expect, it, vi } from 'vitest';
 import { copySlots } from '../../../src/kv/migration/copy-slots.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
+import { exportSince, freeze, importPages, install, purge } from './support/moves.js';
 
 const slot = slotOfKey(Buffer.from('{user}'));
 const SLOTS: SlotRanges = [[slot, slot]];
 
-it('a copy reads each large value once, not again for every page', async () => {
+it('reads each large value once during a copy', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 40; i++) await shard.run(put(`{user}${i}`, 'v'.repeat(64 * 1024)));
@@ -32,7 +33,7 @@ it('a copy reads each large value once, not again for every page', async () => {
   expect(read).toBeLessThan(80);
 });
 
-it('a list of few keys does not go through hidden ones two at a time', async () => {
+it('skips hidden keys in large batches during a short list', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 1_000; i++) shard.apply(put(`session:${i}`, 'v', { ttlMs: 1_000 }));
@@ -52,4 +53,45 @@ it('a list of few keys does not go through hidden ones two at a time', async () 
   const range = { start: Buffer.from('session:'), end: Buffer.from('session;'), limit: 2, maxBytes: 1 << 20 };
   expect((await shard.machine.listPage({ ...range, keysOnly: true })).items).toEqual([]);
   expect(reads).toBeLessThan(20);
+});
+
+describe('mixed record sizes', () => {
+  const SLOT = slotOfKey(Buffer.from('{tenant}'));
+  const SLOTS: SlotRanges = [[SLOT, SLOT]];
+  const LARGE = 'v'.repeat(50_000);
+  const AT_ONCE_MAX = 33 * LARGE.length;
+
+  /** Reports the bytes returned by each `getMany` call. */
+  function watchReads(shard: Machine, told: (bytes: number) => void): void {
+    const { engine } = shard;
+    const getMany = engine.getMany.bind(engine);
+    engine.getMany = async (keys) => {
+      const rows = await getMany(keys);
+      told(rows.reduce((sum, row) => sum + (row?.length ?? 0), 0));
+      return rows;
+    };
+  }
+
+  it('bounds memory when large values are adjacent among small ones', async () => {
+    const [from, to] = [await Machine.create(), await Machine.create()];
+    await from.run({ kind: 'init', slots: EVERYTHING });
+    for (let i = 0; i < 100; i++) from.apply(put(`{tenant}/image/${1_000 + i}`, LARGE));
+    // The average record is 600 bytes.
+    for (let i = 0; i < 9_900; i++) from.apply(put(`{tenant}/item/${10_000 + i}`, 'small'));
+    await from.endRound();
+    let most = 0;
+    watchReads(from, (bytes) => {
+      most = Math.max(most, bytes);
+    });
+    await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
+    await importPages(to, 7, SLOTS, await exportSince(from, SLOTS, null, 32 * 1024));
+    expect(most).toBeLessThan(AT_ONCE_MAX);
+    const receipt = await freeze(from, 7, SLOTS);
+    expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
+    await from.run({ kind: 'delete', move: 7, slots: SLOTS });
+    most = 0;
+    await purge(from, 7, SLOTS, 256);
+    expect(most).toBeLessThan(AT_ONCE_MAX);
+    expect(from.machine.purged(SLOTS)).toBe(true);
+  }, 60_000);
 });

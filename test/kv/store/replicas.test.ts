@@ -1,4 +1,4 @@
-/** Properties of replicas and of shards that move slots among themselves, against a model of what clients were told. */
+/** Property tests for replica determinism, digests and moves between two shards. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { KvCommand } from '../../../src/kv/store/index.js';
@@ -8,7 +8,7 @@ import { Machine } from './support/machine.js';
 import { exportAll, importPages } from './support/moves.js';
 import { KEYS, type Step, step, World } from './support/world.js';
 
-/** These compute, they do not wait; a busy machine may take its time. */
+/** These tests are CPU-bound. */
 const BUSY = { timeout: 120_000 };
 
 async function play(steps: readonly Step[]): Promise<{ moves: number; installs: number }> {
@@ -40,8 +40,8 @@ async function play(steps: readonly Step[]): Promise<{ moves: number; installs: 
   return { moves: world.move, installs };
 }
 
-describe('two shards and a careless driver', () => {
-  it('F50 F52 F55 F56 F60: one owner a slot, no write lost, no effect twice, revisions only grow', BUSY, async () => {
+describe('two shards with migration steps in random order', () => {
+  it('keep one owner per slot, exactly-once writes and increasing revisions', BUSY, async () => {
     let installs = 0;
     let moves = 0;
     await fc.assert(
@@ -52,13 +52,13 @@ describe('two shards and a careless driver', () => {
       }),
       { seed: 42, numRuns: 25 },
     );
-    // The property says something only if moves are really carried through.
+    // The property is vacuous unless moves complete.
     expect(installs).toBeGreaterThan(30);
     expect(moves).toBeGreaterThan(40);
   });
 });
 
-/** Commands for one shard that owns all, is given pages, loses slots. */
+/** Random commands for one shard, including migration steps. */
 async function history(steps: readonly Step[]): Promise<{ readonly command: KvCommand; readonly nowMs: number }[]> {
   const world = new World();
   await world.start();
@@ -77,44 +77,40 @@ async function history(steps: readonly Step[]): Promise<{ readonly command: KvCo
   return log;
 }
 
-describe('F30: replicas', () => {
-  it(
-    'that apply the same entries in other rounds, and with restarts between, have the same state and the same rows',
-    BUSY,
-    async () => {
-      await fc.assert(
-        fc.asyncProperty(
-          fc.array(step, { minLength: 20, maxLength: 80, size: 'max' }),
-          fc.array(fc.integer({ min: 1, max: 7 }), { minLength: 5, maxLength: 5 }),
-          async (steps, rounds) => {
-            const log = await history(steps);
-            const [one, other] = [await Machine.create(), await Machine.create()];
-            for (const { command, nowMs } of log) {
-              one.nowMs = nowMs;
-              await one.run(command);
-            }
-            let left = rounds[0]!;
-            for (const [at, { command, nowMs }] of log.entries()) {
-              other.nowMs = nowMs;
-              other.apply(command);
-              if (--left > 0) continue;
-              await other.endRound();
-              left = rounds[at % rounds.length]!;
-              if (left === 7) await other.reopen();
-            }
+describe('replicas', () => {
+  it('have equal state regardless of apply rounds and restarts', BUSY, async () => {
+    await fc.assert(
+      fc.asyncProperty(
+        fc.array(step, { minLength: 20, maxLength: 80, size: 'max' }),
+        fc.array(fc.integer({ min: 1, max: 7 }), { minLength: 5, maxLength: 5 }),
+        async (steps, rounds) => {
+          const log = await history(steps);
+          const [one, other] = [await Machine.create(), await Machine.create()];
+          for (const { command, nowMs } of log) {
+            one.nowMs = nowMs;
+            await one.run(command);
+          }
+          let left = rounds[0]!;
+          for (const [at, { command, nowMs }] of log.entries()) {
+            other.nowMs = nowMs;
+            other.apply(command);
+            if (--left > 0) continue;
             await other.endRound();
-            expect(other.machine.stateHash()).toBe(one.machine.stateHash());
-            expect(await other.dump()).toEqual(await one.dump());
-            await one.reopen();
-            expect(one.machine.stateHash()).toBe(other.machine.stateHash());
-          },
-        ),
-        { seed: 30, numRuns: 25 },
-      );
-    },
-  );
+            left = rounds[at % rounds.length]!;
+            if (left === 7) await other.reopen();
+          }
+          await other.endRound();
+          expect(other.machine.stateHash()).toBe(one.machine.stateHash());
+          expect(await other.dump()).toEqual(await one.dump());
+          await one.reopen();
+          expect(one.machine.stateHash()).toBe(other.machine.stateHash());
+        },
+      ),
+      { seed: 30, numRuns: 25 },
+    );
+  });
 
-  it('that differ in anything have another state hash', async () => {
+  it('have different state hashes if their state differs', async () => {
     const hashes = new Set<string>();
     const variants: KvCommand[][] = [
       [put('a', '1')],
@@ -139,7 +135,7 @@ describe('F30: replicas', () => {
 });
 
 describe('the digest', () => {
-  it('of slots is that of what they hold, however it came about; sums of disjoint sets add up', BUSY, async () => {
+  it('depends only on contents and adds up over disjoint slots', BUSY, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60, size: 'max' }), async (steps) => {
         const world = new World();

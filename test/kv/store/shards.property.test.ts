@@ -1,12 +1,13 @@
+/** Runs random writes and concurrent moves on three replicated shards against a client model. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Counts, RandomShards } from './random-shards.js';
+import { type Counts, RandomShards } from './support/random-shards.js';
 
 const STEPS = 500;
 const STEPS_PER_CHECK = 100;
-/** A smaller seed is no simpler: nothing is to be shrunk. */
+/** Shrinking a seed does not simplify the run. */
 const RUNS = { seed: 20261223, numRuns: 10, endOnFailure: true };
-/** This computes, it does not wait; a busy machine may take its time. */
+/** This test is CPU-bound. */
 const BUSY = { timeout: 240_000 };
 
 const seeds = fc.integer({ min: 1, max: 2 ** 31 - 1 });
@@ -23,22 +24,18 @@ async function run(seed: number): Promise<Counts> {
 }
 
 describe('three shards that move slots back and forth while clients write', () => {
-  it(
-    'F30 F50 F51 F52 F55 F56 F60 F61 F64: clients find what they were told, replicas are the same, nothing stays behind',
-    BUSY,
-    async () => {
-      const total: Counts = { given: 0, aborted: 0, expired: 0 };
-      await fc.assert(
-        fc.asyncProperty(seeds, async (seed) => {
-          const counts = await run(seed);
-          for (const what of ['given', 'aborted', 'expired'] as const) total[what] += counts[what];
-        }),
-        RUNS,
-      );
-      // The property says something only if all of this really happens.
-      expect(total.given).toBeGreaterThan(25);
-      expect(total.aborted).toBeGreaterThan(10);
-      expect(total.expired).toBeGreaterThan(300);
-    },
-  );
+  it('match the client model, keep replicas equal and leave no data behind', BUSY, async () => {
+    const total: Counts = { given: 0, aborted: 0, expired: 0 };
+    await fc.assert(
+      fc.asyncProperty(seeds, async (seed) => {
+        const counts = await run(seed);
+        for (const what of ['given', 'aborted', 'expired'] as const) total[what] += counts[what];
+      }),
+      RUNS,
+    );
+    // The property is vacuous unless all of these occur.
+    expect(total.given).toBeGreaterThan(25);
+    expect(total.aborted).toBeGreaterThan(10);
+    expect(total.expired).toBeGreaterThan(300);
+  });
 });

@@ -1,4 +1,4 @@
-/** An engine whose directory can't be synced once LevelDB is open: clients may have taken the last handle by then. */
+/** Tests a directory sync that fails after LevelDB has opened, as when file descriptors run out. */
 import { afterEach, expect, it, vi } from 'vitest';
 import type * as DirectorySync from '../../../../src/kv/store/engine/recovery/directory-sync.js';
 import { EngineSandbox } from './level-image.js';
@@ -16,8 +16,8 @@ vi.mock('../../../../src/kv/store/engine/recovery/directory-sync.js', async (ori
 const sandbox = new EngineSandbox();
 afterEach(() => sandbox.remove());
 
-it('leaves no LevelDB open that nobody has, and opens when there are handles again', async () => {
-  // Test files share their modules: another one may have loaded this one without the fault.
+it('closes the database after a failed open and can open it later', async () => {
+  // Test files share modules, so this one may already be loaded without the mock.
   vi.resetModules();
   const { openLevelEngines } = await import('../../../../src/kv/store/engine/index.js');
   const engines = await openLevelEngines({ directory: sandbox.root });

@@ -1,7 +1,4 @@
-/**
- * Where tables have gathered, LevelDB has each write wait for a moment. A flush that is asked for in that moment it takes for a part of the
- * write, and writes nothing out: that says nothing against the disk, and a node must not end for it.
- */
+/** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction. */
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -24,13 +21,13 @@ afterEach(async () => {
 
 const logs = async (): Promise<string[]> =>
   (await readdir(join(directory, 'shard'))).filter((name) => name.endsWith('.log'));
-/** LevelDB writes in order: so whatever the engine had begun to write before is written, too. */
+/** LevelDB writes in order, so this also waits for any write that the engine has started. */
 async function writeBeside(level: ClassicLevel): Promise<void> {
   for (let i = 0; i < 100; i++) await level.put('beside', `${i}`);
 }
 const write = (value: string): Promise<void> => engine.write([{ key: Buffer.from('k'), value: Buffer.from(value) }]);
 
-it('a flush that LevelDB takes for a part of a write is asked for again, and nothing is written until it has heard', async () => {
+it('retries an ignored flush with writes paused', async () => {
   await write('flushed');
   const before = await logs();
   const { compactRange } = ClassicLevel.prototype;
@@ -56,7 +53,7 @@ it('a flush that LevelDB takes for a part of a write is asked for again, and not
   expect(engine.get(Buffer.from('k'))?.toString()).toBe('later');
 });
 
-it('a flush is over when what it is about is written out, whatever LevelDB has to merge for others before it is through', async () => {
+it('completes a flush without waiting for other compactions', async () => {
   await write('flushed');
   const { compactRange } = ClassicLevel.prototype;
   let release = (): void => undefined;

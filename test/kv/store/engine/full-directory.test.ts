@@ -1,4 +1,4 @@
-/** F36: a full disk has no block for a directory that needs another one for one more name (ext4, 256 engines in 4 KiB). */
+/** Tests removing an engine when the disk is too full for another directory entry. */
 import { readdirSync } from 'node:fs';
 import type * as FsPromises from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -25,8 +25,8 @@ afterEach(() => {
   sandbox.remove();
 });
 
-it('removes an engine although there is no room for another name beside it', async () => {
-  // Test files share their modules: another one may have loaded this one without the fault.
+it('removes an engine when its parent directory cannot grow', async () => {
+  // Test files share modules, so this one may already be loaded without the mock.
   vi.resetModules();
   const { openLevelEngines } = await import('../../../../src/kv/store/engine/index.js');
   const engines = await openLevelEngines({ directory: sandbox.root });
@@ -37,7 +37,7 @@ it('removes an engine although there is no room for another name beside it', asy
   expect(await engines.list()).toEqual([]);
 });
 
-it('opens a directory of an earlier build, and removes engines, although there is no room for a new directory', async () => {
+it('opens and removes an engine when the trash directory cannot be created', async () => {
   vi.resetModules();
   const { openLevelEngines } = await import('../../../../src/kv/store/engine/index.js');
   full.newDirectory = join(sandbox.root, '.trash');

@@ -1,4 +1,9 @@
+/** Tests flushing, space reclamation, corruption checks and removal on real LevelDB databases. */
+
+import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { EngineCorruptError, openLevelEngines } from '../../../../src/kv/store/engine/index.js';
@@ -7,13 +12,13 @@ import type { StateEngine } from '../../../../src/raft/index.js';
 import {
   batchesIn,
   batchOf,
+  corruptBlock,
   EngineSandbox,
   type Image,
   Lehmer,
   logsOf,
   manifestOf,
   readImage,
-  spoilBlock,
   tablesOf,
   withFile,
   withFlippedBit,
@@ -60,10 +65,10 @@ describe('LevelDB engines', () => {
       { where: 'in memory', flushed: 0 },
       { where: 'in a table', flushed: ROWS },
       { where: 'partly in a table, partly in memory', flushed: ROWS / 2 },
-    ])('gives back the bytes of what was deleted, when it was still $where (F61)', async ({ flushed }) => {
+    ])('frees the space of deleted rows that were $where', async ({ flushed }) => {
       const engine = await sandbox.open();
-      const chance = new Lehmer(61);
-      const rows = all(() => chance.bytes(5_000));
+      const random = new Lehmer(61);
+      const rows = all(() => random.bytes(5_000));
       const [first, second] = [rows.slice(0, flushed), rows.slice(flushed)];
       await engine.write(first);
       if (flushed > 0) await engine.flush();
@@ -75,10 +80,10 @@ describe('LevelDB engines', () => {
       await engine.close();
     });
 
-    it('gives them back although a read goes on that still needs them (F61)', async () => {
+    it('frees space during concurrent reads', async () => {
       const engine = await sandbox.open();
-      const chance = new Lehmer(62);
-      await engine.write(all(() => chance.bytes(5_000)));
+      const random = new Lehmer(62);
+      await engine.write(all(() => random.bytes(5_000)));
       await engine.flush();
       let reclaiming = true;
       const reads = Array.from({ length: 4 }, async () => {
@@ -94,13 +99,13 @@ describe('LevelDB engines', () => {
   });
 
   describe('flush', () => {
-    it('makes everything durable: no log is needed afterwards (F32)', async () => {
+    it('makes writes durable without the log', async () => {
       const image = await flushedImage();
       expect(await sandbox.batchesAfterCrash(image)).toBe(50);
       expect(await sandbox.batchesAfterCrash(withoutLogs(image))).toBe(40);
     });
 
-    it('covers what had been written before the call, while writes go on', async () => {
+    it('covers earlier writes while new ones continue', async () => {
       const engine = await sandbox.open();
       await writeBatches(engine, 1, 300);
       const flushing = engine.flush();
@@ -111,7 +116,7 @@ describe('LevelDB engines', () => {
       expect(await sandbox.batchesAfterCrash(withoutLogs(image))).toBeGreaterThanOrEqual(300);
     });
 
-    it('is not needed for what a restart has replayed', async () => {
+    it('is not needed for writes replayed at open', async () => {
       await (await flushedAndClosed()).close();
       const engine = await sandbox.open();
       await engine.flush();
@@ -126,10 +131,10 @@ describe('LevelDB engines', () => {
       return engine;
     }
 
-    it('rejects when LevelDB could not write its table, and so does every later write (F33)', async () => {
+    it('rejects if a table cannot be written, and fails all later writes', async () => {
       const engine = await sandbox.open();
       await writeBatches(engine, 1, 20);
-      // Where LevelDB wants to create its next tables there are directories.
+      // Block the next table files with directories.
       for (let n = 1; n < 40; n++) mkdirSync(join(sandbox.directory, `${String(n).padStart(6, '0')}.ldb`));
       await expect(engine.flush()).rejects.toThrow(/could not flush/);
       const first = await engine.write(batchOf(21)).catch((error: Error) => error);
@@ -141,8 +146,8 @@ describe('LevelDB engines', () => {
     });
   });
 
-  describe('damaged files', () => {
-    const refuses = async (image: Image, reason: RegExp): Promise<void> => {
+  describe('open', () => {
+    const expectCorrupt = async (image: Image, reason: RegExp): Promise<void> => {
       writeImage(sandbox.directory, image);
       const opened = await sandbox.open().then(
         (engine) => engine.close().then(() => null),
@@ -154,44 +159,44 @@ describe('LevelDB engines', () => {
       expect(opened?.message).toMatch(reason);
     };
 
-    it('are refused by name: CURRENT and the MANIFEST', async () => {
+    it('rejects a corrupt CURRENT or MANIFEST', async () => {
       const image = await flushedImage();
       const manifest = manifestOf(image);
-      await refuses(withoutFile(image, 'CURRENT'), /CURRENT: file is missing from a database that has \d+\.ldb/);
-      await refuses(withFile(image, 'CURRENT', Buffer.alloc(0)), /CURRENT: does not name a MANIFEST/);
-      await refuses(
+      await expectCorrupt(withoutFile(image, 'CURRENT'), /CURRENT: file is missing from a database that has \d+\.ldb/);
+      await expectCorrupt(withFile(image, 'CURRENT', Buffer.alloc(0)), /CURRENT: does not name a MANIFEST/);
+      await expectCorrupt(
         withFile(image, 'CURRENT', Buffer.from('MANIFEST-999999\n')),
         /names MANIFEST-999999, which is missing/,
       );
-      await refuses(withoutFile(image, manifest), /which is missing/);
-      await refuses(withFile(image, manifest, Buffer.alloc(0)), /its first edits are missing/);
-      await refuses(withFlippedBit(image, manifest, 100), /MANIFEST-\d+: /);
-      await refuses(withFile(image, manifest, Buffer.from('rubbish, not a record at all')), /MANIFEST-\d+: /);
+      await expectCorrupt(withoutFile(image, manifest), /which is missing/);
+      await expectCorrupt(withFile(image, manifest, Buffer.alloc(0)), /its first edits are missing/);
+      await expectCorrupt(withFlippedBit(image, manifest, 100), /MANIFEST-\d+: /);
+      await expectCorrupt(withFile(image, manifest, Buffer.from('rubbish, not a record at all')), /MANIFEST-\d+: /);
     });
 
-    it('are refused by name: tables that are missing, cut or have grown', async () => {
+    it('rejects a table that is missing or has the wrong size', async () => {
       const image = await flushedImage();
       const table = tablesOf(image)[0]!;
       const bytes = image.get(table)!;
-      await refuses(withoutFile(image, table), /table \d+: it is missing/);
-      await refuses(
+      await expectCorrupt(withoutFile(image, table), /table \d+: it is missing/);
+      await expectCorrupt(
         withFile(image, table, bytes.subarray(0, -1)),
         new RegExp(`${table}: it has ${bytes.length - 1} bytes`),
       );
-      await refuses(withFile(image, table, Buffer.alloc(0)), /it has 0 bytes/);
-      await refuses(withFile(image, table, Buffer.concat([bytes, Buffer.of(0)])), /the MANIFEST says/);
+      await expectCorrupt(withFile(image, table, Buffer.alloc(0)), /it has 0 bytes/);
+      await expectCorrupt(withFile(image, table, Buffer.concat([bytes, Buffer.of(0)])), /the MANIFEST says/);
     });
 
-    it('are refused wherever a bit of a table has flipped (F38)', async () => {
+    it('rejects a table with a flipped bit', async () => {
       const image = await flushedImage();
       const table = tablesOf(image)[0]!;
       const bytes = image.get(table)!;
       for (let bit = 3; bit < (bytes.length - 48) * 8; bit += 2003) {
-        await refuses(withFlippedBit(image, table, bit), new RegExp(`${table}: `));
+        await expectCorrupt(withFlippedBit(image, table, bit), new RegExp(`${table}: `));
       }
     });
 
-    it('are never believed wherever a bit of the MANIFEST has flipped', async () => {
+    it('rejects or recovers a prefix after a bit flip in the MANIFEST', async () => {
       const image = await flushedImage();
       const manifest = manifestOf(image);
       const outcomes = { damaged: 0, prefix: 0 };
@@ -208,7 +213,7 @@ describe('LevelDB engines', () => {
       expect(outcomes.damaged).toBeGreaterThan(0);
     });
 
-    it('do not include an end of the MANIFEST torn by a power cut', async () => {
+    it('accepts a MANIFEST with a torn tail', async () => {
       const engine = await sandbox.open();
       await writeBatches(engine, 1, 20);
       const before = readImage(sandbox.directory);
@@ -218,7 +223,7 @@ describe('LevelDB engines', () => {
       const name = manifestOf(after);
       const [old, now] = [before.get(name)!, after.get(name)!];
       expect(now.length).toBeGreaterThan(old.length);
-      // The table is synced before its edit, the log goes after it.
+      // LevelDB syncs the table before the edit and deletes the log after it.
       const tornIn = tablesOf(after).reduce((image, table) => withFile(image, table, after.get(table)!), before);
       for (let end = old.length; end < now.length; end++) {
         const zeros = Buffer.concat([now.subarray(0, end), Buffer.alloc(now.length - end)]);
@@ -229,7 +234,7 @@ describe('LevelDB engines', () => {
       }
     });
 
-    it('are not what a creation leaves that was cut off', async () => {
+    it('accepts a database whose creation was interrupted', async () => {
       const engine = await sandbox.open();
       const image = readImage(sandbox.directory);
       await engine.close();
@@ -237,8 +242,8 @@ describe('LevelDB engines', () => {
       expect(await sandbox.batchesAfterCrash(new Map())).toBe(0);
     });
 
-    it('keep other engines and later opens unharmed', async () => {
-      await refuses(withoutFile(await flushedImage(), 'CURRENT'), /CURRENT/);
+    it('succeeds after a corrupt engine is removed', async () => {
+      await expectCorrupt(withoutFile(await flushedImage(), 'CURRENT'), /CURRENT/);
       const engines = await openLevelEngines({ directory: sandbox.root });
       await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
       await engines.remove('e');
@@ -248,16 +253,16 @@ describe('LevelDB engines', () => {
     });
   });
 
-  describe('rot in a table of an open engine (F34)', () => {
+  describe('corruption in an open engine', () => {
     const damage = { code: 'ENGINE_DAMAGED', engine: 'e' };
     const rows = (value: string) =>
       Array.from({ length: 2000 }, (_, i) => ({ key: Buffer.from(`row ${i}`), value: Buffer.from(value.repeat(30)) }));
 
-    it('is told as damage also by what writes, once LevelDB has met it in merging tables', async () => {
+    it('fails writes once a compaction has hit it', async () => {
       const engine = await sandbox.open();
       await engine.write(rows('one'));
       await engine.flush();
-      spoilBlock(sandbox.directory);
+      corruptBlock(sandbox.directory);
       await engine.write(rows('two'));
       await expect(engine.reclaim(Buffer.of(0x00), Buffer.of(0xff))).rejects.toMatchObject(damage);
       await expect(engine.write(batchOf(1))).rejects.toMatchObject(damage);
@@ -266,8 +271,8 @@ describe('LevelDB engines', () => {
     });
   });
 
-  describe('the check of a table', () => {
-    it('accepts what LevelDB writes, compressed or not, and notices every flipped byte that matters', async () => {
+  describe('table check', () => {
+    it('accepts valid tables and detects any flipped byte outside the padding', async () => {
       const engine = await sandbox.open();
       const random = new Lehmer(5);
       for (let i = 0; i < 300; i++) {
@@ -295,7 +300,7 @@ describe('LevelDB engines', () => {
       expect(unnoticed.filter((at) => at < padding.from || at >= padding.to)).toEqual([]);
     });
 
-    it('passes after many compactions, and can be left out', async () => {
+    it('passes after many compactions and can be disabled', async () => {
       const engines = await openLevelEngines({ directory: sandbox.root, writeBufferBytes: 64 * 1024 });
       const engine = await engines.open('e');
       const random = new Lehmer(9);
@@ -322,26 +327,26 @@ describe('LevelDB engines', () => {
     });
   });
 
-  it('reports which log was cut and why', async () => {
+  it('reports a truncated log once', async () => {
     const engine = await sandbox.open();
     await writeBatches(engine, 1, 10);
     const image = readImage(sandbox.directory);
     await engine.close();
     const log = logsOf(image)[0]!;
     writeImage(sandbox.directory, withFile(image, log, image.get(log)!.subarray(0, -3)));
-    const told: unknown[] = [];
+    const repairs: unknown[] = [];
     const engines = await openLevelEngines({
       directory: sandbox.root,
-      repaired: (name, repair) => told.push([name, repair]),
+      repaired: (name, repair) => repairs.push([name, repair]),
     });
     await (await engines.open('e')).close();
     await (await engines.open('e')).close();
-    expect(told).toEqual([
+    expect(repairs).toEqual([
       ['e', { cut: expect.objectContaining({ file: log, reason: 'the file ends within a record' }), removed: [] }],
     ]);
   });
 
-  it('sweeps away what a removal left behind when it was cut off, and takes it for no engine', async () => {
+  it('cleans up after an interrupted removal', async () => {
     for (const trash of [join(sandbox.root, '.trash', 'e-0'), join(sandbox.root, '.trash-e-0')]) {
       mkdirSync(trash, { recursive: true });
       writeFileSync(join(trash, 'CURRENT'), 'MANIFEST-000001\n');
@@ -356,7 +361,7 @@ describe('LevelDB engines', () => {
     expect(readdirSync(sandbox.root, { recursive: true })).toEqual(['.trash', 'a-file']);
   });
 
-  it('removes an engine also after somebody has thrown away by hand what was being deleted', async () => {
+  it('removes an engine after the trash directory was deleted', async () => {
     const engines = await openLevelEngines({ directory: sandbox.root });
     const engine = await engines.open('e');
     await engine.close();
@@ -365,7 +370,7 @@ describe('LevelDB engines', () => {
     expect(await engines.list()).toEqual([]);
   });
 
-  it('does not take a failure to reach the files for damage', async () => {
+  it('does not report an I/O error as corruption', async () => {
     writeFileSync(join(sandbox.root, 'e'), 'a file where the directory should be');
     const error = await sandbox.open().then(
       () => null,
@@ -373,5 +378,29 @@ describe('LevelDB engines', () => {
     );
     expect(error).toBeInstanceOf(Error);
     expect(error).not.toBeInstanceOf(EngineCorruptError);
+  });
+});
+
+describe('LevelDB info log', () => {
+  let directory = '';
+  afterEach(() => rm(directory, { recursive: true, force: true }));
+
+  it('stays empty, even if an older build left one', async () => {
+    directory = await mkdtemp(join(tmpdir(), 'info-log-'));
+    const engines = await openLevelEngines({ directory });
+    const shard = join(directory, 'shard');
+    const value = randomBytes(64 * 1024);
+    await (await engines.open('shard')).close();
+    await rm(join(shard, 'LOG'), { recursive: true });
+    for (const name of ['LOG', 'LOG.old']) await writeFile(join(shard, name), value);
+    for (let opened = 0; opened < 2; opened++) {
+      const engine = await engines.open('shard');
+      for (let i = 0; i < 100; i++) await engine.write([{ key: Buffer.from(`k${i % 100}`), value }]);
+      await engine.flush();
+      const names = (await readdir(shard)).filter((name) => name.startsWith('LOG'));
+      const sizes = await Promise.all(names.map((name) => stat(join(shard, name))));
+      expect(sizes.filter((file) => file.isFile() && file.size > 0)).toEqual([]);
+      await engine.close();
+    }
   });
 });

@@ -1,4 +1,4 @@
-/** Images of LevelDB directories as a crash could leave them, and what must be true of the state opened from one. */
+/** Builds crash images of LevelDB directories and checks that they open to a prefix of the writes. */
 import {
   closeSync,
   mkdirSync,
@@ -18,7 +18,7 @@ import type { EngineOp, EngineRow, StateEngine } from '../../../../src/raft/inde
 
 export type Image = Map<string, Buffer>;
 
-/** Park and Miller's generator: the same seed, the same damage. */
+/** The Park-Miller seeded random number generator. */
 export class Lehmer {
   #state: number;
 
@@ -41,7 +41,7 @@ export class Lehmer {
 
 const fill = (n: number): Buffer => new Lehmer(n + 1).bytes(1 + ((n * 37) % 230));
 
-/** Batch n: says its number, writes a row of its own and one of ten shared rows, deletes the row of batch n - 5. */
+/** Batch n stores its number, writes its own row and one of ten shared rows, and deletes the row of batch n - 5. */
 export function batchOf(n: number): EngineOp[] {
   const count = Buffer.from(String(n));
   return [
@@ -54,7 +54,8 @@ export function batchOf(n: number): EngineOp[] {
 
 function stateAfter(n: number): Map<string, string> {
   const state = new Map<string, string>();
-  for (let i = 1; i <= n; i++) {
+  // The last ten batches overwrite or delete everything before them.
+  for (let i = Math.max(1, n - 9); i <= n; i++) {
     for (const { key, value } of batchOf(i)) {
       if (value === null) state.delete(Buffer.from(key).toString());
       else state.set(Buffer.from(key).toString(), Buffer.from(value).toString('hex'));
@@ -65,7 +66,7 @@ function stateAfter(n: number): Map<string, string> {
 
 const asText = (rows: EngineRow[]): [string, string][] => rows.map((r) => [r.key.toString(), r.value.toString('hex')]);
 
-/** How many batches the engine holds. Throws when it holds anything but exactly the first so many. */
+/** Returns the number of batches in the engine. Throws unless they are an exact prefix. */
 export async function batchesIn(engine: StateEngine): Promise<number> {
   const n = Number(engine.get(Buffer.from('n'))?.toString() ?? '0');
   const rows = asText(await engine.range({ gte: Buffer.alloc(0), lt: Buffer.from([0xff]) }));
@@ -84,7 +85,7 @@ export function readImage(directory: string): Image {
   );
 }
 
-/** An image taken while LevelDB may be at work: taken again until nothing has changed under it. */
+/** Reads the image of a running database, retrying until it is stable. */
 export function readLiveImage(directory: string): Image {
   for (;;) {
     try {
@@ -122,11 +123,11 @@ export const withoutFile = (image: Image, name: string): Image => {
   return copy;
 };
 
-/** In the middle of the biggest table: no reader of the block there can make sense of it, whatever LevelDB has open. */
-export function spoilBlock(directory: string): void {
+/** Makes a block in the middle of the largest table undecodable, in place. */
+export function corruptBlock(directory: string): void {
   const tables = tablesOf(readImage(directory)).map((name) => join(directory, name));
   const [biggest] = tables.sort((a, b) => statSync(b).size - statSync(a).size);
-  if (biggest === undefined) throw new Error('there is no table to be spoiled');
+  if (biggest === undefined) throw new Error('no table to corrupt');
   const table = openSync(biggest, 'r+');
   const at = statSync(biggest).size >> 1;
   writeSync(table, Buffer.alloc(8, 0xff), 0, 8, at);
@@ -143,7 +144,7 @@ export class EngineSandbox {
     return openLevelEngines({ directory: this.root, ...size }).then((engines) => engines.open('e'));
   }
 
-  /** How many batches the image opens to. Rejects as `open` does, and when the batches are not a prefix. */
+  /** Opens the image and returns `batchesIn` for it. */
   async batchesAfterCrash(image: Image): Promise<number> {
     writeImage(this.directory, image);
     const engine = await this.open();

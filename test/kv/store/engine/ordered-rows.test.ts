@@ -1,3 +1,4 @@
+/** Tests the sorted map behind the simulated engine. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { OrderedRows } from '../../../support/ordered-rows.js';
@@ -22,8 +23,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('fork' as const) }) },
 );
 
-describe('ordered rows of the simulator', () => {
-  it('behaves as a sorted map, and forks stay as they were', () => {
+describe('OrderedRows', () => {
+  it('behaves as a sorted map with immutable forks', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 600, size: 'max' }), key, key, (steps, gte, lt) => {
         const rows = new OrderedRows();
@@ -52,7 +53,7 @@ describe('ordered rows of the simulator', () => {
     );
   });
 
-  it('keeps 100,000 rows in order, whether they come ascending or not', () => {
+  it('sorts 100,000 rows inserted in any order', () => {
     for (const spread of [1, 48_271]) {
       const rows = new OrderedRows();
       for (let i = 0; i < 100_000; i++) {
@@ -62,11 +63,13 @@ describe('ordered rows of the simulator', () => {
       }
       expect(rows.size).toBe(100_000);
       let last = -1;
+      let outOfOrder = 0;
       rows.scan(Buffer.alloc(0), null, (k) => {
-        expect(k.readUInt32BE()).toBeGreaterThan(last);
+        if (k.readUInt32BE() <= last) outOfOrder++;
         last = k.readUInt32BE();
         return true;
       });
+      expect(outOfOrder).toBe(0);
     }
   });
 });

@@ -1,6 +1,6 @@
 /**
- * A real engine against a map: rows of all sizes come, change and go while earlier states are read and space is given back. When LevelDB merges what
- * is its own affair, so a run can't be replayed: the longer it goes on, the more it has seen (`ENGINE_SECONDS=600`).
+ * Compares a real engine with a map under random writes, snapshots and compactions. LevelDB's timing makes runs
+ * unrepeatable. Set `ENGINE_SECONDS=600` for a longer run.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -13,9 +13,9 @@ import { SimRandom } from '../../../support/random.js';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);
 const KEYS = 300;
-/** The largest are a good part of a table, so that versions of one row lie in two. */
+/** The largest size makes versions of one row straddle two tables. */
 const SIZES = [10, 1_000, 20_000, 100_000];
-/** LevelDB finds nothing to compress in it. */
+/** Incompressible. */
 const NOISE = randomBytes(100_000);
 const ALL = { gte: Buffer.from('k'), lt: Buffer.from('l') };
 
@@ -101,7 +101,7 @@ class Run {
   }
 }
 
-it('has what was written, whatever is read and merged meanwhile', { timeout: SECONDS * 1_000 + 60_000 }, async () => {
+it('matches the model under concurrent reads and compactions', { timeout: SECONDS * 1_000 + 60_000 }, async () => {
   directory = await mkdtemp(join(tmpdir(), 'engine-'));
   const engines = await openLevelEngines({ directory });
   const run = new Run(await engines.open('shard'));

@@ -1,3 +1,4 @@
+/** Tests the crash and fault behaviour of the simulated engine. */
 import { describe, expect, it } from 'vitest';
 import type { Clock, Random, StateEngine } from '../../../../src/raft/index.js';
 import { SimEngines } from '../../../support/sim-engine.js';
@@ -8,7 +9,7 @@ const randomOf = (seed: number): Random => {
   return { next: () => lehmer.below(1_000_000) / 1_000_000 };
 };
 
-/** Time goes on only when told to. */
+/** A clock that advances only in `pass`. */
 class ManualClock implements Clock {
   #now = 0;
   #timers: { at: number; run: () => void }[] = [];
@@ -38,7 +39,7 @@ class ManualClock implements Clock {
       this.#drop(next);
       this.#now = next.at;
       next.run();
-      // Let what waits for the result run before the next event, however many steps it takes.
+      // Drain promise callbacks before the next timer.
       await new Promise((resolve) => setImmediate(resolve));
     }
     this.#now = end;
@@ -49,8 +50,8 @@ const writeBatches = async (engine: StateEngine, from: number, to: number): Prom
   for (let n = from; n <= to; n++) await engine.write(batchOf(n));
 };
 
-describe('engines of the simulator', () => {
-  it('lose a random suffix of whole batches in a power cut, never one that was flushed (F31, F32)', async () => {
+describe('SimEngines', () => {
+  it('loses a random suffix of unflushed batches in a power failure', async () => {
     const survivors = new Set<number>();
     for (let seed = 1; seed <= 200; seed++) {
       const engines = new SimEngines();
@@ -64,11 +65,11 @@ describe('engines of the simulator', () => {
       expect(survived).toBeGreaterThanOrEqual(10);
       survivors.add(survived);
     }
-    // Every outcome that is possible does occur.
+    // Every possible outcome occurs.
     expect([...survivors].sort((a, b) => a - b)).toEqual([10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21]);
   });
 
-  it('lose nothing that was written when only the process is killed, but may still lose it later', async () => {
+  it('keeps unflushed writes after a process kill', async () => {
     const engines = new SimEngines();
     await writeBatches(await engines.open('e'), 1, 10);
     engines.crash(randomOf(1), 'kill');
@@ -78,7 +79,7 @@ describe('engines of the simulator', () => {
     expect(await batchesIn(await engines.open('e'))).toBe(0);
   });
 
-  it('do the same under the same seed', async () => {
+  it('is deterministic for a seed', async () => {
     const run = async (): Promise<string> => {
       const engines = new SimEngines();
       const engine = await engines.open('e');
@@ -92,7 +93,7 @@ describe('engines of the simulator', () => {
     expect(await run()).toBe(await run());
   });
 
-  it('leave a crashed handle dead: nothing it began ever completes, nothing new begins', async () => {
+  it('neither completes nor starts operations on a crashed handle', async () => {
     const clock = new ManualClock();
     const engines = new SimEngines({ clock, delayMs: () => 5 });
     const opening = engines.open('e');
@@ -119,7 +120,7 @@ describe('engines of the simulator', () => {
     expect(await batchesIn(await drive(clock, reopening))).toBe(0);
   });
 
-  /** `batchesIn` reads a range, which takes time too: here the clock simply runs. */
+  /** Wraps the engine so that range reads advance the clock. */
   async function drive(clock: ManualClock, opening: Promise<StateEngine>): Promise<StateEngine> {
     const engine = await opening;
     return {
@@ -132,7 +133,7 @@ describe('engines of the simulator', () => {
     } as StateEngine;
   }
 
-  it('cover with a flush what was written before its call, not during it', async () => {
+  it('flushes only the writes made before the call', async () => {
     const clock = new ManualClock();
     const engines = new SimEngines({ clock, delayMs: (operation) => (operation === 'flush' ? 100 : 1) });
     const opening = engines.open('e');
@@ -149,7 +150,7 @@ describe('engines of the simulator', () => {
     expect(engines.unflushedBatches('e')).toBe(1);
   });
 
-  it('make the oldest batches durable by themselves when many bytes have gathered', async () => {
+  it('flushes the oldest batches when too many bytes accumulate', async () => {
     const engines = new SimEngines({ unflushedBytesMax: 1000 });
     const engine = await engines.open('e');
     await writeBatches(engine, 1, 100);
@@ -158,7 +159,7 @@ describe('engines of the simulator', () => {
     expect(await batchesIn(await engines.open('e'))).toBeGreaterThan(80);
   });
 
-  it('flip one bit of one value (F38)', async () => {
+  it('flips one bit of one value', async () => {
     const engines = new SimEngines();
     const engine = await engines.open('e');
     await engine.write([
@@ -179,7 +180,7 @@ describe('engines of the simulator', () => {
     await snapshot.close();
   });
 
-  it('hide no row that cannot be read any more, and do not open again', async () => {
+  it('fails reads of a corrupt block, and the next open', async () => {
     const engines = new SimEngines();
     const engine = await engines.open('e');
     const keyOf = (i: number): Buffer => Buffer.of(i);
@@ -211,7 +212,7 @@ describe('engines of the simulator', () => {
     await expect(engines.open('e')).rejects.toMatchObject(damage);
   });
 
-  it('fail writes, stall and resume, and refuse to open when damaged', async () => {
+  it('injects stalls, write failures and open failures', async () => {
     const engines = new SimEngines();
     const engine = await engines.open('e');
     await engine.write(batchOf(1));

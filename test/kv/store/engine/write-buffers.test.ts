@@ -1,4 +1,4 @@
-/** Each memtable that is written out has LevelDB merge most of a shard: that is to be rare, within what the machine has. */
+/** Tests how memtable sizes are assigned to engines. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -10,12 +10,12 @@ import { WriteBuffers } from '../../../../src/kv/store/engine/level-write-buffer
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
 
-it('so many engines as may keep 14 MiB in memory, and one that is closed leaves its place to the next', async () => {
+it('limits the large memtables and reassigns one on close', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'write-buffers-'));
   onTestFinished(() => rm(directory, { recursive: true, force: true }));
   const engines = await openLevelEngines({ directory, largeWriteBuffers: 1 });
   const value = randomBytes(MIB);
-  // LevelDB begins no third memtable before the first is a table: there is nothing to wait for.
+  // LevelDB flushes the first memtable before starting a third, so no wait is needed.
   const filled = async (name: string) => {
     const engine = await engines.open(name);
     onTestFinished(() => engine.close());
@@ -33,7 +33,7 @@ it('so many engines as may keep 14 MiB in memory, and one that is closed leaves 
   for (let i = 0; i < 14; i++) expect(withSmallBuffer.get(Buffer.from(`k${i}`))?.equals(value)).toBe(true);
 });
 
-it('replicas of one shard get buffers of different sizes, from 16 to 32 MiB', () => {
+it('jitters large sizes between 16 and 32 MiB', () => {
   const sizes = Array.from({ length: 200 }, () => new WriteBuffers(1).acquire('g1-1'));
   expect(Math.min(...sizes)).toBeGreaterThanOrEqual(16 * MIB);
   expect(Math.max(...sizes)).toBeLessThanOrEqual(32 * MIB);

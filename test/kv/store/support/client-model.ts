@@ -1,4 +1,4 @@
-/** What clients know of keys from the answers that they got, and what the next answer must be. */
+/** A model of the key-value state that predicts and checks the result of each client request. */
 import { expect } from 'vitest';
 import type {
   Condition,
@@ -10,20 +10,20 @@ import type {
 } from '../../../../src/kv/store/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/store/index.js';
 
-interface Remembered {
+interface RecordedResult {
   readonly fingerprint: Uint8Array;
   readonly result: KvResult;
   readonly untilMs: number;
 }
 
-/** Times are those of the replicated clock of the shard that answers. */
+/** Times are on the replicated clock of the responding shard. */
 export class ClientModel {
   readonly #records = new Map<string, KvRecord>();
   /** By key and idempotency key. */
-  readonly #remembered = new Map<string, Remembered>();
+  readonly #results = new Map<string, RecordedResult>();
   readonly #lastRevisions = new Map<string, number>();
 
-  /** The key's record. What has once been found expired never comes back. */
+  /** Returns the key's record. Expiry is permanent. */
   recordOf(key: Uint8Array, clockMs: number): KvRecord | undefined {
     const record = this.#records.get(textOf(key));
     if (record === undefined || record.expires_ms === 0 || record.expires_ms > clockMs) return record;
@@ -31,28 +31,28 @@ export class ClientModel {
     return undefined;
   }
 
-  /** A shard that serves the key has answered a write. */
+  /** Checks the result of a write and updates the model. */
   judge(command: WriteCommand, result: KvResult, clockMs: number): void {
     const { key, idempotency } = command;
     if (idempotency !== null) {
       const place = `${textOf(key)} ${idempotency.key}`;
-      const first = this.#remembered.get(place);
+      const first = this.#results.get(place);
       if (first !== undefined && clockMs < first.untilMs) {
         const same = Buffer.compare(first.fingerprint, idempotency.fingerprint) === 0;
         expect(result).toEqual(same ? first.result : { kind: 'conflict' });
         return;
       }
       const untilMs = clockMs + IDEMPOTENCY_TTL_MS;
-      this.#remembered.set(place, { fingerprint: idempotency.fingerprint, result, untilMs });
+      this.#results.set(place, { fingerprint: idempotency.fingerprint, result, untilMs });
     }
-    this.#judgeEffect(command, result, clockMs);
+    this.#checkEffect(command, result, clockMs);
   }
 
-  #judgeEffect(command: WriteCommand, result: KvResult, clockMs: number): void {
+  #checkEffect(command: WriteCommand, result: KvResult, clockMs: number): void {
     const { key } = command;
     const old = this.recordOf(key, clockMs);
     const revision = 'revision' in result ? (result.revision ?? 0) : 0;
-    const due = dueAnswer(command, old, revision);
+    const due = expectedResult(command, old, revision);
     expect(result).toEqual(due);
     if (due.kind !== 'stored' && due.kind !== 'deleted') return;
     expect(revision).toBeGreaterThan(this.#lastRevisions.get(textOf(key)) ?? 0);
@@ -61,18 +61,18 @@ export class ClientModel {
     else this.#records.set(textOf(key), recordAfter(command, old, revision, clockMs));
   }
 
-  /** What a shard that serves the key has of it is what clients know. */
+  /** Checks a read against the model. */
   checkLookup(machine: KvStateMachine, key: Uint8Array): void {
     const found = machine.lookup(key);
-    const is = found.kind === 'found' ? inWords(found.record) : found.kind;
+    const is = found.kind === 'found' ? describeWrite(found.record) : found.kind;
     const known = this.recordOf(key, machine.clockMs);
-    const due = known === undefined ? 'missing' : inWords(known);
+    const due = known === undefined ? 'missing' : describeWrite(known);
     if (is !== due) throw new Error(`key ${JSON.stringify(textOf(key))} is ${is}, but should be ${due}`);
   }
 }
 
-/** `revision`: the one that was drawn, if one was to be drawn. */
-function dueAnswer(command: WriteCommand, old: KvRecord | undefined, revision: number): KvResult {
+/** `revision` is the revision that the write consumed, if any. */
+function expectedResult(command: WriteCommand, old: KvRecord | undefined, revision: number): KvResult {
   if (!holds(command.condition, old)) return { kind: 'precondition_failed', revision: old?.revision ?? null };
   if (command.kind === 'put') {
     return { kind: 'stored', created: old === undefined, revision, version: (old?.version ?? 0) + 1 };
@@ -108,5 +108,5 @@ const recordAfter = (
 
 const textOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
 
-const inWords = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
+const describeWrite = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
   `'${value}' (${contentType}), revision ${revision}, version ${version}, expires ${expiresMs}`;

@@ -1,4 +1,4 @@
-/** Commands in short, for tests. */
+/** Builds commands for tests. */
 import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../src/kv/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../src/shardctrl/index.js';
 

@@ -1,4 +1,4 @@
-/** A shard of two slots, those of the keys `{a}…` and `{b}…`: made in a moment. */
+/** A shard that is cheap to create because it owns only the slots of `{a}` and `{b}`. */
 import type { KvCommand } from '../../../../src/kv/store/index.js';
 import { tableRows } from '../../../../src/kv/store/state/slot-table.js';
 import { type SlotRanges, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
@@ -22,8 +22,8 @@ export async function shardAfter(...commands: readonly KvCommand[]): Promise<Mac
   return shard;
 }
 
-/** Flips a bit in the first row of a table; `at` counts from the end where it is negative. */
-export async function rot(shard: Machine, table: number, at = -1): Promise<void> {
+/** Flips a bit in a table's first row. A negative `at` counts from the end. */
+export async function corruptRow(shard: Machine, table: number, at = -1): Promise<void> {
   const [row] = await tableRows(shard.engine, table);
   const value = Buffer.from(row!.value);
   value[at < 0 ? value.length + at : at]! ^= 1;

@@ -1,9 +1,13 @@
-/**
- * One replica's state machine on a simulated engine, driven by hand: entries in, results out, rounds where the test says.
- */
+/** Drives one state machine on a simulated engine, with apply rounds controlled by the test. */
 
 import { Table } from '../../../../src/kv/store/format/key-layout.js';
-import { encodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../../src/kv/store/index.js';
+import {
+  encodeCommand,
+  type KeyChange,
+  type KvCommand,
+  type KvResult,
+  KvStateMachine,
+} from '../../../../src/kv/store/index.js';
 import { TotalsTable } from '../../../../src/kv/store/state/totals-table.js';
 import {
   type EngineOp,
@@ -17,7 +21,7 @@ import {
 import { SLOT_COUNT } from '../../../../src/shardctrl/index.js';
 import { SimEngines } from '../../../support/sim-engine.js';
 
-/** Rows of the open round over an engine, as the runtime keeps them. */
+/** Buffers the rows of the current apply round, as the Raft runtime does. */
 class RoundRows implements ViewableRows {
   readonly #engine: StateEngine;
   readonly #open = new Map<string, EngineOp>();
@@ -65,19 +69,21 @@ export class Machine {
   engine!: StateEngine;
   #rows!: RoundRows;
   #index = 0;
+  #onKeyChange: ((change: KeyChange) => void) | undefined;
   /** The stamp of the next entry. */
   nowMs = 1_000_000;
 
-  static async create(): Promise<Machine> {
-    const made = new Machine();
-    await made.#open();
-    return made;
+  static async create(onKeyChange?: (change: KeyChange) => void): Promise<Machine> {
+    const shard = new Machine();
+    shard.#onKeyChange = onKeyChange;
+    await shard.#open();
+    return shard;
   }
 
   async #open(): Promise<void> {
     this.engine = await this.engines.open(ENGINE);
     this.#rows = new RoundRows(this.engine);
-    this.machine = new KvStateMachine();
+    this.machine = new KvStateMachine(undefined, this.#onKeyChange);
     await this.machine.open(this.engine, this.#rows);
   }
 
@@ -95,40 +101,37 @@ export class Machine {
     return this.applyBytes(encodeCommand(command, this.nowMs));
   }
 
-  /** Closes the round: its rows are in the engine afterwards. */
+  /** Ends the round and writes its rows to the engine. */
   async endRound(): Promise<void> {
     this.machine.endRound();
     await this.#rows.write();
   }
 
-  /** One command, one round. */
+  /** Applies a command in a round of its own. */
   async run(command: KvCommand): Promise<KvResult> {
     const result = this.apply(command);
     await this.endRound();
     return result;
   }
 
-  /** The machine anew, from its rows. */
+  /** Reloads the state machine from its rows. */
   async reopen(): Promise<void> {
     await this.engine.close();
     await this.#open();
   }
 
-  /** As from a snapshot: the rows of `other`, whose round is closed, in an engine of its own. */
+  /** Copies the rows of `other` to a new engine, as a snapshot would. Its round must be closed. */
   static async restoredFrom(other: Machine): Promise<Machine> {
-    const made = new Machine();
-    made.engine = await made.engines.open(ENGINE);
+    const shard = new Machine();
+    shard.engine = await shard.engines.open(ENGINE);
     const rows = await other.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
-    await made.engine.write(rows);
-    await made.reopen();
-    made.#index = other.#index;
-    return made;
+    await shard.engine.write(rows);
+    await shard.reopen();
+    shard.#index = other.#index;
+    return shard;
   }
 
-  /**
-   * All rows, in hexadecimal. How the sums of slots lie on blocks and journal depends on the rounds: those are one line a slot,
-   * as they would be read at open.
-   */
+  /** Returns all rows in hexadecimal. Totals are listed per slot, because their stored layout depends on the rounds. */
   async dump(): Promise<string[]> {
     const rows = await this.engine.range({ gte: Buffer.from([0]), lt: Buffer.from([0xff]) });
     const blocks = rows.filter(({ key }) => key[0] === Table.Totals);

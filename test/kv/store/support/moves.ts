@@ -1,11 +1,11 @@
-/** Two shards and what goes between them in a move. */
+/** Runs the steps of a move between two test shards. */
 
 import type { ExportCursor, KvResult, PageRecord } from '../../../../src/kv/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges, SlotResponse } from '../../../../src/shardctrl/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { Machine } from './machine.js';
 
-/** What carries out one command after the other, be it one replica or several. */
+/** A single or replicated state machine. */
 export type Shard = Pick<Machine, 'machine' | 'run'>;
 
 /** `count` different keys of these slots. */
@@ -18,7 +18,7 @@ export function keysIn(slots: SlotRanges, count: number, prefix = 'k'): string[]
   return keys;
 }
 
-/** All records, then all that was noted. */
+/** Exports all records, then all tracked changes. */
 export async function exportAll(source: Shard, slots: SlotRanges, maxBytes = 300): Promise<PageRecord[][]> {
   return [...(await exportSince(source, slots, null, maxBytes)), ...(await exportSince(source, slots, 0, maxBytes))];
 }
@@ -74,7 +74,7 @@ export function install(
   return destination.run({ kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
 }
 
-/** Says how many records went with each command. */
+/** Returns the record count of each command. */
 export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit = 3): Promise<number[]> {
   const counts: number[] = [];
   const pass = shard.machine.scanForPurge(move, slots);
@@ -85,7 +85,7 @@ export async function purge(shard: Shard, move: MoveId, slots: SlotRanges, limit
   return counts;
 }
 
-/** A whole move, with all its steps; answers the answer to Install. */
+/** Runs a complete move and returns the result of `install`. */
 export async function moveSlots(from: Shard, to: Shard, move: MoveId, slots: SlotRanges): Promise<SlotResponse> {
   await from.run({ kind: 'begin_export', move, slots });
   const receipt = await freeze(from, move, slots);

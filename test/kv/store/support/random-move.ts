@@ -1,6 +1,6 @@
 /**
- * A move of slots as its driver goes about it (resharding.md), one step at a time, so that anything may come between: with several
- * rounds of Freeze and Thaw, and given up now and then. Every answer must be one that the step can have where it stands.
+ * Runs a move one step at a time, with random thaws and aborts, and checks the result of each step (see
+ * docs/design/migration.md).
  */
 import { expect } from 'vitest';
 import type { ExportCursor, ExportPage, KvStateMachine, PageRecord } from '../../../../src/kv/store/index.js';
@@ -9,14 +9,14 @@ import type { SimRandom } from '../../../support/random.js';
 import { exportSince, freeze, importPages, install } from './moves.js';
 import type { ReplicatedShard } from './replicated-shard.js';
 
-/** With each step, while the source serves the slots. */
-const GIVEN_UP = 0.02;
-/** Pages that come once more before an Install. */
+/** The probability per step while the source serves the slots. */
+const ABORT_PROBABILITY = 0.02;
+/** Pages resent before an install. */
 const REPEATED_PAGES = 6;
 
 type Phase = 'planned' | 'copying' | 'copied' | 'frozen' | 'aborting' | 'installed' | 'purging' | 'given' | 'aborted';
 
-/** One way through the source's records, or through what has changed; only the leader that began it can go on with it. */
+/** A bulk or incremental copy. Only the leader that started it can continue it. */
 interface Pass {
   readonly leader: KvStateMachine;
   readonly since: number | null;
@@ -37,7 +37,7 @@ export class RandomMove {
   #round = 0;
   #receipt: FreezeReceipt | null = null;
   #pass: Pass | null = null;
-  /** Pages that the destination has had. */
+  /** Pages already delivered. */
   readonly #sent: PageRecord[][] = [];
   /** The last pass that was completed. */
   #copied: Pass | null = null;
@@ -51,7 +51,7 @@ export class RandomMove {
   }
 
   step(): Promise<void> {
-    if (BEFORE_FREEZE.has(this.phase) && this.#random.chance(GIVEN_UP)) return this.#giveUpServed();
+    if (BEFORE_FREEZE.has(this.phase) && this.#random.chance(ABORT_PROBABILITY)) return this.#abortBeforeFreeze();
     switch (this.phase) {
       case 'planned':
         return this.#begin();
@@ -64,14 +64,17 @@ export class RandomMove {
       case 'aborting':
         return this.#abort();
       case 'installed':
-        return this.#give();
+        return this.#release();
       default:
         return this.#awaitPurge();
     }
   }
 
-  /** The source serves the slots, and need not wait for the destination's word: what is not frozen cannot be installed. BeginExport may come yet. */
-  async #giveUpServed(): Promise<void> {
+  /**
+   * Aborts before the freeze. No install is possible, so the source need not wait for the destination. `begin_export`
+   * may still arrive.
+   */
+  async #abortBeforeFreeze(): Promise<void> {
     const step = { move: this.#id, slots: this.slots };
     if (this.phase === 'planned') this.#from.sendLate({ kind: 'begin_export', ...step });
     if (this.#random.chance(0.5)) expect(await this.#from.run({ kind: 'unfreeze', ...step })).toEqual({ kind: 'ok' });
@@ -83,8 +86,6 @@ export class RandomMove {
     this.phase = 'copying';
   }
 
-  // ----------------------------------------------------------------------------------------------------------- copying
-
   async #copyPage(): Promise<void> {
     const { machine } = this.#from;
     const pass = this.#pass?.leader === machine ? this.#pass : this.#newPass();
@@ -92,7 +93,7 @@ export class RandomMove {
     const answer = await this.#to.run({ kind: 'page', move: this.#id, slots: this.slots, records: page.records });
     this.#pass = pass;
     if (answer.kind === 'busy') {
-      // What an earlier move has left there must be purged first.
+      // Leftovers of an earlier move must be purged first.
       expect(this.#to.machine.purged(this.slots)).toBe(false);
       return;
     }
@@ -105,7 +106,7 @@ export class RandomMove {
     this.phase = 'copied';
   }
 
-  /** All records at first, then what has changed since. Notes are numbered anew by each leader. */
+  /** Starts a bulk copy or an incremental one. Sequence numbers are local to each leader. */
   #newPass(): Pass {
     const leader = this.#from.machine;
     if (this.#copied === null) return { leader, since: null, upTo: 0, cursor: null };
@@ -127,9 +128,7 @@ export class RandomMove {
     }
   }
 
-  // ---------------------------------------------------------------------------------------------------------- cut-over
-
-  /** Whatever is done about it, an Install is on its way that nobody waits for any more. */
+  /** Always leaves a delayed `install` in flight. */
   async #cutOver(): Promise<void> {
     const drained = this.#random.chance(0.7);
     if (drained) await this.#drain();
@@ -144,14 +143,14 @@ export class RandomMove {
     return { move: this.#id, round: this.#round, slots: this.slots };
   }
 
-  /** `drained`: it must go, for the destination has all that has changed. Else it may. */
+  /** If `drained`, the destination has all changes and the install must succeed. */
   async #install(drained: boolean): Promise<void> {
     const answer = await install(this.#to, this.#id, this.slots, this.#receipt!, this.#round);
     if (answer.kind === 'installed') this.phase = 'installed';
     else expect([answer.kind, drained]).toEqual(['mismatch', false]);
   }
 
-  /** What has changed arrives in any order, and among it pages that are long there. */
+  /** Delivers the changes in random order, mixed with old pages. */
   async #drain(): Promise<void> {
     const pass = this.#newPass();
     const changes = await exportSince(this.#from, this.slots, pass.since, this.#pageBytes());
@@ -165,13 +164,13 @@ export class RandomMove {
     const step = this.#inRound();
     const barred = await this.#to.run({ kind: 'bar', ...step });
     if (barred.kind === 'installed') {
-      // By an Install that came late.
+      // A delayed install succeeded.
       this.phase = 'installed';
       return;
     }
     expect(barred).toEqual({ kind: 'ok' });
     expect(await this.#from.run({ kind: 'thaw', ...step })).toEqual({ kind: 'thawed' });
-    // Clients write at the source again: whatever still arrives of this round must come to nothing.
+    // The source accepts writes again, so late commands of this round must have no effect.
     expect(await install(this.#to, this.#id, this.slots, this.#receipt!, this.#round)).toEqual({ kind: 'round_over' });
     this.phase = 'copied';
   }
@@ -183,14 +182,14 @@ export class RandomMove {
       this.phase = 'installed';
       return;
     }
-    // What an earlier move has left there must be purged first.
+    // Leftovers of an earlier move must be purged first.
     if (answer.kind === 'busy') return;
     expect(answer).toEqual({ kind: 'aborted' });
     expect(await this.#from.run({ kind: 'unfreeze', ...step })).toEqual({ kind: 'ok' });
     this.phase = 'aborted';
   }
 
-  async #give(): Promise<void> {
+  async #release(): Promise<void> {
     expect(await this.#from.run({ kind: 'delete', move: this.#id, slots: this.slots })).toEqual({ kind: 'ok' });
     this.phase = 'purging';
   }

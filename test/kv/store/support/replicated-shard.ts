@@ -1,4 +1,4 @@
-/** A shard of two replicas, to find what depends on how a replica has come to its state. */
+/** A two-replica shard that exposes state depending on restarts or apply rounds. */
 import { expect } from 'vitest';
 import {
   encodeCommand,
@@ -10,8 +10,8 @@ import {
 } from '../../../../src/kv/store/index.js';
 import { eachSlot, type SlotRanges, SlotState, unionSlots } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
+import { scanReport } from './checkpoints.js';
 import { Machine } from './machine.js';
-import { reported } from './views.js';
 
 const ROUND_MAX = 8;
 const RESTART = 0.1;
@@ -23,8 +23,7 @@ interface Purge {
 }
 
 /**
- * Both apply the same log: the leader in rounds of one entry, as it must to be read from, the follower in rounds of any length and
- * with restarts between them. They change places now and then.
+ * The leader applies one entry per round. The follower uses random rounds and restarts. They occasionally swap roles.
  */
 export class ReplicatedShard {
   readonly #random: SimRandom;
@@ -33,7 +32,7 @@ export class ReplicatedShard {
   /** Entries until the follower's round ends. */
   #left = 1;
   #purge: Purge | null = null;
-  /** Commands that have been sent, without writes. */
+  /** Commands sent so far, excluding writes. */
   readonly #sent: Buffer[] = [];
   /** The stamp of the next entry. */
   nowMs: number;
@@ -49,7 +48,7 @@ export class ReplicatedShard {
     return new ReplicatedShard(random, nowMs, await Machine.create(), await Machine.create());
   }
 
-  /** The leader's. */
+  /** The leader's state machine. */
   get machine(): KvStateMachine {
     return this.#leader.machine;
   }
@@ -60,12 +59,12 @@ export class ReplicatedShard {
     return this.#append(data);
   }
 
-  /** It comes later, with `repeat`, or never. */
+  /** Queues a command that `repeat` may deliver. */
   sendLate(command: KvCommand): void {
     this.#sent.push(encodeCommand(command, 0));
   }
 
-  /** A command comes late, or once more; mostly one of the latest. */
+  /** Delivers a late or duplicate command, usually a recent one. */
   async repeat(): Promise<void> {
     if (this.#sent.length === 0) return;
     const latest = this.#sent.slice(-this.#random.int(1, this.#sent.length));
@@ -98,10 +97,7 @@ export class ReplicatedShard {
     return Math.max(this.nowMs, this.machine.clockMs);
   }
 
-  /**
-   * Removes all that is due, and looks whether a replica that knows nothing of earlier searches finds more.
-   * Returns how much went.
-   */
+  /** Expires everything due and checks that a fresh replica finds no more. Returns the count. */
   async expireAll(): Promise<number> {
     const gone = await this.expire(Number.POSITIVE_INFINITY);
     await this.#endRound();
@@ -110,7 +106,7 @@ export class ReplicatedShard {
     return gone;
   }
 
-  /** Whatever is found due must go. Returns how much it was. */
+  /** Expires one batch, which must be removed entirely. Returns its size. */
   async expire(limit: number): Promise<number> {
     const due = await this.machine.nextExpireCommand(this.#clockMs, limit);
     if (due === null) return 0;
@@ -119,7 +115,7 @@ export class ReplicatedShard {
     return keys;
   }
 
-  /** One batch of what slots have left behind. Anything may come before the next. */
+  /** Applies one purge command. */
   async purgeSome(): Promise<void> {
     if (this.#purge?.leader !== this.machine) this.#purge = this.#beginPurge();
     if (this.#purge === null) return;
@@ -128,7 +124,7 @@ export class ReplicatedShard {
     else await this.run(batch);
   }
 
-  /** Some notes of moves that are over. False: there are none. */
+  /** Applies one `forget` command. Returns false if there is none. */
   async forgetSome(): Promise<boolean> {
     const piece = this.machine.nextForgetCommand(this.#random.int(1, 12));
     if (piece === null) return false;
@@ -144,11 +140,11 @@ export class ReplicatedShard {
     return { leader, pass: leader.scanForPurge(leader.moveOf(slot) || leader.highestMoveOf(slot), slots) };
   }
 
-  /** Both replicas have the same rows, which are what their records call for; nothing is left of the slots that are `gone`. */
+  /** Checks that both replicas have equal, consistent rows and no data in the `gone` slots. */
   async check(gone: SlotRanges): Promise<void> {
     await this.#endRound();
     expect(this.#follower.machine.stateHash()).toBe(this.#leader.machine.stateHash());
     expect(await this.#follower.dump()).toEqual(await this.#leader.dump());
-    expect((await reported(this, { records: true, gone })).findings).toEqual([]);
+    expect((await scanReport(this, { records: true, gone })).findings).toEqual([]);
   }
 }

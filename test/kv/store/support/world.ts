@@ -1,4 +1,4 @@
-/** Clients, a careless driver and two shards, against a model of what the clients were told. */
+/** Runs client writes and randomly ordered migration steps on two shards, against a model. */
 import fc from 'fast-check';
 import { expect } from 'vitest';
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
@@ -26,7 +26,7 @@ export type Step =
   | { readonly kind: 'expire' }
   | { readonly kind: 'wait'; readonly ms: number }
   | { readonly kind: 'move'; readonly at: MoveStep };
-/** `on`: the step that comes next in a move that goes well, or that ends an aborted one. */
+/** `on` is the step that advances the move or completes its abort. */
 type MoveStep =
   | 'on'
   | 'begin'
@@ -86,9 +86,8 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /**
- * Two shards and a driver that asks for steps of moves in any order, repeats them and forgets answers. It keeps only what
- * the protocol asks of it: it sends Unfreeze once the abort is known, Thaw once the bar is, Delete once the install is
- * published, and begins the next move when this one has ended at both shards.
+ * The driver reorders and repeats steps and loses results, but obeys the protocol: unfreeze only after the abort, thaw
+ * after the bar, delete after the install is published, and a new move only after this one has ended on both shards.
  */
 export class World {
   readonly shards: Machine[] = [];
@@ -148,7 +147,7 @@ export class World {
         return;
       }
       case 'copy':
-        // Pages of any age may arrive: what was read before is sent again with what is read now.
+        // Resend old pages along with the new ones.
         this.pages.push(...(await exportAll(this.shards[from]!, slots, 120)));
         if (this.shards[from]!.machine.moveOf(0) !== move) this.pages = [];
         for (const records of this.pages) await this.run(to, { kind: 'page', move, slots, records });
