@@ -1,10 +1,9 @@
 /** Handles the routes that read the cluster status and the shard map, and locate a key. */
 
-import { formatSlots, type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, formatSlots, type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
 import type { clusterRoutes, Handlers, MapView } from '../api/index.js';
 import { encodedKey } from '../api/key-json.js';
 import { fail, ok, type Result } from '../api/result.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
 import { controllerMachineOf } from '../cluster/controller-service.js';
 import { type AdminContext, controllerTimeout, noMap } from './admin-context.js';
 import { ClusterReporter } from './cluster-reporter.js';
@@ -51,7 +50,7 @@ async function mapAt(context: AdminContext, epoch: number, timeoutMs: number): P
 /** The map of an epoch never changes, so any local copy is authoritative. */
 function localMapAt({ maps, host }: AdminContext, epoch: number): ShardMap | null {
   if (maps.map?.epoch === epoch) return maps.map;
-  const replica = host.get(CONTROLLER);
+  const replica = host.get(CONTROLLER_GROUP);
   if (replica === undefined || replica.damage !== null) return null;
   return controllerMachineOf(replica).mapAt(epoch);
 }

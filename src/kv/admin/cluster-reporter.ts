@@ -5,10 +5,16 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId, Replica } from '../../raft/index.js';
-import { countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  countSlots,
+  formatSlots,
+  type ShardEntry,
+  type ShardMap,
+  shardName,
+} from '../../shardctrl/index.js';
 import { balanceSummary } from '../api/admin/balance.js';
 import type { BalanceLine, ClusterView } from '../api/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
 import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
@@ -77,7 +83,7 @@ export class ClusterReporter {
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
     const { maps, meter, balance } = this.#context;
-    const standing = group === CONTROLLER && replica.isReadyLeader ? balance.lastStatus : null;
+    const standing = group === CONTROLLER_GROUP && replica.isReadyLeader ? balance.lastStatus : null;
     const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
     return {
       reads_per_s: reads,
@@ -184,7 +190,7 @@ export class ClusterReporter {
     let term: number | null = null;
     let balance: BalanceLine | null = null;
     for (const [node, report] of reports) {
-      const own = report.find(({ group, role }) => group === CONTROLLER && role === 'leader');
+      const own = report.find(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader');
       if (own !== undefined && own.term > (term ?? -1)) [leader, term, balance] = [node, own.term, own.balance];
     }
     return { leader, term, members: this.#context.controllerNodes(), balance };
@@ -193,7 +199,7 @@ export class ClusterReporter {
 
 function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
   const status = replica.status();
-  const totals = group !== CONTROLLER && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
+  const totals = group !== CONTROLLER_GROUP && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
   return {
     group,
     role: status.role === 'pre_candidate' ? 'candidate' : status.role,

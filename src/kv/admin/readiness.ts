@@ -1,7 +1,6 @@
 /** Computes `/readyz`: a node is ready if it has the shard map and each of its replicas runs and knows its leader. */
-import { shardName } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP, shardName } from '../../shardctrl/index.js';
 import type { ReadinessView } from '../api/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
 import type { AdminContext } from './admin-context.js';
 
 export function readiness({ self, maps, host }: AdminContext): ReadinessView {
@@ -16,12 +15,12 @@ export function readiness({ self, maps, host }: AdminContext): ReadinessView {
     const replica = host.get(group);
     if (replica === undefined) continue;
     const leader = replica.damage === null ? replica.leaderNode : null;
-    const name = group === CONTROLLER ? 'controller' : shardName(group);
+    const name = group === CONTROLLER_GROUP ? 'controller' : shardName(group);
     const detail = replica.damage ?? (leader === null ? 'no leader known' : `led by ${leader}`);
     checks.push({ name, ok: leader !== null, detail });
   }
-  const damagedController = host.damaged(CONTROLLER);
-  if (damagedController !== undefined && host.get(CONTROLLER) === undefined) {
+  const damagedController = host.damaged(CONTROLLER_GROUP);
+  if (damagedController !== undefined && host.get(CONTROLLER_GROUP) === undefined) {
     checks.push({ name: 'controller', ok: false, detail: damagedController.reason });
   }
   for (const shard of maps.map?.shards ?? []) {

@@ -19,7 +19,6 @@ import {
 } from './controller-methods.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
 
-export const CONTROLLER = CONTROLLER_GROUP;
 const RETRY_DELAY_MS = 50;
 const QUERY_ATTEMPT_MS = 2_000;
 

@@ -5,8 +5,9 @@
 
 import type { Clock, ReplicaHost, Timer } from '../../raft/index.js';
 import type { ControllerStateMachine } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
-import { CONTROLLER, type ControllerClient } from './controller-client.js';
+import type { ControllerClient } from './controller-client.js';
 import { controllerMachineOf } from './controller-service.js';
 import type { ShardMapCache } from './shard-map-cache.js';
 
@@ -46,7 +47,7 @@ export class MapWatcher {
 
   /** Call when the local controller replica is created, removed, damaged or restored from a snapshot. */
   controllerChanged(): void {
-    const replica = this.#options.host.get(CONTROLLER);
+    const replica = this.#options.host.get(CONTROLLER_GROUP);
     const healthy = replica !== undefined && replica.damage === null;
     const machine = healthy ? controllerMachineOf(replica) : null;
     if (machine === this.#machine) return;

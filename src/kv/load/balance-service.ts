@@ -5,8 +5,13 @@
 
 import * as z from 'zod';
 import type { Clock, ReplicaHost } from '../../raft/index.js';
-import { type BalanceDriver, type BalanceStatus, ShardUnavailable, SLOT_COUNT } from '../../shardctrl/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
+import {
+  type BalanceDriver,
+  type BalanceStatus,
+  CONTROLLER_GROUP,
+  ShardUnavailable,
+  SLOT_COUNT,
+} from '../../shardctrl/index.js';
 import type { LeaderResponse } from '../cluster/leader-call.js';
 import { defineLeaderMethod } from '../cluster/leader-call.js';
 import type { ShardClient } from '../replica/shard-client.js';
@@ -79,7 +84,7 @@ export class BalanceService {
     const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
     try {
-      return await caller.call(CONTROLLER, balanceMethod, request, timeoutMs, ATTEMPT_MS);
+      return await caller.call(CONTROLLER_GROUP, balanceMethod, request, timeoutMs, ATTEMPT_MS);
     } catch (error) {
       if (error instanceof ShardUnavailable) return null;
       throw error;
@@ -89,7 +94,7 @@ export class BalanceService {
   /** After a barrier: what has just been set must be seen, and a leader that has been deposed must not speak. */
   async #here(measureMs: number): Promise<LeaderResponse<BalanceStatus>> {
     const { clock, host, driver } = this.#options;
-    const replica = host.get(CONTROLLER);
+    const replica = host.get(CONTROLLER_GROUP);
     const own = driver();
     if (own !== null && replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS))) {
       const standing = await own.check(measureMs);

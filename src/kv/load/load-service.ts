@@ -4,8 +4,13 @@
  */
 
 import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
-import { type LoadMeasurement, type LoadPort, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
+import {
+  CONTROLLER_GROUP,
+  type LoadMeasurement,
+  type LoadPort,
+  type ShardMap,
+  SLOT_COUNT,
+} from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
@@ -72,7 +77,7 @@ export class LoadService implements LoadPort {
     const { host } = this.#options;
     return host.groups().flatMap((shard) => {
       const replica = host.get(shard);
-      if (shard === CONTROLLER || replica?.isReadyLeader !== true) return [];
+      if (shard === CONTROLLER_GROUP || replica?.isReadyLeader !== true) return [];
       const machine = kvMachineOf(replica);
       const stats = sizes ? machine.slotStats(machine.servedSlots()) : [];
       return [{ shard, term: replica.term, sizes: encodeSizes(stats) }];

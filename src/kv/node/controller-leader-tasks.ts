@@ -6,6 +6,7 @@
 import type { Clock, EventSink, NodeId, Random, Replica, ReplicaHost, Timer } from '../../raft/index.js';
 import {
   BalanceDriver,
+  CONTROLLER_GROUP,
   type ControllerCommand,
   type ControllerPort,
   type ControllerProposalOutcome,
@@ -18,7 +19,6 @@ import {
   PlanDriver,
   type ShardPort,
 } from '../../shardctrl/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
 import { controllerMachineOf, proposeToController } from '../cluster/controller-service.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { describeBalance } from '../load/balance-view.js';
@@ -86,7 +86,7 @@ export class ControllerLeaderTasks {
 
   /** Starts or stops the work to match the current leadership. Also runs periodically. */
   check(): void {
-    const replica = this.#options.host.get(CONTROLLER);
+    const replica = this.#options.host.get(CONTROLLER_GROUP);
     if (this.#closed || replica === undefined || !replica.isReadyLeader) {
       this.#stopDrivers();
       return;

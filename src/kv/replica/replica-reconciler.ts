@@ -9,8 +9,7 @@
  * replica starts empty and waits for a snapshot. A decommissioned node keeps its data for the operator to inspect.
  */
 import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../raft/index.js';
-import { type GroupMembers, groupsOf } from '../../shardctrl/index.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
+import { CONTROLLER_GROUP, type GroupMembers, groupsOf } from '../../shardctrl/index.js';
 import type { MapResponse } from '../cluster/controller-methods.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 
@@ -74,7 +73,7 @@ export class ReplicaReconciler {
 
   #removeRetired(): void {
     const { host, maps } = this.#options;
-    for (const group of maps.retired) if (group !== CONTROLLER && host.has(group)) this.#remove(group);
+    for (const group of maps.retired) if (group !== CONTROLLER_GROUP && host.has(group)) this.#remove(group);
   }
 
   /** Checks again afterwards, because the map may call for a replacement. */
@@ -103,7 +102,8 @@ export class ReplicaReconciler {
     const local = [...joining, ...members].find((member) => member.node === self);
     if (!host.has(group)) {
       // The controller's initial replicas are created once, at bootstrap, and must never be recreated from a map.
-      const shouldCreate = group === CONTROLLER ? joining.some((member) => member.node === self) : local !== undefined;
+      const shouldCreate =
+        group === CONTROLLER_GROUP ? joining.some((member) => member.node === self) : local !== undefined;
       return shouldCreate ? 'create' : null;
     }
     return local === undefined || !host.matchesReplica(group, local.replica) ? 'remove' : null;

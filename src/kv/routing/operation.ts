@@ -2,7 +2,7 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../raft/index.js';
 import { shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { ApiError, GetRequest, KvOutcome, KvRequest, ListRangeRequest, RequestContext } from '../api/index.js';
+import type { ApiError, KvOutcome, KvRequest, ReadMode, RequestContext } from '../api/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 /** Why an operation is waiting. Determines its error if the deadline passes. */
@@ -25,7 +25,7 @@ const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or r
 const MAX_STALENESS_MS = 10_000;
 
 /** Returns how stale the result of a read may be in milliseconds, or null for a linearizable read. */
-export function stalenessBound({ consistency, maxStalenessMs }: GetRequest | ListRangeRequest): number | null {
+export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
   return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
 }
 
@@ -119,7 +119,7 @@ export class Operation {
       return this.#outcomeUnknown(epoch, 'this node lost leadership');
     }
     const shard = shardName(this.shard);
-    const detail = `this node does not lead ${shard}, which owns slot ${this.slot}, and the request forbids forwarding`;
+    const detail = `this node does not lead ${shard} (slot ${this.slot}), and the request forbids forwarding`;
     this.fail({
       code: 'wrong_shard',
       detail,
@@ -171,15 +171,15 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       return { code: 'unavailable', detail, shard };
     }
     case 'disk_full': {
-      const detail = `shard ${shard} is out of disk space, or nearly, on its leader or most members; delete keys or add space`;
+      const detail = `shard ${shard} is out of disk space (leader full, or most members nearly full)`;
       return { code: 'unavailable', detail, shard };
     }
     case 'clock_unsynced': {
-      const detail = `the leader of shard ${shard} has not synchronized its clock with a majority of members${members}`;
+      const detail = `the leader of shard ${shard} has not synchronized its clock with a majority${members}`;
       return { code: 'unavailable', detail, shard };
     }
     case 'overdue': {
-      const detail = `key expired, but shard ${shard} could not commit the deletion; check the leader's disk space${members}`;
+      const detail = `key expired, but shard ${shard} could not commit the deletion; check its disk space${members}`;
       return { code: 'unavailable', detail, shard };
     }
     case 'overloaded':

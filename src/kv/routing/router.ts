@@ -20,6 +20,7 @@ import {
   decodeLookup,
   decodeResult,
   encodeCommand,
+  isWriteResult,
   type KvResult,
   type LookupResult,
   type NotServing,
@@ -246,8 +247,10 @@ export class Router implements AttemptOwner {
       this.#release(operation);
       operation.abandon(this.#options.maps.epoch, `${to} returned an error (${message})`);
     } else if (attempt.current) {
-      this.#retryLater(attempt, { kind: 'unreachable', shard });
-      operation.retryAtMs += ERROR_BACKOFF_MS;
+      // Not added to `#waiting`, so that `wake` cannot cut the backoff short.
+      operation.inFlight = false;
+      operation.waitReason = { kind: 'unreachable', shard };
+      operation.retryAtMs = this.#options.clock.monotonicMs() + ERROR_BACKOFF_MS;
     }
   }
 
@@ -276,12 +279,8 @@ export class Router implements AttemptOwner {
     const { self, executor } = this.#options;
     if (attempt.to === self) executor.recordWrite(operation.slot, operation.command!, result);
     if (operation.finished) return;
+    if (isWriteResult(result)) return this.#finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
-      case 'stored':
-      case 'deleted':
-      case 'missing':
-      case 'precondition_failed':
-        return this.#finish(operation, writeOutcome(result, attempt.shard));
       case 'conflict':
         return this.#fail(operation, 'conflict', IDEMPOTENCY_CONFLICT);
       case 'not_serving':
@@ -355,7 +354,7 @@ export class Router implements AttemptOwner {
     const { operation, shard } = attempt;
     if (operation.finished) return;
     if (operation.isIdempotent) return this.#retryLater(attempt, { kind: 'no_leader', shard });
-    const detail = `shard ${shardName(shard)} lost its leader or its connection: the write may or may not have been applied`;
+    const detail = `shard ${shardName(shard)} lost its leader or connection: the write may have been applied`;
     this.#fail(operation, 'outcome_unknown', detail);
   }
 

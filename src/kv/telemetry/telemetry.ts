@@ -5,8 +5,8 @@ import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { defaultResource, resourceFromAttributes } from '@opentelemetry/resources';
 import { AggregationTemporality, InstrumentType, MeterProvider } from '@opentelemetry/sdk-metrics';
 import type { GroupId, LogStorage, ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { ApiMetrics } from '../api/request-observers.js';
-import { CONTROLLER } from '../cluster/controller-client.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';
 import type { LoadMeter } from '../load/load-meter.js';
 import { createOtelApiMetrics } from './otel-api-metrics.js';
@@ -72,7 +72,7 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
     (result) => {
       result.observe(epoch, sources.maps.epoch, { node });
       result.observe(active, sources.router.active, { node });
-      const labelsOf = (group: GroupId) => ({ node, group: group === CONTROLLER ? 'controller' : `s${group}` });
+      const labelsOf = (group: GroupId) => ({ node, group: group === CONTROLLER_GROUP ? 'controller' : `s${group}` });
       for (const group of sources.host.unopenedGroups()) result.observe(damaged, 1, labelsOf(group));
       for (const group of sources.host.groups()) {
         const replica = sources.host.get(group);
@@ -82,7 +82,7 @@ function observeNode(meter: Meter, node: string, sources: MetricSources, log: Lo
         result.observe(term, replica.term, labels);
         result.observe(applied, replica.applied, labels);
         result.observe(damaged, replica.damage === null ? 0 : 1, labels);
-        if (group === CONTROLLER) continue;
+        if (group === CONTROLLER_GROUP) continue;
         const load = sources.load.sum(sources.maps.shard(group)?.slots ?? []);
         result.observe(reads, load.reads, labels);
         result.observe(writes, load.writes, labels);

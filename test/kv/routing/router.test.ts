@@ -509,6 +509,7 @@ describe('a forwarded write', () => {
     const { fixture, outcomes } = forwarded(idempotent);
     for (let failed = 0; outcomes.length === 0; await fixture.run(10)) {
       while (failed < fixture.calls.length) fixture.calls[failed++]!.done({ kind: 'error', message: 'boom' });
+      fixture.router.wake();
     }
     expect(fixture.calls).toHaveLength(16);
     expect(errorOf(outcomes[0]!).code).toBe('outcome_unknown');

@@ -2,14 +2,16 @@
  * A host suspend or process pause outlasts the idempotency records without triggering any deadline. A write sent
  * afterwards could overwrite newer data, so it must be dropped.
  */
+
 import { beforeEach, describe, expect, it } from 'vitest';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
+import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/move-beside-controller.js';
 
-const PAUSE_MS = 15 * 60_000;
+const PAUSE_MS = IDEMPOTENCY_TTL_MS + 60_000;
 
-describe('an idempotent write that spans a 15-minute host suspend', () => {
+describe('an idempotent write that spans a long host suspend', () => {
   let cluster: SimCluster;
   let leader: string;
   let suspended: string;
@@ -52,7 +54,7 @@ describe('an idempotent write that spans a 15-minute host suspend', () => {
   });
 });
 
-it('drops client writes received during a 15-minute process pause', async () => {
+it('drops client writes received during a long process pause', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const paused = [...cluster.machines.keys()].find((id) => id !== leader)!;
@@ -70,7 +72,7 @@ it('drops client writes received during a 15-minute process pause', async () => 
   expect(await cluster.put(paused, 'k', '3')).toMatchObject({ kind: 'stored', version: 3 });
 });
 
-it('does not relay writes received during a 15-minute process pause', async () => {
+it('does not relay writes received during a long process pause', async () => {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const members = cluster.node(leader).maps.membersOf(1);
@@ -92,7 +94,7 @@ it('does not relay writes received during a 15-minute process pause', async () =
   expect(await cluster.value(leader, key)).toBe('2');
 }, 60_000);
 
-it.each(['pause', 'suspend'] as const)('drops forwarded writes after a 15-minute %s of all nodes', async (stop) => {
+it.each(['pause', 'suspend'] as const)('drops forwarded writes after a long %s of all nodes', async (stop) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const [entryNode, third] = [...cluster.machines.keys()].filter((id) => id !== leader);
