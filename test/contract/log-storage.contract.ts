@@ -1,4 +1,4 @@
-/** What every LogStorage owes its callers: the worker-backed one, the one in process, the simulator's. */
+/** The contract suite for every `LogStorage` implementation. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   type ConfState,
@@ -15,7 +15,7 @@ import {
 
 export interface LogFixture {
   open(): Promise<LogStorage>;
-  /** Ends the log the hard way: what was not acknowledged may be gone. */
+  /** Stops the log abruptly. Unacknowledged writes may be lost. */
   crash(log: LogStorage): Promise<void>;
   dispose(): Promise<void>;
 }
@@ -53,7 +53,7 @@ export const snapshotAt = (at: number, ofTerm: number, engine = `e${at}`): Snaps
   engine,
 });
 
-/** Comparable with `toEqual`: data as text. */
+/** Converts payloads to text for `toEqual`. */
 export function plain(group: RecoveredGroup | undefined) {
   if (group === undefined) return undefined;
   const entries = group.entries.map((e) => `${e.index}:${e.term}:${e.kind}:${Buffer.from(e.data).toString('latin1')}`);
@@ -94,7 +94,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(log.full).toBe(false);
     });
 
-    it.each(['close', 'crash'] as const)('F25: knows whether there ever was a log, after a %s', async (how) => {
+    it.each(['close', 'crash'] as const)('is no longer fresh after a %s', async (how) => {
       expect(log.fresh).toBe(true);
       await reopen(how);
       expect(log.fresh).toBe(false);
@@ -104,7 +104,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect([log.fresh, log.recovered().size]).toEqual([false, 0]);
     });
 
-    it.each(['close', 'crash'] as const)('F32: brings back what was acknowledged, after a %s', async (how) => {
+    it.each(['close', 'crash'] as const)('recovers acknowledged writes after a %s', async (how) => {
       await log.append({ group: 7, hardState: hard(1, 2, 0), snapshot: snapshotAt(0, 0, 'first'), entries: [] });
       await log.append({ group: 7, hardState: hard(3, 1, 2), snapshot: null, entries: [entry(1, 1), entry(2, 3)] });
       await append(7, entry(3, 3, '', EntryKind.Noop), entry(4, 3, 'conf', EntryKind.ConfChange));
@@ -140,7 +140,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(groups.get(2)?.hardState).toEqual(hard(4, 3, 0));
     });
 
-    it('F9: an append replaces what the group has at and after its first index', async () => {
+    it('replaces entries from the first index of an append', async () => {
       await create(1);
       void append(1, entry(1, 1), entry(2, 1), entry(3, 1), entry(4, 1));
       void append(1, entry(3, 2, 'new'));
@@ -151,7 +151,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       );
     });
 
-    it('F7: a snapshot replaces the log in one step, whether its index lies inside or behind it', async () => {
+    it('replaces the log atomically with a snapshot inside or past it', async () => {
       await create(1);
       await create(2);
       await append(1, entry(1, 1), entry(2, 1), entry(3, 1));
@@ -170,7 +170,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(plain(groups.get(2))).toMatchObject({ compacted: { index: 2, term: 2 }, entries: [], damaged: null });
     });
 
-    it('compacts lazily, never more than it was told', async () => {
+    it('compacts no further than requested', async () => {
       await create(1);
       await append(1, ...[1, 2, 3, 4, 5].map((i) => entry(i, 1)));
       log.compact(1, index(3), term(1));
@@ -180,7 +180,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(plain(found)?.entries).toEqual(plainEntries(entry(4, 1), entry(5, 1)));
     });
 
-    it('forgets a removed group, and takes it back when it is created anew', async () => {
+    it('removes and recreates a group', async () => {
       await create(1);
       await create(2);
       await append(1, entry(1, 1), entry(2, 1));
@@ -193,7 +193,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(plain(groups.get(1))?.entries).toEqual(plainEntries(entry(41, 8)));
     });
 
-    it('gives writes of one turn one promise, and counts syncs by the batch', async () => {
+    it('batches concurrent writes into one promise and sync', async () => {
       await create(1);
       const before = log.stats().syncs;
       const promises = Array.from({ length: 100 }, (_, i) => append(1, entry(i + 1, 1)));
@@ -215,7 +215,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(order).toEqual(Array.from({ length: 50 }, (_, i) => i + 1));
     });
 
-    it('keeps entries of every size, empty ones and ones bigger than any buffer', async () => {
+    it('stores entries of any size', async () => {
       await create(1);
       const sizes = [0, 1, 7, 8, 9, 4095, 70_000, 3_000_000, 9_000_000];
       const written = sizes.map((size, i) => entry(i + 1, 2, 'x'.repeat(size)));
@@ -226,7 +226,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(found.slice(0, -1).every((e, i) => Buffer.from(written[i]!.data).equals(e.data))).toBe(true);
     });
 
-    it('throws on what no correct caller asks for, and works on', async () => {
+    it('throws on invalid writes and stays usable', async () => {
       await create(1);
       await append(1, entry(1, 1), entry(2, 1));
       expect(() => append(1, entry(4, 1))).toThrow(/invariant: entries of group 1 from 4; its log has 1 to 2/);
@@ -238,7 +238,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect((await reopen()).get(1)?.entries.length).toBe(3);
     });
 
-    it('finishes what was asked for before it closes, and refuses what comes later', async () => {
+    it('completes pending writes on close and rejects later ones', async () => {
       await create(1);
       const pending = append(1, entry(1, 1));
       const closed = log.close();
@@ -249,7 +249,7 @@ export function describeLogStorage(name: string, newFixture: () => Promise<LogFi
       expect(log.recovered().get(1)?.entries.length).toBe(1);
     });
 
-    it('keeps the vote of an idle group through many segments, and its entries', async () => {
+    it('keeps the vote and entries of an idle group across many segments', async () => {
       await log.append({
         group: 9,
         hardState: hard(6, 3, 1),

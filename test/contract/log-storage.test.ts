@@ -1,20 +1,20 @@
-/** The LogStorage contract against each adapter. Segments are small, so that every suite crosses many of them. */
+/** Runs the `LogStorage` contract against each implementation, with small segments to force rollovers. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type LogStorage, openLogStorage } from '../../src/raft/index.js';
+import { openLogStorage, type LogStorage } from '../../src/raft/index.js';
 import { openInProcessLog } from '../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
-import { realTimeClock } from '../raft/log/real-time-clock.js';
-
 import { SimDisk } from '../support/disk.js';
 import { SimRandom } from '../support/random.js';
 import { SimLog } from '../support/sim-log.js';
 import { describeLogStorage, type LogFixture } from './log-storage.contract.js';
+import { workerUrl } from '../raft/log/bundled-worker.js';
+import { systemClock } from '../raft/transport/system-clock.js';
+
 
 const SEGMENT_BYTES = 16 * 1024;
-const workerUrl = new URL('../raft/log/worker-from-source.mjs', import.meta.url);
 
 async function realFixture(open: (directory: string) => Promise<LogStorage>): Promise<LogFixture> {
   const directory = await mkdtemp(join(tmpdir(), 'quorate-log-'));
@@ -43,10 +43,10 @@ describeLogStorage('in process, real files', () =>
   ),
 );
 
-describeLogStorage('the simulator’s, on a disk that forgets', async () => {
+describeLogStorage('simulated disk', async () => {
   const random = new SimRandom(11);
   const disk = new SimDisk({ random });
-  const clock = realTimeClock();
+  const clock = systemClock;
   return {
     open: async () => new SimLog({ disk, clock, random, segmentBytes: SEGMENT_BYTES }),
     crash: async () => disk.crash(),

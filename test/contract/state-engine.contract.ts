@@ -1,13 +1,13 @@
-/** What every StateEngines owes the runtime, whoever implements it. */
+/** The contract suite for every `StateEngines` implementation. */
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { EngineOp, EngineRow, EngineSnapshot, StateEngine, StateEngines } from '../../src/raft/index.js';
+import { type EngineOp, type EngineRow, type EngineSnapshot, type StateEngine, type StateEngines } from '../../src/raft/index.js';
 
 export interface StateEnginesHarness {
   readonly engines: StateEngines;
-  /** The same files, opened by a process that follows an orderly end of the last. Its engines have been closed. */
+  /** Reopens the same files after a clean shutdown. */
   restart(): Promise<StateEngines>;
-  /** Rot under an open engine: some rows that have been flushed, one beside the other, can't be read any more. */
+  /** Makes a range of flushed rows unreadable while the engine is open. */
   spoil(name: string): Promise<void>;
   cleanup(): Promise<void>;
 }
@@ -39,7 +39,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
     });
 
     describe('reads and writes', () => {
-      it('gets what a resolved write has put, and nothing after a delete', async () => {
+      it('puts, gets and deletes', async () => {
         expect(engine.get(bytes('a'))).toBeUndefined();
         await engine.write([put('a', '1'), put('b', '')]);
         expect(engine.get(bytes('a'))).toEqual(bytes('1'));
@@ -48,7 +48,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(engine.get(bytes('a'))).toBeUndefined();
       });
 
-      it('takes any bytes as key and value, as Buffer or Uint8Array', async () => {
+      it('accepts arbitrary bytes as Buffer or Uint8Array', async () => {
         const key = Uint8Array.from({ length: 256 }, (_, i) => 255 - i);
         await engine.write([{ key, value: Uint8Array.of(0, 255, 0) }]);
         expect(engine.get(key)).toEqual(Buffer.of(0, 255, 0));
@@ -58,7 +58,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(Buffer.isBuffer(row!.key) && Buffer.isBuffer(row!.value)).toBe(true);
       });
 
-      it('reads many at once, in the order of the keys asked for', async () => {
+      it('returns getMany results in key argument order', async () => {
         await engine.write([put('a', '1'), put('c', '3')]);
         expect(await engine.getMany([bytes('c'), bytes('b'), bytes('a')])).toEqual([bytes('3'), undefined, bytes('1')]);
         expect(await engine.getMany([])).toEqual([]);
@@ -69,7 +69,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(texts(await engine.range(ALL))).toEqual([['a', '2']]);
       });
 
-      it('does not keep hold of the buffers it was given or has handed out', async () => {
+      it('does not alias input or output buffers', async () => {
         const key = bytes('a');
         const value = bytes('1');
         const first = engine.write([{ key, value }]);
@@ -92,7 +92,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(engine.get(bytes('a'))).toEqual(bytes('1'));
       });
 
-      it('lets writes take effect in the order of calls', async () => {
+      it('applies writes in call order', async () => {
         const order: number[] = [];
         const writes = Array.from({ length: 300 }, (_, i) =>
           engine.write([put('last', String(i)), put(numbered(i), String(i))]).then(() => {
@@ -106,7 +106,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect((await engine.range({ gte: bytes('k'), lt: bytes('l') })).length).toBe(300);
       });
 
-      it('never shows a part of a batch (F31)', async () => {
+      it('never exposes a partial batch', async () => {
         const writing = (async () => {
           for (let i = 0; i < 100; i++) {
             await engine.write(Array.from({ length: 50 }, (_, k) => put(numbered(k), String(i))));
@@ -128,7 +128,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
     describe('ranges', () => {
       beforeEach(() => engine.write(['b', 'a', 'd', 'c', 'ca'].map((key) => put(key, `v-${key}`))));
 
-      it('are in byte order, from gte on, up to but without lt', async () => {
+      it('cover [gte, lt) in byte order', async () => {
         expect(keysOf(await engine.range(ALL))).toEqual(['a', 'b', 'c', 'ca', 'd']);
         expect(keysOf(await engine.range({ gte: bytes('b'), lt: bytes('d') }))).toEqual(['b', 'c', 'ca']);
         expect(keysOf(await engine.range({ gte: bytes('bb'), lt: bytes('cb') }))).toEqual(['c', 'ca']);
@@ -136,13 +136,13 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(keysOf(await engine.range({ gte: bytes('d'), lt: bytes('a') }))).toEqual([]);
       });
 
-      it('stop at the limit of rows', async () => {
+      it('stop at the row limit', async () => {
         expect(keysOf(await engine.range({ ...ALL, limit: 2 }))).toEqual(['a', 'b']);
         expect(keysOf(await engine.range({ ...ALL, limit: 0 }))).toEqual([]);
         expect(keysOf(await engine.range({ ...ALL, limit: 99 }))).toHaveLength(5);
       });
 
-      it('stop after the row that reaches the limit of bytes', async () => {
+      it('stop after the row that reaches the byte limit', async () => {
         // Rows of "x" and "v-x": 4 bytes each; "ca" has 6.
         const upTo = async (maxBytes: number): Promise<string[]> => keysOf(await engine.range({ ...ALL, maxBytes }));
         expect(await upTo(0)).toEqual(['a']);
@@ -154,7 +154,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(await upTo(1000)).toHaveLength(5);
       });
 
-      it('read thousands of rows, in pages or in one go', async () => {
+      it('read thousands of rows with or without paging', async () => {
         const count = 5000;
         const ops = Array.from({ length: count }, (_, i) => put(numbered((i * 7919) % count), 'v'.repeat(200)));
         await engine.write(ops);
@@ -172,7 +172,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(paged).toEqual(expected);
       });
 
-      it('agree with a sorted map, whatever was written', async () => {
+      it('match a sorted map after random writes', async () => {
         const key = fc.uint8Array({ maxLength: 3, max: 5 }).map((b) => Buffer.from(b));
         const op = fc.record({ key, value: fc.option(key, { freq: 4 }) });
         const range = fc.record({
@@ -207,7 +207,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
     });
 
     describe('snapshots', () => {
-      it('see what had been written before, whatever is written later', async () => {
+      it('are isolated from later writes', async () => {
         await engine.write([put('a', '1'), put('b', '1')]);
         const snapshot = engine.snapshot();
         await engine.write([put('a', '2'), del('b'), put('c', '2')]);
@@ -227,7 +227,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await later.close();
       });
 
-      it('do not see a write in flight, nor do pages of one snapshot ever disagree', async () => {
+      it('exclude writes in flight on every page', async () => {
         const rows = (round: number): EngineOp[] =>
           Array.from({ length: 100 }, (_, k) => put(numbered(k), String(round)));
         await engine.write(rows(0));
@@ -251,7 +251,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
     });
 
-    describe('rows that cannot be read (F34, F35)', () => {
+    describe('unreadable rows', () => {
       const COUNT = 5000;
       const range = { gte: bytes('k'), lt: bytes('l') };
       const damage = { code: 'ENGINE_DAMAGED' };
@@ -268,7 +268,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
 
       afterEach(() => snapshot.close());
 
-      it('are told of by `get` and `getMany`, the others are what they were', async () => {
+      it('fail get and getMany without affecting other rows', async () => {
         const unreadable: string[] = [];
         for (let i = 0; i < COUNT; i++) {
           const key = numbered(i);
@@ -289,7 +289,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         { pages: 'of a hundred rows', size: { limit: 100 } },
         { pages: 'of one row', size: { limit: 1 } },
         { pages: 'of 20 kB', size: { maxBytes: 20_000 } },
-        { pages: 'as a snapshot is streamed', size: { maxBytes: 256 * 1024, limit: 4096 } },
+        { pages: 'of snapshot size', size: { maxBytes: 256 * 1024, limit: 4096 } },
       ])('are never left out of pages $pages', async ({ size }) => {
         const readAll = async (reader: Pick<EngineSnapshot, 'range'>, seen: string[]): Promise<void> => {
           for (let gte = range.gte; ; ) {
@@ -303,20 +303,20 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
           const seen: string[] = [];
           await expect(readAll(reader, seen)).rejects.toMatchObject(damage);
           expect(seen).toEqual(seen.map((_, i) => numbered(i)));
-          // An engine may read for a snapshot in another way once something has been written.
+          // After a write, an engine may use a different read path for snapshots.
           if (reader === snapshot) await engine.write([put('a', 'later')]);
         }
       });
 
-      it('do not stand in the way of pages that end before them or begin behind them', async () => {
+      it('do not affect pages before or after them', async () => {
         expect(await snapshot.range({ ...range, limit: 100 })).toHaveLength(100);
         expect(await snapshot.range({ ...range, gte: bytes(numbered(COUNT - 100)) })).toHaveLength(100);
         expect(await engine.range({ ...range, gte: bytes(numbered(COUNT - 100)), limit: 50 })).toHaveLength(50);
       });
     });
 
-    describe('keeping', () => {
-      it('finds everything again after a restart, flushed or not', async () => {
+    describe('persistence', () => {
+      it('keeps flushed and unflushed writes across a clean restart', async () => {
         await engine.write([put('a', '1'), put('gone', '1')]);
         await engine.flush();
         await engine.write([put('b', '2'), del('gone')]);
@@ -329,7 +329,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         ]);
       });
 
-      it('waits for its writes when it is closed, and refuses later ones', async () => {
+      it('completes pending writes on close and rejects later ones', async () => {
         const writes = Array.from({ length: 20 }, (_, i) => engine.write([put(numbered(i), '1')]));
         await engine.close();
         await Promise.all(writes);
@@ -341,7 +341,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         expect(await engine.range(ALL)).toHaveLength(20);
       });
 
-      it('flushes with and without something to flush, also several times at once', async () => {
+      it('supports empty and concurrent flushes', async () => {
         await engine.flush();
         await engine.write([put('a', '1')]);
         await Promise.all([engine.flush(), engine.flush(), engine.flush()]);
@@ -358,8 +358,8 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
       });
     });
 
-    describe('many engines', () => {
-      it('do not see each other, are listed in order, and are gone when removed', async () => {
+    describe('multiple engines', () => {
+      it('are isolated, listed in order and removable', async () => {
         const other = await engines.open('a-2');
         await engine.write([put('a', 'one')]);
         await other.write([put('a', 'two')]);
@@ -377,7 +377,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await anew.close();
       });
 
-      it('refuse a second open, and names that could leave the directory', async () => {
+      it('reject a second open and unsafe names', async () => {
         await expect(engines.open('shard-1')).rejects.toThrow(/already open/);
         for (const name of ['', '..', 'a/b', 'A', '.trash-1', 'a b']) {
           await expect(engines.open(name)).rejects.toThrow(/invalid engine name/);

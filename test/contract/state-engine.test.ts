@@ -1,12 +1,14 @@
+/** Runs the state engine contract against LevelDB and the simulated engine. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
-import type { Clock } from '../../src/raft/index.js';
+import { type Clock } from '../../src/raft/index.js';
 import { corruptBlock } from '../kv/store/engine/level-image.js';
 import { SimRandom } from '../support/random.js';
 import { SimEngines } from '../support/sim-engine.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
+import { systemClock } from '../raft/transport/system-clock.js';
 
 stateEngineContract('LevelDB', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'quorate-engine-'));
@@ -32,15 +34,17 @@ stateEngineContract('simulator, no clock', async () => {
   return simulated(engines);
 });
 
-/** Real timers, so that events of different delay interleave. */
+/** Counts a millisecond as one event loop iteration, so that operations interleave without real delays. */
 const clock: Clock = {
-  monotonicMs: () => performance.now(),
-  wallMs: () => Date.now(),
+  ...systemClock,
   after: (delayMs, run) => {
-    const timer = setTimeout(run, delayMs);
-    return { cancel: () => clearTimeout(timer) };
+    let left = delayMs;
+    let immediate = setImmediate(function step() {
+      if (left-- > 0) immediate = setImmediate(step);
+      else run();
+    });
+    return { cancel: () => clearImmediate(immediate) };
   },
-  soon: (run) => void setImmediate(run),
 };
 
 stateEngineContract('simulator, delayed by a clock', async () => {

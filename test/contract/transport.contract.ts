@@ -1,7 +1,4 @@
-/**
- * What everyone above may expect of a `Transport`, real or simulated. Without faults on the way: a fake that is asked to
- * lose and reorder frames does so on top of this.
- */
+/** The contract suite for every `Transport` implementation, on a network without injected faults. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   Channel,
@@ -23,14 +20,14 @@ export interface TransportIdentity {
 
 export interface TransportWorld {
   open(identity: TransportIdentity): Promise<Transport>;
-  /** Where a node that is or was open listens. */
+  /** The address of a node that is or was open. */
   address(node: string): string;
-  /** Lets the world go on until the condition holds; rejects if it never does. */
+  /** Advances time until the condition holds. Rejects on timeout. */
   until(condition: () => boolean): Promise<void>;
   close(): Promise<void>;
 }
 
-/** One end and what it saw. */
+/** A transport with a record of its frames and events. */
 class Node {
   readonly transport: Transport;
   readonly frames: string[] = [];
@@ -93,7 +90,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       return heard[0]!;
     };
 
-    it('delivers frames of a channel in order, under the name of the sender', async () => {
+    it('delivers the frames of a channel in order, with their sender', async () => {
       const [a, b] = await pair();
       const sent = Array.from({ length: 200 }, (_, i) => `f${i}`);
       for (const text of sent) expect(a.send('n2', text)).toBe(true);
@@ -110,7 +107,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.frames).toEqual(['n2/1/back']);
     });
 
-    it('delivers frames of any size whole, an empty one too', async () => {
+    it('delivers frames of any size', async () => {
       const [a, b] = await pair();
       const sizes = [0, 1, 65_523, 65_524, 65_525, 200_000, 3_000_000];
       const texts = sizes.map((size, i) => String.fromCharCode(97 + i).repeat(size));
@@ -121,7 +118,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       });
     });
 
-    it('tells the incarnation with `up`', async () => {
+    it('reports the incarnation with `up`', async () => {
       const a = await open('n1');
       await open('n2', { incarnation: 'second-disk' });
       const seen: PeerEvent[] = [];
@@ -131,7 +128,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(seen).toEqual([{ kind: 'up', incarnation: 'second-disk' }]);
     });
 
-    it('takes nothing for a peer it does not know or is not connected to', async () => {
+    it('drops frames for an unknown or disconnected peer', async () => {
       const a = await open('n1');
       await open('n2');
       expect(a.send('n2', 'x')).toBe(false);
@@ -141,7 +138,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.send('n1', 'x')).toBe(false);
     });
 
-    it('accepts frames of a peer that it has not been told of, and cannot answer it', async () => {
+    it('receives from an unknown peer but cannot send to it', async () => {
       const a = await open('n1');
       const b = await open('n2');
       a.transport.setPeers(peers('n2'));
@@ -151,7 +148,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(b.send('n1', 'x')).toBe(false);
     });
 
-    it('says `lost` and then `gone` when the process of the peer ends, and `up` when it is back', async () => {
+    it('reports `lost`, `gone` and `up` across a peer restart', async () => {
       const [a, b] = await pair();
       await b.transport.close();
       await world.until(() => a.count('n2 gone') === 1);
@@ -164,7 +161,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await world.until(() => again.frames.length === 1);
     });
 
-    it('says `gone` once, however long the peer is away', async () => {
+    it('reports `gone` only once', async () => {
       const b = await open('n2');
       await b.transport.close();
       const a = await open('n1');
@@ -173,14 +170,14 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       c.transport.setPeers(peers('n2', 'n1'));
       await world.until(() => a.count('n2 gone') === 1 && c.count('n2 gone') === 1 && a.count('n3 up') === 1);
       for (let i = 0; i < 5; i++) {
-        // A peer that dials resets the back-off towards it, not towards others; n2 stays away through several dials.
+        // Let time pass while n2 stays down.
         a.send('n3', `${i}`);
         await world.until(() => c.frames.length === i + 1);
       }
       expect(a.count('n2 gone')).toBe(1);
     });
 
-    it('disconnects peers that are no longer among them, and says so at both ends', async () => {
+    it('disconnects a removed peer and reports it on both sides', async () => {
       const [a, b] = await pair();
       a.transport.setPeers(peers('n1'));
       expect(a.send('n2', 'x')).toBe(false);
@@ -188,7 +185,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await world.until(() => b.count('n1 lost') >= 1);
     });
 
-    it('F28 refuses a peer of another cluster by name, whoever dials', async () => {
+    it('rejects a peer from another cluster in both directions', async () => {
       const a = await open('n1', { clusterId: () => 'c1' });
       const b = await open('n2', { clusterId: () => 'c2' });
       a.transport.setPeers(peers('n2'));
@@ -199,7 +196,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.send('n2', 'x')).toBe(false);
     });
 
-    it('F28 lets a node without a cluster speak, and breaks with foreigners once it has joined one', async () => {
+    it('accepts a node without a cluster until it joins a different one', async () => {
       let joined: string | null = null;
       const a = await open('n1', { clusterId: () => 'c1' });
       const b = await open('n2', { clusterId: () => joined });
@@ -215,7 +212,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(b.frames).toEqual(['n1/0/before']);
     });
 
-    it('F28 keeps the connection of a node that joins the cluster of its peer', async () => {
+    it('stays connected to a node that joins the same cluster', async () => {
       let joined: string | null = null;
       const a = await open('n1', { clusterId: () => 'c1' });
       const b = await open('n2', { clusterId: () => joined });
@@ -230,7 +227,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(b.events).toEqual(['n1 up']);
     });
 
-    it('F25 refuses a known id that shows another incarnation: dialled by us', async () => {
+    it('rejects a wrong incarnation on an outbound connection', async () => {
       const a = await open('n1');
       await open('n2', { incarnation: 'wiped' });
       a.transport.setPeers(peers(['n2', 'original']));
@@ -239,7 +236,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.send('n2', 'x')).toBe(false);
     });
 
-    it('F24 refuses a known id that shows another incarnation: dialling us', async () => {
+    it('rejects a wrong incarnation on an inbound connection', async () => {
       const a = await open('n1');
       const b = await open('n2', { incarnation: 'newcomer' });
       a.transport.setPeers(peers(['n2', 'original']));
@@ -249,7 +246,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(b.send('n1', 'x')).toBe(false);
     });
 
-    it('F25 breaks with a connected peer whose incarnation turns out to be another', async () => {
+    it('disconnects a peer when the expected incarnation changes', async () => {
       const [a, b] = await pair();
       a.transport.setPeers(peers(['n2', 'original']));
       await world.until(() => a.reasons.length === 1 && b.reasons.length === 1);
@@ -259,7 +256,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await world.until(() => a.count('n2 up') === 2 && b.count('n1 up') === 2);
     });
 
-    it('refuses to be another node than the one that was meant', async () => {
+    it('rejects a connection intended for another node', async () => {
       const a = await open('n1');
       await open('n2');
       a.transport.setPeers(new Map([['n3', { address: world.address('n2'), incarnation: null }]]));
@@ -268,7 +265,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.events).toEqual(['n3 refused']);
     });
 
-    it('F24 lets its owner turn a peer away', async () => {
+    it('rejects a peer that `admit` refuses', async () => {
       const a = await open('n1', { admit: (peer) => (peer.node === 'n2' ? 'n2 was removed' : null) });
       const b = await open('n2');
       b.transport.setPeers(peers('n1'));
@@ -277,7 +274,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.frames).toEqual([]);
     });
 
-    it('breaks the connection on which a handler found a malformed frame, and no other', async () => {
+    it('closes only the connection that carried a malformed frame', async () => {
       const a = await open('n1');
       const c = await open('n3');
       const b = await world.open({ self: 'n2', incarnation: 'n2-first', clusterId: () => 'c1' });
@@ -298,7 +295,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(c.events).toEqual(['n2 up']);
     });
 
-    it('F42 bounds what waits for one peer, and takes more once that has gone', async () => {
+    it('bounds the send queue and accepts frames again once it drains', async () => {
       const [a, b] = await pair();
       const chunk = 'x'.repeat(1024 * 1024);
       let taken = 0;
@@ -311,7 +308,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       await world.until(() => b.frames.length === taken + 2);
     });
 
-    it('neither takes nor delivers anything after close, and closes twice', async () => {
+    it('stops sending and receiving on close, which is idempotent', async () => {
       const [a, b] = await pair();
       await a.transport.close();
       await a.transport.close();
@@ -322,18 +319,18 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(a.frames.length).toBe(before);
     });
 
-    it('discovers who listens at an address', async () => {
+    it('discovers the node at an address', async () => {
       const a = await open('n1');
       const b = await open('n2', { clusterId: () => null });
       const n1 = { node: 'n1', incarnation: 'n1-first', clusterId: 'c1' };
       const n2 = { node: 'n2', incarnation: 'n2-first', clusterId: null };
       expect(await ask(a, world.address('n2'))).toEqual(n2);
       expect(await ask(b, world.address('n1'))).toEqual(n1);
-      // A list of addresses that all nodes share holds one's own, too.
+      // A shared seed list includes the node's own address.
       expect(await ask(a, world.address('n1'))).toEqual(n1);
     });
 
-    it('discovers nobody where nobody listens, or where there is no address', async () => {
+    it('discovers nothing at a closed port or an invalid address', async () => {
       const b = await open('n2');
       await b.transport.close();
       const a = await open('n1');
@@ -341,7 +338,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(await ask(a, 'nowhere')).toBeNull();
     });
 
-    it('makes no peer of the one who discovers, nor of the one discovered, and learns no cluster from either', async () => {
+    it('creates no peers and adopts no cluster id during discovery', async () => {
       const learned: string[] = [];
       const onClusterId = (clusterId: string): number => learned.push(clusterId);
       const a = await open('n1', { clusterId: () => null, onClusterId });
@@ -352,7 +349,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect([...a.events, ...b.events, ...learned]).toEqual([]);
     });
 
-    it('leaves the connections of a peer alone that discovers', async () => {
+    it('keeps existing connections during discovery', async () => {
       const [a, b] = await pair();
       a.send('n2', 'before');
       for (let i = 0; i < 3; i++) expect(await ask(a, world.address('n2'))).toMatchObject({ node: 'n2' });
@@ -363,14 +360,14 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect([a.events, b.events]).toEqual([['n2 up'], ['n1 up']]);
     });
 
-    it('F28 discovers nobody of another cluster', async () => {
+    it('does not discover a node of another cluster', async () => {
       const a = await open('n1', { clusterId: () => 'c1' });
       const b = await open('n2', { clusterId: () => 'c2' });
       expect(await ask(a, world.address('n2'))).toBeNull();
       expect(await ask(b, world.address('n1'))).toBeNull();
     });
 
-    it('F24 F25 answers no one who discovers under an id that has another incarnation or was removed', async () => {
+    it('rejects discovery from a wiped or removed node', async () => {
       const a = await open('n1', { admit: (peer) => (peer.node === 'n3' ? 'n3 was removed' : null) });
       const b = await open('n2', { incarnation: 'wiped' });
       const c = await open('n3');
@@ -379,7 +376,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(await ask(c, world.address('n1'))).toBeNull();
     });
 
-    it('gives up what it discovers when it closes, and discovers nothing afterwards', async () => {
+    it('cancels discovery on close', async () => {
       const a = await open('n1');
       await open('n2');
       const asked = a.transport.discover(world.address('n2'));
@@ -388,7 +385,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(await a.transport.discover(world.address('n2'))).toBeNull();
     });
 
-    it('has one handler a channel', async () => {
+    it('allows one handler per channel', async () => {
       const a = await open('n1');
       expect(() => a.transport.onFrame(Channel.Raft, () => {})).toThrow(/invariant/);
     });

@@ -1,3 +1,4 @@
+/** Property tests for configuration changes and their encoding. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { nextConf } from '../../../src/raft/core/confchange.js';
@@ -31,15 +32,15 @@ function checkConf(conf: ConfState): void {
   for (const list of [conf.voters, conf.outgoing, conf.learners, conf.learnersNext]) {
     expect(new Set(idsOf(list)).size).toBe(list.length);
   }
-  // Nobody both votes and learns; who is to become a learner still votes in the outgoing half, and only there.
+  // Voters and learners are disjoint. A future learner votes only in the outgoing half.
   expect(overlap(conf.learners, [...conf.voters, ...conf.outgoing])).toEqual([]);
   expect(overlap(conf.learnersNext, conf.outgoing)).toEqual(idsOf(conf.learnersNext));
   expect(overlap(conf.learnersNext, conf.voters)).toEqual([]);
   if (conf.outgoing.length === 0) expect(conf.autoLeave || conf.learnersNext.length > 0).toBe(false);
 }
 
-describe('changes of membership', () => {
-  it('whatever is accepted, configurations stay sound, and a direct change moves at most one voter', () => {
+describe('membership changes', () => {
+  it('keep configurations valid and change at most one voter directly', () => {
     fc.assert(
       fc.property(fc.array(change, { maxLength: 12 }), (changes) => {
         let conf = confOf([1, 2, 3]);
@@ -53,7 +54,7 @@ describe('changes of membership', () => {
           const before = idsOf(conf.voters);
           const after = idsOf(next.conf.voters);
           const learning = idsOf([...next.conf.learners, ...next.conf.learnersNext]);
-          // The last word on each member counts.
+          // Each step must be reflected in the result.
           const last = new Map(one.steps.map((wish) => [wish.op === 'remove' ? wish.id : wish.member.id, wish.op]));
           for (const [id, op] of last)
             expect([after.includes(id), learning.includes(id)]).toEqual([op === 'add_voter', op === 'add_learner']);
@@ -70,7 +71,7 @@ describe('changes of membership', () => {
     );
   });
 
-  it('that name impossible replicas, or would be made by nobody, are refused with a reason', () => {
+  it('reject invalid replica ids and configurations without voters', () => {
     const adding = (id: number): ConfChange => ({
       steps: [{ op: 'add_voter', member: { id, node: 'n9' } }],
       transition: 'auto',
@@ -84,7 +85,7 @@ describe('changes of membership', () => {
     });
   });
 
-  it('leaving a joint configuration makes its demoted voters learners', () => {
+  it('turn demoted voters into learners when leaving a joint configuration', () => {
     const entered = nextConf(confOf([1, 2, 3], [4]), {
       steps: [
         { op: 'add_voter', member: { id: 4, node: 'n4' } },
@@ -102,7 +103,7 @@ describe('changes of membership', () => {
     expect(left.conf).toEqual(confOf([1, 3, 4], [2]));
   });
 
-  it('a replica does not move to another node', () => {
+  it('cannot move a replica to another node', () => {
     const moved = nextConf(confOf([1, 2], [3]), {
       steps: [{ op: 'add_voter', member: { id: 3, node: 'elsewhere' } }],
       transition: 'auto',
@@ -111,8 +112,8 @@ describe('changes of membership', () => {
   });
 });
 
-describe('the bytes of a membership change', () => {
-  it('are read back as what was written', () => {
+describe('membership change codec', () => {
+  it('round-trips', () => {
     fc.assert(
       fc.property(change, (one) => {
         expect(decodeConfChange(encodeConfChange(one))).toEqual(one);
@@ -126,7 +127,7 @@ describe('the bytes of a membership change', () => {
     expect(decodeConfChange(encodeConfChange(far))).toEqual(far);
   });
 
-  it('are refused with a reason when they are cut, longer, of another version or nonsense', () => {
+  it('rejects malformed input', () => {
     const bytes = encodeConfChange({
       steps: [{ op: 'add_voter', member: { id: 4, node: 'n4' } }],
       transition: 'auto',
@@ -140,17 +141,17 @@ describe('the bytes of a membership change', () => {
     expect(() => decodeConfChange(changed(1, 9))).toThrow('unknown transition 9');
     expect(() => decodeConfChange(changed(4, 9))).toThrow('unknown step 9');
     expect(() => decodeConfChange(changed(12, 0xff))).toThrow('invalid replica id');
-    // A name with other letters than were written would be another node.
+    // Invalid UTF-8 must not decode to a different node name.
     expect(() => decodeConfChange(changed(15, 0xff))).toThrow();
   });
 
-  it('are not written where the counts would not fit', () => {
+  it('rejects lengths above 16 bits', () => {
     const named = (length: number): ConfChange => ({
       steps: [{ op: 'add_voter', member: { id: 4, node: 'n'.repeat(length) } }],
       transition: 'auto',
     });
     expect(decodeConfChange(encodeConfChange(named(0xffff)))).toEqual(named(0xffff));
-    expect(() => encodeConfChange(named(0x1_0000))).toThrow('cannot have 65536 bytes');
+    expect(() => encodeConfChange(named(0x1_0000))).toThrow('node name is too long: 65536 bytes');
     const removing = (count: number): ConfChange => ({
       steps: Array.from({ length: count }, (_, i) => ({ op: 'remove', id: i + 1 })),
       transition: 'auto',

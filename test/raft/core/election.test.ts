@@ -1,4 +1,4 @@
-/** Elections, vote by vote: who may ask, whose answer counts, and when. The stories are told in test/raft/interaction. */
+/** Unit tests for campaigns, votes and pre-votes on a single core. */
 import { describe, expect, it } from 'vitest';
 import { index, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
 import { entry, leader, message, options } from './lone-core.js';
@@ -9,7 +9,7 @@ const answer = (from: number, atTerm: number, reject = false) =>
 const preAnswer = (from: number, atTerm: number, reject = false) =>
   message(MessageType.PreVoteResponse, from, atTerm, { reject });
 
-/** Its vote for itself is written, but not durable yet. */
+/** A candidate whose own vote is not durable yet. */
 function candidate(more: Parameters<typeof options>[0] = {}): { core: RaftCore; seq: number } {
   const core = new RaftCore(options(more));
   core.campaign();
@@ -21,7 +21,7 @@ function candidate(more: Parameters<typeof options>[0] = {}): { core: RaftCore; 
 }
 
 describe('a campaign', () => {
-  it('is begun by voters only, asked by its driver, its clock or the leader (F22)', () => {
+  it('is never started by a learner', () => {
     const core = new RaftCore(options({ conf: confOf([2, 3], [1]) }));
     core.campaign();
     for (let i = 0; i < 20; i++) core.tick();
@@ -29,13 +29,13 @@ describe('a campaign', () => {
     expect([core.role, core.term, core.hasReady()]).toEqual(['learner', 0, false]);
   });
 
-  it('is not begun by the leader', () => {
+  it('is not started by the leader', () => {
     const core = leader();
     core.campaign();
     expect([core.role, core.term, core.hasReady()]).toEqual(['leader', 1, false]);
   });
 
-  it('is not begun by one whose snapshot is not durable yet (F8)', () => {
+  it('waits until a received snapshot is durable', () => {
     const core = new RaftCore(options());
     const snapshot = { index: index(5), term: term(1), conf: confOf([1, 2, 3]) };
     core.step(message(MessageType.InstallSnapshot, 2, 1, { snapshot }));
@@ -48,7 +48,7 @@ describe('a campaign', () => {
     expect(core.role).toBe('pre_candidate');
   });
 
-  it('asks whether it would win without waiting for its disk (section 9.6)', () => {
+  it('sends pre-votes without waiting for the disk', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)] }));
     core.ready();
@@ -61,7 +61,7 @@ describe('a campaign', () => {
 });
 
 describe('a vote', () => {
-  it('is refused by one that follows a leader in that term', () => {
+  it('is rejected by a follower with a leader in that term', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Heartbeat, 2, 5));
     core.ready();
@@ -70,9 +70,9 @@ describe('a vote', () => {
     expect(core.status().vote).toBe(0);
   });
 
-  it('for oneself counts only in the term in which it was given, and when it is durable (F1)', () => {
+  it('for oneself counts only when durable and in its own term', () => {
     const { core, seq } = candidate();
-    // The disk is slow, and 3 has another favourite: the next attempt.
+    // The disk is slow and 3 rejects, so a second attempt starts.
     core.step(answer(3, 1, true));
     core.campaign();
     core.step(preAnswer(2, 2));
@@ -84,7 +84,7 @@ describe('a vote', () => {
     expect(core.role).toBe('leader');
   });
 
-  it('counts as it was given first', () => {
+  it('cannot be changed by a later response', () => {
     const { core, seq } = candidate({ conf: confOf([1, 2, 3, 4, 5]) });
     core.persisted(seq);
     core.step(answer(2, 1));
@@ -93,7 +93,7 @@ describe('a vote', () => {
     expect(core.role).toBe('leader');
   });
 
-  it('that comes late is no news to one that has found its leader', () => {
+  it('is ignored once a leader is known', () => {
     const { core } = candidate();
     core.step(message(MessageType.Heartbeat, 2, 1));
     core.step(answer(2, 1, true));
@@ -111,7 +111,7 @@ describe('an election', () => {
   const asked = (core: RaftCore): string[] =>
     core.ready().messages.map((m) => `${m.type === MessageType.Vote ? 'Vote' : m.type} ${m.term} of ${m.to}`);
 
-  it('is not given up while votes are on their way to slow disks: it asks again, in the same term', () => {
+  it('is retried in the same term until a voter rejects', () => {
     const { core, seq } = candidate();
     expect([ticks(core, 50), asked(core)]).toEqual(['candidate', []]);
     core.persisted(seq);
@@ -123,7 +123,7 @@ describe('an election', () => {
     expect([core.role, core.term]).toEqual(['leader', 1]);
   });
 
-  it('that was split is followed by the next after one timeout', () => {
+  it('is restarted one timeout after a split vote', () => {
     const { core, seq } = candidate();
     ticks(core, 50);
     core.persisted(seq);
@@ -131,7 +131,7 @@ describe('an election', () => {
     expect([ticks(core, 9), ticks(core, 1)]).toEqual(['candidate', 'pre_candidate']);
   });
 
-  it('in a term that is over ends with the first answer', () => {
+  it('in a stale term is rejected with the current term', () => {
     const core = new RaftCore(options({ hardState: { term: term(5), vote: 0, commit: index(0) } }));
     core.step(message(MessageType.Vote, 3, 4));
     expect(core.ready().messages.map((m) => [m.type, m.to, m.term, m.reject])).toEqual([
@@ -139,7 +139,7 @@ describe('an election', () => {
     ]);
   });
 
-  it('of another is not put off by a candidate that asks again and again, and does not hear the answers', () => {
+  it('is not delayed by repeated vote requests from another candidate', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 3, 1));
     core.persisted(core.ready().seq);
@@ -149,7 +149,7 @@ describe('an election', () => {
     expect([ticks(core, 4), ticks(core, 1)]).toEqual(['follower', 'pre_candidate']);
   });
 
-  it('is not disturbed by one whose vote in it is on its way to a slow disk', () => {
+  it('is not started while a vote is being written', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 3, 1));
     const { seq } = core.ready();
@@ -160,7 +160,7 @@ describe('an election', () => {
 });
 
 describe('a pre-vote', () => {
-  it('that a majority refuses is over', () => {
+  it('ends when a majority rejects it', () => {
     const core = new RaftCore(options());
     core.campaign();
     core.step(preAnswer(2, 0, true));
@@ -169,7 +169,7 @@ describe('a pre-vote', () => {
     expect(core.role).toBe('follower');
   });
 
-  it('is not granted while a vote is on its way to a slow disk: it would end the election that this one is in', () => {
+  it('is not granted while a vote is being written', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 3, 1));
     const { seq } = core.ready();
@@ -186,7 +186,7 @@ describe('a pre-vote', () => {
     const core = new RaftCore(options());
     core.campaign();
     core.ready();
-    // Meanwhile somebody else has asked for that term.
+    // Another candidate starts that term in the meantime.
     core.step(message(MessageType.Vote, 3, 1));
     core.ready();
     core.campaign();
@@ -197,19 +197,19 @@ describe('a pre-vote', () => {
   });
 });
 
-describe('a leader whose process has ended', () => {
+describe('forgetLeader', () => {
   const roleAfter = (core: RaftCore, ticks: number): string => {
     for (let i = 0; i < ticks; i++) core.tick();
     return core.role;
   };
 
-  it('is forgotten only by one that knows it: else the election timeout counts', () => {
+  it('does nothing without a known leader', () => {
     const core = new RaftCore(options());
     core.forgetLeader();
     expect([roleAfter(core, 9), roleAfter(core, 1)]).toEqual(['follower', 'pre_candidate']);
   });
 
-  it('is not thought of any more once another one has been heard', () => {
+  it('stops shortening timeouts once a new leader is known', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Heartbeat, 2, 1));
     core.forgetLeader();

@@ -1,7 +1,4 @@
-/**
- * The disk of one replica: writes wait in order until they are synced; a crash loses those that wait. It keeps what a
- * real log and state engine would keep, and knows what the replica may promise.
- */
+/** An in-memory log and applied state for one core. Writes queue until synced, and a crash loses the queue. */
 import type { ConfState, Entry, HardState, Index, Message, Ready, SnapshotMeta } from '../../../src/raft/core/index.js';
 
 export interface Waiting {
@@ -40,7 +37,7 @@ export class FakeDisk {
 
   enqueue(ready: Ready): void {
     if (ready.seq === 0) {
-      if (ready.messagesAfterAppend.length > 0) throw new Error('messages that wait for nothing');
+      if (ready.messagesAfterAppend.length > 0) throw new Error('messagesAfterAppend without a write');
       return;
     }
     this.waiting.push({

@@ -1,4 +1,4 @@
-/** A follower and what its leader sends, message by message. The stories are told in test/raft/interaction. */
+/** Unit tests for a follower's handling of snapshots and of stale or malformed messages. */
 import { describe, expect, it } from 'vitest';
 import { index, MessageType, RaftCore, type SnapshotMeta, term } from '../../../src/raft/core/index.js';
 import { message, options } from './lone-core.js';
@@ -18,7 +18,7 @@ function received(snapshot: SnapshotMeta | null): RaftCore {
 }
 
 describe('a snapshot', () => {
-  it('becomes the state of each who is in its configuration, in whatever part', () => {
+  it('is installed by voters, outgoing voters and learners', () => {
     const joint = { ...confOf([2, 3]), outgoing: confOf([1, 2, 3]).voters };
     for (const conf of [confOf([1, 2, 3]), confOf([2, 3], [1]), joint]) {
       const core = received(snapshotOf({ conf }));
@@ -26,7 +26,7 @@ describe('a snapshot', () => {
     }
   });
 
-  it('that knows nothing of us is not ours to take: we would not know who we are', () => {
+  it('is ignored if it does not list this replica', () => {
     const core = received(snapshotOf({ conf: confOf([2, 3], [4]) }));
     expect([core.lastIndex, core.conf]).toEqual([0, confOf([1, 2, 3])]);
     const { messages, messagesAfterAppend, snapshot } = core.ready();
@@ -36,7 +36,7 @@ describe('a snapshot', () => {
     ]);
   });
 
-  it('is dropped without an answer where it is missing or of a term that has not begun', () => {
+  it('is dropped if it is missing or from a future term', () => {
     for (const snapshot of [null, snapshotOf({ term: term(2) })]) {
       const core = received(snapshot);
       const { messages, messagesAfterAppend } = core.ready();
@@ -46,7 +46,7 @@ describe('a snapshot', () => {
 });
 
 describe('a leader of an earlier term', () => {
-  it('is told ours, whatever it sends: else it would wait for us for ever (F17)', () => {
+  it('receives the current term in response to any message', () => {
     for (const type of [MessageType.Append, MessageType.Heartbeat, MessageType.InstallSnapshot]) {
       const core = new RaftCore(options({ hardState: { term: term(3), vote: 0, commit: index(0) } }));
       core.step(message(type, 2, 1, { snapshot: type === MessageType.InstallSnapshot ? snapshotOf() : null }));
@@ -58,7 +58,7 @@ describe('a leader of an earlier term', () => {
 });
 
 describe('an Append', () => {
-  it('that follows on an entry of a term that has not begun is dropped without an answer', () => {
+  it('is dropped if its previous entry is from a future term', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { index: index(1), logTerm: term(2) }));
     const { messages, messagesAfterAppend } = core.ready();

@@ -1,11 +1,11 @@
-/** What a leader takes its members for. The stories are told in test/raft/interaction. */
+/** Unit tests for a leader's tracking of member activity, quorum confirmation and transfers. */
 import { describe, expect, it } from 'vitest';
 import { index, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
 import { leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
 
-describe('a member that has not been heard of for an election timeout', () => {
-  it('is called inactive, whatever the others do, and is active again with its next word (section 6.2)', () => {
+describe('a member that is silent for an election timeout', () => {
+  it('is inactive until its next response', () => {
     const core = leader();
     const active = (): boolean[] => core.status().progress.map((p) => p.recentActive);
     for (let i = 0; i < 9; i++) {
@@ -20,8 +20,8 @@ describe('a member that has not been heard of for an election timeout', () => {
   });
 });
 
-describe('a leader that was away from time', () => {
-  it('knows how long ago a quorum confirmed it: by answers of its own term, not by its own ticks', () => {
+describe('ticksSinceConfirmed', () => {
+  it('is reset only by heartbeat responses of the current term', () => {
     const core = leader();
     core.tick();
     expect(core.ticksSinceConfirmed()).toBe(1);
@@ -30,14 +30,14 @@ describe('a leader that was away from time', () => {
     core.tick();
     core.tick();
     expect(core.ticksSinceConfirmed()).toBe(2);
-    // It may have been under way for any time.
+    // An AppendResponse carries no send time.
     core.step(message(MessageType.AppendResponse, 3, 1, { index: index(1) }));
     expect(core.ticksSinceConfirmed()).toBe(2);
     core.step(message(MessageType.HeartbeatResponse, 2, 2));
     expect([core.role, core.ticksSinceConfirmed()]).toEqual(['follower', Number.POSITIVE_INFINITY]);
   });
 
-  it('is confirmed as of when it sent what is answered', () => {
+  it('counts from when the heartbeat was sent', () => {
     const core = leader();
     core.ready();
     for (let i = 0; i < 3; i++) core.tick();
@@ -46,20 +46,20 @@ describe('a leader that was away from time', () => {
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: beat.logTerm }));
     const sent_ago = core.ticksSinceConfirmed();
     expect([sent_ago >= 5, sent_ago < 8]).toEqual([true, true]);
-    // An older one that comes later, and one of a tick that has not been: neither tells anything new.
+    // An older tick is ignored, and a future one is capped at the current tick.
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: term(1) }));
     expect(core.ticksSinceConfirmed()).toBe(sent_ago);
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: term(1_000) }));
     expect(core.ticksSinceConfirmed()).toBe(0);
   });
 
-  it('is no newer than its candidacy when it is elected: votes may have been under way since then', () => {
+  it('counts from the start of the candidacy after an election', () => {
     const core = new RaftCore(options());
     core.campaign();
     core.ready();
     core.step(message(MessageType.PreVoteResponse, 2, 1));
     core.persisted(core.ready().seq);
-    // Nobody refuses: it goes on asking in the same term.
+    // Without a rejection, the candidate retries in the same term.
     for (let i = 0; i < 35; i++) core.tick();
     core.step(message(MessageType.VoteResponse, 2, 1));
     expect([core.role, core.ticksSinceConfirmed()]).toEqual(['leader', 35]);
@@ -67,7 +67,7 @@ describe('a leader that was away from time', () => {
     expect(core.ticksSinceConfirmed()).toBe(0);
   });
 
-  it('is confirmed by majorities only, and not by members that have just come', () => {
+  it('requires a majority', () => {
     const core = leader({ conf: confOf([1, 2, 3, 4, 5]) });
     for (let i = 0; i < 3; i++) core.tick();
     core.step(message(MessageType.HeartbeatResponse, 2, 1));
@@ -79,7 +79,7 @@ describe('a leader that was away from time', () => {
 });
 
 describe('the target of a transfer', () => {
-  it('is told once to campaign, whatever the others answer meanwhile (section 3.10)', () => {
+  it('receives TimeoutNow exactly once', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     core.persisted(core.ready().seq);

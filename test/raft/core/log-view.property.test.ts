@@ -1,3 +1,4 @@
+/** Tests `LogView` and `Inflights` against simple array models. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Entry, EntryKind, index, term } from '../../../src/raft/core/index.js';
@@ -21,7 +22,7 @@ const op: fc.Arbitrary<Op> = fc.tuple(
   fc.nat(9),
 );
 
-/** The same log, kept as an array that forgets nothing. */
+/** The same log as an array that is never compacted. */
 class Model {
   all: Entry[] = [];
   base = 0;
@@ -88,8 +89,8 @@ function compare(log: LogView, model: Model): void {
   expect(log.firstUnappliedConf).toBe(conf?.index ?? 0);
 }
 
-describe('the log in memory, against an array that forgets nothing', () => {
-  it('entries, terms, bytes and stages agree after any sequence of operations', () => {
+describe('LogView', () => {
+  it('matches the model after random operations', () => {
     fc.assert(
       fc.property(fc.array(op, { maxLength: 120, size: 'max' }), (ops) => {
         const log = empty();
@@ -101,14 +102,14 @@ describe('the log in memory, against an array that forgets nothing', () => {
     );
   });
 
-  it('a slice has what fits, at least one entry, and is not changed by what comes later', () => {
+  it('returns size-limited, non-empty slices that later changes do not affect', () => {
     const log = empty();
     for (let i = 1; i <= 6; i++) log.append(entry(i, 1, 10));
     expect(log.slice(2, 0).map((e) => e.index)).toEqual([2]);
     const two = log.slice(2, 2 * entryBytes(log.at(2)));
     expect(two.map((e) => e.index)).toEqual([2, 3]);
     const all = log.slice(2, 1_000_000);
-    // Whatever was asked for before.
+    // The cached slice must not affect the result.
     expect(log.slice(2, 2 * entryBytes(log.at(2))).map((e) => e.index)).toEqual([2, 3]);
     expect(log.slice(2, 1_000_000)).toEqual(all);
     log.truncateFrom(3);
@@ -117,7 +118,7 @@ describe('the log in memory, against an array that forgets nothing', () => {
     expect(log.slice(2, 1_000_000).map((e) => e.term)).toEqual([1, 2]);
   });
 
-  it('after a restart what is applied is committed, and so are its bytes', () => {
+  it('restores cursors and byte counts after a restart', () => {
     const entries = [1, 2, 3, 4].map((i) => entry(i, 1, 10 * i));
     const log = new LogView({ index: index(0), term: term(0) }, entries, index(2), index(3));
     expect([log.applied, log.commit, log.stable]).toEqual([2, 3, 4]);
@@ -126,7 +127,7 @@ describe('the log in memory, against an array that forgets nothing', () => {
     expect(log.takeEntriesToApply().map((e) => e.index)).toEqual([3]);
   });
 
-  it('the last index with a term at most so high is found as by walking back', () => {
+  it('finds lastIndexWithTermAtMost like a linear search', () => {
     const terms = [1, 1, 3, 3, 3, 4, 7, 7];
     const log = empty();
     terms.forEach((t, i) => {
@@ -141,7 +142,7 @@ describe('the log in memory, against an array that forgets nothing', () => {
     }
   });
 
-  it('refuses what would lose data: truncating, compacting or committing beyond the mark (F4, F26)', () => {
+  it('throws when a cursor would move out of bounds', () => {
     const log = empty();
     for (let i = 1; i <= 3; i++) log.append(entry(i, 1, 0));
     log.commitTo(2);
@@ -152,7 +153,7 @@ describe('the log in memory, against an array that forgets nothing', () => {
   });
 });
 
-describe('the window of Appends in flight (F42)', () => {
+describe('Inflights', () => {
   it('counts messages and bytes, and is freed from the front', () => {
     const limits = fc.constantFrom([8, 200] as const, [200, 20_000] as const);
     const sizes = fc.constantFrom(0, 10, 20, 50);

@@ -1,4 +1,4 @@
-/** One core whose peers are the test: what it is told, and what of it comes back. */
+/** Helpers for driving a single core with hand-written messages. */
 import { expect } from 'vitest';
 import {
   type CoreOptions,
@@ -53,7 +53,7 @@ export const entry = (i: number, t: number, text = ''): Entry => ({
   data: Buffer.from(text),
 });
 
-/** A leader of term 1 whose no-op everybody has. */
+/** A leader of term 1 whose no-op is replicated to all voters. */
 export function leader(more: Partial<CoreOptions> = {}): RaftCore {
   const core = new RaftCore(options(more));
   core.campaign();

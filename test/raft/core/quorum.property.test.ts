@@ -1,3 +1,4 @@
+/** Tests quorum arithmetic against brute-force counting. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { committedIndex, voteResult } from '../../../src/raft/core/quorum.js';
@@ -11,7 +12,7 @@ const answers = fc.array(fc.constantFrom(true, false, null), { minLength: 10, ma
 const members = (list: readonly number[]) => list.map((id) => ({ id, node: `n${id}` }));
 const majority = (count: number, of: number): boolean => count > Math.floor(of / 2);
 
-describe('quorums, against counting by hand', () => {
+describe('quorum', () => {
   it('the committed index is the highest that a majority of each half has reached', () => {
     fc.assert(
       fc.property(ids, maybeIds, matches, (voters, outgoing, match) => {
@@ -27,7 +28,7 @@ describe('quorums, against counting by hand', () => {
     );
   });
 
-  it('a vote is won or lost when no further answer can change that, else it is pending', () => {
+  it('an election is pending until further votes cannot change it', () => {
     fc.assert(
       fc.property(ids, maybeIds, answers, (voters, outgoing, answer) => {
         const votes = new Map(answer.flatMap((vote, id) => (vote === null ? [] : [[id, vote] as const])));
@@ -42,7 +43,7 @@ describe('quorums, against counting by hand', () => {
     );
   });
 
-  it('any two majorities of one configuration share a voter, also in a joint one', () => {
+  it('any two majorities of a configuration intersect', () => {
     fc.assert(
       fc.property(ids, maybeIds, answers, (voters, outgoing, answer) => {
         const yes = new Map(answer.map((vote, id) => [id, vote === true] as const));

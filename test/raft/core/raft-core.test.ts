@@ -1,4 +1,4 @@
-/** What the driver relies on, call by call. The stories are told in test/raft/interaction. */
+/** Unit tests for the API that `RaftCore` offers its driver. */
 import { describe, expect, it } from 'vitest';
 import {
   type CoreOptions,
@@ -14,7 +14,7 @@ import { entry, leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
 
 describe('Ready', () => {
-  it('carries term and vote with the very vote that they back (F1)', () => {
+  it('persists term and vote before granting a vote', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 2, 5));
     const ready = core.ready();
@@ -27,7 +27,7 @@ describe('Ready', () => {
     expect(core.hasReady()).toBe(false);
   });
 
-  it('holds a repeated vote back until the first one is durable, without another write (F1)', () => {
+  it('holds a repeated vote until the first is durable, without a new write', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 2, 5));
     const { seq } = core.ready();
@@ -39,12 +39,12 @@ describe('Ready', () => {
     core.persisted(seq);
     expect(core.ready().messages.map((m) => m.type)).toEqual([MessageType.VoteResponse]);
     expect(() => core.persisted(seq + 1)).toThrow('write 2 acknowledged, but only 1 handed out');
-    // And at once when nothing is in flight.
+    // With no write in flight, it is sent immediately.
     core.step(message(MessageType.Vote, 2, 5));
     expect(core.ready().messages.map((m) => m.type)).toEqual([MessageType.VoteResponse]);
   });
 
-  it('keeps one answer for all that its leader says again while a write waits for space (F42)', () => {
+  it('coalesces responses while a write is blocked', () => {
     const core = new RaftCore(options());
     const append = (previous: number, count: number) =>
       message(MessageType.Append, 2, 1, {
@@ -62,7 +62,7 @@ describe('Ready', () => {
     expect(core.ready().messages.map((m) => [m.type, m.index])).toEqual([[MessageType.AppendResponse, 3]]);
   });
 
-  it('never votes for two in a term', () => {
+  it('never grants two votes in a term', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Vote, 2, 5));
     core.step(message(MessageType.Vote, 3, 5));
@@ -71,7 +71,7 @@ describe('Ready', () => {
     expect(ready.messagesAfterAppend.map((m) => [m.to, m.reject])).toEqual([[2, false]]);
   });
 
-  it('numbers only what has to be persisted', () => {
+  it('has a sequence number only if there is something to persist', () => {
     const core = leader();
     core.tick();
     expect(core.ready().seq).toBe(0);
@@ -83,7 +83,7 @@ describe('Ready', () => {
     expect(core.stableIndex).toBe(3);
   });
 
-  it('does not count the own log of the leader before it is durable (section 10.2.1)', () => {
+  it('counts the leader towards the quorum only once its log is durable', () => {
     const core = leader({ conf: confOf([1, 2]) });
     core.propose([Buffer.from('a')]);
     const { seq } = core.ready();
@@ -93,7 +93,7 @@ describe('Ready', () => {
     expect(core.commit).toBe(2);
   });
 
-  it('hands out to be applied only what is committed and durable here, once', () => {
+  it('returns entries to apply once, when committed and locally durable', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     const { seq } = core.ready();
@@ -116,17 +116,17 @@ describe('Ready', () => {
     expect(ready.committed.map((e) => e.index)).toEqual([1]);
   });
 
-  it('merges acceptances of one leader into the last', () => {
+  it('coalesces consecutive acceptances', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)] }));
     core.step(message(MessageType.Append, 2, 1, { index: index(1), logTerm: term(1), entries: [entry(2, 1)] }));
-    // Comes a second time, says less.
+    // A duplicate with a lower index.
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)] }));
     const { messagesAfterAppend } = core.ready();
     expect(messagesAfterAppend.at(0)).toMatchObject({ type: MessageType.AppendResponse, index: 2 });
   });
 
-  it('arrays that were handed out are not changed afterwards', () => {
+  it('does not mutate arrays it has returned', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     const ready = core.ready();
@@ -143,7 +143,7 @@ describe('Ready', () => {
 });
 
 describe('a snapshot', () => {
-  it('voids the writes of the old log that are still in flight (F8, F9)', () => {
+  it('invalidates log writes in flight', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1), entry(2, 1), entry(3, 1)] }));
     const old = core.ready();
@@ -153,7 +153,7 @@ describe('a snapshot', () => {
     core.step(message(MessageType.Append, 3, 2, { index: index(2), logTerm: term(2), entries, commit: index(3) }));
     const fresh = core.ready();
     expect([fresh.snapshot, fresh.entries.map((e) => e.index), fresh.hardState?.commit]).toEqual([meta, [3], 3]);
-    // The old write reached index 3, but of a log that is gone.
+    // The old write reached index 3 of the discarded log.
     core.persisted(old.seq);
     expect([core.stableIndex, core.ready().committed]).toEqual([0, []]);
     core.persisted(fresh.seq);
@@ -163,7 +163,7 @@ describe('a snapshot', () => {
 });
 
 describe('heartbeats', () => {
-  it('go once in so many ticks', () => {
+  it('are sent every heartbeatTicks', () => {
     const core = leader({ heartbeatTicks: 3 });
     const sent = Array.from({ length: 7 }, () => {
       core.tick();
@@ -172,7 +172,7 @@ describe('heartbeats', () => {
     expect(sent).toEqual([0, 0, 2, 0, 0, 2, 0]);
   });
 
-  it('go earlier on a beat, and keep its step from then on', () => {
+  it('realign to a forced beat', () => {
     const core = leader({ heartbeatTicks: 3 });
     const sent = [false, true, false, false, true, false, false, false].map((beat) => {
       core.tick(beat);
@@ -183,7 +183,7 @@ describe('heartbeats', () => {
 });
 
 describe('proposals', () => {
-  it('are taken up to the very limit of uncommitted bytes (F41)', () => {
+  it('are accepted up to exactly maxUncommittedBytes', () => {
     const core = leader({ maxUncommittedBytes: 300 });
     core.propose([Buffer.alloc(100)]);
     const room = 300 - core.uncommittedBytes - (core.uncommittedBytes - 100);
@@ -192,7 +192,7 @@ describe('proposals', () => {
     expect(core.uncommittedBytes).toBe(300);
   });
 
-  it('are taken all or not at all, within the limit of uncommitted bytes (F41)', () => {
+  it('are accepted or rejected as a whole batch', () => {
     const core = leader({ maxUncommittedBytes: 300 });
     expect(core.propose([Buffer.alloc(200)])).toEqual({ ok: true, first: 2, term: 1 });
     expect(core.propose([Buffer.alloc(1), Buffer.alloc(100)])).toEqual({ ok: false, reason: 'too_many_uncommitted' });
@@ -201,24 +201,24 @@ describe('proposals', () => {
     core.persisted(core.ready().seq);
     core.step(message(MessageType.AppendResponse, 2, 1, { index: index(2) }));
     expect(core.uncommittedBytes).toBe(0);
-    // One that is bigger than the limit gets through when nothing else waits.
+    // An oversized proposal is accepted when there is no backlog.
     expect(core.propose([Buffer.alloc(1_000)]).ok).toBe(true);
   });
 
-  it('go to the leader only', () => {
+  it('are rejected on a follower', () => {
     expect(new RaftCore(options()).propose([Buffer.from('a')])).toEqual({ ok: false, reason: 'not_leader' });
   });
 });
 
-describe('what the driver says is applied', () => {
-  it('must have been handed out', () => {
+describe('applied', () => {
+  it('throws for an entry that no Ready returned', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     expect(() => core.applied(index(2))).toThrow('applied 2, but handed out only up to 1');
     expect(core.appliedIndex).toBe(1);
   });
 
-  it('cannot be a change of membership that makes no sense: another log, or another state (F26)', () => {
+  it('throws for an invalid membership change', () => {
     const data = encodeConfChange({ steps: [{ op: 'remove', id: 9 }], transition: 'auto' });
     const entries = [entry(1, 1), { ...entry(2, 1), kind: EntryKind.ConfChange, data }];
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 1, commit: index(2) } }));
@@ -227,8 +227,8 @@ describe('what the driver says is applied', () => {
   });
 });
 
-describe('what it says of itself', () => {
-  it('its id, what its log takes in memory, to whom leadership is on its way', () => {
+describe('status', () => {
+  it('reports id, log size and transfer target', () => {
     const core = leader();
     const before = core.logBytes;
     core.propose([Buffer.alloc(100)]);
@@ -238,7 +238,7 @@ describe('what it says of itself', () => {
     expect(core.status().transferTo).toBe(2);
   });
 
-  it('entries that it still has, and none that it has not', () => {
+  it('returns only entries that are in memory', () => {
     const core = leader();
     core.propose([Buffer.from('a'), Buffer.from('b')]);
     core.compact(index(1));
@@ -246,7 +246,7 @@ describe('what it says of itself', () => {
     expect([indexes(1), indexes(2), indexes(3), indexes(4), indexes(5)]).toEqual([[], [2, 3], [3], [], []]);
   });
 
-  it('progress of all members, its own too, as soon as it leads', () => {
+  it('reports the progress of all members after an election', () => {
     const core = new RaftCore(options());
     expect(core.status().progress).toEqual([]);
     core.campaign();
@@ -261,7 +261,7 @@ describe('what it says of itself', () => {
     ]);
   });
 
-  it('only a leader claims to know all that is committed (section 6.4)', () => {
+  it('reports hasCommittedInTerm only on a leader', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)], commit: index(1) }));
     expect([core.commit, core.hasCommittedInTerm()]).toEqual([1, false]);
@@ -269,8 +269,8 @@ describe('what it says of itself', () => {
   });
 });
 
-describe('a round of reads', () => {
-  it('is confirmed by answers to its own heartbeats, which late answers to earlier ones do not undo (section 6.4)', () => {
+describe('a ReadIndex round', () => {
+  it('counts only responses to its own heartbeats', () => {
     const core = leader({ conf: confOf([1, 2, 3, 4, 5]) });
     const answers = (from: number, round: number): void =>
       core.step(message(MessageType.HeartbeatResponse, from, 1, { context: round }));
@@ -293,12 +293,12 @@ describe('a round of reads', () => {
   });
 });
 
-describe('reads that wait', () => {
+describe('pending reads', () => {
   const MOST = 65_536;
   const askFor = (core: RaftCore, count: number): boolean[] =>
     Array.from({ length: count }, (_, context) => core.readIndex(context));
 
-  it('are refused beyond a number that no driver reaches while its group has a quorum: at the leader', () => {
+  it('are bounded on the leader', () => {
     const core = leader();
     expect(askFor(core, MOST - 1)).not.toContain(false);
     core.step(message(MessageType.ReadIndex, 2, 1, { context: 7 }));
@@ -307,11 +307,11 @@ describe('reads that wait', () => {
     const { messages } = core.ready();
     const answers = messages.filter(({ type }) => type === MessageType.ReadIndexResponse);
     expect(answers.map((m) => [m.to, m.context, m.reject])).toEqual([[3, 8, true]]);
-    // They have their round now, there is room again.
+    // Starting a round emptied the queue.
     expect(core.readIndex(9)).toBe(true);
   });
 
-  it('are refused beyond that number at a follower', () => {
+  it('are bounded on a follower', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Heartbeat, 2, 1));
     expect(askFor(core, MOST)).not.toContain(false);
@@ -321,8 +321,8 @@ describe('reads that wait', () => {
   });
 });
 
-describe('bytes from peers that make no sense', () => {
-  it('entries with a gap, of falling or future terms are dropped', () => {
+describe('invalid messages', () => {
+  it('drops entries with gaps or with decreasing or future terms', () => {
     const core = new RaftCore(options());
     const bad: Partial<Message>[] = [
       { entries: [entry(2, 1)] },
@@ -334,14 +334,14 @@ describe('bytes from peers that make no sense', () => {
     expect([core.lastIndex, core.commit]).toEqual([0, 0]);
   });
 
-  it('an acknowledgement beyond the log is dropped', () => {
+  it('drops an acknowledgement past the end of the log', () => {
     const core = leader();
     core.step(message(MessageType.AppendResponse, 2, 1, { index: index(99) }));
     core.step(message(MessageType.AppendResponse, 9, 1, { index: index(1) }));
     expect([core.commit, core.status().progress.map((p) => p.match)]).toEqual([1, [1, 1, 1]]);
   });
 
-  it('messages to others, or from ourselves, are dropped', () => {
+  it('drops messages with a wrong sender or recipient', () => {
     const core = leader();
     core.step({ ...message(MessageType.Heartbeat, 2, 9), to: 7 });
     core.step(message(MessageType.Heartbeat, 1, 9));
@@ -349,14 +349,14 @@ describe('bytes from peers that make no sense', () => {
     expect([core.role, core.term]).toEqual(['leader', 1]);
   });
 
-  it('a leader that says more is committed than we have acknowledged is an invariant failure: entries were lost (F26)', () => {
+  it('throws if a heartbeat commits past the end of the log', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1), entry(2, 1)], commit: index(2) }));
     expect(() => core.step(message(MessageType.Heartbeat, 2, 1, { commit: index(7) }))).toThrow('the log lost entries');
     expect([core.lastIndex, core.commit]).toEqual([2, 2]);
   });
 
-  it('and so is one that counts on an entry of its own term where we have another one: it is not committed', () => {
+  it('throws if a heartbeat commits an entry whose term differs locally', () => {
     const entries = [entry(1, 1), entry(2, 1)];
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 0, commit: index(1) } }));
     const heartbeat = { commit: index(2), reject: true };
@@ -364,14 +364,14 @@ describe('bytes from peers that make no sense', () => {
       'entry 2 of term 2 is committed, here it is of term 1: the log lost entries',
     );
     expect(core.commit).toBe(1);
-    // Of an entry of an earlier term it does not know whether it is the same: the next Append shows it.
+    // An entry of an earlier term cannot be verified until the next Append.
     core.step(message(MessageType.Heartbeat, 2, 2, { commit: index(2) }));
     expect(core.commit).toBe(1);
     core.step(message(MessageType.Append, 2, 2, { index: index(2), logTerm: term(1), commit: index(2) }));
     expect(core.commit).toBe(2);
   });
 
-  it('an Append that claims another entry at the commit index is refused, what is committed stays', () => {
+  it('rejects an Append that conflicts with a committed entry', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1), entry(2, 1)], commit: index(2) }));
     core.ready();
@@ -381,14 +381,14 @@ describe('bytes from peers that make no sense', () => {
     expect([core.termAt(index(2)), core.commit]).toEqual([1, 2]);
   });
 
-  it('two leaders in a term are an invariant failure', () => {
+  it('throws on two leaders in a term', () => {
     const core = leader();
     expect(() => core.step(message(MessageType.Heartbeat, 2, 1))).toThrow('both 1 and 2 are leaders in term 1');
   });
 });
 
 describe('the commit index at a follower', () => {
-  it('does not go beyond the last entry that the Append has shown to match, whatever the leader says (F3)', () => {
+  it('is capped at the last entry known to match', () => {
     const entries = [entry(1, 1), entry(2, 1), entry(3, 1)];
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 0, commit: index(0) } }));
     // The leader of term 2 has another entry at 3; this Append only shows that entry 1 matches.
@@ -406,8 +406,8 @@ describe('the commit index at a follower', () => {
   });
 });
 
-describe('a start', () => {
-  it('from a damaged disk is refused: applied or committed beyond the log, gaps, terms that were never recorded (F26)', () => {
+describe('startup', () => {
+  it('throws on inconsistent recovered state', () => {
     const hardState = { term: term(1), vote: 0, commit: index(0) };
     const start = (more: Partial<CoreOptions>) => () => new RaftCore(options({ hardState, ...more }));
     expect(start({ applied: index(1) })).toThrow('applied up to 1, but the log ends at 0');
@@ -419,7 +419,7 @@ describe('a start', () => {
     expect(start({ compacted: { index: index(3), term: term(1) } })).toThrow('the log starts after 3');
   });
 
-  it('with impossible options is refused', () => {
+  it('throws on invalid options', () => {
     expect(() => new RaftCore(options({ heartbeatTicks: 10 }))).toThrow('electionTicks must be above heartbeatTicks');
     const sizes = [
       'id',
@@ -447,12 +447,12 @@ describe('a start', () => {
     const hardState = { term: term(1), vote: 1, commit: index(2) };
     const core = new RaftCore(options({ conf: confOf([1]), entries, hardState, applied: index(1) }));
     core.campaign();
-    // Committed, not applied: under a superseded configuration nobody may campaign.
+    // A committed but unapplied change blocks campaigning.
     expect(core.role).toBe('follower');
     expect(core.ready().committed.map((e) => e.index)).toEqual([2]);
     core.applied(index(2));
     expect(core.conf).toEqual(confOf([1], [2]));
-    // Nobody has asked it to.
+    // The blocked campaign is not resumed.
     expect(core.role).toBe('follower');
     core.campaign();
     expect(core.role).toBe('candidate');

@@ -1,6 +1,6 @@
 /**
- * A few cores on a network that loses, repeats and reorders, with disks that sync late and processes that crash. A seed
- * decides everything. The safety properties of Figure 3 are checked after every step.
+ * A seeded simulation of bare cores with message loss, duplication and reordering, slow disks and crashes. Checks the
+ * safety properties of the Raft paper's Figure 3.
  */
 import {
   type ConfChangeStep,
@@ -19,9 +19,9 @@ interface Replica {
   readonly id: ReplicaId;
   readonly disk: FakeDisk;
   core: RaftCore | null;
-  /** Handed out to be applied, not applied yet. */
+  /** Committed entries that are not applied yet. */
   toApply: Entry[];
-  /** Context → highest index applied anywhere when the read was asked for. */
+  /** By read context: the highest index applied anywhere when the read began. */
   readonly reads: Map<number, number>;
 }
 
@@ -29,7 +29,7 @@ export interface Faults {
   readonly loss: number;
   readonly repeat: number;
   readonly crash: number;
-  /** Per step: that a leader is asked for a change. */
+  /** Probability of a membership change per step. */
   readonly membership: number;
 }
 
@@ -62,7 +62,7 @@ export class RandomCluster {
   network: Message[] = [];
   cut = new Set<ReplicaId>();
   readonly leaders = new Map<number, ReplicaId>();
-  /** What was committed, by index, as the first replica that applied it had it. */
+  /** Entries by index, as first applied by any replica. */
   readonly committed: Entry[] = [];
   #faults: Faults;
   #context = 0;
@@ -77,7 +77,7 @@ export class RandomCluster {
     const ids = Array.from({ length: size + (faults.membership > 0 ? 2 : 0) }, (_, i) => i + 1);
     const conf = confOf(ids.slice(0, size));
     this.replicas = ids.map((id) => ({ id, disk: new FakeDisk(conf), core: null, toApply: [], reads: new Map() }));
-    // Those who join later know nothing of the group.
+    // Joining replicas start without a configuration.
     for (const late of this.replicas.slice(size)) late.disk.confs = [{ from: 0 as Index, conf: confOf([]) }];
     for (const replica of this.replicas) this.#start(replica);
   }
@@ -114,7 +114,7 @@ export class RandomCluster {
     });
   }
 
-  // ------------------------------------------------------------------------------------------------------------- steps
+  // ---- Steps
 
   step(): void {
     if (this.random() < this.#faults.membership) this.#changeMembership();
@@ -163,7 +163,7 @@ export class RandomCluster {
     replica.toApply.push(...ready.committed);
     for (const { context, index } of ready.reads) {
       const atLeast = replica.reads.get(context);
-      if (atLeast === undefined) throw new Error(`answer to unknown read ${context}`);
+      if (atLeast === undefined) throw new Error(`result for unknown read ${context}`);
       replica.reads.delete(context);
       if (index === null) continue;
       this.readsAnswered++;
@@ -179,7 +179,7 @@ export class RandomCluster {
     }
   }
 
-  /** F1, F9, F32: what a message promises must be on the disk when it leaves. */
+  /** Checks that votes and acknowledgements are durable before they are sent. */
   #checkPromise(from: Replica, message: Message): void {
     const { hardState, last } = from.disk;
     const grantsVote = message.type === MessageType.VoteResponse && !message.reject;
@@ -230,14 +230,14 @@ export class RandomCluster {
 
   #applySome(replica: Replica): void {
     const core = replica.core as RaftCore;
-    // A replica that is going over to another state applies nothing to the old one: the configuration in force is the new one's already.
+    // Apply nothing while a snapshot is being installed: the core already uses its configuration.
     if ((replica.toApply[0]?.index ?? 0) < core.firstIndex) return;
     const count = 1 + this.#below(replica.toApply.length);
     const round = replica.toApply.splice(0, count);
     const { disk } = replica;
     for (const [i, entry] of round.entries()) {
       this.#apply(replica, entry);
-      // A round of its own for a change of membership: the configuration must be known as of its very index.
+      // End the round at a membership change, to record the configuration at that index.
       if (entry.kind !== EntryKind.ConfChange && i < round.length - 1) continue;
       core.applied(entry.index);
       disk.applied = entry.index;
@@ -245,7 +245,7 @@ export class RandomCluster {
     }
   }
 
-  /** State machine safety: nobody ever applies another entry at the same index. */
+  /** State Machine Safety: all replicas apply the same entry at each index. */
   #apply(replica: Replica, entry: Entry): void {
     if (entry.index > replica.disk.last) throw new Error(`${replica.id} applies ${entry.index} before it is durable`);
     const known = this.committed[entry.index];
@@ -298,7 +298,7 @@ export class RandomCluster {
     }
     const isVoter = conf.voters.some((m) => m.id === id);
     const steps: ConfChangeStep[] = isVoter ? [this.#lessOf(id)] : [{ op: 'add_voter', member: member(id) }];
-    // A member is exchanged for another, as controllers do.
+    // Replace a member, as the controller does.
     const leaves = isVoter || this.random() < 0.5 ? undefined : this.#pick(conf.voters);
     if (leaves !== undefined) steps.push(this.#lessOf(leaves.id));
     if (isVoter && conf.voters.length <= 2) return;
@@ -315,9 +315,9 @@ export class RandomCluster {
     replica.toApply = [];
   }
 
-  // ------------------------------------------------------------------------------------------------------------ checks
+  // ---- Checks
 
-  /** Election safety, and leader completeness for those who have just been elected. */
+  /** Checks Election Safety, and Leader Completeness for new leaders. */
   checkLeaders(): void {
     for (const { core, id } of this.replicas) {
       if (core?.role !== 'leader') continue;
@@ -350,7 +350,7 @@ export class RandomCluster {
     }
   }
 
-  /** Calm: everything is up, everything arrives. Returns the leader of a group in which an entry was committed by all. */
+  /** Stops all faults and returns the leader once all members have applied a new entry. */
   calm(): RaftCore {
     this.#faults = { loss: 0, repeat: 0, crash: 0, membership: 0 };
     this.cut.clear();
@@ -361,7 +361,7 @@ export class RandomCluster {
       this.#settle();
       const leader = this.#newestLeader();
       if (leader === undefined) continue;
-      // A joint configuration that somebody wanted to leave by hand.
+      // An explicit joint configuration must be left manually.
       if (leader.conf.outgoing.length > 0) leader.proposeConfChange({ steps: [], transition: 'auto' });
       if (target === 0) {
         const proposed = leader.propose([Buffer.from('calm')]);
@@ -372,7 +372,7 @@ export class RandomCluster {
       if (leader.appliedIndex < target && leader.termAt(target as Index) === null) target = 0;
       if (target > 0 && members.every(({ id }) => this.#replica(id).core!.appliedIndex >= target)) return leader;
     }
-    throw new Error(`no progress in calm: ${this.describe()}`);
+    throw new Error(`no progress after faults stopped: ${this.describe()}`);
   }
 
   #newestLeader(): RaftCore | undefined {

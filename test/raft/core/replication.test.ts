@@ -1,6 +1,6 @@
-/** What a leader makes of its followers' answers, above all of late ones. The stories are told in test/raft/interaction. */
+/** Unit tests for a leader's handling of follower responses, especially delayed ones. */
 import { describe, expect, it } from 'vitest';
-import { index, type Message, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
+import { MessageType, RaftCore, index, term, type Message } from '../../../src/raft/core/index.js';
 import { entry, leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
 
@@ -19,7 +19,7 @@ const progressOf = (core: RaftCore, id: number): string => {
   return `${state} ${match} ${next}`;
 };
 
-/** Of term 2, with a log whose entries up to 5 are compacted; 2 has all of it, 3 has not answered yet. */
+/** A leader of term 2, compacted up to index 5. Replica 2 is up to date; 3 has not responded. */
 function compactedLeader(): RaftCore {
   const hardState = { term: term(1), vote: 0, commit: index(5) };
   const core = new RaftCore(options({ hardState, compacted: { index: index(5), term: term(1) }, applied: index(5) }));
@@ -36,14 +36,14 @@ function compactedLeader(): RaftCore {
 }
 
 describe('an acknowledgement', () => {
-  it('that was overtaken by a later one takes nothing back', () => {
+  it('is ignored if a later one has arrived', () => {
     const core = leader();
     core.propose([Buffer.from('a'), Buffer.from('b')]);
     core.persisted(core.ready().seq);
     core.step(accepts(3, 3));
     core.step(accepts(3, 2));
     expect(progressOf(core, 3)).toBe('replicate 3 4');
-    // Nor does it prove that messages arrive again.
+    // It does not end probing either.
     core.reportUnreachable(3);
     core.step(accepts(3, 2));
     expect(progressOf(core, 3)).toBe('probe 3 4');
@@ -52,19 +52,19 @@ describe('an acknowledgement', () => {
   });
 });
 
-describe('a refusal', () => {
-  it('of what has been acknowledged since is old', () => {
+describe('a rejection', () => {
+  it('is ignored for an acknowledged index', () => {
     const core = leader();
     core.step(refuses(3, 1, 0));
     expect(progressOf(core, 3)).toBe('replicate 1 2');
     core.step(refuses(3, 2, 1));
     expect(progressOf(core, 3)).toBe('probe 1 2');
-    // A follower that takes back what it has acknowledged is not believed: it has promised to keep it.
+    // `match` never decreases.
     core.step(refuses(3, 1, 0));
     expect(progressOf(core, 3)).toBe('probe 1 2');
   });
 
-  it('of another Append than the last probe is old', () => {
+  it('is ignored unless it is for the latest probe', () => {
     const core = compactedLeader();
     core.step(refuses(3, 9, 2, 2));
     expect(progressOf(core, 3)).toBe('probe 0 6');
@@ -72,7 +72,7 @@ describe('a refusal', () => {
     expect(progressOf(core, 3)).toBe('probe 0 3');
   });
 
-  it('that takes back what was acknowledged is answered once per heartbeat, not at the speed of the line (section 5.3)', () => {
+  it('of acknowledged entries causes one probe per heartbeat', () => {
     const core = leader();
     const appendsTo3 = (): number =>
       core.ready().messages.filter((m) => m.type === MessageType.Append && m.to === 3).length;
@@ -89,7 +89,7 @@ describe('a refusal', () => {
     }
   });
 
-  it('at the very beginning of the log is that of a newcomer, if it was probed there (section 5.3)', () => {
+  it('of a probe at index 0 triggers a snapshot', () => {
     const following = leader();
     following.step(refuses(3, 0, 0));
     expect(progressOf(following, 3)).toBe('replicate 1 2');
@@ -113,7 +113,7 @@ describe('a refusal', () => {
     expect(core.ready().snapshotsTo).toEqual([3]);
   });
 
-  it('changes nothing while a snapshot is under way', () => {
+  it('is ignored while a snapshot is in flight', () => {
     const core = compactedLeader();
     core.step(refuses(3, 5, 2, 2));
     expect(core.ready().snapshotsTo).toEqual([3]);
@@ -123,7 +123,7 @@ describe('a refusal', () => {
   });
 });
 
-describe('the stream of a snapshot', () => {
+describe('an outgoing snapshot', () => {
   const streaming = (): RaftCore => {
     const core = compactedLeader();
     core.step(refuses(3, 5, 2, 2));
@@ -135,7 +135,7 @@ describe('the stream of a snapshot', () => {
     core.step(message(MessageType.HeartbeatResponse, 3, 2));
   };
 
-  it('that was taken whole: what follows it is sent once the follower is heard of, not before', () => {
+  it('is followed by entries after the next heartbeat response', () => {
     const core = streaming();
     core.reportSnapshot(3, true, index(5));
     expect(progressOf(core, 3)).toBe('probe 0 6');
@@ -145,7 +145,7 @@ describe('the stream of a snapshot', () => {
     expect(messages.filter((m) => m.type === MessageType.Append).map((m) => [m.to, m.index])).toEqual([[3, 5]]);
   });
 
-  it('that broke off is begun again once the follower is heard of', () => {
+  it('is retried after a failure on the next heartbeat response', () => {
     const core = streaming();
     core.reportSnapshot(3, false, index(5));
     expect(core.ready().snapshotsTo).toEqual([]);
@@ -153,7 +153,7 @@ describe('the stream of a snapshot', () => {
     expect(core.ready().snapshotsTo).toEqual([3]);
   });
 
-  it('ends with the acknowledgement of all that has been compacted, and not with one of less', () => {
+  it('ends when the follower acknowledges the compaction point', () => {
     const core = streaming();
     core.step(accepts(3, 4, 2));
     expect(progressOf(core, 3)).toBe('snapshot 4 5');
@@ -161,7 +161,7 @@ describe('the stream of a snapshot', () => {
     expect(progressOf(core, 3)).toBe('replicate 5 6');
   });
 
-  it('is asked for only when the follower is there to take it', () => {
+  it('is requested only for an active follower', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     core.persisted(core.ready().seq);
@@ -179,7 +179,7 @@ describe('the stream of a snapshot', () => {
     expect(core.ready().snapshotsTo).toEqual([3]);
   });
 
-  it('that nobody has asked for says nothing', () => {
+  it('ignores an unexpected report', () => {
     new RaftCore(options()).reportSnapshot(3, true, index(5));
     const core = leader();
     core.reportSnapshot(3, true, index(5));
@@ -195,7 +195,7 @@ describe('heartbeats', () => {
     return beats.map((m) => `${m.to}: commit ${m.commit} of ${m.index}`);
   };
 
-  it('tell what is committed at the leader also to those who do not have it', () => {
+  it('carry the commit bound to lagging followers', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     core.persisted(core.ready().seq);
@@ -203,7 +203,7 @@ describe('heartbeats', () => {
     expect(told(core)).toEqual(['2: commit 2 of 2', '3: commit 1 of 2']);
   });
 
-  it('tell, until the leader knows what its predecessors committed, the index of its own first entry', () => {
+  it('use the index of the no-op as the bound until it commits', () => {
     const hardState = { term: term(1), vote: 0, commit: index(0) };
     const core = new RaftCore(options({ hardState, entries: [entry(1, 1), entry(2, 1)] }));
     core.campaign();
@@ -215,7 +215,7 @@ describe('heartbeats', () => {
     expect(told(core)).toEqual(['2: commit 0 of 3', '3: commit 0 of 3']);
   });
 
-  it('that are answered more than once in an interval make no further probe: rounds of reads are many', () => {
+  it('trigger at most one probe per interval', () => {
     const core = compactedLeader();
     const probes = (): number =>
       core.ready().messages.filter((m) => m.type === MessageType.Append && m.to === 3).length;
@@ -226,10 +226,56 @@ describe('heartbeats', () => {
     expect(probes()).toBe(0);
   });
 
-  it('of a round of reads go to those whose answers count', () => {
+  it('of a ReadIndex round go only to voters', () => {
     const core = leader({ conf: confOf([1, 2, 3], [4]) });
     core.readIndex(7);
     const asked = core.ready().messages.filter((m) => m.type === MessageType.Heartbeat);
     expect(asked.map((m) => m.to)).toEqual([2, 3]);
+  });
+});
+
+/** A core compacted up to `base`, followed by entries of the given terms. */
+const replica = (id: number, base: number, terms: readonly number[]): RaftCore =>
+  new RaftCore(
+    options({
+      id,
+      hardState: { term: term(3), vote: 0, commit: index(base) },
+      compacted: { index: index(base), term: term(1) },
+      applied: index(base),
+      entries: terms.map((t, i) => entry(base + 1 + i, t)),
+    }),
+  );
+
+/** Exchanges messages until all cores are idle. */
+function talk(cores: readonly RaftCore[]): void {
+  while (cores.some((core) => core.hasReady())) {
+    for (const core of cores) {
+      const { seq, messages, messagesAfterAppend } = core.ready();
+      if (seq > 0) core.persisted(seq);
+      for (const sent of [...messages, ...messagesAfterAppend]) cores[sent.to - 1]?.step(sent);
+    }
+  }
+}
+
+// At 10,000 writes per second, an index outgrows 32 bits in five days.
+describe.each([100, 2 ** 30, 2 ** 31 - 2, 2 ** 32 - 2, 2 ** 52])('after %d entries', (base) => {
+  it.each([
+    ['is behind', [1]],
+    ['has entries of a deposed leader', [1, 2, 2, 2, 2, 2]],
+  ])('a follower that %s gets the log of a new leader', (_, terms) => {
+    const cores = [replica(1, base, [1, 1, 3, 3]), replica(2, base, terms)];
+    cores[0]!.campaign();
+    talk(cores);
+    for (const core of cores) {
+      expect(core.entriesFrom(index(base + 1), 1_000).map(({ term }) => term)).toEqual([1, 1, 3, 3, 4]);
+      expect(core.commit).toBe(base + 5);
+    }
+  });
+
+  it('a rejection hints at the last entry that may match', () => {
+    const core = replica(1, base, [1, 1, 2, 2]);
+    core.step(message(MessageType.Append, 2, 3, { index: index(base + 4), logTerm: term(1) }));
+    const { messages, messagesAfterAppend } = core.ready();
+    expect([...messages, ...messagesAfterAppend]).toMatchObject([{ reject: true, hint: base + 2, logTerm: 1 }]);
   });
 });

@@ -1,3 +1,4 @@
+/** Checks Raft's safety properties on randomized clusters of bare cores. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Faults, RandomCluster } from './random-cluster.js';
@@ -19,8 +20,8 @@ function run(seed: number, size: number, faults: Faults): RandomCluster {
 
 const seeds = fc.integer({ min: 1, max: 2 ** 31 - 1 });
 
-describe('a few cores on a bad network (Figure 3: election safety, log matching, leader completeness, state machine safety)', () => {
-  it('three replicas, messages lost, repeated and reordered (F1, F9, F10, F11)', () => {
+describe('Raft safety', () => {
+  it('holds under message loss, duplication and reordering', () => {
     let applied = 0;
     let reads = 0;
     fc.assert(
@@ -35,7 +36,7 @@ describe('a few cores on a bad network (Figure 3: election safety, log matching,
     expect(reads).toBeGreaterThan(100);
   });
 
-  it('five replicas that also crash, losing what was not synced (F1, F2, F3, F9)', () => {
+  it('holds when five replicas crash and lose unsynced writes', () => {
     let elections = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
@@ -46,7 +47,7 @@ describe('a few cores on a bad network (Figure 3: election safety, log matching,
     expect(elections).toBeGreaterThan(60);
   });
 
-  it('three replicas, compaction and snapshots that race with appends (F4, F5, F6, F8)', () => {
+  it('holds when snapshots race with appends', () => {
     let snapshots = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
@@ -57,7 +58,7 @@ describe('a few cores on a bad network (Figure 3: election safety, log matching,
     expect(snapshots).toBeGreaterThan(50);
   });
 
-  it('members come and go, directly and through joint configurations (F18, F19, F20, F21, F22, F23)', () => {
+  it('holds across simple and joint membership changes', () => {
     let changes = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
@@ -68,7 +69,7 @@ describe('a few cores on a bad network (Figure 3: election safety, log matching,
     expect(changes).toBeGreaterThan(50);
   });
 
-  it('as few as two replicas, exchanged for others while they crash (F18, F23)', () => {
+  it('holds when small groups replace members during crashes', () => {
     let changes = 0;
     const faults = fc.record({
       loss: fc.double({ min: 0, max: 0.3, noNaN: true }),

@@ -1,9 +1,6 @@
 /**
- * Interprets dialogues with a group of cores: a command, a line of dashes, what the group answers.
- *
- * Every replica has a disk with a queue of writes. `settle` lets time stand still and everything else happen until the
- * group is quiet: Readys are taken, writes synced, messages delivered, entries applied. The finer commands do one of
- * these for one replica, so that a dialogue can stop the world at the moment that matters. README.md lists them.
+ * Interprets the commands of data-driven tests against a group of cores. `settle` runs everything except time until the
+ * group is idle; other commands perform single steps. See docs/design/raft.md for the command list.
  */
 import {
   type ConfChange,
@@ -26,7 +23,7 @@ interface Replica {
   readonly disk: FakeDisk;
   core: RaftCore | null;
   toApply: Entry[];
-  /** Writes stay unsynced, entries unapplied, until a command says so. */
+  /** If set, `settle` does not sync writes or apply entries. */
   slowDisk: boolean;
   slowApply: boolean;
   jitter: number;
@@ -49,10 +46,10 @@ function isOn(places: ReadonlySet<string>, message: Message): boolean {
   return places.has(link) || places.has(type) || places.has(`${link}:${type}`);
 }
 
-export class Dialogue {
+export class Interpreter {
   #replicas = new Map<ReplicaId, Replica>();
   #network: Message[] = [];
-  /** Links `1->2`, types `Append`, or both `1->2:Append`: messages there are lost, or kept until released. */
+  /** Messages to drop or hold, by link (`1->2`), type (`Append`) or both (`1->2:Append`). */
   #cut = new Set<string>();
   #held = new Set<string>();
   #options: Options = new Map();
@@ -69,13 +66,13 @@ export class Dialogue {
     try {
       this.#command(name, plain, options, body);
     } catch (error) {
-      this.#say(`error: ${(error as Error).message}`);
+      this.#print(`error: ${(error as Error).message}`);
     }
-    this.#sayChanges();
+    this.#printChanges();
     return this.#out.length === 0 ? 'ok' : this.#out.join('\n');
   }
 
-  #say(line: string): void {
+  #print(line: string): void {
     this.#out.push(line);
   }
 
@@ -120,7 +117,7 @@ export class Dialogue {
       case 'read':
         return this.#read(id, words.slice(1));
       case 'transfer':
-        return this.#say(JSON.stringify(this.#core(id).transferLeader(Number(words[1]))));
+        return this.#print(JSON.stringify(this.#core(id).transferLeader(Number(words[1]))));
       case 'compact':
         return this.#compact(id, Number(options.get('to')));
       case 'send-snapshot':
@@ -186,14 +183,14 @@ export class Dialogue {
     return core;
   }
 
-  // --------------------------------------------------------------------------------------------------------- the group
+  // ---- Setup
 
-  /** `group voters=1,2,3 learners=4 newcomers=5`, then one line for each replica that starts with a log. */
+  /** `group voters=1,2,3 learners=4 joining=5`, then one line for each replica that starts with a log. */
   #group(options: Options, body: readonly string[]): void {
     this.#options = options;
     const voters = numbers(options.get('voters'));
     const learners = numbers(options.get('learners'));
-    const newcomers = numbers(options.get('newcomers'));
+    const joining = numbers(options.get('joining'));
     const conf: ConfState = {
       voters: voters.map(member),
       outgoing: [],
@@ -201,10 +198,10 @@ export class Dialogue {
       learnersNext: [],
       autoLeave: false,
     };
-    const nobody: ConfState = { ...conf, voters: [], learners: [] };
+    const empty: ConfState = { ...conf, voters: [], learners: [] };
     const jitter = numbers(options.get('jitter'));
-    for (const id of [...voters, ...learners, ...newcomers]) {
-      const disk = new FakeDisk(newcomers.includes(id) ? nobody : conf);
+    for (const id of [...voters, ...learners, ...joining]) {
+      const disk = new FakeDisk(joining.includes(id) ? empty : conf);
       this.#replicas.set(id, {
         id,
         disk,
@@ -257,7 +254,7 @@ export class Dialogue {
       electionTicks,
       heartbeatTicks: option('heartbeat', 1),
       random: () => {
-        // The first is drawn for the numbers of questions; they are easier to read from 1 on.
+        // The first value seeds ReadIndex request ids, which are easier to read from 1.
         const value = first ? 0 : replica.jitter / electionTicks;
         first = false;
         return value;
@@ -283,20 +280,20 @@ export class Dialogue {
     replica.toApply = [];
   }
 
-  // ----------------------------------------------------------------------------------------------------------- showing
+  // ---- Output
 
   #role(core: RaftCore): string {
     return `${core.role} in term ${core.term}`;
   }
 
-  #sayChanges(): void {
+  #printChanges(): void {
     for (const replica of this.#replicas.values()) {
       const { core } = replica;
       if (core === null) continue;
       const role = this.#role(core);
-      if (role !== replica.shown) this.#say(`* ${replica.id} is now ${role}`);
+      if (role !== replica.shown) this.#print(`* ${replica.id} is now ${role}`);
       replica.shown = role;
-      if (core.conf !== replica.shownConf) this.#say(`* ${replica.id} now has ${showConf(core.conf)}`);
+      if (core.conf !== replica.shownConf) this.#print(`* ${replica.id} now has ${showConf(core.conf)}`);
       replica.shownConf = core.conf;
     }
   }
@@ -306,12 +303,12 @@ export class Dialogue {
     for (const { id, core, disk } of this.#replicas.values()) {
       if (wanted.length > 0 && !wanted.includes(id)) continue;
       if (core === null) {
-        this.#say(`${id}: down, on disk term ${disk.hardState.term} vote ${disk.hardState.vote} last ${disk.last}`);
+        this.#print(`${id}: down, on disk term ${disk.hardState.term} vote ${disk.hardState.vote} last ${disk.last}`);
         continue;
       }
       const { vote } = core.status();
       const leader = core.leader === 0 ? 'no leader' : `leader ${core.leader}`;
-      this.#say(
+      this.#print(
         `${id}: ${core.role} term ${core.term} vote ${vote} ${leader} log ${showLog(core)} ` +
           `stable ${core.stableIndex} commit ${core.commit} applied ${core.appliedIndex}`,
       );
@@ -320,21 +317,21 @@ export class Dialogue {
 
   #progress(id: ReplicaId): void {
     for (const p of this.#core(id).status().progress) {
-      const flying = p.inflightMessages === 0 ? '' : ` in flight ${p.inflightMessages} (${p.inflightBytes} bytes)`;
-      this.#say(
-        `${p.id}: ${p.state} match ${p.match} next ${p.next}${flying}${p.learner ? ' learner' : ''}` +
+      const inflight = p.inflightMessages === 0 ? '' : ` in flight ${p.inflightMessages} (${p.inflightBytes} bytes)`;
+      this.#print(
+        `${p.id}: ${p.state} match ${p.match} next ${p.next}${inflight}${p.learner ? ' learner' : ''}` +
           `${p.recentActive ? '' : ' inactive'}`,
       );
     }
   }
 
-  // --------------------------------------------------------------------------------------------------- the driver's part
+  // ---- Driver
 
-  #takeReady(replica: Replica, sayNothing: boolean): void {
+  #takeReady(replica: Replica, reportIdle: boolean): void {
     const { core, id } = replica;
     if (core === null) return;
     if (!core.hasReady()) {
-      if (sayNothing) this.#say(`${id} has nothing to do`);
+      if (reportIdle) this.#print(`${id} has nothing to do`);
       return;
     }
     const ready = core.ready();
@@ -344,25 +341,25 @@ export class Dialogue {
       if (hardState !== null) parts.push(`term ${hardState.term} vote ${hardState.vote} commit ${hardState.commit}`);
       if (snapshot !== null) parts.push(`snapshot ${snapshot.index}/${snapshot.term}`);
       if (entries.length > 0) parts.push(showEntries(entries));
-      this.#say(`${id} writes #${ready.seq}: ${parts.join(', ')}`);
-      for (const message of ready.messagesAfterAppend) this.#say(`  then ${showMessage(message)}`);
+      this.#print(`${id} writes #${ready.seq}: ${parts.join(', ')}`);
+      for (const message of ready.messagesAfterAppend) this.#print(`  then ${showMessage(message)}`);
     }
     replica.disk.enqueue(ready);
     this.#network.push(...ready.messages);
     replica.toApply.push(...ready.committed);
     for (const { context, index } of ready.reads) {
-      this.#say(
+      this.#print(
         `${id} may serve read ${context} ${index === null ? 'never: the round was lost' : `at index ${index}`}`,
       );
     }
-    for (const to of ready.snapshotsTo) this.#say(`${id} wants a snapshot sent to ${to}`);
+    for (const to of ready.snapshotsTo) this.#print(`${id} requests a snapshot for ${to}`);
   }
 
   #sync(replica: Replica, count: number): void {
     for (let i = 0; i < count; i++) {
       const write = replica.disk.syncOne();
       if (write === undefined) return;
-      if (replica.slowDisk) this.#say(`${replica.id} has #${write.seq} on disk`);
+      if (replica.slowDisk) this.#print(`${replica.id} has #${write.seq} on disk`);
       if (write.snapshot !== null) replica.toApply = [];
       this.#network.push(...write.messages);
       replica.core?.persisted(write.seq);
@@ -375,7 +372,7 @@ export class Dialogue {
     const last = round.at(-1);
     if (core === null || last === undefined) return;
     replica.toApply = [];
-    this.#say(`${replica.id} applies ${round.map(showEntry).join(', ')}`);
+    this.#print(`${replica.id} applies ${round.map(showEntry).join(', ')}`);
     for (const entry of round) {
       core.applied(entry.index);
       disk.applied = entry.index;
@@ -385,9 +382,9 @@ export class Dialogue {
 
   #deliverOne(message: Message): void {
     const lost = isOn(this.#cut, message) || (this.#replicas.get(message.to)?.core ?? null) === null;
-    this.#say(`${showMessage(message)}${lost ? '   (lost)' : ''}`);
+    this.#print(`${showMessage(message)}${lost ? '   (lost)' : ''}`);
     if (!lost) this.#core(message.to).step(message);
-    this.#sayChanges();
+    this.#printChanges();
   }
 
   #settle(show: boolean): void {
@@ -400,12 +397,12 @@ export class Dialogue {
           busy = true;
           this.#takeReady(replica, false);
           if (!replica.slowDisk) this.#sync(replica, Number.POSITIVE_INFINITY);
-          this.#sayChanges();
+          this.#printChanges();
         }
         if (replica.toApply.length > 0 && !replica.slowApply) {
           busy = true;
           this.#apply(replica);
-          this.#sayChanges();
+          this.#printChanges();
         }
       }
       const arriving = this.#network.filter((message) => !isOn(this.#held, message));
@@ -416,10 +413,10 @@ export class Dialogue {
         return;
       }
     }
-    throw new Error('the group does not come to rest');
+    throw new Error('the group did not become idle');
   }
 
-  // ------------------------------------------------------------------------------------------------------- the network
+  // ---- Network
 
   #matching(link: string | undefined, type: string | undefined): (message: Message) => boolean {
     const wanted = type === undefined ? 0 : MessageType[type as keyof typeof MessageType];
@@ -431,18 +428,18 @@ export class Dialogue {
     const matches = this.#matching(words[0], options.get('type'));
     const arriving = this.#network.filter(matches);
     this.#network = this.#network.filter((message) => !matches(message));
-    if (arriving.length === 0) this.#say('nothing there');
+    if (arriving.length === 0) this.#print('nothing there');
     for (const message of arriving) this.#deliverOne(message);
   }
 
-  /** The messages on the link stay there, and arrive once more. */
+  /** Delivers the link's messages and keeps them queued. */
   #repeatMessages(link: string, type: string | undefined): void {
     for (const message of this.#network.filter(this.#matching(link, type))) this.#deliverOne(message);
   }
 
   #lose(link: string): void {
     const matches = this.#matching(link, undefined);
-    for (const message of this.#network.filter(matches)) this.#say(`${showMessage(message)}   (lost)`);
+    for (const message of this.#network.filter(matches)) this.#print(`${showMessage(message)}   (lost)`);
     this.#network = this.#network.filter((message) => !matches(message));
   }
 
@@ -453,9 +450,9 @@ export class Dialogue {
     }
   }
 
-  // ------------------------------------------------------------------------------------------------------ what is asked
+  // ---- Inputs
 
-  /** `tick 1 5`, or `tick all 3`: everybody in turn, settling after each. */
+  /** `tick 1 5` ticks one replica. `tick all 3` ticks all and settles after each round. */
   #tick(words: readonly string[], show: boolean): void {
     const count = Number(words[1] ?? 1);
     for (let i = 0; i < count; i++) {
@@ -464,7 +461,7 @@ export class Dialogue {
         this.#settle(show);
       } else {
         this.#core(Number(words[0])).tick();
-        this.#sayChanges();
+        this.#printChanges();
       }
     }
   }
@@ -473,7 +470,7 @@ export class Dialogue {
     const size = Number(options.get('bytes') ?? 0);
     const payloads = words.map((word) => (size > 0 ? Buffer.alloc(size, word) : Buffer.from(word)));
     const result = this.#core(id).propose(payloads);
-    this.#say(result.ok ? `${id} appends from ${result.first}/${result.term} on` : `${id} refuses: ${result.reason}`);
+    this.#print(result.ok ? `${id} appends from ${result.first}/${result.term} on` : `${id} rejects: ${result.reason}`);
   }
 
   /** `change 1 add_voter=4,5 remove=1 add_learner=2 transition=joint_explicit`; none of these: leave joint. */
@@ -485,14 +482,14 @@ export class Dialogue {
     ];
     const transition = (options.get('transition') ?? 'auto') as ConfChange['transition'];
     const result = this.#core(id).proposeConfChange({ steps, transition });
-    this.#say(
-      result.ok ? `${id} appends ${result.first}/${result.term}` : `${id} refuses: ${result.reason} (${result.detail})`,
+    this.#print(
+      result.ok ? `${id} appends ${result.first}/${result.term}` : `${id} rejects: ${result.reason} (${result.detail})`,
     );
   }
 
   #read(id: ReplicaId, contexts: readonly string[]): void {
     for (const context of contexts) {
-      if (!this.#core(id).readIndex(Number(context))) this.#say(`${id} knows nobody to ask for read ${context}`);
+      if (!this.#core(id).readIndex(Number(context))) this.#print(`${id} has no leader for read ${context}`);
     }
   }
 
@@ -501,7 +498,7 @@ export class Dialogue {
     this.#replica(id).disk.compact(to as Index);
   }
 
-  /** `send-snapshot 1->3`: the driver has streamed the leader's applied state, and the follower has all of it. */
+  /** `send-snapshot 1->3` queues a fully received snapshot of the sender's applied state. */
   #sendSnapshot(link: string): void {
     const [from, to] = link.split('->').map(Number) as [number, number];
     const core = this.#core(from);

@@ -1,4 +1,4 @@
-/** How the dialogues write down messages, entries and configurations: short, and in the words of the Raft paper. */
+/** Formats messages, entries and configurations for the output of data-driven tests. */
 import {
   type ConfChange,
   type ConfState,
@@ -52,12 +52,12 @@ function showBody(message: Message): string {
       return `last ${message.index}/${message.logTerm}${message.context === 1 ? ', forced' : ''}`;
     case MessageType.PreVoteResponse:
     case MessageType.VoteResponse:
-      return message.reject ? `refused, committed ${message.commit}/${message.hint}` : 'granted';
+      return message.reject ? `rejected, committed ${message.commit}/${message.hint}` : 'granted';
     case MessageType.Append:
       return `after ${message.index}/${message.logTerm} ${showEntries(message.entries)} commit ${message.commit}`;
     case MessageType.AppendResponse:
       if (!message.reject) return `has up to ${message.index}`;
-      return `refused after ${message.index}, may agree at ${message.hint}/${message.logTerm}`;
+      return `rejected after ${message.index}, hint ${message.hint}/${message.logTerm}`;
     case MessageType.Heartbeat:
       return `commit ${message.commit} of ${message.index}${message.context === 0 ? '' : ` round ${message.context}`}`;
     case MessageType.HeartbeatResponse:
@@ -67,9 +67,9 @@ function showBody(message: Message): string {
       return snapshot === null ? 'nothing' : `${snapshot.index}/${snapshot.term}, ${showConf(snapshot.conf)}`;
     }
     case MessageType.ReadIndex:
-      return `question ${message.context}`;
+      return `request ${message.context}`;
     case MessageType.ReadIndexResponse:
-      return `question ${message.context}: ${message.reject ? 'not leader' : `index ${message.index}`}`;
+      return `request ${message.context}: ${message.reject ? 'not leader' : `index ${message.index}`}`;
     case MessageType.TimeoutNow:
       return '';
   }

@@ -1,51 +1,43 @@
-/** Runs every dialogue of this folder. `UPDATE_GOLDEN=1` writes down what the cores answer: then read it. */
+/** Runs the data-driven tests in testdata/. `UPDATE_GOLDEN=1` rewrites their expected output; review the diff. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { Dialogue } from './dialogue.js';
+import { Interpreter } from './dialogue.js';
 
-const here = dirname(fileURLToPath(import.meta.url));
-const files = readdirSync(here)
+const directory = fileURLToPath(new URL('./testdata', import.meta.url));
+const files = readdirSync(directory)
   .filter((name) => name.endsWith('.txt'))
   .sort();
 
-/** The comment that a dialogue opens with, as one line. */
-function titleOf(source: string): string {
-  const lines = source.split('\n');
-  const end = lines.findIndex((line) => !line.startsWith('#'));
-  return lines
-    .slice(0, end)
-    .map((line) => line.replace(/^# ?/, ''))
-    .join(' ')
-    .trim();
-}
+/** The first line of a file is its title. */
+const titleOf = (source: string): string => source.slice('# '.length, source.indexOf('\n'));
 
-/** Blocks are separated by blank lines; one that has a line of dashes is a command with its answer. */
+/** Returns the file with each command's actual output after its `----` line. */
 function play(source: string): string {
-  const dialogue = new Dialogue();
+  const interpreter = new Interpreter();
   const blocks = source.trimEnd().split(/\n\n+/);
   const played = blocks.map((block) => {
     const lines = block.split('\n');
     const firstCommand = lines.findIndex((line) => !line.startsWith('#'));
     if (firstCommand < 0) return block;
     const dashes = lines.indexOf('----');
-    const question = lines.slice(0, dashes < 0 ? lines.length : dashes);
-    const answer = dialogue.run(question.slice(firstCommand).join('\n'));
-    return [...question, '----', answer].join('\n');
+    const input = lines.slice(0, dashes < 0 ? lines.length : dashes);
+    const output = interpreter.run(input.slice(firstCommand).join('\n'));
+    return [...input, '----', output].join('\n');
   });
   return `${played.join('\n\n')}\n`;
 }
 
-describe('dialogues with the consensus core', () => {
-  it('has at least thirty of them, each with its own title', () => {
-    const titles = files.map((name) => titleOf(readFileSync(join(here, name), 'utf8')));
+describe('data-driven core tests', () => {
+  it('finds the test files, each with a unique title', () => {
+    const titles = files.map((name) => titleOf(readFileSync(join(directory, name), 'utf8')));
     expect(files.length).toBeGreaterThanOrEqual(30);
     expect(new Set(titles).size).toBe(files.length);
   });
 
   for (const name of files) {
-    const path = join(here, name);
+    const path = join(directory, name);
     const source = readFileSync(path, 'utf8');
     it(`${name}: ${titleOf(source)}`, () => {
       const played = play(source);

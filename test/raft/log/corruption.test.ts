@@ -1,6 +1,6 @@
 /**
- * Logs cut, flipped and torn at every byte: what comes back is what was written, an exact prefix where the end is
- * missing, or a damaged group. Never wrong entries, never a silent loss of what was synced.
+ * Truncates, flips and tears log files. Recovery must return the written data, an exact prefix of it, or a damaged
+ * group; never wrong entries or a silent loss of synced data.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -76,7 +76,7 @@ const PLACES: readonly (readonly [string, Place, number])[] = [
 
 interface Written {
   readonly files: Files;
-  /** After each batch; the first one is the empty log. */
+  /** Expected contents after each batch, starting with the empty log. */
   readonly images: readonly LogImage[];
   /** Where the log ended after each batch. */
   readonly ends: readonly number[];
@@ -84,7 +84,7 @@ interface Written {
   readonly segments: readonly string[];
 }
 
-/** `how` closed: with the mark that all is synced. crashed: right after the last sync. */
+/** Writes `HISTORY`. A closed log ends with a sync marker; a crashed one does not. */
 function written(how: 'closed' | 'crashed', options = ONE_SEGMENT): Written {
   const disk = new SimDisk({ random: new SimRandom('corruption') });
   const driven = new DrivenLog(disk, options);
@@ -102,7 +102,7 @@ function reopened(place: Place, log: Written, segment: string, bytes: Buffer): L
   const files = place(new Map(log.files).set(segment, bytes));
   const first = new DrivenLog(files, ONE_SEGMENT);
   first.log.close();
-  // What was decided once is decided for good.
+  // A second recovery must reach the same result.
   const second = new DrivenLog(files, ONE_SEGMENT);
   second.log.close();
   expect(damagedOf(second.found)).toEqual(damagedOf(first.found));
@@ -118,14 +118,14 @@ const flipped = (bytes: Buffer, at: number, bit: number): Buffer => {
   return copy;
 };
 
-/** Up to the first batch that states something to have been synced. */
+/** Size of the segment's preamble. */
 const openingBytes = (bytes: Buffer, segment: number): number =>
   scanSegment(bytes, segment, null, 0, 'a segment')
     .items.filter((item) => item.kind === 'batch')
     .find((batch) => batch.header.synced > 0)!.header.offset;
 
 describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, place, step) => {
-  it('F34: cut at any byte, it holds exactly the batches that are whole', () => {
+  it('keeps exactly the complete batches after truncation', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
@@ -137,7 +137,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     }
   });
 
-  it('F34 F38: with any byte flipped, a group is whole or damaged', () => {
+  it('recovers each group intact or damaged after a bit flip', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
@@ -153,7 +153,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     expect([...damaged].sort()).toEqual([0, 1]);
   });
 
-  it('F34: with any byte flipped after a crash, only the last batch can pass for a torn tail', () => {
+  it('mistakes a bit flip for a torn tail only in the last batch before a crash', () => {
     const log = written('crashed');
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
@@ -166,7 +166,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     }
   });
 
-  it('F31 F34: torn anywhere in the last batch, it holds the batches before', () => {
+  it('keeps earlier batches when the last one is torn', () => {
     const log = written('crashed');
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
@@ -183,7 +183,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
 describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_name, place, step) => {
   const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
-  it('F34 F38: with any byte of any segment flipped, a group is whole or damaged', () => {
+  it('recovers each group intact or damaged after a bit flip in any segment', () => {
     const log = written('closed', SMALL);
     expect(log.segments.length).toBeGreaterThan(1);
     for (const segment of log.segments) {
@@ -195,7 +195,7 @@ describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_n
     }
   });
 
-  it('F34: an old segment that is cut anywhere is corruption, not a torn tail', () => {
+  it('treats a truncated sealed segment as corruption', () => {
     const log = written('closed', SMALL);
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
@@ -206,19 +206,19 @@ describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_n
   });
 });
 
-describe('what corruption means', () => {
+describe('recovery from corruption', () => {
   const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
-  it('F34: a group that is provably untouched is left alone', () => {
+  it('does not mark an unaffected group as damaged', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
-    // Group 1 alone wrote the seventh batch; group 0's next record follows on its last one.
+    // Only group 1 wrote to the seventh batch, so group 0 has no sequence gap.
     const found = reopened(inMemory, log, segment, flipped(contents(log, segment), log.ends[6]! + 60, 3));
     expect(found.get(0)?.damaged).toBeNull();
     expect(found.get(1)?.damaged).toMatch(/corrupt/);
   });
 
-  it('F34: a loss does not matter where everything has been said anew since', () => {
+  it('tolerates the loss of superseded records', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     // Group 1's entries of the fourth batch; its hard state and a snapshot came later.
@@ -227,7 +227,7 @@ describe('what corruption means', () => {
     expect(differences(found, log.images.at(-1)!)).toEqual([]);
   });
 
-  it('F34: a group whose every record is lost is named all the same', () => {
+  it('identifies a group whose records are all lost', () => {
     const disk = new SimDisk({ random: new SimRandom('lost') });
     const driven = new DrivenLog(disk, ONE_SEGMENT);
     driven.durably(create(3));
@@ -240,7 +240,7 @@ describe('what corruption means', () => {
     expect(damagedOf(found)).toEqual([77]);
   });
 
-  it('F34: a damaged group can be removed and nothing else', () => {
+  it('allows only removal of a damaged group', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const disk = inMemory(new Map(log.files).set(segment, flipped(contents(log, segment), log.ends[6]! + 60, 3)));
@@ -257,8 +257,8 @@ describe('what corruption means', () => {
   describe.each([
     ['in memory', inMemory],
     ['on real files', onRealFiles],
-  ] as const)('F25 F34: a verdict of damage outlives a power cut, %s', (_name, place) => {
-    /** Three quiet groups whose last batch has rotted, up to when all that the verdict has left dead is gone. */
+  ] as const)('damaged groups after old segments are deleted, %s', (_name, place) => {
+    /** Corrupts the last batch of three idle groups, recovers, and reclaims the old segment. */
     function damagedAndTidied(): LogFiles {
       const disk = new SimDisk({ random: new SimRandom('verdict') });
       const driven = new DrivenLog(disk, ONE_SEGMENT);
@@ -282,14 +282,14 @@ describe('what corruption means', () => {
       return found;
     };
 
-    it('when old segments went and nothing was written since', () => {
+    it('stay damaged after a power loss', () => {
       const files = damagedAndTidied();
       if (files instanceof SimDisk) files.crash();
       expect(damagedOf(found(files))).toEqual([0, 1, 2]);
       expect(damagedOf(found(files))).toEqual([0, 1, 2]);
     });
 
-    it.each(['is cut off', 'has rotted'])('or refuses to begin anew where everything behind the header %s', (how) => {
+    it.each(['is cut off', 'is corrupt'])('fail recovery if everything after the header %s', (how) => {
       const files = damagedAndTidied();
       const segment = files.open('0000000002.wal');
       const behind = segment.sizeBytes() - SEGMENT_HEADER_BYTES;
@@ -304,9 +304,9 @@ describe('what corruption means', () => {
     });
 
     it.each(['nothing', 'its first copy', 'its last copy'])(
-      'when the segment holds its opening only, %s broken',
+      'stay damaged if only the preamble remains, with %s corrupt',
       (broken) => {
-        // As a log was left that did not state behind the opening that this is synced.
+        // Remove the sync marker after the preamble.
         const files = damagedAndTidied();
         const segment = files.open('0000000002.wal');
         const opening = openingBytes(segment.read(0, segment.sizeBytes()), 2);
@@ -321,7 +321,7 @@ describe('what corruption means', () => {
     );
   });
 
-  it('F34: a segment that was never used goes only where the one before it is there', () => {
+  it('deletes an unused segment only if its predecessor exists', () => {
     const log = written('closed', SMALL);
     const last = log.segments.at(-1)!;
     const bytes = contents(log, last);
@@ -337,7 +337,7 @@ describe('what corruption means', () => {
     expect(damagedOf(found)).not.toEqual([]);
   });
 
-  it('F34: a first segment that is far too long for an unused one, and of which nothing can be read, is no new log', () => {
+  it('does not treat a long unreadable first segment as a new log', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const rotten = Buffer.alloc(16 * 1024, 0xa5);
@@ -345,7 +345,7 @@ describe('what corruption means', () => {
     expect(() => reopened(inMemory, log, segment, rotten)).toThrow(/0000000001.wal is unreadable/);
   });
 
-  it('F34: it takes both copies of an opening to lose an idle group', () => {
+  it('tolerates corruption in one copy of the preamble', () => {
     const log = written('closed', SMALL);
     const last = log.segments.at(-1)!;
     for (let at = 1024; at < 1024 + 64; at++) {
@@ -354,7 +354,7 @@ describe('what corruption means', () => {
     }
   });
 
-  it('F34: a whole batch behind a broken one proves nothing', () => {
+  it('discards an intact unsynced batch after a torn one', () => {
     const disk = new SimDisk({ random: new SimRandom('order') });
     const driven = new DrivenLog(disk, ONE_SEGMENT);
     driven.durably(create(1));
@@ -372,7 +372,7 @@ describe('what corruption means', () => {
     const second = new DrivenLog(disk, ONE_SEGMENT);
     expect(damagedOf(second.found)).toEqual([]);
     expect(differences(second.found, image)).toEqual([]);
-    // A batch of the same length as the lost one: behind it, the old one must not come back to life.
+    // Filling the gap exactly must not revive the old batch after it.
     second.durably(append(1, 1, 2, 9));
     expect(second.log.stats().bytes).toBe(between);
     disk.kill();
@@ -380,7 +380,7 @@ describe('what corruption means', () => {
     expect(differences(third.found, second.image)).toEqual([]);
   });
 
-  it('refuses a format that it does not know, by name', () => {
+  it('rejects an unknown format version', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const bytes = Buffer.from(contents(log, segment));

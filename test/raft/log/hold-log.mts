@@ -1,9 +1,10 @@
-/** A process that opens the log in argv[2], appends one entry after the other, and prints the index of each durable one. */
+/** A child process that appends to the log in argv[2] until killed, printing each durable index. */
 import { EntryKind, index, openLogStorage, term } from '../../../src/raft/index.js';
+import { workerUrl } from './bundled-worker.js';
 
 const log = await openLogStorage({
   directory: process.argv[2]!,
-  workerUrl: new URL('./worker-from-source.mjs', import.meta.url),
+  workerUrl,
 });
 const conf = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 const snapshot = { index: index(0), term: term(0), conf, engine: 'held' };

@@ -1,4 +1,4 @@
-/** What callers see when the disk fails, fills up, is taken, or the process is killed. */
+/** Tests the log under I/O errors, full disks, lock contention and process kills. */
 import { spawn } from 'node:child_process';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -6,26 +6,26 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
+import { openLogStorage, type LogStorage } from '../../../src/raft/index.js';
 import { openInProcessLog } from '../../../src/raft/log/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
-import { realTimeClock } from './real-time-clock.js';
+import { workerUrl } from './bundled-worker.js';
+import { systemClock } from '../transport/system-clock.js';
 
-const workerUrl = new URL('./worker-from-source.mjs', import.meta.url);
 
 const create = (log: LogStorage) => log.append({ group: 1, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });
 const append = (log: LogStorage, at: number, bytes = 10) =>
   log.append({ group: 1, hardState: null, snapshot: null, entries: [entry(at, 1, 'x'.repeat(bytes))] });
 
-describe('a disk that fails', () => {
+describe('a failing disk', () => {
   const newDisk = () => new SimDisk({ random: new SimRandom('failures') });
-  const open = (disk: SimDisk) => new SimLog({ disk, clock: realTimeClock(), random: new SimRandom('log') });
+  const open = (disk: SimDisk) => new SimLog({ disk, clock: systemClock, random: new SimRandom('log') });
 
-  it('F33: a failed sync is final: what waits and what comes is rejected, nothing is tried again', async () => {
+  it('rejects all writes after a failed sync and never retries it', async () => {
     const disk = newDisk();
     const log = open(disk);
     await create(log);
@@ -47,7 +47,7 @@ describe('a disk that fails', () => {
     expect(disk.syncs).toBe(syncs);
   });
 
-  it('F25: at no moment is there no log, also not while one that was never used is made anew', async () => {
+  it('never empties the directory while recreating an unused log', async () => {
     const disk = newDisk();
     await open(disk).close();
     const without: string[] = [];
@@ -77,17 +77,17 @@ describe('a disk that fails', () => {
       schedule: (_step, run) => void setImmediate(run),
     });
 
-  it('F32 F33: what a restart after a failed sync builds on survives a power cut', async () => {
+  it('makes recovered entries durable after a failed sync', async () => {
     const disk = newDisk();
     const first = small(disk);
     await create(first);
-    // Longer than blocks: what is written next to an entry does not take all of its blocks along.
+    // Larger than a disk block, so that neighbouring writes do not sync the whole entry.
     await append(first, 1, 10_000);
     disk.failNextSync(new Error('EIO: i/o error, fdatasync'));
     await expect(append(first, 2, 10_000)).rejects.toThrow('EIO');
     await first.close();
     disk.kill();
-    // The supervisor starts the process again. Entry 2 is in the recovered log: Raft counts it as on this disk from now on.
+    // Entry 2 is recovered from the page cache, and Raft now treats it as durable.
     const second = small(disk);
     expect(second.recovered().get(1)?.entries.length).toBe(2);
     for (const at of [3, 4]) await append(second, at, 10_000);
@@ -97,7 +97,7 @@ describe('a disk that fails', () => {
     expect({ damaged: third?.damaged, entries: third?.entries.length }).toEqual({ damaged: null, entries: 4 });
   });
 
-  it('a new log can be opened again, whenever the power failed while it was made', () => {
+  it('recovers from a power loss at any step of creating a log', () => {
     for (let seed = 0; seed < 300; seed++) {
       const disk = new SimDisk({ random: new SimRandom(seed) });
       disk.interrupt({ after: seed % 10, fromNextFile: false, die: () => disk.crash() });
@@ -111,19 +111,19 @@ describe('a disk that fails', () => {
     }
   });
 
-  it('F32: a segment that comes back after a power cut, for its removal was not synced, harms nothing', async () => {
+  it('tolerates a deleted segment reappearing after a power loss', async () => {
     let cases = 0;
     for (let seed = 0; seed < 20; seed++) {
       const disk = new SimDisk({ random: new SimRandom(seed) });
       const first = small(disk);
       await create(first);
       await append(first, 1, 40_000);
-      // Dies when it has made the next segment.
+      // Crash right after creating the next segment.
       disk.interrupt({ after: 1, fromNextFile: true, die: () => disk.crash() });
       await expect(append(first, 2, 40_000)).rejects.toThrow(ProcessGone);
       if (disk.list().length === 1) continue;
       cases++;
-      // It is empty, and removed; but the process dies over that.
+      // Recovery deletes the empty segment and is killed before syncing the directory.
       disk.interrupt({ after: 1, fromNextFile: true, die: () => disk.kill() });
       expect(() => small(disk)).toThrow(ProcessGone);
       const third = small(disk);
@@ -136,7 +136,7 @@ describe('a disk that fails', () => {
     expect(cases).toBeGreaterThan(5);
   });
 
-  it('F36: a full disk makes writes wait; they are durable, in order, once there is space', async () => {
+  it('blocks writes on a full disk and completes them in order later', async () => {
     const disk = newDisk();
     const log = open(disk);
     await create(log);
@@ -162,7 +162,7 @@ describe('a disk that fails', () => {
     ).toEqual([20_000, 10]);
   });
 
-  it('F36: a power cut on a full disk loses nothing that was acknowledged', async () => {
+  it('keeps acknowledged writes after a power loss on a full disk', async () => {
     const disk = newDisk();
     const log = open(disk);
     await create(log);
@@ -177,7 +177,7 @@ describe('a disk that fails', () => {
     expect(found?.entries.length).toBe(1);
   });
 
-  it('F36: closing a log that waits for space rejects what it could not keep', async () => {
+  it('rejects blocked writes on close', async () => {
     const disk = newDisk();
     const log = open(disk);
     await create(log);
@@ -199,7 +199,7 @@ describe('a log in a directory', () => {
 
   afterEach(() => rm(directory, { recursive: true }));
 
-  it('is locked: a second one is refused and told which directory, until the first one is closed', async () => {
+  it('locks the directory until it is closed', async () => {
     const log = await openLogStorage({ directory, workerUrl });
     const second = openLogStorage({ directory, workerUrl });
     await expect(second).rejects.toMatchObject({ name: 'LogLocked', message: expect.stringContaining(directory) });
@@ -208,7 +208,7 @@ describe('a log in a directory', () => {
     await third.close();
   });
 
-  it('is locked though the lock`s own files are damaged: they hold nothing, and are made anew', async () => {
+  it('recreates a corrupt lock database', async () => {
     const log = await openLogStorage({ directory, workerUrl });
     await create(log);
     await log.close();
@@ -220,12 +220,12 @@ describe('a log in a directory', () => {
     await again.close();
   });
 
-  it('F33: an I/O error in the worker reaches everybody once', async () => {
+  it('reports a worker I/O error once and rejects all writes', async () => {
     const log = await openLogStorage({ directory, workerUrl, segmentBytes: 8192 });
     const onFailure = vi.fn();
     log.onFailure(onFailure);
     await create(log);
-    // Something is in the place where the next segment has to go.
+    // Occupy the name of the next segment.
     await writeFile(join(directory, '0000000002.wal'), 'not a segment');
     await append(log, 1, 4000);
     const outcome = expect(append(log, 2, 4000)).rejects.toMatchObject({ code: 'EEXIST' });
@@ -238,7 +238,7 @@ describe('a log in a directory', () => {
     await again.close();
   });
 
-  it('says what is wrong when it can’t be opened, and leaves the directory free', async () => {
+  it('reports corruption on open and releases the lock', async () => {
     const log = await openLogStorage({ directory, workerUrl });
     await create(log);
     await log.close();
@@ -253,7 +253,7 @@ describe('a log in a directory', () => {
     await fresh.close();
   });
 
-  it('F32: kill -9 leaves everything that was acknowledged, and no lock', async () => {
+  it('keeps acknowledged writes and releases the lock after kill -9', async () => {
     const script = fileURLToPath(new URL('./hold-log.mts', import.meta.url));
     const child = spawn(process.execPath, ['--import', 'tsx', script, directory], {
       stdio: ['ignore', 'pipe', 'inherit'],

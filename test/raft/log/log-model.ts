@@ -1,4 +1,4 @@
-/** What a log should hold, kept the plain way; and the engine driven step by step beside it. */
+/** An in-memory model of the log, and a driver that runs `SegmentedLog` alongside it. */
 import type { Entry, GroupId, Index, LogWrite, RecoveredGroup, Term } from '../../../src/raft/index.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
@@ -48,14 +48,11 @@ export function applyOp(image: LogImage, op: LogOp): LogImage {
 const entryText = (entry: Entry): string =>
   `${entry.index}:${entry.term}:${entry.kind}:${Buffer.from(entry.data).toString('latin1')}`;
 
-/** One line that two equal groups share. */
+/** Serializes a group for comparison. */
 export const groupText = (group: RecoveredGroup): string =>
   JSON.stringify([group.hardState, group.snapshot, group.compacted, group.entries.map(entryText)]);
 
-/**
- * What is wrong with `found`: groups that are neither damaged nor as in `image`, groups that are in only one of the two,
- * damage that has been forgotten.
- */
+/** Lists the groups of `found` that are not damaged but differ from `image`, including missing and extra ones. */
 export function differences(found: LogImage, image: LogImage): string[] {
   const wrong: string[] = [];
   for (const group of new Set([...found.keys(), ...image.keys()])) {
@@ -80,12 +77,12 @@ export interface EngineOptions {
   readonly zeroAheadBytes: number;
 }
 
-/** A log with the model beside it; one batch a call of `write`. */
+/** A log and its model. Each `write` is one batch. */
 export class DrivenLog {
   readonly log: SegmentedLog;
   readonly found: LogImage;
   readonly #batcher: WriteBatcher;
-  /** What the log holds after each batch since it was opened; the first one is what was found. */
+  /** Expected contents after each batch, starting with the recovered state. */
   readonly images: LogImage[];
   /** How many of `images` must survive a power cut. */
   synced = 1;

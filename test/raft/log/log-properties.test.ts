@@ -1,8 +1,4 @@
-/**
- * Random writes, truncations, compactions, removals, full disks, power cuts and flipped bits against the model: after a
- * power cut the log holds what it held after some batch that is not older than the last sync; after a flipped bit every
- * group is that or damaged.
- */
+/** Checks the log against its model under random operations, full disks, power losses and bit flips. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.js';
@@ -15,7 +11,7 @@ import { applyOp, DrivenLog, damagedOf, differences, groupText, type LogImage, t
 const GROUPS = [0, 1, 2, 5];
 const OPTIONS = { segmentBytes: 4096, zeroAheadBytes: 512 };
 
-/** An operation that a correct caller may ask for in this state. */
+/** Picks a random operation that is valid in this state. */
 function drawOp(random: SimRandom, image: LogImage): LogOp {
   const group = random.pick(GROUPS);
   const state = image.get(group);
@@ -64,7 +60,7 @@ function drawOps(random: SimRandom, image: LogImage): LogOp[] {
   return ops;
 }
 
-/** Some steps of a log's life, which may end while the disk is full. True: the disk was full at times. */
+/** Runs random operations. Returns true if disk space was limited at any point. */
 function live(
   driven: DrivenLog,
   disk: SimDisk,
@@ -97,8 +93,8 @@ function live(
 }
 
 /**
- * After a full disk, of what was not synced: each group by itself is as it was after one of the writes, or that and
- * compacted as by one of the next.
+ * On a full disk, groups are written independently and compactions early. Each group must match one of `images`,
+ * optionally with a later compaction applied.
  */
 function isSurvivorByGroup(found: LogImage, images: readonly LogImage[]): boolean {
   return [...new Set([found, ...images].flatMap((image) => [...image.keys()]))].every((group) =>
@@ -122,7 +118,7 @@ function isSurvivor(found: LogImage, images: readonly LogImage[], scarce: boolea
   );
 }
 
-/** null: refused, which is no wrong answer. */
+/** Returns null if recovery rejects the log as corrupt, which is safe. */
 function opened(disk: SimDisk): DrivenLog | null {
   try {
     return new DrivenLog(disk, OPTIONS);
@@ -135,7 +131,7 @@ function opened(disk: SimDisk): DrivenLog | null {
 const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 
 describe('the log against its model', { timeout: 120_000 }, () => {
-  it('F31 F32 F36: after power cuts it holds a prefix that has everything synced', () => {
+  it('recovers a prefix with all synced writes after power losses', () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SimRandom(seed);
@@ -165,7 +161,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
     );
   });
 
-  it('F31 F32 F33: so it does when it dies amid whatever it does, again and again, and when syncs fail', () => {
+  it('recovers after repeated mid-operation crashes and failed syncs', () => {
     let deaths = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
@@ -201,7 +197,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
     expect(deaths).toBeGreaterThan(500);
   });
 
-  it('F34 F35 F38: after a flipped bit every group is whole or damaged', () => {
+  it('recovers each group intact or damaged after bit flips', () => {
     let damaged = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
@@ -221,7 +217,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
     expect(damaged).toBeGreaterThan(0);
   });
 
-  it('F34: damage spreads to nobody and is not forgotten, however the log goes on', () => {
+  it('neither spreads nor forgets damage across restarts', () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SimRandom(seed);
@@ -234,7 +230,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         let scarce = false;
         for (let life = 0; life < 3; life++) {
           const driven = opened(disk);
-          // Refused for good, not only until somebody tries again.
+          // Only the first recovery may reject the log.
           if (driven === null) {
             expect(life).toBe(0);
             return;

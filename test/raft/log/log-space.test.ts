@@ -1,16 +1,17 @@
-/** What the log costs: bytes on disk, bytes read when it is opened, and what an idle group leaves behind. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
+/** Tests the log's use of disk and memory: segment cleaning, full disks and recovery cost. */
+import { describe, expect, it, vi } from 'vitest';
+import { index, term } from '../../../src/raft/index.js';
 import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
 import { DrivenLog, damagedOf, differences, type LogOp } from './log-model.js';
-import { realTimeClock } from './real-time-clock.js';
+import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
+import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
+import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { systemClock } from '../transport/system-clock.js';
 
 const SEGMENT_BYTES = 8192;
 const OPTIONS = { segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 1024 };
@@ -50,8 +51,8 @@ function churn(driven: DrivenLog, from: number, count: number): void {
   }
 }
 
-describe('the space a log takes', () => {
-  it('keeps an idle group’s vote and entries, and the disk bounded, while another group writes for ever', () => {
+describe('segment cleaning', () => {
+  it('bounds disk use and preserves an idle group beside a busy one', () => {
     const disk = new SimDisk({ random: new SimRandom('space') });
     const driven = newLog(disk);
     let most = 0;
@@ -68,7 +69,7 @@ describe('the space a log takes', () => {
     expect(found.get(2)?.entries.length).toBe(1);
   });
 
-  it('is opened with reads in proportion to what is live, not to what was ever written', () => {
+  it('keeps recovery reads proportional to live data', () => {
     const disk = new SimDisk({ random: new SimRandom('reopen') });
     const driven = newLog(disk);
     churn(driven, 2, 2000);
@@ -81,7 +82,7 @@ describe('the space a log takes', () => {
     expect(disk.bytesRead).toBeLessThan(8 * SEGMENT_BYTES);
   });
 
-  it('copies live entries of a big group too, until half of the log is live', () => {
+  it('copies a large group until half of the log is live', () => {
     const disk = new SimDisk({ random: new SimRandom('copies') });
     const driven = newLog(disk);
     for (let at = 2; at < 100; at++) driven.durably(append(2, at, 400));
@@ -95,7 +96,7 @@ describe('the space a log takes', () => {
     expect(found.get(2)?.entries.length).toBe(99);
   });
 
-  it('F38: finds corruption of what it copies, before the original goes', () => {
+  it('detects corruption before deleting the original', () => {
     const disk = new SimDisk({ random: new SimRandom('copy-corrupt') });
     const driven = newLog(disk);
     const segment = disk.list()[0]!;
@@ -108,11 +109,11 @@ describe('the space a log takes', () => {
 });
 
 describe('a full disk', () => {
-  it('F36: nothing is full as long as there are segments that nobody needs', () => {
+  it('deletes obsolete segments before blocking a write', () => {
     const disk = new SimDisk({ random: new SimRandom('full') });
     const driven = newLog(disk);
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
-    // One batch makes all of it useless, and no maintenance has come yet when the disk is full.
+    // The disk fills after a compaction but before maintenance.
     driven.durably(compact(1, 59), compact(2, 1));
     disk.limitTo(disk.usedBytes());
     expect(driven.log.stats().segments).toBeGreaterThan(4);
@@ -127,14 +128,14 @@ describe('a full disk', () => {
   const FILLED = 59;
   const freeing = {
     'a compaction before it': [compact(1, FILLED), append(1, FILLED + 1, 3 * SEGMENT_BYTES)],
-    'a compaction behind it': [append(1, FILLED + 1, 3 * SEGMENT_BYTES), compact(1, FILLED)],
-    'a compaction of what it holds too': [
+    'a compaction after it': [append(1, FILLED + 1, 3 * SEGMENT_BYTES), compact(1, FILLED)],
+    'a compaction that includes it': [
       append(1, FILLED + 1, 3 * SEGMENT_BYTES),
       compact(1, 7),
       compact(1, FILLED),
       compact(1, FILLED + 1),
     ],
-    'a compaction of what a conflict leaves': [
+    'a compaction of a truncated log': [
       {
         kind: 'write',
         write: {
@@ -146,12 +147,12 @@ describe('a full disk', () => {
       },
       compact(1, FILLED - 1),
     ],
-    'the end of its own group': [append(1, FILLED + 1, 3 * SEGMENT_BYTES), { kind: 'remove', group: 1 }],
+    'the removal of its own group': [append(1, FILLED + 1, 3 * SEGMENT_BYTES), { kind: 'remove', group: 1 }],
     'a snapshot of its own group': [
       append(1, FILLED + 1, 3 * SEGMENT_BYTES),
       { kind: 'write', write: { group: 1, hardState: hard(7, 1, 90), snapshot: snapshotAt(90, 7), entries: [] } },
     ],
-    'the end of another group': [append(2, 2, 3 * SEGMENT_BYTES), { kind: 'remove', group: 1 }],
+    'the removal of another group': [append(2, 2, 3 * SEGMENT_BYTES), { kind: 'remove', group: 1 }],
     'a snapshot of another group': [
       append(2, 2, 3 * SEGMENT_BYTES),
       { kind: 'write', write: { group: 1, hardState: hard(7, 1, 90), snapshot: snapshotAt(90, 7), entries: [] } },
@@ -182,21 +183,21 @@ describe('a full disk', () => {
     expect(differences(found, driven.image)).toEqual([]);
   }
 
-  describe.each(Object.entries(freeing))('F36: room for a write comes from %s', (_, ops: LogOp[]) => {
+  describe.each(Object.entries(freeing))('frees space for a write through %s', (_, ops: LogOp[]) => {
     it('in the same batch', () => {
       const { disk, driven } = filled();
       expect(driven.write(ops)).toBe('ok');
       expectAllIsThere(disk, driven);
     });
 
-    it('one by one, as they come', () => {
+    it('in separate batches', () => {
       const { disk, driven } = filled();
       for (const op of ops) driven.write([op]);
       expect(driven.log.retry()).toBe('ok');
       expectAllIsThere(disk, driven);
     });
 
-    it('though small writes came before that would have fitted', () => {
+    it('after many small writes', () => {
       const { disk, driven } = filled();
       driven.write(ops.slice(0, 1));
       for (let at = 1; at < 100; at++) {
@@ -210,7 +211,7 @@ describe('a full disk', () => {
     });
   });
 
-  it('F36: an idle group does not keep what stands around its entries, however many', () => {
+  it('reclaims segments pinned by an idle group', () => {
     const disk = new SimDisk({ random: new SimRandom('pinned') });
     const driven = newLog(disk, ROOMY);
     driven.durably(append(2, 2, 5000));
@@ -221,7 +222,7 @@ describe('a full disk', () => {
     expectAllIsThere(disk, driven);
   });
 
-  it('F36: it opens no segment in vain, as its opening takes what others wait for', () => {
+  it('creates no segments for a write that cannot fit', () => {
     const disk = new SimDisk({ random: new SimRandom('rolls') });
     const driven = newLog(disk, { segmentBytes: 8 * SEGMENT_BYTES, zeroAheadBytes: 4096 });
     for (let group = 3; group < 40; group++) {
@@ -238,7 +239,7 @@ describe('a full disk', () => {
     expect(driven.log.stats().segments).toBeLessThanOrEqual(segments);
   });
 
-  it('F36: it gives nothing up that is needed', () => {
+  it('never discards live entries', () => {
     const disk = new SimDisk({ random: new SimRandom('needed') });
     const driven = newLog(disk);
     for (let at = 2; at < 60; at++) driven.durably(append(1, at, 500));
@@ -252,103 +253,8 @@ describe('a full disk', () => {
   });
 });
 
-describe('the space that a storage takes', () => {
-  let directory: string;
-  let log: LogStorage;
-
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'quorate-log-space-'));
-  });
-
-  afterEach(async () => {
-    await log.close();
-    await rm(directory, { recursive: true });
-  });
-
-  const KIB = 1024;
-  const GROUPS = 24;
-  async function openTroubled(syncMs: number, capacityBytes: number): Promise<LogStorage> {
-    await writeFile(
-      join(directory, 'troubles.json'),
-      JSON.stringify({ sync_ms: syncMs, capacity_bytes: capacityBytes }),
-    );
-    const workerUrl = new URL('./troubled-worker.mjs', import.meta.url);
-    return openLogStorage({ directory, segmentBytes: 64 * KIB, zeroAheadBytes: 16 * KIB, workerUrl });
-  }
-  const create = (group: number) => log.append({ group, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });
-  const write = (group: number, at: number, bytes: number) =>
-    log.append({ group, hardState: null, snapshot: null, entries: [entry(at, 1, 'x'.repeat(bytes))] });
-
-  /** Writers that do not go in step, so that the log is never without work; each keeps its last three entries. */
-  async function busy(writesEach: number): Promise<number> {
-    let most = 0;
-    const random = new SimRandom('busy');
-    await Promise.all(
-      Array.from({ length: GROUPS }, async (_, group) => {
-        await create(group);
-        for (let at = 1; at <= writesEach; at++) {
-          await write(group, at, 4 * KIB);
-          if (at > 3) log.compact(group, index(at - 3), term(1));
-          most = Math.max(most, log.stats().segments);
-          await new Promise((resolve) => setTimeout(resolve, random.next() * 6));
-        }
-      }),
-    );
-    return most;
-  }
-
-  it('F36: production’s gives space back also while it is never idle', async () => {
-    log = await openTroubled(3, 1024 * 1024 * KIB);
-    const most = await busy(120);
-    expect(most).toBeGreaterThan(1);
-    // Of about 200 that were filled: 7 of them were live at a time.
-    expect(most).toBeLessThan(40);
-  });
-
-  it('F36: production’s writes for ever on a disk that holds what is live and little more', async () => {
-    log = await openTroubled(3, 4096 * KIB);
-    await busy(120);
-    expect(log.full).toBe(false);
-  });
-
-  it('F36: production’s comes back by itself from a disk full of what nobody needs', async () => {
-    log = await openTroubled(20, 2048 * KIB);
-    await create(1);
-    let last = 0;
-    for (let written = 0; written < 1600; written += 100) await write(1, ++last, 100 * KIB);
-    const before = log.stats().segments;
-    expect(before).toBeGreaterThan(5);
-    log.compact(1, index(last), term(1));
-    const small = write(1, last + 1, 10);
-    // Lies in the ring when that has been synced, and needs the room of several segments.
-    await new Promise((resolve) => setImmediate(resolve));
-    const big = write(1, last + 2, 1000 * KIB);
-    await Promise.all([small, big]);
-    expect(log.full).toBe(false);
-    await vi.waitFor(() => expect(log.stats().segments).toBeLessThan(3), 10_000);
-  });
-
-  it('F36: a compaction makes room also for what has long been waiting, however much has come meanwhile', async () => {
-    log = await openTroubled(0, 2048 * KIB);
-    await create(1);
-    let last = 0;
-    for (let written = 0; written < 1600; written += 100) await write(1, ++last, 100 * KIB);
-    const compactable = last;
-    const waiting = [write(1, ++last, 1000 * KIB)];
-    await vi.waitFor(() => expect(log.full).toBe(true));
-    // Of other groups, more than lies between the two threads at a time; the disk has no room for it before or after.
-    const others = Array.from({ length: 6 }, (_, group) => group + 2);
-    waiting.push(...others.map(create));
-    waiting.push(...others.map((group) => write(group, 1, 1500 * KIB)));
-    const outcome = Promise.allSettled(waiting);
-    await new Promise((resolve) => setImmediate(resolve));
-    log.compact(1, index(compactable), term(1));
-    await vi.waitFor(() => expect(log.stats().segments).toBeLessThan(3), 10_000);
-    await log.close();
-    expect(new Set((await outcome).map(({ status }) => status))).toEqual(new Set(['rejected']));
-  });
-
-  it('is given back when it is opened, in the simulator’s as in production’s', async () => {
+describe('the in-process log', () => {
+  it('reclaims obsolete segments on open', async () => {
     const random = new SimRandom('opened');
     const disk = new SimDisk({ random });
     const driven = newLog(disk);
@@ -357,13 +263,14 @@ describe('the space that a storage takes', () => {
     driven.log.close();
     expect(disk.list().length).toBeGreaterThan(4);
     disk.kill();
-    log = new SimLog({ disk, clock: realTimeClock(), random });
+    const log = new SimLog({ disk, clock: systemClock, random });
     await vi.waitFor(() => expect(disk.list().length).toBe(1), 10_000);
+    await log.close();
   });
 });
 
-describe('the memory that recovered entries take', () => {
-  it('is not that of other groups, whose entries lay between them', () => {
+describe('recovered entries', () => {
+  it('do not retain the memory of other groups', () => {
     const disk = new SimDisk({ random: new SimRandom('memory') });
     const [busy, quiet] = [1, 2];
     const driven = newLog(disk, { segmentBytes: 1024 * 1024, zeroAheadBytes: 0 });
@@ -377,5 +284,63 @@ describe('the memory that recovered entries take', () => {
     const buffers = new Set(runs.map(({ body }) => body.buffer));
     const bytes = runs.reduce((sum, { body }) => sum + body.length, 0);
     expect([...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBe(bytes);
+  });
+});
+
+const CONF = { voters: [{ id: 1, node: 'n1' }], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const ENTRIES = 300;
+
+/** A disk with an empty log whose only segment has that number. */
+function diskOfAge(segment: number, random: SimRandom): SimDisk {
+  const disk = new SimDisk({ random, name: 'old' });
+  const salt = Buffer.alloc(8, 7);
+  const table = new GroupTable();
+  const opening = encodePreamble(table, { segment, salt, previousSegment: segment - 1, previousLength: 0 });
+  const mark = Buffer.alloc(BATCH_HEADER_BYTES);
+  sealBatch(mark, { salt, segment, offset: opening.length, synced: opening.length, digest: table.digest });
+  const files = disk.view();
+  const file = files.create(segmentName(segment));
+  file.write([opening, mark], 0);
+  file.sync();
+  files.syncDirectory();
+  return disk;
+}
+
+describe('a long-lived log', () => {
+  it.each([
+    [64, 2 ** 20 - 1],
+    [128, 2 ** 21 - 1],
+  ])('keeps working and recovers after %i TiB of writes', async (_, segment) => {
+    const scheduler = new SimScheduler();
+    const random = new SimRandom('old log');
+    const disk = diskOfAge(segment, random);
+    const failures: string[] = [];
+    const open = (): SimLog => {
+      const log = new SimLog({ disk, clock: new SimClock(scheduler), random });
+      log.onFailure((error) => failures.push(error.message));
+      return log;
+    };
+    const log = open();
+    for (let group = 1; group <= 3; group++) {
+      const snapshot = { index: index(0), term: term(0), conf: CONF, engine: `g${group}-1` };
+      void log.append({ group, hardState: { term: term(1), vote: 1, commit: index(0) }, snapshot, entries: [] });
+      for (let i = 1; i <= ENTRIES; i++) {
+        const entries = [{ term: term(1), index: index(i), kind: 0 as const, data: Buffer.alloc(1_000) }];
+        void log.append({ group, hardState: null, snapshot: null, entries });
+        await scheduler.runFor(10);
+      }
+    }
+    await log.close();
+    const recovered = [...open().recovered().values()];
+    expect(recovered.map(({ damaged, entries }) => [damaged, entries.length])).toEqual(Array(3).fill([null, ENTRIES]));
+    expect(
+      Math.max(
+        ...disk
+          .view()
+          .list()
+          .map((name) => Number.parseInt(name, 10)),
+      ),
+    ).toBeGreaterThan(segment + 3);
+    expect(failures).toEqual([]);
   });
 });

@@ -1,10 +1,10 @@
-/** The memory between a node's main thread and that of its log. */
+/** Tests the ring buffer between the main thread and the log worker. */
 import { expect, it } from 'vitest';
 import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.js';
 
 const MIB = 1024 * 1024;
 
-it('grows for a frame that is too big for it, and is given back when none such has come for a while', () => {
+it('grows for a large frame and shrinks after many small ones', () => {
   const control = new SharedControl();
   const memory = new SharedArrayBuffer(MIB);
   const rings: SharedArrayBuffer[] = [];

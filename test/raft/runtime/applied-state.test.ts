@@ -1,4 +1,4 @@
-/** Rows that are visible at once, written later, and always of exactly one index. */
+/** Tests the write buffer between a state machine and its engine. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../src/raft/index.js';
@@ -26,7 +26,7 @@ class Bench {
   readonly random: SimRandom;
   readonly engines: SimEngines;
   readonly failures: Error[] = [];
-  /** Small: rows are pushed out all the time. */
+  /** Small, to force evictions. */
   readonly cache = new RowCache(600);
 
   constructor(seed: number) {
@@ -59,7 +59,7 @@ function expectRows(state: AppliedState, model: Model): void {
 }
 
 describe('AppliedState', () => {
-  it('F31 shows its own writes at once, and after a power cut is the state of a prefix, whole', async () => {
+  it('reads its own writes and recovers a prefix of whole rounds after a crash', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
         const bench = new Bench(seed);
@@ -97,7 +97,7 @@ describe('AppliedState', () => {
     );
   });
 
-  it('gives views of exactly the round that asked for them, whatever comes before and after', async () => {
+  it('takes each view at the round that requested it', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
         const bench = new Bench(seed);
@@ -136,7 +136,7 @@ describe('AppliedState', () => {
     );
   });
 
-  it('tells who waits for a view that there will be none', async () => {
+  it('cancels pending views when frozen', async () => {
     const bench = new Bench(6);
     const { state } = await bench.open();
     const told: unknown[] = [];
@@ -147,7 +147,7 @@ describe('AppliedState', () => {
     };
     round(1);
     round(2);
-    // This one is broken off.
+    // This round never ends.
     state.view((snapshot) => told.push(snapshot));
     state.freeze();
     await bench.scheduler.runFor(100);
@@ -173,7 +173,7 @@ describe('AppliedState', () => {
     expect(state.written.index).toBe(20);
   });
 
-  it('is saturated while too much waits, and says when it has drained', async () => {
+  it('saturates under a large backlog and signals when it has drained', async () => {
     const bench = new Bench(2);
     const { state } = await bench.open();
     const round = (i: number): void => {
@@ -192,7 +192,7 @@ describe('AppliedState', () => {
     expect(state.saturated).toBe(false);
   });
 
-  it('reports a failed write, but nothing once it is closed', async () => {
+  it('reports a failed write unless it is closed', async () => {
     const bench = new Bench(3);
     const { state } = await bench.open();
     bench.engines.failWrites('g1-1', new Error('EIO'));
@@ -209,7 +209,7 @@ describe('AppliedState', () => {
     expect(other.failures).toEqual([]);
   });
 
-  it('refuses rows that a snapshot would not carry', async () => {
+  it('rejects keys outside the range of the state machine', async () => {
     const bench = new Bench(5);
     const { state } = await bench.open();
     for (const bad of [Buffer.of(0x00, 1), Buffer.of(0xff), Buffer.alloc(0)]) {

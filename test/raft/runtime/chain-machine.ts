@@ -1,6 +1,6 @@
 /**
- * The simplest state machine that notices everything: registers, and a checksum over all commands in their order. Two
- * replicas with the same chain have applied the same commands, each once, in the same order.
+ * A test state machine with registers and a running checksum of all commands. Equal checksums show that two replicas
+ * applied the same commands in the same order. `name=value` sets a register.
  */
 import { crc32c } from '@node-rs/crc32';
 import type { Entry, StateEngine, StateMachine, StateRows } from '../../../src/raft/index.js';
@@ -15,15 +15,15 @@ export interface Applied {
 
 export const registerKey = (name: string): Buffer => Buffer.concat([Buffer.of(REGISTER), Buffer.from(name)]);
 
-/** `name=value` sets a register. Any other text only goes into the chain. */
+/** The expected checksum after `commands`. */
 export const chainOf = (commands: readonly string[]): number =>
   commands.reduce((chain, command) => crc32c(Buffer.from(command), chain), 0);
 
 export interface ChainMachineOptions {
-  /** Called before each command; what it throws, `apply` throws. */
+  /** Called for each command. May throw to make `apply` fail. */
   readonly beforeApply?: (text: string) => void;
   readonly beforeOpen?: (engine: StateEngine) => void | Promise<void>;
-  /** What of a register's value is not as it was written. */
+  /** Implements `checkRow` for register values. */
   readonly registerFault?: (value: Buffer) => string | null;
 }
 
@@ -34,7 +34,7 @@ export class ChainMachine implements StateMachine {
   count = 0;
   /** The chain after each command that this instance has applied, by index. */
   readonly chains = new Map<number, number>();
-  /** Of the last command that was applied, by this instance or an earlier one. */
+  /** Index of the last applied command. Persisted. */
   index = 0;
 
   constructor(options: ChainMachineOptions = {}) {
@@ -52,11 +52,11 @@ export class ChainMachine implements StateMachine {
   }
 
   apply(entry: Entry): Applied {
-    const text = Buffer.from(entry.data).toString();
-    const equals = text.indexOf('=');
-    if (equals > 0) this.#rows!.put(registerKey(text.slice(0, equals)), Buffer.from(text.slice(equals + 1)));
-    this.#options.beforeApply?.(text);
-    this.chain = crc32c(Buffer.from(text), this.chain);
+    const data = Buffer.from(entry.data.buffer, entry.data.byteOffset, entry.data.length);
+    const equals = data.indexOf('=');
+    if (equals > 0) this.#rows!.put(registerKey(data.toString('utf8', 0, equals)), data.subarray(equals + 1));
+    this.#options.beforeApply?.(data.toString());
+    this.chain = crc32c(data, this.chain);
     this.count++;
     this.index = entry.index;
     this.chains.set(entry.index, this.chain);

@@ -1,4 +1,4 @@
-/** Replicas whose files are not what was written: they stop, say why, and hold nobody else up. */
+/** Tests that a corrupt replica stops and reports why, without affecting other replicas. */
 import { describe, expect, it } from 'vitest';
 import {
   index,
@@ -15,7 +15,7 @@ import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 
 const damagedState = (): Error =>
-  Object.assign(new Error('a record is not what was written'), { code: 'DAMAGED_STATE' });
+  Object.assign(new Error('a record is corrupt'), { code: 'DAMAGED_STATE' });
 
 async function withDamaged(seed: string): Promise<{ world: World; n2: WorldNode }> {
   const world = await World.ready(seed);
@@ -32,10 +32,10 @@ async function withDamaged(seed: string): Promise<{ world: World; n2: WorldNode 
   return { world, n2 };
 }
 
-describe('F38 a replica whose state machine finds damage', () => {
-  it('stops, says why, and the others go on', async () => {
+describe('a replica whose state machine detects corruption', () => {
+  it('stops while the group continues', async () => {
     const { world, n2 } = await withDamaged('others');
-    expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is not what was written' });
+    expect(n2.host.damaged(GROUP)).toEqual({ group: GROUP, id: 2, reason: 'a record is corrupt' });
     await world.put(['b=1', 'c=1']);
     expect(n2.propose('d=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     expect(n2.read(() => 0).rejected).toBe(true);
@@ -57,7 +57,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     await world.end();
   });
 
-  it('answers those who wait at it when it led', async () => {
+  it('completes its waiters if it was the leader', async () => {
     const world = await World.ready('leader');
     const [n1] = world.nodes as [WorldNode];
     n1.crash();
@@ -80,7 +80,7 @@ describe('F38 a replica whose state machine finds damage', () => {
     await world.end();
   });
 
-  it('F31 never writes the rows of the round that was broken off', async () => {
+  it('never writes the rows of a partial round', async () => {
     const world = await World.ready('broken off');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
@@ -95,11 +95,11 @@ describe('F38 a replica whose state machine finds damage', () => {
     await world.agreed();
     await world.scheduler.runFor(100);
     n2.engineDelayMs = (operation) => (operation === 'write' ? 500 : 0.2);
-    // One round is being written, one waits for it, one breaks off.
+    // One round is being written, one is buffered, and the third fails.
     for (const [i, text] of ['b=1', 'c=1'].entries()) {
       await world.put([text]);
       await world.until(() => n2.chain.count === i + 2);
-      // Somebody waits for it, so it goes on its way at once.
+      // A waiter forces an immediate write.
       void n2.replica.settled();
     }
     await world.put(['boom=1']);
@@ -122,11 +122,11 @@ describe('F38 a replica whose state machine finds damage', () => {
   });
 });
 
-describe('a replica whose engine finds in writing that its files are damaged (F34)', () => {
+describe('a replica whose engine detects corruption', () => {
   const damage = (): Error => Object.assign(new Error('a table cannot be decoded'), { code: 'ENGINE_DAMAGED' });
 
   it.each([{ state: 'its own' }, { state: 'one that it was sent' }])(
-    'stops, its node does not: $state',
+    'stops without stopping the node when a write fails: $state',
     async ({ state }) => {
       const world = await World.ready(`writes ${state}`, { snapshotLogBytes: 20_000 });
       const n2 = world.nodes[1]!;
@@ -147,7 +147,7 @@ describe('a replica whose engine finds in writing that its files are damaged (F3
     },
   );
 
-  it('stops when a flush says so', async () => {
+  it('stops when a flush fails', async () => {
     const world = await World.ready('flush', { snapshotLogBytes: 20_000 });
     const n2 = world.nodes[1]!;
     n2.replica.engine.flush = () => Promise.reject(damage());
@@ -158,8 +158,8 @@ describe('a replica whose engine finds in writing that its files are damaged (F3
   });
 });
 
-describe('a replica whose engine can`t be read for a moment (F35)', () => {
-  it('is not damaged: its node ends, and has all of it when it is back', async () => {
+describe('a transient read error', () => {
+  it('stops the node and leaves the replica intact', async () => {
     const world = await World.ready('unreadable');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
@@ -187,7 +187,7 @@ describe('a replica whose engine can`t be read for a moment (F35)', () => {
 });
 
 describe('opening a replica', () => {
-  it('whose engine is damaged: it does not take part, the others go on', async () => {
+  it('marks it as damaged if its engine is corrupt', async () => {
     const world = await World.ready('engine');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
@@ -211,7 +211,7 @@ describe('opening a replica', () => {
     for (const node of world.nodes) expect(node.fatals).toEqual([]);
   });
 
-  it('whose state is beyond its log: one of them is not what was written', async () => {
+  it('marks it as damaged if its state is ahead of its log', async () => {
     const world = await World.ready('beyond');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
@@ -229,7 +229,7 @@ describe('opening a replica', () => {
     n2.crash('kill');
   });
 
-  it('for another reason than damage stops the node, and leaves nothing open', async () => {
+  it('fails the host and closes everything on an I/O error', async () => {
     const world = await World.ready('emfile');
     const n2 = world.nodes[1]!;
     n2.crash();
@@ -249,7 +249,7 @@ describe('opening a replica', () => {
     await world.end();
   });
 
-  it('F35 of a group whose log is damaged keeps all its engines', async () => {
+  it('keeps all engines of a group with a corrupt log', async () => {
     const engines = new SimEngines();
     for (const name of ['g7-1', 'g7-2', 'g8-3', 'g8-4']) await (await engines.open(name)).close();
     const conf = { voters: [{ id: 1, node: 'n1' }], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -288,8 +288,8 @@ describe('opening a replica', () => {
   });
 });
 
-describe('one replica`s failing', () => {
-  it('neither stops the turn of the others nor the node', async () => {
+describe('an invariant failure', () => {
+  it('does not affect other groups on the node', async () => {
     const world = new World('neighbours');
     const other = GROUP + 1;
     for (const node of world.nodes) await world.run(node.start());
@@ -299,7 +299,7 @@ describe('one replica`s failing', () => {
     await world.run(Promise.all(made));
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];
     await world.until(() => n1.replica.isReadyLeader && n1.host.get(other)!.isReadyLeader);
-    // A commit index beyond all that was ever acknowledged: what a log says that has lost entries.
+    // A commit index past the end of the log, as if acknowledged entries were lost.
     const { id, term: now } = n1.replica;
     n2.replica.step('n1', {
       type: 7,

@@ -1,26 +1,18 @@
-/** What stays in memory of log entries: production's transport, log and host. */
+/** Tests the memory retained by log entries, with the real transport and log. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
-import {
-  type GroupId,
-  index,
-  type Member,
-  openLogStorage,
-  openTcpTransport,
-  type Replica,
-  ReplicaHost,
-} from '../../../src/raft/index.js';
+import { ReplicaHost, index, openLogStorage, openTcpTransport, type GroupId, type Member, type Replica } from '../../../src/raft/index.js';
 import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 import { SimEngines } from '../../support/sim-engine.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';
+import { workerUrl } from '../log/bundled-worker.js';
 
 const BUSY = { timeout: 60_000, interval: 20 };
-const workerUrl = new URL('../log/worker-from-source.mjs', import.meta.url);
 
 let directory = '';
 beforeEach(async () => {
@@ -62,14 +54,14 @@ async function open(self: string, engines = new SimEngines()) {
 
 const put = (replica: Replica, data: Buffer): Promise<void> =>
   new Promise((resolve, reject) => {
-    const unknown = (): void => reject(new Error('nobody knows what has become of it'));
+    const unknown = (): void => reject(new Error('unknown outcome'));
     replica.propose(data, { applied: () => resolve(), rejected: reject, unknown });
   });
 
 const leads = (host: ReplicaHost, group: GroupId): Promise<unknown> =>
   vi.waitFor(() => expect(host.get(group)!.isReadyLeader).toBe(true), BUSY);
 
-it('entries of a quiet group keep little more than themselves, whatever came in with them', async () => {
+it('does not let an idle group retain shared buffers', async () => {
   const [one, other] = [await open('a'), await open('b')];
   const nodes = [one, other].map(
     ({ transport }) => [transport.self, { address: `127.0.0.1:${transport.address.port}`, incarnation: null }] as const,
@@ -88,7 +80,7 @@ it('entries of a quiet group keep little more than themselves, whatever came in 
   const rounds = 300;
   for (let round = 0; round < rounds; round++) {
     const beside = Array.from({ length: 16 }, () => put(one.host.get(busy)!, Buffer.alloc(1_000)));
-    // As bodies of requests come: a part of what was read.
+    // A request body is a view of a larger read buffer.
     const read = Buffer.allocUnsafeSlow(16_000);
     await Promise.all([...beside, put(one.host.get(quiet)!, read.subarray(0, 100))]);
   }
@@ -104,7 +96,7 @@ it('entries of a quiet group keep little more than themselves, whatever came in 
   await other.close();
 });
 
-it.each([100, 300, 1_000, 10_000])('entries of %i bytes each lie side by side', (bytes) => {
+it.each([100, 300, 1_000, 10_000])('packs entries of %i bytes into blocks', (bytes) => {
   const blocks = new EntryBlocks();
   const kept = Array.from({ length: 200 }, () => blocks.keep(Buffer.alloc(2 * bytes).subarray(0, bytes)));
   const buffers = [...new Set(kept.map(({ buffer }) => buffer))];
@@ -112,7 +104,7 @@ it.each([100, 300, 1_000, 10_000])('entries of %i bytes each lie side by side', 
   expect(buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(2.5 * 200 * bytes);
 });
 
-it('entries that recovery has found go when the log is compacted', async () => {
+it('frees recovered entries after compaction', async () => {
   const engines = new SimEngines();
   const before = await open('a', engines);
   await before.host.create(1, 1, [{ id: 1, node: 'a' }], true);

@@ -1,4 +1,4 @@
-/** How old a replica says that its state is: never less than it is, and not much more where all is well. */
+/** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
 import { index, type Message, MessageType } from '../../../src/raft/core/index.js';
 import { Channel } from '../../../src/raft/index.js';
@@ -14,10 +14,7 @@ const BIG = 'x'.repeat(10_000);
 const HEARTBEAT_MS = SETTINGS.heartbeatMs;
 const BOUND_MS = 500;
 
-/**
- * Lets time pass until `node` shows `value` of register `k`, and looks at every event: as long as it shows anything else, which
- * was overwritten long ago, it must not say that it is fresh.
- */
+/** Runs until register `k` on `node` holds `value`, checking that the node never claims to be fresh before that. */
 async function neverCallsOldFresh(world: World, node: WorldNode, value: string): Promise<void> {
   const lies: string[] = [];
   await world.until(() => {
@@ -31,7 +28,7 @@ async function neverCallsOldFresh(world: World, node: WorldNode, value: string):
   await world.until(() => node.replica.stalenessMs() < BOUND_MS);
 }
 
-/** Changes the Raft messages that a node sends. */
+/** Rewrites the Raft messages that a node sends. */
 function tapMessages(node: WorldNode, change: (message: Message) => Message): void {
   const { transport } = node.life!;
   const send = transport.send.bind(transport);
@@ -43,8 +40,8 @@ function tapMessages(node: WorldNode, change: (message: Message) => Message): vo
   };
 }
 
-describe('a replica that comes back', () => {
-  it('is as old as what it has applied, until it has what was committed when it heard of its leader', async () => {
+describe('a restarted replica', () => {
+  it('is stale until it has caught up', async () => {
     const world = await World.ready('away');
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
@@ -57,7 +54,7 @@ describe('a replica that comes back', () => {
     await world.end();
   });
 
-  it('is old for as long as it waits for a snapshot', async () => {
+  it('is stale while waiting for a snapshot', async () => {
     const world = await World.ready('away long', { snapshotLogBytes: 20_000 });
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
@@ -74,13 +71,13 @@ describe('a replica that comes back', () => {
   });
 });
 
-describe('F12 a process that was paused, or whose machine slept', () => {
+describe('a process pause or host suspend', () => {
   it.each([
     ['leader', 'paused', 0],
     ['follower', 'paused', 2],
     ['leader', 'asleep', 0],
     ['follower', 'asleep', 2],
-  ])('as %s, %s, does not take what lay in its sockets for news', async (_, how, place) => {
+  ])('does not make buffered messages look fresh: %s, %s', async (_, how, place) => {
     const world = await World.ready(`${how} ${place}`);
     const paused = world.nodes[place]!;
     await world.put(['k=old']);
@@ -100,8 +97,8 @@ describe('F12 a process that was paused, or whose machine slept', () => {
   });
 });
 
-describe('F12 a leader that was paused, and deposed meanwhile', () => {
-  it('does not vouch for those who still follow it', async () => {
+describe('a leader deposed during a pause', () => {
+  it('does not make its remaining followers look fresh', async () => {
     const world = await World.ready('vouches', {}, 5);
     const [n1, n2, n3, n4, n5] = world.nodes as [WorldNode, WorldNode, WorldNode, WorldNode, WorldNode];
     await world.put(['k=old']);
@@ -128,7 +125,7 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
     await world.end();
   });
 
-  it('does not take answers for news that a line has held back until it was awake', async () => {
+  it('does not treat delayed responses as fresh', async () => {
     const world = await World.ready('answers held back');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     await world.put(['k=old']);
@@ -147,7 +144,7 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
     const successor = n2.replica.isReadyLeader ? n2 : n3;
     const pending = successor.propose('k=new');
     await world.until(() => pending.outcome !== null);
-    // Who is left tells of another term only where it is asked, and the line to it has to be made anew.
+    // Keep n1 from learning the new term: crash the successor and drop n1's messages.
     successor.crash();
     const { transport } = n1.life!;
     const send = transport.send.bind(transport);
@@ -164,14 +161,14 @@ describe('F12 a leader that was paused, and deposed meanwhile', () => {
   });
 });
 
-describe('a heartbeat that was long under way', () => {
-  it('is as old as it is: what a line has held back, behind a partition or behind much else, is no news', async () => {
+describe('a delayed heartbeat', () => {
+  it('does not make a follower look fresh', async () => {
     const world = await World.ready('held back');
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
     await world.agreed();
     world.network.split(['n3'], ['n1', 'n2']);
-    // Less than what a connection is given up after: all of it arrives in the end, heartbeats of before the write first.
+    // Shorter than the connection timeout, so the old heartbeats are eventually delivered.
     await world.scheduler.runFor(3 * HEARTBEAT_MS);
     await world.put(['k=new']);
     await world.scheduler.runFor(5_000);
@@ -180,22 +177,22 @@ describe('a heartbeat that was long under way', () => {
     await world.end();
   });
 
-  it('of which it is not known what it came after says nothing', () => {
+  it('is ignored if its token is unknown', () => {
     const stamps = new HeartbeatEchoes(new SimRandom(1));
     const [first, second] = [stamps.issue(10), stamps.issue(20)];
     expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([10, 20]);
     expect([0, first - 1, second + 1].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, null, null]);
     for (let i = 0; i < 1_023; i++) stamps.issue(30 + i);
     expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, 20]);
-    // Another process on the same node knows nothing of them.
+    // Tokens do not survive a restart.
     const later = new HeartbeatEchoes(new SimRandom(2));
     later.issue(5);
     expect(later.sentAtMs(second)).toBeNull();
   });
 });
 
-describe('where all is well', () => {
-  it('nobody is older than two heartbeats and a bit, whether there is something to do or not', async () => {
+describe('staleness in normal operation', () => {
+  it('stays near two heartbeat intervals, idle or busy', async () => {
     const world = await World.ready('well');
     await world.put(['k=0']);
     await world.agreed();
@@ -223,7 +220,7 @@ describe('where all is well', () => {
     ['follower', 'forward', 2, 3_600_000],
     ['follower', 'back', 2, -3_600_000],
   ])(
-    'a wall clock of a %s that is set %s makes nobody seem old for more than four heartbeats',
+    'recovers within four heartbeats when the clock of a %s is set %s',
     async (_, how, place, byMs) => {
       const world = await World.ready(`set ${how} ${place}`);
       const set = world.nodes[place]!;
@@ -248,7 +245,7 @@ describe('where all is well', () => {
     },
   );
 
-  it('a leader that does not tell what it has committed, of a version before this one, is still believed', async () => {
+  it('is bounded under an older leader that sends no commit bound', async () => {
     const world = await World.ready('version before');
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];
     tapMessages(n1, (message) => (message.type === MessageType.Heartbeat ? { ...message, index: index(0) } : message));
@@ -263,7 +260,7 @@ describe('where all is well', () => {
     await world.end();
   });
 
-  it('a new leader vouches for its followers from its first heartbeat on', async () => {
+  it('is bounded from the first heartbeat of a new leader', async () => {
     for (let i = 0; i < 5; i++) {
       const world = await World.ready(`first heartbeat ${i}`);
       const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
@@ -277,7 +274,7 @@ describe('where all is well', () => {
       }
       n1.crash();
       await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
-      // A read asks at once for a quorum's answer, by heartbeats.
+      // A read triggers heartbeats immediately.
       const read = world.leader!.read((chain) => chain.register('k'));
       await world.until(() => read.value === '1');
       expect(bounds.length).toBeGreaterThan(0);
@@ -286,7 +283,7 @@ describe('where all is well', () => {
     }
   });
 
-  it('a leader that is cut off grows old from the last answers of a quorum on', async () => {
+  it('grows on a partitioned leader', async () => {
     const world = await World.ready('cut off');
     const n1 = world.nodes[0]!;
     await world.put(['k=1']);
@@ -300,8 +297,8 @@ describe('where all is well', () => {
   });
 });
 
-describe('a replica that nobody asks how old it is', () => {
-  it('knows it all the same when those who lead it are gone, be it led or a leader that has followed since', async () => {
+describe('a replica whose staleness is never queried', () => {
+  it('still tracks it across leader changes', async () => {
     const world = await World.ready('unasked');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     const writeFor = async (heartbeats: number): Promise<void> => {
@@ -321,8 +318,8 @@ describe('a replica that nobody asks how old it is', () => {
   });
 });
 
-describe('what is known of the age of a state', () => {
-  it('counts from the last word whose index is applied', () => {
+describe('Freshness', () => {
+  it('uses the latest bound that has been applied', () => {
     const freshness = new Freshness();
     expect(freshness.asOfMs(100)).toBe(Number.NEGATIVE_INFINITY);
     freshness.note(5, 10, 0);
@@ -338,27 +335,27 @@ describe('what is known of the age of a state', () => {
     expect(freshness.asOfMs(9)).toBe(30);
   });
 
-  it('does not wait for what an earlier leader never got committed', () => {
+  it('lets a newer, lower bound supersede older ones', () => {
     const freshness = new Freshness();
     freshness.note(12, 10, 0);
     freshness.note(8, 20, 0);
     expect(freshness.asOfMs(8)).toBe(20);
   });
 
-  it('keeps up with a state that keeps up, also where nobody asks', () => {
+  it('prunes reached bounds without being queried', () => {
     const freshness = new Freshness();
     for (let i = 1; i <= 2_000; i++) freshness.note(i, i, i - 1);
     expect(freshness.asOfMs(2_000)).toBe(2_000);
-    // What the last leader wanted never comes, but what the next one wants is there.
+    // The old leader's bounds are never reached, but the new leader's is.
     for (let i = 2_001; i <= 4_000; i++) freshness.note(i + 10, i, 2_000);
     freshness.note(2_000, 4_001, 2_000);
     expect(freshness.asOfMs(2_000)).toBe(4_001);
   });
 
-  it('F42 needs no more room for a state that never comes', () => {
+  it('limits the number of pending bounds', () => {
     const freshness = new Freshness();
     for (let i = 1; i <= 100_000; i++) freshness.note(i, i, 0);
-    // The first words are kept: the state has to come past them.
+    // The oldest bounds are kept, since they are reached first.
     expect(freshness.asOfMs(1_000)).toBe(1_000);
     expect(freshness.asOfMs(100_000)).toBe(1_024);
     freshness.note(100_001, 100_001, 100_000);
@@ -366,7 +363,7 @@ describe('what is known of the age of a state', () => {
   });
 });
 
-describe('the pulse of a node', () => {
+describe('PauseDetector', () => {
   const setUp = () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
@@ -379,14 +376,14 @@ describe('the pulse of a node', () => {
     return { clock, pulse, tick };
   };
 
-  it('dates what arrives after a late tick back to the tick before, until a heartbeat`s time has passed', async () => {
+  it('backdates messages for one heartbeat interval after a late tick', async () => {
     const { tick } = setUp();
     const seen: number[] = [];
     for (const afterMs of [50, 50, 5_000, 50, 50, 50]) seen.push(await tick(afterMs));
     expect(seen).toEqual([50, 100, 100, 100, 5_200, 5_250]);
   });
 
-  it('has a clock that goes on while the machine sleeps, and never goes back', async () => {
+  it('adds clock jumps to its time and never goes back', async () => {
     const { clock, pulse, tick } = setUp();
     await tick(50);
     for (const [byMs, nowMs] of [
@@ -403,14 +400,14 @@ describe('the pulse of a node', () => {
     expect(seen).toEqual([50, 50, 605_200, 605_250]);
   });
 
-  it('does not stand still where every tick is late', async () => {
+  it('advances even if every tick is late', async () => {
     const { tick } = setUp();
     const seen: number[] = [];
     for (let i = 0; i < 5; i++) seen.push(await tick(150));
     expect(seen).toEqual([0, 0, 150, 300, 450]);
   });
 
-  it('knows of earlier ticks, and nothing of those before it began', async () => {
+  it('remembers earlier ticks', async () => {
     const { pulse, tick } = setUp();
     await tick(50);
     await tick(50);

@@ -1,11 +1,11 @@
-/** A node's disk is full, and those of the others are not. */
+/** Tests a host whose disk is full while its peers have space. */
 import { describe, expect, it } from 'vitest';
 import { GROUP, World } from './world.js';
 
 const OTHER = 8;
 
-describe('F36 F37 a leader whose disk is full', () => {
-  it('gives way also where another group has filled it, and nothing of its own waits', async () => {
+describe('a leader whose disk is full', () => {
+  it('steps down even if another group filled the disk', async () => {
     const world = await World.ready('two groups, one full disk');
     const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
     await world.run(Promise.all(members.map(({ id }, i) => world.nodes[i]!.host.create(OTHER, id, members, id === 1))));
@@ -33,7 +33,7 @@ describe('F36 F37 a leader whose disk is full', () => {
   });
 });
 
-/** Two groups, the other one led by n1, which goes on writing from now on. */
+/** Adds a second group, led by n1, that writes continuously. */
 async function besideABusyGroup(world: World): Promise<void> {
   const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
   await world.run(Promise.all(members.map(({ id }, i) => world.nodes[i]!.host.create(OTHER, id, members, id === 1))));
@@ -48,15 +48,15 @@ async function besideABusyGroup(world: World): Promise<void> {
   propose();
 }
 
-describe('F36 a node whose disk is short of room for what it has', () => {
-  it.each([{ room: 'little' }, { room: 'none' }])(
-    'removes a replica that is to go, though other groups wait for room: $room',
-    async ({ room }) => {
-      const world = await World.ready(`removed ${room}`);
+describe('a node that is out of disk space', () => {
+  it.each([{ space: 'little' }, { space: 'none' }])(
+    'removes a replica while other groups are blocked: $space',
+    async ({ space }) => {
+      const world = await World.ready(`removed ${space}`);
       await besideABusyGroup(world);
       const n2 = world.nodes[1]!;
       const isThere = () => n2.engines.names().some((name) => name.startsWith(`g${GROUP}-`));
-      if (room === 'little') n2.disk.lowOnSpaceWhile(isThere);
+      if (space === 'little') n2.disk.lowOnSpaceWhile(isThere);
       else n2.disk.limitTo(n2.disk.usedBytes());
       await world.until(() => n2.life!.log.full);
       const removed = n2.host.remove(GROUP);
@@ -68,7 +68,7 @@ describe('F36 a node whose disk is short of room for what it has', () => {
     },
   );
 
-  it('removes a replica that is to go, though the log finds only by that how full its disk is', async () => {
+  it('removes a replica if the removal is the first blocked write', async () => {
     const world = await World.ready('removed first');
     const n2 = world.nodes[1]!;
     const isThere = () => n2.engines.names().some((name) => name.startsWith(`g${GROUP}-`));
@@ -82,14 +82,14 @@ describe('F36 a node whose disk is short of room for what it has', () => {
     await world.end();
   });
 
-  it('stops, though the log finds only then how full its disk is, and a replica is being made', async () => {
+  it('shuts down if the disk fills while a replica is being created', async () => {
     const world = await World.ready('made last');
     const n1 = world.nodes[0]!;
     n1.life!.log.setSyncLatency(500, 500);
     n1.propose('a=1');
     await world.scheduler.runFor(50);
     n1.disk.limitTo(n1.disk.usedBytes());
-    // Too much to wait for the write before it.
+    // Large enough to bypass batching.
     n1.propose(`b=${'x'.repeat(300_000)}`);
     const made = n1.host.join(OTHER, 9).catch((error: Error) => error.message);
     await world.scheduler.runFor(5);
@@ -98,7 +98,7 @@ describe('F36 a node whose disk is short of room for what it has', () => {
     expect(await made).toContain('closed');
   });
 
-  it('lets go of the old one once the new one is there, though other groups wait for room', async () => {
+  it('deletes the old engine after a snapshot while other groups are blocked', async () => {
     const world = await World.ready('two states', { snapshotLogBytes: 20_000 });
     await besideABusyGroup(world);
     const n2 = world.nodes[1]!;

@@ -1,6 +1,6 @@
 /**
- * What is known of one group from outside: who is to be a member, as a controller would keep it, and what its replicas and
- * clients have said. Whatever they say later must agree with that.
+ * A model of one group: its intended members and the history that replicas and clients have observed. Reports any
+ * observation that contradicts an earlier one.
  */
 import type { GroupId, Replica, ReplicaId } from '../../../src/raft/index.js';
 import type { MemberChange, ShardMember } from '../../../src/shardctrl/index.js';
@@ -12,16 +12,16 @@ export class GroupBook {
   readonly id: GroupId;
   readonly #fail: (what: string) => void;
   members: readonly ShardMember[];
-  /** `members` are still those that the group was made with. */
+  /** True while `members` are the initial members. */
   asFounded = true;
   change: Change | null = null;
   retired = false;
-  /** As the first replica that applied it had it, by index. */
+  /** Commands by index, as first applied by any replica. */
   readonly #applied = new Map<number, { readonly text: string; readonly chain: number }>();
   readonly #indexOf = new Map<string, number>();
   readonly #rejected = new Set<string>();
   readonly #leaders = new Map<number, ReplicaId>();
-  /** The highest index that a client was told of. */
+  /** The highest index acknowledged to a client. */
   acknowledged = 0;
 
   constructor(id: GroupId, members: readonly ShardMember[], fail: (what: string) => void) {
@@ -30,7 +30,7 @@ export class GroupBook {
     this.#fail = (what) => fail(`group ${id}: ${what.replaceAll(/x{9,}/g, 'x…')}`);
   }
 
-  /** Those that have, or are to have, a replica. */
+  /** The members that should host a replica. */
   get hosting(): readonly ShardMember[] {
     if (this.retired) return [];
     const joining = this.change?.abandoned ?? this.change?.target ?? [];

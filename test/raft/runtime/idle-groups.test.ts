@@ -1,7 +1,4 @@
-/**
- * What idle groups cost, counted and not timed: in a process that other test files have used, the same work has taken four times the CPU.
- * The share of a core that real nodes take is held to its limit by `npm run bench:idle`.
- */
+/** Counts the work done by idle groups. CPU time is too noisy to assert here; the idle benchmark measures it. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { World } from './world.js';
 
@@ -10,15 +7,15 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
 const SECONDS = 10;
 const MESSAGE_BYTES_MAX = 80;
 
-/** All three nodes together, for each heartbeat's time. */
+/** Totals of all three nodes per heartbeat interval. */
 interface IdleWork {
-  /** Timers, turns and arrivals: whatever wakes a process. */
+  /** Process wakeups: timers, turns and frame arrivals. */
   readonly events: number;
   readonly frames: number;
   readonly bytes: number;
-  /** Of replicas through their Ready loops. */
+  /** Replica turns. */
   readonly passes: number;
-  /** Appends to the log, and whatever is asked of an engine. */
+  /** Log appends and engine operations. */
   readonly diskOperations: number;
 }
 
@@ -58,17 +55,17 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-describe('F46 a hundred idle groups on three nodes', () => {
-  it('share their frames and timers, touch no disk, and do nothing but a round of heartbeats', async () => {
+describe('a hundred idle groups on three nodes', () => {
+  it('share frames and timers and do no disk I/O', async () => {
     const { events, frames, bytes, passes, diskOperations } = await idleWork();
     expect(diskOperations).toBe(0);
-    // To each of two peers from each of three nodes, whenever its leaders were elected: one frame of heartbeats, one of answers.
+    // Three nodes with two peers each: one frame of heartbeats and one of responses.
     expect(frames).toBeLessThanOrEqual(2 * 3 * 2);
     // Each of the six ticks, and each frame that arrives, is followed by one turn at most.
     expect(events).toBeLessThanOrEqual(2 * (6 + frames));
-    // Of each group two heartbeats and two answers.
+    // Two heartbeats and two responses per group.
     expect(bytes).toBeLessThanOrEqual(GROUPS.length * 4 * MESSAGE_BYTES_MAX);
-    // The leader's for sending, and each follower's for answering.
+    // One turn on the leader and one on each follower.
     expect(passes).toBeLessThanOrEqual(GROUPS.length * (1 + 2));
   });
 });

@@ -1,4 +1,4 @@
-/** Replicas that join a group that is at work: blank, as learners, filled by a snapshot. */
+/** Tests adding and removing replicas in a running group. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
 import { slowLink } from '../../support/slow-link.js';
@@ -9,7 +9,7 @@ const MIB = 1024 * 1024;
 const NEWCOMER = 40;
 const WRITES = Array.from({ length: 20 }, (_, i) => `k${i}=${i}`);
 
-/** Three at work, n4 up without a replica. */
+/** A group on three nodes, plus n4 without a replica. */
 async function withFourth(
   seed: string,
 ): Promise<{ world: World; n4: WorldNode; change: (...steps: ConfChangeStep[]) => void }> {
@@ -32,7 +32,7 @@ const asLearner: ConfChangeStep = { op: 'add_learner', member: { id: NEWCOMER, n
 const asVoter: ConfChangeStep = { op: 'add_voter', member: { id: NEWCOMER, node: 'n4' } };
 
 describe('a replica that joins', () => {
-  it('knows nothing, and asks nobody for a vote, until its leader sends it the state', async () => {
+  it('stays passive until it receives a snapshot', async () => {
     const { world, n4, change } = await withFourth('joins');
     await world.run(n4.host.join(GROUP, NEWCOMER));
     await world.scheduler.runFor(5_000);
@@ -43,7 +43,7 @@ describe('a replica that joins', () => {
       () => n4.replica.conf.voters.length === 3 && n4.replica.applied === world.leader!.replica.applied,
     );
     expect(n4.chain.chain).toBe(chainOf(WRITES));
-    // As soon as it has what was committed some heartbeats ago (F22).
+    // Promotion requires the learner to have caught up.
     await world.scheduler.runFor(500);
     change(asVoter);
     await world.until(() => n4.replica.status().role === 'follower');
@@ -52,7 +52,7 @@ describe('a replica that joins', () => {
     await world.end();
   });
 
-  it('is the same one after a power cut, before and after it was filled', async () => {
+  it('keeps its id across power losses before and after the snapshot', async () => {
     const { world, n4, change } = await withFourth('joins and falls');
     await world.run(n4.host.join(GROUP, NEWCOMER));
     n4.crash();
@@ -68,7 +68,7 @@ describe('a replica that joins', () => {
     await world.end();
   });
 
-  it('may come before its engine was ever written, and be filled into another one', async () => {
+  it('recovers from a crash before its engine was created', async () => {
     const { world, n4, change } = await withFourth('joins without an engine');
     const { log } = n4.life!;
     const append = log.append.bind(log);
@@ -86,7 +86,7 @@ describe('a replica that joins', () => {
     await world.end();
   });
 
-  it('is not sent a state that does not know it yet', async () => {
+  it('is not sent a snapshot that predates its membership', async () => {
     const { world, n4, change } = await withFourth('joins a slow engine');
     const [n1] = world.nodes as [WorldNode];
     await world.run(n4.host.join(GROUP, NEWCOMER));
@@ -101,7 +101,7 @@ describe('a replica that joins', () => {
 });
 
 describe('a learner', () => {
-  it.each([60, 100, 150])('becomes a voter although writes go on and its disk takes %i ms for each', async (syncMs) => {
+  it.each([60, 100, 150])('is promoted under load with a sync latency of %i ms', async (syncMs) => {
     const { world, n4, change } = await withFourth('slow learner');
     const { replica } = world.leader!;
     n4.life!.log.setSyncLatency(syncMs, syncMs);
@@ -115,7 +115,7 @@ describe('a learner', () => {
     await world.scheduler.runFor(3_000);
     const promoted = (): boolean =>
       replica.proposeConfChange({ steps: [asVoter], transition: 'auto' }, replica.confIndex).ok;
-    // As the driver of members does.
+    // Retry, as the controller does.
     for (let tries = 1; !promoted(); tries++) {
       expect(tries).toBeLessThan(20);
       await world.scheduler.runFor(97);
@@ -124,20 +124,20 @@ describe('a learner', () => {
   });
 });
 
-describe('a change of members', () => {
-  it('has settled when a majority holds an entry that came after the news of it, and not before (F18)', async () => {
+describe('a membership change', () => {
+  it('settles only once a majority durably knows that it committed', async () => {
     const { world, change } = await withFourth('settles');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode, WorldNode];
     const { replica } = n1;
     expect([replica.confSettled, n2.replica.confSettled]).toEqual([true, false]);
     change({ op: 'remove', id: 3 });
-    // What is on its way may be of somebody who has given it up.
+    // A pending change is not settled.
     expect(replica.confSettled).toBe(false);
     await world.until(() => replica.conf.voters.length === 2);
     expect(replica.confSettled).toBe(false);
     await world.until(() => replica.confSettled);
     expect(replica.commit).toBeGreaterThan(replica.confIndex);
-    // Whatever becomes of the leader, and of what n2 had not synced.
+    // n2 must recover the change from its own disk.
     n2.crash();
     n1.crash();
     n3.crash();
@@ -148,7 +148,7 @@ describe('a change of members', () => {
 });
 
 describe('a leader that is removed', () => {
-  it('has an heir that knows of it and needs no vote of the one who goes', async () => {
+  it('hands over to a successor that does not need its vote', async () => {
     const world = await World.ready('removed leader', {}, 2);
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];
     const { replica } = n1;
@@ -159,7 +159,7 @@ describe('a leader that is removed', () => {
     expect(change).toMatchObject({ ok: true });
     await world.until(() => replica.commit === replica.lastIndex);
     n1.life!.log.setSyncLatency(5_000, 5_000);
-    // What n1 says now waits, and all that waits goes in the order of the queue.
+    // Fill the link, so that the send queue determines the order of n1's messages.
     slowLink(n1.life!.transport, n1.life!.clock, MIB);
     n1.life!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
     const fromMs = world.scheduler.nowMs;
@@ -169,8 +169,8 @@ describe('a leader that is removed', () => {
   });
 });
 
-describe('an order to change the members', () => {
-  it('has no effect once the members have changed since it was found due', async () => {
+describe('a delayed membership change', () => {
+  it('is rejected if the configuration has changed since', async () => {
     const { world, change } = await withFourth('late orders');
     const { replica } = world.nodes[0]!;
     const seenAt = replica.confIndex;
@@ -181,5 +181,48 @@ describe('an order to change the members', () => {
     const late = replica.proposeConfChange({ steps: [asLearner], transition: 'auto' }, seenAt);
     expect(late).toMatchObject({ ok: false, reason: 'outdated' });
     await world.end();
+  });
+});
+
+const member = { id: 40, node: 'n3' };
+
+describe('a group that has grown from two to three', () => {
+  it.each([
+    ['b', 'the old leader', 0],
+    ['f', 'the old leader', 0],
+    ['b', 'its old follower', 1],
+    ['c', 'its old follower', 1],
+    ['f', 'its old follower', 1],
+  ])('elects a leader after a full power loss (seed %s) without %s', async (seed, _who, lost) => {
+    const world = new World(`grown ${seed}`, {}, 3);
+    for (const node of world.nodes) await world.run(node.start());
+    const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
+    const members = [n1, n2].map((node, i) => ({ id: i + 1, node: node.id }));
+    await world.run(Promise.all([n1, n2].map((node, i) => node.host.create(GROUP, i + 1, members, i === 0))));
+    await world.until(() => n1.replica.isReadyLeader);
+    await world.put(['a=1', 'b=2']);
+    const change = (...steps: ConfChangeStep[]): void => {
+      const { replica } = n1;
+      expect(replica.proposeConfChange({ steps, transition: 'auto' }, replica.confIndex)).toMatchObject({ ok: true });
+    };
+    await world.run(n3.host.join(GROUP, member.id));
+    change({ op: 'add_learner', member });
+    await world.until(() => n3.replica.conf.voters.length === 2);
+    await world.scheduler.runFor(1_000);
+    change({ op: 'add_voter', member });
+    await world.until(() => n1.replica.conf.voters.length === 3);
+    // The controller considers the change complete at this point.
+    await world.until(() => n1.replica.confSettled);
+    await world.until(() => world.nodes.every((node) => node.replica.conf.voters.length === 3));
+    await world.scheduler.runFor(10_000);
+    for (const node of world.nodes) node.crash();
+    const back = world.nodes.filter((_, i) => i !== lost);
+    for (const node of back) await world.run(node.start());
+    await world.scheduler.runFor(60_000);
+    const seen = back.map((node) => {
+      const { role, conf, commit, lastIndex } = node.replica.status();
+      return { role, voters: conf.voters.map(({ id }) => id), commit, lastIndex };
+    });
+    expect(world.leader, JSON.stringify(seen)).not.toBeNull();
   });
 });

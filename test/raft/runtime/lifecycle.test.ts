@@ -1,11 +1,11 @@
-/** Groups that come and go, hosts that close, disks and engines that are full or slow. */
+/** Tests creating and removing groups, closing a host, and failing or slow engines. */
 import { describe, expect, it } from 'vitest';
 import { GROUP, World, type WorldNode } from './world.js';
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
 
 describe('create and remove', () => {
-  it('leave nothing of a removed group, neither now nor after a restart', async () => {
+  it('delete a group permanently', async () => {
     const world = await World.ready('remove');
     await world.put(['a=1']);
     for (const node of world.nodes) await world.run(node.host.remove(GROUP));
@@ -22,7 +22,7 @@ describe('create and remove', () => {
     await world.end();
   });
 
-  it('of the same group at once make one replica, or none', async () => {
+  it('are safe to call concurrently for one group', async () => {
     const world = new World('races');
     const n1 = world.nodes[0]!;
     await world.run(n1.start());
@@ -36,7 +36,7 @@ describe('create and remove', () => {
     await world.end();
   });
 
-  it('leave one engine at most where a replica can`t be opened for a while, however often that is tried', async () => {
+  it('do not accumulate engines across failed attempts', async () => {
     const world = new World('no handles');
     const n1 = world.nodes[0]!;
     await world.run(n1.start());
@@ -55,7 +55,7 @@ describe('create and remove', () => {
     await world.end();
   });
 
-  it('may be cut short by close at any step, and the node starts anew', async () => {
+  it('can be interrupted by close at any step', async () => {
     for (let step = 0; step < 30; step++) {
       const world = new World(`cut ${step}`);
       const n1 = world.nodes[0]!;
@@ -74,7 +74,7 @@ describe('create and remove', () => {
 });
 
 describe('close', () => {
-  it('answers everybody and leaves nothing open, whatever is in flight', async () => {
+  it('completes all waiters and closes all engines at any step', async () => {
     for (let step = 0; step < 40; step++) {
       const world = await World.ready(`close ${step}`, { snapshotLogBytes: 500 });
       const pending = world.nodes.flatMap((node) =>
@@ -95,7 +95,7 @@ describe('close', () => {
     }
   });
 
-  it('F36 does not wait for space on a full disk', async () => {
+  it('does not wait for space on a full disk', async () => {
     const world = await World.ready('full');
     const n1 = world.nodes[0]!;
     n1.disk.limitTo(n1.disk.usedBytes());
@@ -105,7 +105,7 @@ describe('close', () => {
     expect(pending.every(({ outcome }) => outcome?.kind === 'unknown' || outcome?.kind === 'rejected')).toBe(true);
   });
 
-  it('lets those go who wait for the engine, also those who come later', async () => {
+  it('resolves pending and later calls to settled', async () => {
     const world = await World.ready('settled');
     const n1 = world.nodes[0]!;
     const replica = n1.replica;
@@ -121,10 +121,10 @@ describe('close', () => {
 
 describe('an engine that fails or is slow', () => {
   const FAT = 'x'.repeat(100_000);
-  /** More than the applied state lets wait in memory. */
+  /** Enough to saturate the write buffer. */
   const MANY = 400;
 
-  it('F33 stops the node when a write fails', async () => {
+  it('stops the node when a write fails', async () => {
     const world = await World.ready('write fails');
     const n2 = world.nodes[1]!;
     n2.engines.failWrites((await n2.engines.list())[0]!, new Error('EIO: i/o error'));
@@ -133,7 +133,7 @@ describe('an engine that fails or is slow', () => {
     expect(n2.fatals.map((error) => error.message)).toEqual(['EIO: i/o error']);
   });
 
-  it('F42 makes a leader refuse proposals, and take them again when it is back', async () => {
+  it('makes a leader reject proposals until it recovers', async () => {
     const world = await World.ready('slow leader', { maxUncommittedBytes: 500_000 });
     const n1 = world.nodes[0]!;
     const name = (await n1.engines.list())[0]!;
@@ -154,7 +154,7 @@ describe('an engine that fails or is slow', () => {
     await world.end();
   });
 
-  it('F42 slows the leader down when it is a majority`s, and nobody loses anything', async () => {
+  it('on a majority throttles the leader without losing writes', async () => {
     const world = await World.ready('slow followers', { maxUncommittedBytes: 500_000 });
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     const slow = [n2, n3];

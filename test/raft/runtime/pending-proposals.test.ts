@@ -1,9 +1,10 @@
+/** Tests how committed entries complete waiting proposals. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { index, term } from '../../../src/raft/core/index.js';
 import { PendingProposals } from '../../../src/raft/runtime/apply/pending-proposals.js';
 
-/** Who waits, and what each was told. */
+/** Creates waiters and records their outcomes. */
 class Waiters {
   readonly told = new Map<number, string[]>();
   #next = 0;
@@ -24,8 +25,8 @@ class Waiters {
   }
 }
 
-describe('proposals that wait', () => {
-  it('are answered by the entry at their index, in any order of turns', () => {
+describe('PendingProposals', () => {
+  it('completes a proposal with the entry at its index', () => {
     const waiters = new Waiters();
     const pending = new PendingProposals();
     for (let at = 5; at < 8; at++) pending.add(index(at), term(2), waiters.make());
@@ -34,7 +35,7 @@ describe('proposals that wait', () => {
     expect(pending.size).toBe(0);
   });
 
-  it('are superseded by an entry of a later term, wherever it stands (state machine safety)', () => {
+  it('supersedes proposals once a later term commits', () => {
     const waiters = new Waiters();
     const pending = new PendingProposals();
     for (let at = 5; at < 8; at++) pending.add(index(at), term(2), waiters.make());
@@ -44,7 +45,7 @@ describe('proposals that wait', () => {
     expect(pending.size).toBe(0);
   });
 
-  it('of a leadership that was lost and won again are told apart, though they wait for the same index', () => {
+  it('distinguishes proposals of different terms at the same index', () => {
     const waiters = new Waiters();
     const pending = new PendingProposals();
     for (let at = 5; at < 8; at++) pending.add(index(at), term(2), waiters.make());
@@ -54,7 +55,7 @@ describe('proposals that wait', () => {
     expect(waiters.answers).toEqual(['superseded', 'superseded', 'superseded', 'applied new']);
   });
 
-  it('below a snapshot are told that nobody knows', () => {
+  it('reports an unknown outcome for proposals skipped by a snapshot', () => {
     const waiters = new Waiters();
     const pending = new PendingProposals();
     for (let at = 5; at < 8; at++) pending.add(index(at), term(2), waiters.make());
@@ -63,7 +64,7 @@ describe('proposals that wait', () => {
     expect(waiters.answers).toEqual(['unknown', 'unknown', 'applied r7']);
   });
 
-  it('are each told exactly one thing, however many come and go', () => {
+  it('completes each proposal exactly once', () => {
     const step = fc.oneof(
       {
         weight: 5,
@@ -82,7 +83,7 @@ describe('proposals that wait', () => {
       fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (steps) => {
         const waiters = new Waiters();
         const pending = new PendingProposals();
-        /** The log as this replica has it: the terms of its entries; the commit index; who proposed what. */
+        /** The term of each log entry. */
         const log: number[] = [0];
         const mine: { name: number; index: number; term: number }[] = [];
         let [commit, now] = [0, 1];
@@ -97,7 +98,7 @@ describe('proposals that wait', () => {
             pending.committed(index(commit), term(log[commit]!), commit);
           }
           if (kind === 'depose') {
-            // Another leads meanwhile and overwrites some of what is not committed with entries of its own.
+            // Another leader overwrites some uncommitted entries.
             log.length = Math.max(commit + 1, log.length - count);
             log.push(now + 1);
             now += 2;

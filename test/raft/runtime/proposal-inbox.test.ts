@@ -1,10 +1,11 @@
+/** Tests proposal batching and lingering. */
 import { describe, expect, it } from 'vitest';
 import { ProposalInbox } from '../../../src/raft/runtime/proposal-inbox.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const WAITER = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
-/** A leader that takes proposals as `Replica` does: when one comes and when the inbox asks for it. */
+/** Drives an inbox as `Replica` does: on each proposal and each wakeup. */
 class Leader {
   readonly scheduler = new SimScheduler();
   readonly inbox = new ProposalInbox(new SimClock(this.scheduler), () => this.pass());
@@ -35,13 +36,13 @@ class Leader {
     this.unanswered = 0;
   }
 
-  /** The append in flight ends, and all who wait have their answers. */
+  /** Completes the append in flight and all pending proposals. */
   done(): void {
     this.durable();
     this.answer();
   }
 
-  /** A crowd of `count` that has come once and been answered. */
+  /** A leader that has served one batch of `count` concurrent clients. */
   static async after(count: number): Promise<Leader> {
     const leader = new Leader();
     leader.propose(count);
@@ -50,8 +51,8 @@ class Leader {
   }
 }
 
-describe('proposals on their way to the core', () => {
-  it('go at once where there are few, and while an append is in flight become the next one', () => {
+describe('ProposalInbox', () => {
+  it('batches only behind an append in flight at low concurrency', () => {
     const leader = new Leader();
     leader.propose(1);
     leader.propose(2);
@@ -61,7 +62,7 @@ describe('proposals on their way to the core', () => {
     expect(leader.appends).toEqual([1, 3]);
   });
 
-  it('gather until as many are back as there were at once, however their appends had divided them', () => {
+  it('lingers until the batch matches recent concurrency', () => {
     const leader = new Leader();
     leader.propose(5);
     leader.propose(27);
@@ -73,7 +74,7 @@ describe('proposals on their way to the core', () => {
     expect(leader.appends).toEqual([5, 32]);
   });
 
-  it('wait for company two milliseconds at most, and only while nothing is in flight', async () => {
+  it('lingers for at most 2 ms after the previous append', async () => {
     const leader = await Leader.after(32);
     leader.propose(20);
     await leader.scheduler.runFor(1.9);
@@ -92,11 +93,11 @@ describe('proposals on their way to the core', () => {
     expect(slow.appends).toEqual([32, 32, 32]);
   });
 
-  it('wait ever more rarely for a crowd that does not come', async () => {
+  it('backs off when lingering keeps timing out', async () => {
     const leader = await Leader.after(32);
     let waits = 0;
     for (let i = 0; i < 2_000; i++) {
-      // Now eight at once, now seven: the eighth is somebody else.
+      // Alternate between eight and seven clients.
       const before = leader.appends.length;
       leader.propose(8 - (i % 2));
       if (leader.appends.length === before) waits++;
@@ -107,7 +108,7 @@ describe('proposals on their way to the core', () => {
     expect(waits).toBeLessThan(50);
   });
 
-  it('do not wait once they are many bytes', async () => {
+  it('releases a large batch immediately', async () => {
     const leader = await Leader.after(32);
     leader.propose(1, 255 * 1024);
     expect(leader.appends).toEqual([32]);
@@ -115,7 +116,7 @@ describe('proposals on their way to the core', () => {
     expect(leader.appends).toEqual([32, 2]);
   });
 
-  it('leave nothing behind when they are rejected: no timer, no bytes', async () => {
+  it('cancels its timer when drained', async () => {
     const leader = await Leader.after(32);
     leader.propose(20);
     expect(leader.inbox.drain()).toHaveLength(20);

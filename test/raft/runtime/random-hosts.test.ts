@@ -1,14 +1,15 @@
+/** Runs replica hosts under random faults and membership changes. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RandomHosts } from './random-hosts.js';
 
 const STEPS = 200;
-/** Another seed says nothing about the one that failed. */
+/** Shrinking a seed is meaningless, so stop at the first failure. */
 const RUNS = { seed: 20261223, numRuns: 80, endOnFailure: true };
 const seeds = fc.integer({ min: 1, max: 2 ** 31 - 1 });
 
-describe('replica hosts whose processes, disks and lines fail while groups are made, changed and removed', () => {
-  it('lose nothing, contradict nobody, and in calm have all groups at work and nothing left of those that are gone (F1, F7, F8, F18, F31, F32, F36, F45)', async () => {
+describe('replica hosts under random faults', () => {
+  it('stay consistent, recover and clean up removed groups', async () => {
     const sums = new Map<string, number>();
     const run = async (seed: number): Promise<void> => {
       const hosts = new RandomHosts(seed);

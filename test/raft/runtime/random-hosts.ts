@@ -1,7 +1,6 @@
 /**
- * Production's replica hosts with a few groups, and everything that befalls them: a seed decides what, and when. Between the
- * cores alone (core/random-cluster.ts) and the whole system (test/sim): here logs, engines, snapshots and their crashes are
- * production's, the controller is a few lines, and a run takes a fraction of a second.
+ * A seeded simulation of real replica hosts with random faults and a minimal controller. It covers more than bare cores
+ * (core/random-cluster.ts) and runs much faster than the full simulator (test/sim).
  */
 import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.js';
 import { LogClosedError, LogFullError } from '../../../src/raft/log/index.js';
@@ -17,7 +16,7 @@ import { World, type WorldNode } from './world.js';
 
 const NODES = 5;
 const GROUPS = 3;
-/** So long after the last fault everything must be as it should. A stream to who is no member any more ends after 15 s of silence. */
+/** Time allowed for recovery. Must exceed the 15 s timeout of a snapshot sent to a removed member. */
 const CALM_MS = 25_000;
 const FAR = Number.POSITIVE_INFINITY;
 
@@ -30,7 +29,7 @@ const tinyLogs = (random: SimRandom): Partial<RaftSettings> => ({
   rowCacheBytes: random.pick([0, 1_000]),
 });
 
-/** Tells the book of its group what it applies. */
+/** Reports applied commands to the group's model. */
 class WatchedMachine extends ChainMachine {
   readonly #book: GroupBook;
 
@@ -46,7 +45,7 @@ class WatchedMachine extends ChainMachine {
   }
 }
 
-/** What may happen, and how often in proportion to the others. */
+/** A random action and its relative weight. */
 type Deed = readonly [weight: number, run: () => void];
 
 export class RandomHosts {
@@ -81,7 +80,7 @@ export class RandomHosts {
     this.#deeds = this.#drawDeeds();
   }
 
-  /** Each run has most kinds of trouble, not all: some hide others. */
+  /** Each run enables a random subset of faults, because some mask others. */
   #drawDeeds(): readonly (() => void)[] {
     const { network } = this.world;
     const random = this.#random;
@@ -116,7 +115,7 @@ export class RandomHosts {
     return deeds.flatMap(([weight, run]) => Array.from({ length: weight }, () => run));
   }
 
-  // ------------------------------------------------------------------------------------------------------------- steps
+  // ---- Steps
 
   async step(): Promise<void> {
     const random = this.#random;
@@ -138,7 +137,7 @@ export class RandomHosts {
         if (event.startsWith('error') && !event.includes('damaged')) this.#fail(`${node.id}: ${event}`);
         if (event.includes('restored from a snapshot')) this.counts.snapshots++;
       }
-      // What waits for room on a full disk is let go when the log is closed.
+      // Writes blocked by a full disk are rejected when the log closes.
       const ended = node.fatals.find((error) => !(error instanceof LogClosedError));
       if (ended !== undefined) this.#fail(`${node.id} ended: ${ended.stack}`);
     }
@@ -147,7 +146,7 @@ export class RandomHosts {
         const replica = host.get(book.id);
         if (replica !== undefined) book.checkLeader(replica);
         const damaged = host.damaged(book.id);
-        // What is to go from a full disk may have lost its state before its log forgets it.
+        // A removal on a full disk may delete the engine before the log records it.
         if (
           damaged !== undefined &&
           book.hosting.some(({ node, replica }) => node === id && host.matchesReplica(book.id, replica))
@@ -166,7 +165,7 @@ export class RandomHosts {
     });
   }
 
-  // -------------------------------------------------------------------------------------------------- what clients do
+  // ---- Clients
 
   #replicaOf(book: GroupBook): { node: WorldNode; replica: Replica } | null {
     const hosts = this.world.running.flatMap((node) => {
@@ -193,7 +192,7 @@ export class RandomHosts {
     const text = `k${this.#random.int(0, 9)}=${++this.#nextText}${'x'.repeat(size)}`;
     let answers = 0;
     const answered = (): void => {
-      if (++answers > 1) this.#fail(`a second answer to ${text}`);
+      if (++answers > 1) this.#fail(`duplicate outcome for ${text}`);
     };
     replica.propose(Buffer.from(text), {
       applied: (result, index) => {
@@ -229,7 +228,7 @@ export class RandomHosts {
     });
   }
 
-  // ------------------------------------------------------------------------------------------------------------ trouble
+  // ---- Faults
 
   #start(node: WorldNode): void {
     if (node.life !== null) return;
@@ -243,7 +242,7 @@ export class RandomHosts {
     const started = node.start();
     const { life } = node;
     started.catch((error: Error) => {
-      // It has died over its log, or finds no room for it, and is started again later.
+      // The node crashed or ran out of space while opening its log. It is restarted later.
       const passing = error instanceof ProcessGone || error instanceof LogFullError;
       if (node.life === life && !passing) this.#fail(`${node.id}: ${error.stack}`);
     });
@@ -256,18 +255,18 @@ export class RandomHosts {
     this.counts.crashes++;
   }
 
-  /** In order, as far as it gets. */
+  /** Starts a graceful shutdown. */
   #stop(node: WorldNode): void {
     if (node.life?.host != null) this.#unlessGone(node, node.stop());
   }
 
-  /** Amid what it does. */
+  /** Schedules a crash in the middle of a later operation. */
   #crashSoon(node: WorldNode): void {
     const random = this.#random;
     const kind = random.pick(['kill', 'power-cut'] as const);
     const die = (): void => {
       if (node.life !== null) this.#crash(node, kind);
-      // It has not even opened its log.
+      // The log is not open yet.
       else if (kind === 'kill') node.disk.kill();
       else node.disk.crash();
     };
@@ -320,7 +319,7 @@ export class RandomHosts {
     this.#replicaOf(this.#pickBook())?.replica.transferLeader(this.#random.pick(this.world.nodes).id);
   }
 
-  // ---------------------------------------------------------------------------------------------- what a controller does
+  // ---- Controller
 
   #newMembers(nodes: readonly WorldNode[]): readonly ShardMember[] {
     return nodes.map(({ id }) => ({ node: id, replica: this.#nextReplica++ }));
@@ -337,7 +336,7 @@ export class RandomHosts {
     this.counts.removed++;
   }
 
-  /** Some come, some go, or both at once. */
+  /** Adds and removes random members. */
   #change(): void {
     const book = this.#pickBook();
     if (book.change !== null) return;
@@ -357,7 +356,7 @@ export class RandomHosts {
     book.change = { before: change.before, target: change.before, abandoned: change.target };
   }
 
-  /** Nodes and groups do what is due, if they get round to it. */
+  /** Runs each pending reconciliation step with the given probability. */
   #govern(eagerness: number): void {
     for (const book of this.books) {
       for (const node of this.world.running) if (this.#random.chance(eagerness)) this.#keep(node, book);
@@ -365,7 +364,7 @@ export class RandomHosts {
     }
   }
 
-  /** As a node keeps its replicas in step with the map. */
+  /** Creates or removes a node's replica to match the intended members. */
   #keep(node: WorldNode, { id, hosting, members, asFounded }: GroupBook): void {
     const { host } = node;
     const own = hosting.find((member) => member.node === node.id);
@@ -379,7 +378,7 @@ export class RandomHosts {
     }
   }
 
-  /** The next step of a change, once a quorum has confirmed who leads. */
+  /** Runs the next step of a membership change on a confirmed leader. */
   #drive(book: GroupBook): void {
     const { change } = book;
     if (change === null || book.retired) return;
@@ -405,9 +404,9 @@ export class RandomHosts {
     if (book.change === null) this.counts.changes++;
   }
 
-  // --------------------------------------------------------------------------------------------------------------- calm
+  // ---- Recovery
 
-  /** No more faults: in time everything is as it should be. Returns how long that took. */
+  /** Stops all faults and waits for convergence. Returns the time it took. */
   async calm(): Promise<number> {
     const { world } = this;
     this.#calm = true;
@@ -422,7 +421,7 @@ export class RandomHosts {
     const fromMs = world.scheduler.nowMs;
     const written = new Map<GroupBook, boolean>();
     while (!this.#settled(written)) {
-      if (world.scheduler.nowMs > fromMs + CALM_MS) throw new Error(`not settled in calm:\n${this.describe()}`);
+      if (world.scheduler.nowMs > fromMs + CALM_MS) throw new Error(`did not converge:\n${this.describe()}`);
       for (const node of world.nodes) this.#start(node);
       this.#govern(1);
       await world.scheduler.runFor(100);
@@ -460,7 +459,7 @@ export class RandomHosts {
     return hashes.size === 1 && replicas.every((replica) => replica?.applied === leader.lastIndex);
   }
 
-  /** Logs and engines hold nothing of groups that are gone. */
+  /** Checks that removed groups left nothing in logs or engines. */
   async #end(): Promise<void> {
     const { world } = this;
     for (const node of world.nodes) {

@@ -1,11 +1,14 @@
-/** Linearizable reads through the ReadIndex barrier: on leaders, on followers, across everything that takes leaders away. */
+/** Tests linearizable reads on leaders and followers, across failures and leader changes. */
 import { describe, expect, it, vi } from 'vitest';
 import { World, type WorldNode } from './world.js';
+import { index } from '../../../src/raft/core/index.js';
+import { PendingReads } from '../../../src/raft/runtime/read/pending-reads.js';
+import { ReadBudget } from '../../../src/raft/runtime/read/read-budget.js';
 
 const register = (node: WorldNode, name: string) => node.read((machine) => machine.register(name));
 
 describe('a read', () => {
-  it('sees everything that was acknowledged before it was asked for, on every replica', async () => {
+  it('sees all previously acknowledged writes on every replica', async () => {
     const world = await World.ready('reads');
     for (let i = 0; i < 20; i++) {
       await world.put([`x=${i}`]);
@@ -16,7 +19,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('is served where an answer takes longer than several heartbeats', async () => {
+  it('succeeds when the round trip exceeds several heartbeats', async () => {
     const world = await World.ready('slow line', { heartbeatMs: 20, electionTimeoutMs: 2000 });
     await world.put(['x=1']);
     world.network.setFaults({ delayMinMs: 60, delayMaxMs: 70 });
@@ -25,7 +28,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('that finds its row unreadable ends the replica; it and all that were asked with it are rejected (F38)', async () => {
+  it('that throws stops the replica and is rejected with the rest of its batch', async () => {
     const world = await World.ready('unreadable');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
@@ -42,12 +45,12 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('that reports its row as damaged has its answer; all that were asked with it are rejected (F38)', async () => {
+  it('that reports corruption completes, and the rest of its batch is rejected', async () => {
     const world = await World.ready('reported');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
     const reporting = n1.read(() => {
-      n1.replica.reportReadError(new Error('not what was written'));
+      n1.replica.reportReadError(new Error('corrupt'));
       return 'reported';
     });
     const behind = [register(n1, 'x'), register(n1, 'x')];
@@ -57,7 +60,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('is asked again until it is answered, over a line that loses half of everything', async () => {
+  it('is retried under 50% packet loss', async () => {
     const world = await World.ready('loss');
     await world.put(['x=1']);
     world.network.setFaults({ loss: 0.5 });
@@ -66,7 +69,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('F10 is not served by a deposed leader, but by what it learns of its successor', async () => {
+  it('on a deposed leader waits for the new leader', async () => {
     const world = await World.ready('deposed');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     await world.put(['x=1']);
@@ -88,7 +91,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('F12 is not stale after a pause of the leader, wherever in its round the pause came', async () => {
+  it('is not stale after a leader pause at any step', async () => {
     for (let step = 0; step < 25; step++) {
       const world = await World.ready(`pause ${step}`);
       const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
@@ -109,7 +112,7 @@ describe('a read', () => {
     }
   });
 
-  it('never runs on a state below its index, also while a snapshot takes the state`s place', async () => {
+  it('is not stale while a snapshot is installed', async () => {
     const world = await World.ready('switch', { snapshotLogBytes: 5_000 });
     const n3 = world.nodes[2]!;
     await world.put(['x=0']);
@@ -137,13 +140,13 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('that takes several turns with others does not wait for an engine that is too slow for writes', async () => {
+  it('is not blocked by a saturated engine once its index is applied', async () => {
     const READ_MS = 5;
     const world = await World.ready('slow engine');
     const n1 = world.nodes[0]!;
     await world.put(['x=1']);
     n1.engineDelayMs = (operation) => (operation === 'write' ? 30_000 : 0.2);
-    // More than may wait for the engine: what is committed from now on is not applied for half a minute.
+    // Saturate the write buffer, so that nothing more is applied for 30 s.
     await world.put(Array.from({ length: 22 }, (_, i) => `k${i}=${'y'.repeat(800_000)}`));
     const clock = n1.life!.clock;
     const nowMs = clock.monotonicMs.bind(clock);
@@ -164,7 +167,7 @@ describe('a read', () => {
     await world.end();
   });
 
-  it('F42 is rejected where too many wait already, and all are answered when the replica stops', async () => {
+  it('is rejected if the queue is full or the replica stops', async () => {
     const world = await World.ready('many');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     world.network.split(['n1'], ['n2'], ['n3']);
@@ -178,4 +181,78 @@ describe('a read', () => {
     expect(n2.fatals.concat(n3.fatals)).toEqual([]);
     await world.end();
   });
+});
+
+it('spreads slow reads over several turns, in order', () => {
+  const ANSWER_MS = 3;
+  let nowMs = 0;
+  let turns = 0;
+  let scheduled = true;
+  const time = new ReadBudget({ monotonicMs: () => nowMs });
+  const reads = new PendingReads(time, () => {
+    scheduled = true;
+  });
+  const answered: number[] = [];
+  for (let i = 0; i < 600; i++) {
+    const ready = (): void => {
+      nowMs += ANSWER_MS;
+      answered.push(i);
+    };
+    reads.add({ ready, rejected: () => expect.fail('unexpected rejection') });
+  }
+  while (scheduled) {
+    scheduled = false;
+    turns++;
+    const beganMs = nowMs;
+    time.reset();
+    reads.requestIndex(() => true);
+    reads.onReadStates([{ context: 1, index: index(1) }]);
+    // The Ready loop calls this several times per turn.
+    reads.applied(index(1));
+    reads.applied(index(1));
+    expect(nowMs - beganMs).toBeLessThan(30);
+  }
+  expect(turns).toBeGreaterThan(50);
+  expect(answered).toEqual([...Array(600).keys()]);
+});
+
+it('shares the read budget fairly between groups', async () => {
+  const [GROUPS, READS, READ_MS] = [60, 10, 5];
+  const world = await World.ready('many groups');
+  const { host, life } = world.nodes[0]!;
+  const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
+  const groups = Array.from({ length: GROUPS }, (_, i) => 100 + i);
+  for (const [i, node] of world.nodes.entries()) {
+    await world.run(Promise.all(groups.map((group) => node.host.create(group, i + 1, members, i === 0))));
+  }
+  await world.until(() => groups.every((group) => host.get(group)!.isReadyLeader));
+
+  // Make each turn last as long as the reads it serves.
+  const { clock } = life!;
+  const nowMs = clock.monotonicMs.bind(clock);
+  let [turnMs, longestMs, idleFromMs] = [0, 0, 0];
+  clock.monotonicMs = () => nowMs() + turnMs;
+  clock.soon = (run) =>
+    void clock.after(Math.max(0, idleFromMs - nowMs()), () => {
+      if (nowMs() < idleFromMs) return clock.soon(run);
+      run();
+      idleFromMs = nowMs() + turnMs;
+      longestMs = Math.max(longestMs, turnMs);
+      turnMs = 0;
+    });
+  const read = (group: number, answered: () => void): void => {
+    const ready = (): void => {
+      turnMs += READ_MS;
+      answered();
+    };
+    host.get(group)!.read({ ready, rejected: () => expect.unreachable() });
+  };
+  // The first group is read continuously.
+  const [busiest, ...others] = groups as [number, ...number[]];
+  const askAgain = (): void => read(busiest, askAgain);
+  for (let i = 0; i < READS; i++) read(busiest, askAgain);
+  let waiting = others.length * READS;
+  for (const group of others) for (let i = 0; i < READS; i++) read(group, () => waiting--);
+  await world.until(() => waiting === 0, 2 * GROUPS * READS * READ_MS);
+  expect(longestMs).toBeLessThan(world.settings.heartbeatMs);
 });

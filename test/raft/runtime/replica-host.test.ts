@@ -1,4 +1,4 @@
-/** What a group of replicas does for those who use it: elect, apply in order, answer each waiter once. */
+/** Tests elections, replication and proposal outcomes on simulated replica hosts. */
 import { describe, expect, it } from 'vitest';
 import { chainOf } from './chain-machine.js';
 import { GROUP, SETTINGS, World } from './world.js';
@@ -7,7 +7,7 @@ const commands = (count: number, prefix = 'c'): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}=${i}`);
 
 describe('three replicas', () => {
-  it('elect the preferred leader, apply in the order of proposals everywhere, and hand out the results', async () => {
+  it('elect the preferred leader and apply proposals in order', async () => {
     const world = await World.ready('apply');
     const [n1] = world.nodes;
     expect(n1!.replica.isLeader).toBe(true);
@@ -22,30 +22,30 @@ describe('three replicas', () => {
     await world.end();
   });
 
-  it('write what is proposed while an append is in flight as one batch', async () => {
+  it('batch proposals made while an append is in flight', async () => {
     const world = await World.ready('batch');
     const leader = world.nodes[0]!;
     await world.put(['first=1']);
     await world.scheduler.runFor(100);
     leader.life!.log.setSyncLatency(10, 10);
-    const before = leader.appends.length;
+    const before = leader.appendSizes.length;
     const first = leader.propose('a=1');
     await world.scheduler.runFor(2);
     const rest = commands(50).map((text) => leader.propose(text));
     await world.until(() => rest.every(({ outcome }) => outcome?.kind === 'applied'));
     expect(first.outcome?.kind).toBe('applied');
-    const written = leader.appends.slice(before).map((write) => write.entries.length);
+    const written = leader.appendSizes.slice(before);
     expect(written).toEqual([1, 50]);
     await world.end();
   });
 
-  it('refuse a proposal away from the leader', async () => {
+  it('reject a proposal on a follower', async () => {
     const world = await World.ready('not leader');
     expect(world.nodes[1]!.propose('a=1').outcome).toEqual({ kind: 'rejected', reason: 'not_leader' });
     await world.end();
   });
 
-  it('tell a deposed leader`s waiters that their entries were superseded, all of them, without another write', async () => {
+  it('reject the proposals of a deposed leader as superseded', async () => {
     const world = await World.ready('superseded');
     const [n1, n2, n3] = world.nodes;
     await world.put(['a=1']);
@@ -64,7 +64,7 @@ describe('three replicas', () => {
     await world.end();
   });
 
-  it('leave a proposal open when the replica stops', async () => {
+  it('report an unknown outcome when the replica stops', async () => {
     const world = await World.ready('stop');
     const [n1] = world.nodes;
     world.network.split(['n1'], ['n2', 'n3']);
@@ -77,7 +77,7 @@ describe('three replicas', () => {
     await world.end();
   });
 
-  it('take a turn for what has arrived, and none for what that turn has sent', async () => {
+  it('schedule no extra turn for outgoing messages', async () => {
     const world = await World.ready('turns');
     await world.put(['a=1']);
     await world.agreed();
@@ -94,7 +94,7 @@ describe('three replicas', () => {
     await world.end();
   });
 
-  it('elect anew at once when the leader`s process has ended, long before the election timeout', async () => {
+  it('elect a new leader quickly when the leader process exits', async () => {
     const tookMs: number[] = [];
     for (let i = 0; i < 10; i++) {
       const world = await World.ready(`gone ${i}`, { electionTimeoutMs: 5000 });
@@ -105,11 +105,11 @@ describe('three replicas', () => {
       tookMs.push(world.scheduler.nowMs - fromMs);
       await world.end();
     }
-    // Two may stand in each other's way three times in a row: once in 27 cases.
+    // Allow one outlier: three split votes in a row happen once in 27 runs.
     expect(tookMs.sort((a, b) => a - b)[8]).toBeLessThan(1000);
   });
 
-  it('F1 F32 lose nothing that was acknowledged when the power of a majority fails', async () => {
+  it('keep acknowledged writes when a majority loses power', async () => {
     for (let seed = 0; seed < 8; seed++) {
       const world = await World.ready(`power ${seed}`);
       const acknowledged: string[] = [];
@@ -130,7 +130,7 @@ describe('three replicas', () => {
     }
   });
 
-  it('F1 never have two leaders in a term, whenever the power fails during elections', async () => {
+  it('never elect two leaders in a term across power losses', async () => {
     const world = await World.ready('terms');
     const leaders = new Map<number, string>();
     const look = (): void => {
@@ -158,7 +158,7 @@ describe('three replicas', () => {
 });
 
 describe('a leader', () => {
-  it('leads only once everything committed before its term is applied', async () => {
+  it('is ready only after applying all entries of earlier terms', async () => {
     const world = await World.ready('leads');
     const seen: string[] = [];
     for (let i = 0; i < 6; i++) {
@@ -183,7 +183,7 @@ describe('a leader', () => {
   });
 });
 
-describe('F40 while frames pass in one direction only', () => {
+describe('an asymmetric partition', () => {
   it.each([
     { what: 'a follower does not hear its leader', blocked: [['n1', 'n3']], elections: 0 },
     { what: 'a leader does not hear a follower', blocked: [['n3', 'n1']], elections: 0 },
@@ -204,7 +204,7 @@ describe('F40 while frames pass in one direction only', () => {
       ],
       elections: 1,
     },
-  ] as const)('there is no storm of elections: $what', async ({ blocked, elections }) => {
+  ] as const)('causes no election storm: $what', async ({ blocked, elections }) => {
     const world = await World.ready('one way');
     await world.put(['a=1']);
     const before = world.nodes[0]!.replica.term;
@@ -217,7 +217,7 @@ describe('F40 while frames pass in one direction only', () => {
       const pending = leading[0]!.propose(`m${minute}=1`);
       await world.until(() => pending.outcome !== null);
       expect(pending.outcome!.kind).toBe('applied');
-      // Two candidates at once cost a term more.
+      // A split vote costs one extra term.
       expect(Math.max(...terms())).toBeLessThanOrEqual(2 * elections);
     }
     world.network.heal();
@@ -225,4 +225,68 @@ describe('F40 while frames pass in one direction only', () => {
     expect(Math.max(...terms())).toBeLessThanOrEqual(2 * elections);
     await world.end();
   });
+});
+
+describe('an election with a timeout of 1,000 ms', () => {
+  it.each([800, 1_200, 2_000, 3_500])(
+    'succeeds when every sync takes %i ms',
+    async (syncMs) => {
+      const world = await World.ready('slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 });
+      await world.put(['before=1']);
+      world.leader!.crash('kill');
+      for (const { life } of world.running) life!.log.setSyncLatency(0.9 * syncMs, 1.1 * syncMs);
+      await world.until(() => world.leader !== null, 60_000);
+      for (const { life } of world.running) life!.log.setSyncLatency(1, 1);
+      await world.put(['after=1']);
+      await world.end();
+    },
+  );
+
+  it.each([
+    [3, [2]],
+    [3, [3]],
+    [5, [2, 4]],
+  ])(
+    'succeeds among %i nodes when required voters %j take 3,000 ms to sync',
+    async (size, slow) => {
+      const world = await World.ready('some slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 }, size);
+      await world.put(['before=1']);
+      world.leader!.crash('kill');
+      for (const id of slow) world.nodes[id - 1]!.life!.log.setSyncLatency(3_000, 3_000);
+      const fromMs = world.scheduler.nowMs;
+      await world.until(() => world.leader !== null);
+      // Enough for a few rounds of votes and the no-op.
+      expect(world.scheduler.nowMs - fromMs).toBeLessThan(20_000);
+      await world.end();
+    },
+  );
+});
+
+const MISSED = 5_000;
+
+it('applies a large backlog over several turns', async () => {
+  const world = await World.ready('thousands of entries');
+  const n3 = world.nodes[2]!;
+  n3.crash('kill');
+  await world.put(Array.from({ length: MISSED }, (_, i) => `k${i % 10}=${i}`));
+  let inOneGo = 0;
+  let most = 0;
+  n3.machine = {
+    beforeApply: () => {
+      inOneGo++;
+      most = Math.max(most, inOneGo);
+    },
+  };
+  await world.run(n3.start());
+  const { clock } = n3.life!;
+  const soon = clock.soon.bind(clock);
+  clock.soon = (run) =>
+    soon(() => {
+      inOneGo = 0;
+      run();
+    });
+  await world.agreed();
+  expect(n3.chain.count).toBeGreaterThanOrEqual(MISSED);
+  expect(most).toBeGreaterThan(100);
+  expect(most).toBeLessThanOrEqual(1_024);
 });

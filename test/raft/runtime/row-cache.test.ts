@@ -1,10 +1,11 @@
+/** Tests the node-wide row cache. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { RowCache } from '../../../src/raft/runtime/apply/row-cache.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
 
-it('knows what it was told of a row last, byte for byte, and that a row is not there', () => {
+it('caches exact bytes and absent rows', () => {
   const rows = new RowCache(10_000).scope();
   const name = rows.nameOf(key('a'));
   expect(rows.get(name)).toBeUndefined();
@@ -17,13 +18,13 @@ it('knows what it was told of a row last, byte for byte, and that a row is not t
   expect(rows.get(name)).toBeNull();
 });
 
-it('does not take up rows that are only written', () => {
+it('does not cache rows that are only written', () => {
   const rows = new RowCache(10_000).scope();
   rows.update(rows.nameOf(key('a')), key('1'));
   expect(rows.get(rows.nameOf(key('a')))).toBeUndefined();
 });
 
-it('never says an older value where the newer one is too large to keep', () => {
+it('evicts a row whose new value is too large', () => {
   const rows = new RowCache(1_000_000).scope();
   const name = rows.nameOf(key('a'));
   rows.fill(name, key('1'));
@@ -31,14 +32,14 @@ it('never says an older value where the newer one is too large to keep', () => {
   expect(rows.get(name)).toBeUndefined();
 });
 
-it('keeps the rows of engines apart that have the same keys', () => {
+it('isolates scopes', () => {
   const cache = new RowCache(10_000);
   const [one, other] = [cache.scope(), cache.scope()];
   one.fill(one.nameOf(key('a')), key('1'));
   expect(other.get(other.nameOf(key('a')))).toBeUndefined();
 });
 
-it('F42: stays within its budget, whatever passes through, and keeps what is asked for', () => {
+it('stays within its budget and keeps hot rows', () => {
   const cache = new RowCache(50_000);
   const rows = cache.scope();
   const popular = rows.nameOf(key('popular'));
@@ -50,12 +51,12 @@ it('F42: stays within its budget, whatever passes through, and keeps what is ask
   }
 });
 
-it('says the newest value or none, in any order of calls and of two scopes with the same keys', () => {
+it('never returns an outdated value', () => {
   const step = fc.record({
     scope: fc.nat(1),
     key: fc.nat(1),
-    kind: fc.constantFrom('get' as const, 'learn' as const, 'change' as const),
-    // Equal lengths, other lengths, none, too large to keep, and so large that others are pushed out.
+    kind: fc.constantFrom('get' as const, 'fill' as const, 'update' as const),
+    // Same size, different size, deleted, too large to cache, and large enough to evict others.
     value: fc.constantFrom('a', 'b', 'cc', null, 'x'.repeat(5_000), 'y'.repeat(600)),
   });
   fc.assert(
@@ -68,11 +69,11 @@ it('says the newest value or none, in any order of calls and of two scopes with 
         if (kind === 'get') {
           const told = rows.get(name);
           if (told !== undefined) expect(told?.toString() ?? null).toBe(truth.get(number) ?? null);
-        } else if (kind === 'change') {
+        } else if (kind === 'update') {
           truth.set(number, value);
           rows.update(name, value === null ? null : key(value));
         } else {
-          // As the caller does: what is learnt is what the row is.
+          // Callers only fill the cache with the current value.
           const now = truth.get(number) ?? null;
           rows.fill(name, now === null ? null : key(now));
         }
@@ -88,7 +89,7 @@ it('says the newest value or none, in any order of calls and of two scopes with 
   );
 });
 
-it('of no size keeps nothing', () => {
+it('caches nothing at size 0', () => {
   const rows = new RowCache(0).scope();
   rows.fill(rows.nameOf(key('a')), key('1'));
   expect(rows.get(rows.nameOf(key('a')))).toBeUndefined();

@@ -1,4 +1,4 @@
-/** One group has more to send than the line carries at once; the others keep their leader and their latency. */
+/** Tests fairness between groups and catch-up traffic on saturated links. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
 import { slowLink } from '../../support/slow-link.js';
@@ -6,7 +6,7 @@ import { World } from './world.js';
 
 const MIB = 1024 * 1024;
 const QUIET = 100;
-/** As start-node.ts and the defaults of the configuration have them. */
+/** The production defaults. */
 const PRODUCTION = {
   heartbeatMs: 100,
   electionTimeoutMs: 1_000,
@@ -29,11 +29,11 @@ async function worldWith(seed: string, busy: number) {
   return { world, leader, busy: groups.slice(1) };
 }
 
-describe('F44: a quiet group keeps its leader and its latency', () => {
+describe('a quiet group keeps its leader and its latency', () => {
   it.each([
     [1, 100],
     [5, 400],
-  ])('while %i others write values of 1 MiB over lines of %i Mbit/s', async (groups, mbit) => {
+  ])('while %i others write 1 MiB values over %i Mbit/s links', async (groups, mbit) => {
     const { world, leader, busy } = await worldWith('busy line', groups);
     const line = slowLink(leader.life!.transport, leader.life!.clock, (mbit * 1_000_000) / 8);
     const value = Buffer.alloc(MIB - 100, 'x');
@@ -74,11 +74,11 @@ describe('F44: a quiet group keeps its leader and its latency', () => {
   });
 });
 
-describe('a follower that was away', () => {
+describe('a restarted follower', () => {
   it.each([
     [8, 4],
     [5, 20],
-  ])('is sent once what it lacks in %i groups, %i MiB in each', async (groups, mib) => {
+  ])('receives its backlog only once: %i groups of %i MiB', async (groups, mib) => {
     const { world, leader, busy } = await worldWith('away', groups);
     const n3 = world.nodes[2]!;
     n3.crash('kill');

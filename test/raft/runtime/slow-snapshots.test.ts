@@ -1,4 +1,4 @@
-/** Snapshots where a step takes longer than the sender's fixed patience: over a slow line, and onto a slow disk. */
+/** Tests snapshot retransmission on slow links, after outages and with a slow receiver. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
 import { slowLink } from '../../support/slow-link.js';
@@ -6,7 +6,7 @@ import { World } from './world.js';
 
 const MIB = 1024 * 1024;
 
-/** n3 is away for so long that only a snapshot brings it back: `count` values of `bytes` each. */
+/** Crashes n3 and writes `count` values of `bytes` each, so that it needs a snapshot. */
 async function withLaggard(seed: string, count: number, bytes: number) {
   const world = await World.ready(seed, { snapshotLogBytes: 20_000 });
   const n3 = world.nodes[2]!;
@@ -19,9 +19,9 @@ async function withLaggard(seed: string, count: number, bytes: number) {
   return { world, n3 };
 }
 
-describe('a replica that needs a snapshot', () => {
-  it('gets it also over a line on which a page takes longer than a sender waits before it repeats', async () => {
-    // 24 values of the largest size at 768 kB/s: 33 s if everything goes once.
+describe('snapshot retransmission', () => {
+  it('completes on a link where a page takes longer than the initial timeout', async () => {
+    // 24 MiB at 768 KiB/s takes about 33 s without retransmissions.
     const { world, n3 } = await withLaggard('slow line', 24, MIB - 100);
     const { transport, clock } = world.leader!.life!;
     const line = slowLink(transport, clock, 768 * 1024);
@@ -31,7 +31,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('gets the rest at the speed of the line once that lets anything through again', async () => {
+  it('resumes at full speed after an outage', async () => {
     const { world, n3 } = await withLaggard('silent line', 60, 100_000);
     let silentUntilMs = Number.NaN;
     world.leader!.onSnapshotFrame = ({ seq }) => {
@@ -40,12 +40,12 @@ describe('a replica that needs a snapshot', () => {
     };
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied);
-    // The next repetition comes up to two seconds later.
+    // The next retransmission comes up to two seconds later.
     expect(world.scheduler.nowMs - silentUntilMs).toBeLessThan(4_000);
     await world.end();
   });
 
-  it('gets a small one whole with the next repetition, where the line has swallowed all of it', async () => {
+  it('resends a small, entirely lost snapshot after one timeout', async () => {
     const { world, n3 } = await withLaggard('small and swallowed', 60, 1_000);
     let sent = 0;
     let silentUntilMs = Number.NaN;
@@ -55,13 +55,13 @@ describe('a replica that needs a snapshot', () => {
     };
     await world.run(n3.start());
     await world.until(() => n3.replica.applied === world.leader!.replica.applied);
-    // The next repetition comes up to four seconds later.
+    // The next retransmission comes up to four seconds later.
     expect(world.scheduler.nowMs - silentUntilMs).toBeLessThan(4_500);
     await world.end();
   });
 
   it.each(['flush', 'open'] as const)(
-    'gets it also where the %s of its engine takes longer than a sender waits',
+    'tolerates an engine %s that exceeds the idle timeout',
     async (slow) => {
       const { world, n3 } = await withLaggard(`slow ${slow}`, 30, 10_000);
       await world.run(n3.start());

@@ -1,8 +1,7 @@
-/** Log compaction and the way back for replicas that have missed too much: state streams, and the switch to them. */
+/** Tests log compaction and the sending, receiving and installation of snapshots. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type EngineRange, type RaftSettings } from '../../../src/raft/index.js';
-import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
-import type { SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
+import { type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { chainOf, registerKey } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 
@@ -12,7 +11,7 @@ const TINY = { snapshotLogBytes: 20_000 };
 /** `count` registers of 10 kB. */
 const fat = (count: number, name = 'k'): string[] => Array.from({ length: count }, (_, i) => `${name}${i}=${i}${BIG}`);
 
-/** n3 is away for so long that only a snapshot brings it back. */
+/** Crashes n3 and writes `commands`, so that it needs a snapshot. */
 async function withLaggard(
   seed: string,
   commands: readonly string[],
@@ -38,7 +37,7 @@ const framesOf = (node: WorldNode): SnapshotFrame[] => {
 };
 
 describe('a replica that needs a snapshot', () => {
-  it('gets one, switches to it, removes the old engine, and goes on from the log', async () => {
+  it('installs it, deletes the old engine and continues from the log', async () => {
     const commands = fat(30);
     const { world, n3 } = await withLaggard('laggard', commands);
     await world.run(n3.start());
@@ -56,13 +55,13 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('never gets what has rotted: the leader that finds it stops, and a sound one streams (F35)', async () => {
+  it('gets it from a new leader if the first finds a corrupt row', async () => {
     const commands = fat(30);
     const { world, n3 } = await withLaggard('rot', commands);
     for (const node of world.nodes) {
       node.machine = { registerFault: (value) => (/^\d+x*$/.test(value.toString('latin1')) ? null : 'rotten') };
     }
-    // Machines take what they are told when they are made.
+    // Restart, because machines read their options when created.
     for (const node of world.nodes.slice(0, 2)) {
       node.crash('kill');
       await world.run(node.start());
@@ -84,11 +83,11 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('gets it from another leader, where the first cannot read its own rows (F35)', async () => {
+  it('gets it from a new leader if the first has an unreadable block', async () => {
     const { world, n3 } = await withLaggard('unreadable', fat(30));
     const rotten = world.leader!;
     const name = (await rotten.engines.list())[0]!;
-    // In the midst of the registers: nobody asks for them, so only the stream can find it.
+    // No client reads these rows, so only the snapshot finds the corruption.
     expect(rotten.engines.corruptBlock(name, { next: () => 0.5 })).not.toBeNull();
     await world.run(n3.start());
     await world.until(() => rotten.host.damaged(GROUP) !== undefined);
@@ -100,7 +99,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('has its leader`s node end, where the disk does not give the rows (F33)', async () => {
+  it('causes the sending node to stop on an I/O error', async () => {
     const { world, n3 } = await withLaggard('no rows', fat(30));
     const leader = world.leader!;
     const { engine } = leader.replica;
@@ -125,7 +124,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('gets it at the speed of the line: no frame is sent twice where none is lost', async () => {
+  it('receives no duplicate frames on a lossless link', async () => {
     const { world, n3 } = await withLaggard('speed', fat(400));
     const sent = framesOf(world.leader!);
     const fromMs = world.scheduler.nowMs;
@@ -135,12 +134,12 @@ describe('a replica that needs a snapshot', () => {
     const rows = sent.filter((frame) => frame.kind === 'rows');
     expect(rows.length).toBeGreaterThan(10);
     expect(new Set(rows.map((frame) => frame.seq)).size).toBe(rows.length);
-    // 16 pages of 20 ms each, the connection, and the election timeout that the leader gives a lost follower.
+    // 16 pages of 20 ms each, plus reconnection and an election timeout.
     expect(world.scheduler.nowMs - fromMs).toBeLessThan(2500);
     await world.end();
   });
 
-  it('F45 gets it over a line that loses, repeats and reorders frames', async () => {
+  it('gets it despite lost, duplicated and reordered frames', async () => {
     for (let seed = 0; seed < 5; seed++) {
       const { world, n3 } = await withLaggard(`bad line ${seed}`, fat(150));
       world.network.setFaults({
@@ -177,7 +176,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('does not keep for ever what a sender has left half done that is heard no more', async () => {
+  it('deletes a partial snapshot after the sender times out', async () => {
     const { world, n3 } = await withLaggard('half done', fat(200));
     let heard = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => heard;
@@ -185,7 +184,7 @@ describe('a replica that needs a snapshot', () => {
     await world.run(n3.start());
     await world.until(() => n3.replica.snapshotIncoming);
     heard = false;
-    // Its leader tries again and again, and is not heard.
+    // All retransmissions are dropped.
     await world.scheduler.runFor(25_000);
     expect(n3.replica.snapshotIncoming).toBe(false);
     expect(await n3.engines.list()).toHaveLength(1);
@@ -197,7 +196,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('keeps nothing of what a leader has sent that leads no more', async () => {
+  it('deletes a partial snapshot from a deposed leader', async () => {
     const { world, n3 } = await withLaggard('deposed sender', fat(200));
     let heard = true;
     for (const node of world.nodes) node.onSnapshotFrame = () => heard;
@@ -210,7 +209,7 @@ describe('a replica that needs a snapshot', () => {
     expect(sender.replica.transferLeader(heir.id)).toMatchObject({ ok: true });
     await world.until(() => n3.replica.term === heir.replica.term && heir.replica.isReadyLeader);
     await world.scheduler.runFor(1_000);
-    // Far sooner than it would be for silence.
+    // Well before the idle timeout.
     expect(n3.replica.snapshotIncoming).toBe(false);
     expect(await n3.engines.list()).toHaveLength(1);
     expect(n3.events.some((event) => event.includes('sender is no longer the leader'))).toBe(true);
@@ -220,7 +219,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('F42 costs its leader no more than the window, however big the state is', async () => {
+  it('is sent at most a window of frames at a time', async () => {
     const { world, n3 } = await withLaggard('window', fat(400));
     const sent = framesOf(world.leader!);
     const acked = framesOf(n3);
@@ -235,12 +234,12 @@ describe('a replica that needs a snapshot', () => {
     });
     expect(sent.length).toBeGreaterThan(10);
     expect(most).toBeGreaterThan(1);
-    // The window, and what the newest acknowledgements on their way have already let go.
+    // The window, plus slack for acknowledgements in flight.
     expect(most).toBeLessThanOrEqual(8);
     await world.end();
   });
 
-  it('F8 gets through two snapshots in quick succession while writes go on', async () => {
+  it('handles snapshots in quick succession under load', async () => {
     const { world, n3 } = await withLaggard('quick', fat(50));
     const leader = world.leader!;
     const seen: boolean[] = [];
@@ -258,7 +257,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('has, when it has switched, exactly the state of the snapshot`s index', async () => {
+  it('has exactly the state at the snapshot index after installing it', async () => {
     const { world, n3 } = await withLaggard('exact', fat(50));
     const leader = world.leader!;
     leader.engineDelayMs = () => 3;
@@ -283,7 +282,7 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('is not sent one with every heartbeat that it cannot use', async () => {
+  it('is retried with backoff if it cannot open the snapshot', async () => {
     const { world, n3 } = await withLaggard('useless', fat(30));
     const frames = framesOf(world.leader!);
     n3.machine = {
@@ -300,12 +299,12 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('forgets what its slow engine had not taken in yet: that is of before the state which it gets', async () => {
+  it('discards unapplied entries that the snapshot covers', async () => {
     const world = await World.ready('behind', TINY);
     const n3 = world.nodes[2]!;
     await world.put(['before=1']);
     await world.agreed();
-    // One write of the engine in force takes long, and all others behind it; the next engine is as fast as ever.
+    // Stall the current engine with one slow write. The new engine is fast.
     n3.engineDelayMs = (operation) => {
       if (operation !== 'write') return 0.2;
       n3.engineDelayMs = () => 0.2;
@@ -317,7 +316,7 @@ describe('a replica that needs a snapshot', () => {
     await world.scheduler.runFor(100);
     expect(n3.replica.applied).toBeLessThan(n3.replica.commit);
     world.network.isolate(n3.id, world.nodes);
-    // More than may be in flight to it, which arrives once the line is back.
+    // Exceed the in-flight limit, since messages in flight arrive after the partition heals.
     await world.put([...Array.from({ length: 3 }, (_, i) => `other${i}=${huge}`), 'huge11=gone', ...fat(30)]);
     await world.until(() => world.leader!.replica.status().firstIndex > n3.replica.lastIndex + 1);
     world.network.heal();
@@ -328,17 +327,17 @@ describe('a replica that needs a snapshot', () => {
     await world.end();
   });
 
-  it('F7 F38 does not switch to a state that cannot be opened, and says so', async () => {
+  it('logs and drops a snapshot that cannot be opened', async () => {
     const { world, n3 } = await withLaggard('unopenable', fat(30));
     let opened = 0;
     n3.machine = {
       beforeOpen: () => {
-        if (++opened === 2) throw Object.assign(new Error('a row is not what was written'), { code: 'DAMAGED_STATE' });
+        if (++opened === 2) throw Object.assign(new Error('a row is corrupt'), { code: 'DAMAGED_STATE' });
       },
     };
     await world.run(n3.start());
     await world.agreed();
-    expect(n3.events).toContain('error cannot open received snapshot: a row is not what was written');
+    expect(n3.events).toContain('error cannot open received snapshot: a row is corrupt');
     expect(n3.replica.damage).toBeNull();
     await world.scheduler.runFor(1000);
     expect(await n3.engines.list()).toHaveLength(1);
@@ -346,7 +345,7 @@ describe('a replica that needs a snapshot', () => {
   });
 });
 
-/** Log entries that a node's replica keeps in memory, with what the core counts for each. */
+/** Size of a replica's in-memory log, as the core counts it. */
 const logBytesOf = (node: WorldNode): number => {
   const { replica } = node;
   const entries = replica.entriesFrom(replica.status().firstIndex, Number.POSITIVE_INFINITY);
@@ -354,8 +353,8 @@ const logBytesOf = (node: WorldNode): number => {
 };
 
 /**
- * n3, to which a page takes 200 ms, needs a state of 1 MB, and 250 kB are written each second. Returns what ends the writes. With a
- * limit of 20 kB all that is written during a stream would be compacted again and again.
+ * n3 needs a 1 MB snapshot at 200 ms per page while clients write 250 kB/s. Without retention, the 20 kB log limit
+ * would compact past the snapshot during every transfer.
  */
 async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = {}) {
   const { world, n3 } = await withLaggard(seed, fat(100), settings);
@@ -386,8 +385,8 @@ async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = 
 const restoredBy = (node: WorldNode): number =>
   node.events.filter((event) => event.includes('restored from a snapshot')).length;
 
-describe('a replica that needs a snapshot while writes go on', () => {
-  it('needs one, not one after the other, and then keeps up', async () => {
+describe('a replica that needs a snapshot under load', () => {
+  it('catches up with a single snapshot', async () => {
     const { world, n3, stop } = await withSteadyWrites('steady');
     const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 20;
     await world.until(() => restoredBy(n3) > 0 && abreast(), 10_000);
@@ -395,14 +394,14 @@ describe('a replica that needs a snapshot while writes go on', () => {
     await world.scheduler.runFor(5_000);
     expect(abreast()).toBe(true);
     expect(restoredBy(n3)).toBe(1);
-    // What was kept for it is let go.
+    // The retained entries are released.
     expect(logBytesOf(world.leader!)).toBeLessThan(3 * TINY.snapshotLogBytes);
     stop();
     await world.agreed();
     await world.end();
   });
 
-  it.each([60, 300])('needs one also where the state takes %i ms to open', async (openMs) => {
+  it.each([60, 300])('needs only one if it takes %i ms to open', async (openMs) => {
     const { world, n3, stop } = await withSteadyWrites('slow to open');
     n3.machine = { beforeOpen: () => new Promise((resolve) => n3.life!.clock.after(openMs, resolve)) };
     const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 50;
@@ -415,7 +414,7 @@ describe('a replica that needs a snapshot while writes go on', () => {
     await world.end();
   });
 
-  it('F42 has no more kept for it than its node`s bound, writes go on beyond it, and it is back when they end', async () => {
+  it('retains no more log than the reserve and catches up when writes stop', async () => {
     const catchUpLogBytes = 60_000;
     const { world, stop } = await withSteadyWrites('beyond the reserve', { catchUpLogBytes });
     const leader = world.leader!;
@@ -426,14 +425,14 @@ describe('a replica that needs a snapshot while writes go on', () => {
     }
     expect(leader.events.some((event) => event.startsWith('warn log reserve exhausted'))).toBe(true);
     expect(most).toBeGreaterThan(catchUpLogBytes);
-    // And what comes in while rows gather and the engine is flushed.
+    // Plus the entries written during buffering and the flush.
     expect(most).toBeLessThan(2 * TINY.snapshotLogBytes + catchUpLogBytes + 40_000);
     stop();
     await world.agreed();
     await world.end();
   });
 
-  it('costs nothing any more once it is away for good', async () => {
+  it('stops retaining log once it is down', async () => {
     const { world, n3, stop } = await withSteadyWrites('away for good');
     await world.until(() => logBytesOf(world.leader!) > 5 * TINY.snapshotLogBytes);
     n3.crash();
@@ -445,20 +444,8 @@ describe('a replica that needs a snapshot while writes go on', () => {
   });
 });
 
-describe('the reserve for logs of a node', () => {
-  it('is one for all its groups, and what one gives back another may take', () => {
-    const reserve = new LogReserve(100);
-    const [a, b] = [{}, {}];
-    expect([reserve.take(a, 60), reserve.take(b, 50), reserve.take(b, 40)]).toEqual([true, false, true]);
-    expect([reserve.take(a, 61), reserve.take(a, 10), reserve.take(b, 90)]).toEqual([false, true, true]);
-    reserve.release(b);
-    reserve.release(b);
-    expect([reserve.take(a, 101), reserve.take(a, 100)]).toEqual([false, true]);
-  });
-});
-
-describe('F7 a crash of the receiver', () => {
-  it('at any step between the old state and the new leaves one of them, whole', async () => {
+describe('a crash of the receiver', () => {
+  it('at any step leaves the old or the new state intact', async () => {
     let switched = 0;
     let old = 0;
     for (let step = 0; step < 60; step++) {
@@ -466,7 +453,7 @@ describe('F7 a crash of the receiver', () => {
       const { world, n3 } = await withLaggard(`receiver ${step}`, fat(40));
       const end = framesOf(world.leader!);
       await world.run(n3.start());
-      // The interesting part: from the last frame to the removal of the old engine.
+      // Crash between the last frame and the removal of the old engine.
       await world.until(() => end.some((frame) => frame.kind === 'end'));
       let left = step;
       await world.scheduler.runWhile(() => left-- > 0);
@@ -507,7 +494,7 @@ describe('compaction', () => {
   });
 });
 
-describe('a host that is closed, or a group that is removed, while a snapshot comes in', () => {
+describe('closing a host or removing a group during a snapshot', () => {
   it('leaves no engine open, at any step', async () => {
     for (let step = 0; step < 40; step++) {
       const { world, n3 } = await withLaggard(`close ${step}`, fat(40));

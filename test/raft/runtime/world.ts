@@ -1,12 +1,8 @@
-/**
- * Three machines with production's `ReplicaHost` on simulated ports. A node outlives its processes: `crash` and `start`
- * as often as wanted. Everything that a host reports as fatal is kept, and `end` wants none.
- */
+/** A cluster of real `ReplicaHost`s on simulated ports. Nodes keep their disks across `crash` and `start`. */
 import { expect } from 'vitest';
 import {
   Channel,
   type GroupId,
-  type LogWrite,
   type PeerAddress,
   type RaftSettings,
   type Replica,
@@ -55,16 +51,17 @@ export class WorldNode {
   readonly #world: World;
   life: Life | null = null;
   #lives = 0;
-  /** Decides what a machine of this node does; read anew for each machine. */
+  /** Options for the state machines created from now on. */
   machine: ChainMachineOptions = {};
   newMachine: (group: GroupId) => ChainMachine = () => new ChainMachine(this.machine);
-  /** Of the log that is opened next. */
+  /** Options for the log at the next start. */
   logOptions: Partial<SimLogOptions> = {};
   engineDelayMs: (operation: SimEngineOperation) => number = () => 0.2;
   readonly fatals: Error[] = [];
   readonly events: string[] = [];
-  readonly appends: LogWrite[] = [];
-  /** Called with each snapshot frame that is sent; false: it is lost. */
+  /** Number of entries in each log write. */
+  readonly appendSizes: number[] = [];
+  /** Intercepts outgoing snapshot frames. Return false to drop one. */
   onSnapshotFrame: (frame: SnapshotFrame) => boolean = () => true;
 
   constructor(id: string, world: World) {
@@ -97,7 +94,7 @@ export class WorldNode {
     return this.replica.machine as ChainMachine;
   }
 
-  /** Resolves when the host is open; the world's time must pass meanwhile. */
+  /** Resolves when the host is open. Simulated time must advance meanwhile. */
   async start(): Promise<void> {
     const { scheduler, network, random, peers, settings } = this.#world;
     const clock = new SimClock(scheduler);
@@ -113,7 +110,7 @@ export class WorldNode {
     this.#tapSnapshots(transport);
     const append = log.append.bind(log);
     log.append = (write) => {
-      this.appends.push(write);
+      this.appendSizes.push(write.entries.length);
       return append(write);
     };
     const life: Life = { clock, transport, log, host: null };
@@ -158,24 +155,24 @@ export class WorldNode {
     this.engines.crash(this.#world.random.fork(`${this.id} crash ${this.#lives}`), kind);
   }
 
-  /** Ends the process as production does: host, log, connections. */
+  /** Shuts down in production order: host, log, transport. */
   async stop(): Promise<void> {
     const life = this.life!;
     await life.host!.close();
     await life.log.close();
     await life.transport.close();
     life.clock.stop();
-    // It may have crashed meanwhile, and run again.
+    // The node may have crashed and restarted in the meantime.
     if (this.life !== life) return;
     this.life = null;
-    // On a full disk the host waits for no group that is being made or removed: the kernel closes what its process has left open.
+    // On a full disk the host can leave engines open; process exit closes them.
     this.engines.crash(this.#world.random.fork(`${this.id} stop ${this.#lives}`), 'kill');
   }
 
   propose(text: string): { outcome: Outcome | null } {
     const pending: { outcome: Outcome | null } = { outcome: null };
     const settle = (outcome: Outcome): void => {
-      expect(pending.outcome, `a second answer to ${text}`).toBeNull();
+      expect(pending.outcome, `duplicate outcome for ${text}`).toBeNull();
       pending.outcome = outcome;
     };
     this.replica.propose(Buffer.from(text), {
@@ -186,7 +183,7 @@ export class WorldNode {
     return pending;
   }
 
-  /** What `look` sees at the moment the read may be served. */
+  /** Starts a linearizable read that stores the result of `query`. */
   read<T>(look: (machine: ChainMachine) => T): { value: T | null; rejected: boolean } {
     const pending: { value: T | null; rejected: boolean } = { value: null, rejected: false };
     const replica = this.replica;
@@ -245,13 +242,13 @@ export class World {
       () => (settled = true),
     );
     const done = await this.scheduler.runWhile(() => !settled, this.scheduler.nowMs + limitMs);
-    if (!done && !settled) throw new Error(`nothing came of it in ${limitMs} ms`);
+    if (!done && !settled) throw new Error(`timed out after ${limitMs} ms`);
     return promise;
   }
 
   async until(condition: () => boolean, limitMs = 60_000): Promise<void> {
     const done = await this.scheduler.runWhile(() => !condition(), this.scheduler.nowMs + limitMs);
-    expect(done || condition(), 'waited for in vain').toBe(true);
+    expect(done || condition(), 'timed out waiting for the condition').toBe(true);
   }
 
   get running(): readonly WorldNode[] {
@@ -267,7 +264,7 @@ export class World {
     return this.leader!;
   }
 
-  /** Proposes at whoever leads, one after the other, until all are applied. For what must happen, not how. */
+  /** Applies the commands one at a time through the current leader. */
   async put(commands: readonly string[]): Promise<void> {
     for (const command of commands) {
       const leader = await this.elected();
@@ -277,7 +274,7 @@ export class World {
     }
   }
 
-  /** Everyone who runs has applied the same, all that is committed. */
+  /** Waits until all running replicas have applied the whole log, and checks that their states are equal. */
   async agreed(): Promise<void> {
     await this.until(() => {
       const hosts = this.running.filter((node) => node.host.get(GROUP) !== undefined);
@@ -288,7 +285,7 @@ export class World {
     expect(hashes.size, [...hashes].join(' ')).toBe(1);
   }
 
-  /** Ends everything in order; nobody may have had to stop. */
+  /** Shuts down all nodes and checks that none reported a fatal error. */
   async end(): Promise<void> {
     for (const node of this.running) await this.run(node.stop());
     for (const node of this.nodes) expect(node.fatals.map((error) => error.stack)).toEqual([]);

@@ -1,4 +1,4 @@
-/** What two nodes say before they speak, and what they make of it. */
+/** Tests the handshake codec and identity checks. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
@@ -35,7 +35,7 @@ const answer: fc.Arbitrary<HelloResponse> = fc.record({
 const identity = (clusterId: string | null, incarnation = 'i') => ({ clusterId, node: 'n1', incarnation });
 
 describe('handshake', () => {
-  it('gives back what was said, however the bytes are cut, and keeps what follows', () => {
+  it('round-trips across chunk boundaries and keeps trailing bytes', () => {
     fc.assert(
       fc.property(hello, answer, fc.nat(200), fc.uint8Array({ maxLength: 20 }), (h, a, cut, tail) => {
         for (const [bytes, check] of [
@@ -54,7 +54,7 @@ describe('handshake', () => {
     );
   });
 
-  it('meets arbitrary bytes with MalformedFrame and nothing else', () => {
+  it('throws only MalformedFrame on arbitrary input', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.boolean(), (raw, magic) => {
         const bytes = Buffer.from(magic ? [0x51, 0x52, 0x54, 0x4d, ...raw] : raw);
@@ -74,24 +74,24 @@ describe('handshake', () => {
     );
   });
 
-  it('knows a stranger by the first bytes', () => {
+  it('rejects another protocol at the first byte', () => {
     expect(() => new HandshakeReader().push(Buffer.from('G'))).toThrow(MalformedFrame);
   });
 
-  it('F28 matches cluster ids, none with any', () => {
+  it('requires equal cluster ids unless one is null', () => {
     expect(checkIdentity(identity('a'), identity('a'), null)).toBeNull();
     expect(checkIdentity(identity('a'), identity(null), null)).toBeNull();
     expect(checkIdentity(identity(null), identity('b'), null)).toBeNull();
     expect(checkIdentity(identity('a'), identity('b'), null)?.name).toBe('wrong_cluster');
   });
 
-  it("is meant by its own name, and by nobody's", () => {
+  it('accepts its own name or no target', () => {
     expect(checkTarget('n1', 'n1')).toBeNull();
     expect(checkTarget('n1', null)).toBeNull();
     expect(checkTarget('n1', 'n2')?.name).toBe('wrong_node');
   });
 
-  it('takes no name that is empty', () => {
+  it('rejects an empty node id', () => {
     const bodyOf = (bytes: Buffer): Buffer => new HandshakeReader().push(bytes)!.body;
     const nobody = { clusterId: null, node: '', incarnation: 'i' };
     expect(() => decodeHello(bodyOf(encodeHello({ ...nobody, target: null })))).toThrow(MalformedFrame);
@@ -100,13 +100,13 @@ describe('handshake', () => {
     ).toThrow(MalformedFrame);
   });
 
-  it('F24 F25 takes the incarnation that is known, and any while none is', () => {
+  it('requires the expected incarnation if one is known', () => {
     expect(checkIdentity(identity('a'), identity('a', 'x'), 'x')).toBeNull();
     expect(checkIdentity(identity('a'), identity('a', 'x'), null)).toBeNull();
     expect(checkIdentity(identity('a'), identity('a', 'y'), 'x')?.name).toBe('wrong_incarnation');
   });
 
-  it('F28 lets a connection live on after a join only if the peer had told that very cluster', () => {
+  it('keeps a connection after a join only if the peer is in that cluster', () => {
     expect(clusterIdStillMatches(null, null, null)).toBe(true);
     expect(clusterIdStillMatches('a', null, 'a')).toBe(true);
     expect(clusterIdStillMatches(null, 'a', 'a')).toBe(true);
@@ -114,7 +114,7 @@ describe('handshake', () => {
     expect(clusterIdStillMatches(null, null, 'a')).toBe(false);
   });
 
-  it('reads addresses, IPv6 in brackets', () => {
+  it('parses addresses', () => {
     expect(parseAddress('h.example:80')).toEqual({ host: 'h.example', port: 80 });
     expect(parseAddress('[::1]:80')).toEqual({ host: '::1', port: 80 });
     for (const bad of ['', 'h', 'h:', ':80', 'h:0', 'h:65536', '::1:80', 'h:8a', '[::1]']) {

@@ -1,4 +1,4 @@
-/** A process that listens as the node `n2` and prints its port: something to kill. */
+/** A child process that listens as node `n2` and prints its port. */
 import { openTcpTransport } from '../../../src/raft/transport/index.js';
 import { systemClock, systemRandom } from './system-clock.js';
 

@@ -1,4 +1,4 @@
-/** The codec of Raft messages: what goes in comes out, and nothing that comes in can hurt. */
+/** Round-trip and fuzz tests for the Raft message codec. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Message, MessageType, NO_ENTRIES } from '../../../src/raft/core/index.js';
@@ -38,7 +38,7 @@ function heartbeat(over: Partial<Message> = {}): Message {
 }
 
 describe('message codec', () => {
-  it('gives back what was encoded, in order, and splits only between messages', () => {
+  it('round-trips in order and splits only between messages', () => {
     fc.assert(
       fc.property(fc.array(groupMessage, { maxLength: 12 }), fc.integer({ min: 1, max: 4000 }), (batch, limit) => {
         const frames = encodeMessages(batch, limit);
@@ -51,7 +51,7 @@ describe('message codec', () => {
     );
   });
 
-  it('says beforehand how many bytes a message takes', () => {
+  it('predicts the encoded size', () => {
     fc.assert(
       fc.property(groupMessage, (one) => {
         expect(encodeMessages([one])[0]!.length).toBe(1 + messageSize(one.message));
@@ -60,7 +60,7 @@ describe('message codec', () => {
     );
   });
 
-  it('makes no frame of no messages', () => {
+  it('encodes an empty batch as no frames', () => {
     expect(encodeMessages([])).toEqual([]);
   });
 
@@ -71,7 +71,7 @@ describe('message codec', () => {
     expect(frames.map((f) => f.length)).toEqual([1 + 2 * size, 1 + 2 * size, 1 + size]);
   });
 
-  it('hands out entry data as views into the frame', () => {
+  it('decodes entry payloads as views of the frame', () => {
     const data = Buffer.alloc(150, 7);
     const message = heartbeat({
       type: MessageType.Append,
@@ -81,7 +81,7 @@ describe('message codec', () => {
     decodeMessages(frame, (_group, got) => expect(got.entries[0]!.data.buffer).toBe(frame.buffer));
   });
 
-  it('reads heartbeats of versions that do not tell what is committed at the leader: the layout is the same', () => {
+  it('uses the same layout for heartbeats with and without a commit bound', () => {
     const u53 = (value: number): string => `${value.toString(16).padStart(2, '0')}${'00'.repeat(7)}`;
     const heartbeatBytes = (bound: number): string =>
       ['01', '05000000', '0700', u53(1), u53(2), u53(3), u53(bound), u53(0), u53(9), u53(0), u53(0)].join('');
@@ -91,13 +91,13 @@ describe('message codec', () => {
     expect(Buffer.from(encodeMessages([{ group: 5, message: telling }])[0]!).toString('hex')).toBe(heartbeatBytes(12));
   });
 
-  it('refuses an unknown format version by name', () => {
+  it('rejects an unknown format version', () => {
     expect(() => decodeMessages(Buffer.from([9]), () => {})).toThrow(
       new MalformedFrame('unknown message format version 9'),
     );
   });
 
-  it('refuses every truncation of a frame that cuts a message', () => {
+  it('rejects a truncated message', () => {
     fc.assert(
       fc.property(groupMessage, fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true }), (one, share) => {
         const frame = Buffer.from(encodeMessages([one])[0]!);
@@ -109,7 +109,7 @@ describe('message codec', () => {
     );
   });
 
-  it('meets arbitrary bytes and arbitrary damage with MalformedFrame and nothing else', () => {
+  it('throws only MalformedFrame on arbitrary input', () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 400 }),
       fc.uint8Array({ maxLength: 400 }).map((tail) => Uint8Array.from([1, ...tail])),
@@ -133,7 +133,7 @@ describe('message codec', () => {
     );
   });
 
-  it('does not believe a count that the frame has no room for', () => {
+  it('rejects an entry count that exceeds the frame', () => {
     const message = heartbeat({
       type: MessageType.Append,
       entries: [{ term: 1 as Message['term'], index: 1 as Message['index'], kind: 0, data: Buffer.alloc(4) }],
@@ -142,10 +142,10 @@ describe('message codec', () => {
     const countAt = frame.length - 4 - 13 - 4;
     expect(frame.readUInt32LE(countAt)).toBe(1);
     frame.writeUInt32LE(0xffff_ffff, countAt);
-    expect(() => decodeMessages(frame, () => {})).toThrow(/bytes wanted/);
+    expect(() => decodeMessages(frame, () => {})).toThrow(/frame is truncated: need/);
   });
 
-  it('will not encode what it could not decode', () => {
+  it('throws when encoding out-of-range values', () => {
     expect(() => encodeMessages([{ group: -1, message: heartbeat() }])).toThrow(/invariant/);
     expect(() => encodeMessages([{ group: 1, message: heartbeat({ context: 1.5 }) }])).toThrow(/invariant/);
     expect(() => encodeMessages([{ group: 1, message: heartbeat({ context: -1 }) }])).toThrow(/invariant/);

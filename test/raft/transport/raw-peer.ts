@@ -1,4 +1,4 @@
-/** The protocol spoken by hand, to say to a transport what no transport would say, and to see exactly what one sends. */
+/** Raw socket peers for sending invalid input to a transport and inspecting its output. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Channel } from '../../../src/raft/index.js';
 import { encodeHello, encodeHelloResponse, HandshakeReader } from '../../../src/raft/transport/handshake.js';
@@ -12,7 +12,7 @@ export function fragment(channel: Channel, payload: Uint8Array): Buffer {
   return out;
 }
 
-/** A client that has dialled and seen `received` since. */
+/** A client that records the bytes it receives. */
 export class RawClient {
   readonly socket: Socket;
   received: Buffer = Buffer.alloc(0);
@@ -29,10 +29,10 @@ export class RawClient {
     });
   }
 
-  /** Passes the handshake as the node `node`; without a target it only asks who is there. */
+  /** Performs the handshake as `node`. A null target makes it a discovery probe. */
   async greet(node: string, target: string | null, clusterId: string | null = 'c1'): Promise<void> {
     this.socket.write(encodeHello({ clusterId, node, incarnation: 'raw', target }));
-    await until(() => this.received.length > 0, 'an answer to the hello');
+    await until(() => this.received.length > 0, 'a hello response');
   }
 
   ended(): Promise<void> {
@@ -40,7 +40,7 @@ export class RawClient {
   }
 }
 
-/** A peer that accepts, answers as told and acknowledges only when told. */
+/** A server that acknowledges bytes only on request. */
 export class RawServer {
   readonly frames: { readonly channel: Channel; readonly bytes: number }[] = [];
   readonly sockets: Socket[] = [];
@@ -56,7 +56,7 @@ export class RawServer {
     this.#server = createServer((socket) => this.#accept(socket));
   }
 
-  /** `greeting` replaces the answer that a healthy peer would give. */
+  /** `handshake` overrides the normal hello response. */
   static async open(node: string, greeting: Buffer | null = null): Promise<RawServer> {
     const server = new RawServer(node, greeting);
     await new Promise<void>((resolve) => server.#server.listen(0, '127.0.0.1', resolve));

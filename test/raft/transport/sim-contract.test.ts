@@ -1,8 +1,10 @@
-import type { Transport } from '../../../src/raft/index.js';
-import { type TransportIdentity, type TransportWorld, transportContract } from '../../contract/transport.contract.js';
+/** Runs the transport contract against the simulated network and TCP. */
+import { type Transport } from '../../../src/raft/index.js';
+import { transportContract, type TransportIdentity, type TransportWorld } from '../../contract/transport.contract.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimNetwork } from '../../support/network.js';
 import { SimRandom } from '../../support/random.js';
+import { TcpWorld } from './tcp-world.js';
 
 class SimWorld implements TransportWorld {
   readonly #scheduler = new SimScheduler();
@@ -31,3 +33,5 @@ class SimWorld implements TransportWorld {
 }
 
 transportContract('simulated network', async () => new SimWorld());
+
+transportContract('TCP on loopback', async () => new TcpWorld());

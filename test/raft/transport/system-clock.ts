@@ -1,4 +1,4 @@
-/** Real time and chance for the tests of the real transport. Timers do not keep the test process alive. */
+/** Real time and randomness. Timers do not keep the test process alive. */
 import type { Clock, Random } from '../../../src/raft/index.js';
 
 export const systemClock: Clock = {

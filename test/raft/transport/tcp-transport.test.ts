@@ -1,4 +1,4 @@
-/** What the contract cannot say: bytes that no transport sends, dead connections, priorities on a real socket. */
+/** Tests TCP behaviour beyond the transport contract: invalid input, stalls, DNS and prioritization. */
 import { spawn } from 'node:child_process';
 import dns, { type LookupAddress } from 'node:dns';
 import { once } from 'node:events';
@@ -21,7 +21,7 @@ import { TcpWorld, until } from './tcp-world.js';
 const MIB = 1024 * 1024;
 type LookedUp = (error: Error | null, addresses: LookupAddress[]) => void;
 
-/** Until `restore`, every name stands for these addresses, and to find that out takes so long. */
+/** Makes every DNS lookup return `addresses` after `afterMs`. */
 function namesAre(addresses: readonly string[], afterMs = 0): { count: () => number; restore: () => void } {
   const spy = vi.spyOn(dns, 'lookup').mockImplementation(((_host: string, _options: unknown, done: LookedUp) => {
     const found = addresses.map((address) => ({ address, family: 4 }));
@@ -86,7 +86,7 @@ describe('TCP transport', () => {
     transport.setPeers(new Map([['raw', { address: raw.address, incarnation: null }]]));
   const reasons = (): string[] => world.events.map((event) => `${event.name}: ${event.reason}`);
 
-  it('answers garbage with a clean end and goes on with the others', async () => {
+  it('closes connections that send garbage without affecting others', async () => {
     const a = await open('n1');
     const b = await open('n2');
     const events = eventsOf(a);
@@ -115,7 +115,7 @@ describe('TCP transport', () => {
     expect(reasons()[0]).toBe('inbound_broken: not the Quorate peer protocol');
   });
 
-  it('breaks a connection with a wrong checksum, and delivers nothing of it', async () => {
+  it('closes a connection on a checksum mismatch', async () => {
     const b = await open('n2');
     const seen: string[] = [];
     b.onFrame(Channel.Raft, (_from, frame) => seen.push(frame.toString()));
@@ -131,7 +131,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['inbound_broken: checksum mismatch']);
   });
 
-  it('refuses a frame above the limit by name', async () => {
+  it('rejects an oversized inbound frame', async () => {
     const b = await open('n2', { frameBytes: 1000 });
     const peer = client(b);
     await peer.greet('n1', 'n2');
@@ -140,7 +140,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['inbound_broken: frame larger than 1000 bytes']);
   });
 
-  it('does not send what the peer would refuse, and says so', async () => {
+  it('does not send a frame above the limit of the peer', async () => {
     const a = await open('n1');
     await open('n2', { frameBytes: 1000 });
     const events = eventsOf(a);
@@ -151,7 +151,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['frame_too_large: frame of 1001 bytes exceeds the limit of 1000']);
   });
 
-  it('tells a dialler of another protocol version which one it speaks', async () => {
+  it('rejects a dialler with another protocol version', async () => {
     const b = await open('n2');
     const peer = client(b);
     const hello = encodeHello({ clusterId: 'c1', node: 'n1', incarnation: 'raw', target: 'n2' });
@@ -162,7 +162,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['inbound_refused: unknown_version: n2 speaks protocol version 1, not 2']);
   });
 
-  it('turns away from an acceptor of another protocol version by name', async () => {
+  it('rejects a listener with another protocol version', async () => {
     const greeting = encodeHelloResponse({
       clusterId: 'c1',
       node: 'raw',
@@ -179,7 +179,7 @@ describe('TCP transport', () => {
     expect(events).toEqual(['raw refused unknown_version: raw speaks protocol version 9, we speak 1']);
   });
 
-  it('turns away from an acceptor that is another node than was meant', async () => {
+  it('rejects a listener with the wrong node id', async () => {
     const raw = await server('other');
     const a = await open('n1');
     const events = eventsOf(a);
@@ -188,14 +188,14 @@ describe('TCP transport', () => {
     expect(events).toEqual(['raw refused wrong_node: expected raw, reached other']);
   });
 
-  it('keeps no connection that does not get through the handshake', async () => {
+  it('closes a connection on handshake timeout', async () => {
     const b = await open('n2', { handshakeMs: 50 });
     const silent = client(b);
     await silent.ended();
     expect(reasons()).toEqual(['inbound_broken: handshake timed out']);
   });
 
-  it('gives a connection up on which the peer confirms nothing, and dials again', async () => {
+  it('reconnects when sent data is not acknowledged', async () => {
     const raw = await server('raw');
     const a = await open('n1', { stallMs: 1000 });
     const events = eventsOf(a);
@@ -207,7 +207,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['outbound_broken: nothing acknowledged for 1000 ms']);
   });
 
-  it('does not give up a connection on which nothing was sent', async () => {
+  it('keeps an idle connection open', async () => {
     const raw = await server('raw');
     const a = await open('n1', { stallMs: 1000 });
     const idle = await open('n2', { stallMs: 1000 });
@@ -222,7 +222,7 @@ describe('TCP transport', () => {
     expect(idleEvents).toEqual(['raw up']);
   });
 
-  it('breaks with a peer that confirms more than it was sent', async () => {
+  it('disconnects a peer that acknowledges more than was sent', async () => {
     const raw = await server('raw');
     const a = await open('n1');
     const events = eventsOf(a);
@@ -233,21 +233,21 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['outbound_broken: 5 bytes acknowledged of 0']);
   });
 
-  it('lets Raft pass a snapshot that is under way, however much of it waits', async () => {
+  it('sends Raft and Rpc frames ahead of a queued snapshot', async () => {
     const raw = await server('raw');
     const a = await open('n1', { snapshotWindowBytes: 256 * 1024 });
     const events = eventsOf(a);
     toRaw(a, raw);
     await until(() => events.length === 1);
     for (let i = 0; i < 8; i++) expect(a.send('raw', Channel.Snapshot, Buffer.alloc(MIB))).toBe(true);
-    // Nothing is confirmed: the snapshot stops at its window, after at most one fragment beyond it.
+    // Without acknowledgements, the snapshot stops within one fragment of its window.
     await until(() => raw.receivedBytes >= 256 * 1024);
     expect(a.send('raw', Channel.Raft, Buffer.from('raft'))).toBe(true);
     expect(a.send('raw', Channel.Rpc, Buffer.from('rpc'))).toBe(true);
     await until(() => raw.frames.length === 2);
     expect(raw.frames.map((frame) => frame.channel)).toEqual([Channel.Raft, Channel.Rpc]);
     expect(raw.receivedBytes).toBeLessThanOrEqual((256 + 64) * 1024 + 100);
-    // Confirmed step by step, all of it comes.
+    // Each acknowledgement releases more.
     while (raw.frames.length < 10) {
       const before = raw.receivedBytes;
       raw.acknowledge(before);
@@ -269,11 +269,11 @@ describe('TCP transport', () => {
     expect(b.stats()).toMatchObject({ framesReceived: 100, inbound: 1 });
   });
 
-  it('reaches a peer whose name takes longer to look up than a dial may last', async () => {
+  it('connects when DNS takes longer than the dial timeout', async () => {
     const a = await open('n1', { handshakeMs: 200 });
     const b = await open('n2');
     const events = eventsOf(a);
-    // As where the first server of resolv.conf is down: the second is asked after 5 s, each time anew.
+    // As if the first server in resolv.conf were down.
     const lookup = namesAre(['127.0.0.1'], 500);
     try {
       const address = `n2.test:${b.address.port}`;
@@ -286,7 +286,7 @@ describe('TCP transport', () => {
     }
   });
 
-  it('survives a stranger whose names are too long to be given back in the rejection', async () => {
+  it('truncates a rejection that quotes an overlong name', async () => {
     const a = await open('n1');
     const stranger = client(a);
     stranger.socket.write(encodeHello({ clusterId: 'c2', node: 'n'.repeat(4070), incarnation: 'raw', target: null }));
@@ -295,7 +295,7 @@ describe('TCP transport', () => {
     expect(rejection?.name).toBe('wrong_cluster');
   });
 
-  it('says `lost` and `gone` after kill -9 of the peer', async () => {
+  it('reports `lost` and `gone` after kill -9 of the peer', async () => {
     const script = fileURLToPath(new URL('./listening-process.ts', import.meta.url));
     const child = spawn(process.execPath, ['--import', 'tsx', script], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {
@@ -312,7 +312,7 @@ describe('TCP transport', () => {
     }
   });
 
-  it('answers one who asks who is there, hangs up, and takes no frame from it', async () => {
+  it('responds to a discovery probe and accepts no frames from it', async () => {
     const b = await open('n2', { frameBytes: 1000 });
     const frames: string[] = [];
     b.onFrame(Channel.Raft, (from) => frames.push(from));
@@ -332,7 +332,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual([]);
   });
 
-  it('F28 names the reason to one who asks from another cluster', async () => {
+  it('rejects a discovery probe from another cluster', async () => {
     const b = await open('n2');
     const stranger = client(b);
     await stranger.greet('n9', null, 'c2');
@@ -343,7 +343,7 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['inbound_refused: wrong_cluster: n9 belongs to cluster c2, n2 to c1']);
   });
 
-  it('keeps the connection of a peer while another process asks under the same id', async () => {
+  it('keeps a peer connected during a probe with the same id', async () => {
     const b = await open('n2');
     const frames: string[] = [];
     b.onFrame(Channel.Raft, (_from, frame) => frames.push(frame.toString()));
@@ -358,14 +358,14 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual([]);
   });
 
-  it('gives up on one who is silent where it asks who is there', async () => {
+  it('times out discovery of a silent listener', async () => {
     const raw = await server('raw', Buffer.alloc(0));
     const a = await open('n1', { handshakeMs: 50 });
     expect(await a.discover(raw.address)).toBeNull();
     await until(() => raw.sockets[0]!.destroyed);
   });
 
-  it('takes no answer that is broken or of another version for somebody, and says so', async () => {
+  it('reports a malformed or incompatible discovery response', async () => {
     const answer = encodeHelloResponse({
       clusterId: 'c1',
       node: 'raw',
@@ -388,15 +388,15 @@ describe('TCP transport', () => {
     expect(a.stats()).toMatchObject({ malformed: 1, refusals: 1, dials: 2 });
   });
 
-  it('F28 discovers no one who shows another cluster although it would take us', async () => {
+  it('rejects a discovery response from another cluster', async () => {
     const raw = await server('raw');
     const a = await world.open({ self: 'n1', incarnation: 'n1-first', clusterId: () => 'c2' });
     expect(await a.discover(raw.address)).toBeNull();
     expect(reasons()).toEqual(['outbound_refused: wrong_cluster: raw belongs to cluster c1, n1 to c2']);
   });
 
-  it('finds a member of a cluster, and reaches it, behind a name that is also its own', async () => {
-    // One name for all, as that of a service; resolvers name the machine's own address first.
+  it('finds a cluster member behind a name shared by several nodes', async () => {
+    // Resolvers return the local address first for a service name.
     const joining = await openAt('n3', '127.0.0.2', 0, null);
     const { port } = joining.address;
     await openAt('n4', '127.0.0.3', port, null);
@@ -407,7 +407,7 @@ describe('TCP transport', () => {
       expect((await joining.discover(address))?.node).toBe('n1');
       const events = eventsOf(joining);
       joining.setPeers(new Map([['n1', { address, incarnation: null }]]));
-      await until(() => events.includes('n1 up'), 'the one that was found to be reached');
+      await until(() => events.includes('n1 up'), 'a connection to the discovered node');
       await member.close();
       expect((await joining.discover(address))?.node).toBe('n4');
     } finally {
@@ -415,7 +415,7 @@ describe('TCP transport', () => {
     }
   });
 
-  it('leaves no connection behind when it closes while it discovers', async () => {
+  it('closes discovery connections on close', async () => {
     const raw = await server('raw', Buffer.alloc(0));
     const a = await open('n1');
     const asked = a.discover(raw.address);
@@ -428,8 +428,6 @@ describe('TCP transport', () => {
   it('rejects when its port is taken', async () => {
     await open('n1');
     const taken = world.opened[0]!.address;
-    const { openTcpTransport } = await import('../../../src/raft/transport/index.js');
-    const { systemClock, systemRandom } = await import('./system-clock.js');
     const second = openTcpTransport({
       self: 'n2',
       listen: taken,
@@ -441,7 +439,7 @@ describe('TCP transport', () => {
     await expect(second).rejects.toThrow(/EADDRINUSE/);
   });
 
-  it('reports an address that is none and reaches the peer once it is put right', async () => {
+  it('reports an invalid address and connects once it is corrected', async () => {
     const a = await open('n1');
     await open('n2');
     const events = eventsOf(a);

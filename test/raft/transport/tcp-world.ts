@@ -1,4 +1,4 @@
-/** Real transports on loopback, for the contract suite and the tests of this room. */
+/** Opens real TCP transports on loopback. */
 import {
   openTcpTransport,
   type TcpTransport,
@@ -8,14 +8,14 @@ import {
 import type { TransportIdentity, TransportWorld } from '../../contract/transport.contract.js';
 import { systemClock, systemRandom } from './system-clock.js';
 
-export const POLL_ms = 2;
-const PATIENCE_ms = 20_000;
+const POLL_MS = 2;
+const TIMEOUT_MS = 20_000;
 
 export async function until(condition: () => boolean, what = 'condition'): Promise<void> {
-  const deadline = Date.now() + PATIENCE_ms;
+  const deadline = Date.now() + TIMEOUT_MS;
   while (!condition()) {
-    if (Date.now() > deadline) throw new Error(`not reached in ${PATIENCE_ms} ms: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, POLL_ms));
+    if (Date.now() > deadline) throw new Error(`not reached in ${TIMEOUT_MS} ms: ${what}`);
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 
@@ -29,7 +29,7 @@ export class TcpWorld implements TransportWorld {
     this.#limits = limits;
   }
 
-  /** A node that was open before comes back on its old port. */
+  /** A reopened node reuses its port. */
   async open(identity: TransportIdentity, over: Partial<TransportLimits> = {}): Promise<TcpTransport> {
     const { self, incarnation, clusterId, onClusterId, admit } = identity;
     const transport = await openTcpTransport({

@@ -1,4 +1,4 @@
-/** Self-signed certificates for the tests of TLS, worthless anywhere else: a node's, and that of somebody it does not trust. */
+/** Self-signed certificates for tests only: one trusted and one untrusted. */
 export const NODE_KEY = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgh2KMEjFqTda/ahb+
 wR9c0fNDmN0e+4xV0soZQY1UXvChRANCAAQ07/J5Ob4bfMO86lwDry8J/kpvCfFY

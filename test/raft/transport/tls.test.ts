@@ -1,4 +1,4 @@
-/** The same transport over TLS: both sides show a certificate. */
+/** Tests the transport with mutual TLS. */
 import { afterEach, describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
 import { openTcpTransport, type TcpTransport, type TransportTls } from '../../../src/raft/transport/index.js';
@@ -35,7 +35,7 @@ describe('transport over TLS', () => {
   const connect = (from: TcpTransport, to: TcpTransport): void =>
     from.setPeers(new Map([[to.self, { address: `127.0.0.1:${to.address.port}`, incarnation: to.self }]]));
 
-  it('carries frames of all channels, big ones too', async () => {
+  it('carries small and large frames on all channels', async () => {
     const [a, b] = [await open('n1', node), await open('n2', node)];
     const sizes = new Map<Channel, number>();
     for (const channel of Object.values(Channel))
@@ -51,7 +51,7 @@ describe('transport over TLS', () => {
     ]);
   });
 
-  it('lets nobody in whose certificate it does not trust, and nobody without one', async () => {
+  it('rejects an untrusted or missing certificate', async () => {
     const b = await open('n2', node);
     for (const tls of [stranger, undefined]) {
       const before = events.length;
@@ -64,7 +64,7 @@ describe('transport over TLS', () => {
     }
   });
 
-  it('discovers by the same certificates', async () => {
+  it('requires a trusted certificate for discovery', async () => {
     const b = await open('n2', node);
     const at = `127.0.0.1:${b.address.port}`;
     const a = await open('n1', node);
@@ -75,7 +75,7 @@ describe('transport over TLS', () => {
     }
   });
 
-  it('says `gone` when the peer has ended', async () => {
+  it('reports `gone` when the peer has closed', async () => {
     const [a, b] = [await open('n1', node), await open('n2', node)];
     const seen: string[] = [];
     a.onPeer((_peer, event) => seen.push(event.kind));

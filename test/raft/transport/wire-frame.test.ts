@@ -1,4 +1,4 @@
-/** Fragments: any cut of the byte stream gives the same frames, and no bytes hurt. */
+/** Tests frame fragmentation and reassembly, and the order of the send queue. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Channel, MalformedFrame } from '../../../src/raft/index.js';
@@ -37,7 +37,7 @@ const sizes = fc.oneof(fc.nat(300), fc.constantFrom(0, 65_523, 65_524, 65_525, 1
 const channel = fc.constantFrom<Channel>(0, 1, 2);
 
 describe('frames on the wire', () => {
-  it('come out whole and in the order of their channel, however the stream is cut', () => {
+  it('are reassembled in channel order for any chunking', () => {
     fc.assert(
       fc.property(
         fc.array(fc.tuple(channel, sizes), { maxLength: 12 }),
@@ -67,7 +67,7 @@ describe('frames on the wire', () => {
     );
   });
 
-  it('come out the same when the stream comes byte by byte', () => {
+  it('are reassembled from single bytes', () => {
     const stream = Buffer.concat([
       fragment(0, Buffer.from('one')),
       fragment(2, Buffer.alloc(0)),
@@ -81,12 +81,12 @@ describe('frames on the wire', () => {
     ]);
   });
 
-  it('are views into the chunk when they come whole', () => {
+  it('are not copied if they arrive in one chunk', () => {
     const chunk = fragment(0, Buffer.from('whole'));
     expect(parse([chunk])[0]!.frame.buffer).toBe(chunk.buffer);
   });
 
-  it('meet arbitrary bytes and damage with MalformedFrame and nothing else', () => {
+  it('throw only MalformedFrame on arbitrary input', () => {
     const valid = Buffer.concat([fragment(0, Buffer.alloc(40, 1)), fragment(1, Buffer.alloc(9, 2))]);
     const damaged = fc.array(fc.tuple(fc.nat(valid.length - 1), fc.nat(255)), { minLength: 1 }).map((edits) => {
       const bytes = Buffer.from(valid);
@@ -111,7 +111,7 @@ describe('frames on the wire', () => {
     );
   });
 
-  it('are refused when a single bit is wrong anywhere', () => {
+  it('are rejected after any single bit flip', () => {
     const frame = fragment(0, Buffer.from('the quick brown fox'));
     for (let bit = 0; bit < frame.length * 8; bit++) {
       const bytes = Buffer.concat([frame, frame]);
@@ -127,14 +127,14 @@ describe('frames on the wire', () => {
     }
   });
 
-  it('are refused above the limit, before they are complete', () => {
+  it('are rejected as soon as they exceed the limit', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Rpc, Buffer.alloc(300_000));
     const stream = drain(queue);
     expect(() => parse([stream.subarray(0, 200_000)], 100_000)).toThrow('frame larger than 100000 bytes');
   });
 
-  it('stop at once when the parser is stopped in the middle of a chunk', () => {
+  it('are not delivered after the parser is stopped', () => {
     const stream = Buffer.concat([fragment(0, Buffer.from('1')), fragment(0, Buffer.from('2'))]);
     const seen: string[] = [];
     const parser = new FrameParser(100, (_channel, frame) => {
@@ -153,7 +153,7 @@ describe('the send queue', () => {
     return out;
   };
 
-  it('lets Raft and Rpc pass a big snapshot frame that came before them', () => {
+  it('sends Raft and Rpc ahead of an earlier snapshot frame', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Snapshot, Buffer.alloc(500_000));
     const target = Buffer.alloc(2 * FRAGMENT_BYTES);
@@ -163,21 +163,21 @@ describe('the send queue', () => {
     expect(order(drain(queue)).slice(0, 3)).toEqual([Channel.Raft, Channel.Rpc, Channel.Snapshot]);
   });
 
-  it('lets Raft and Rpc take turns, so that neither waits for all of the other', () => {
+  it('alternates between Raft and Rpc', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Rpc, Buffer.alloc(400_000));
     queue.push(Channel.Raft, Buffer.alloc(150_000));
     expect(order(drain(queue)).slice(0, 6)).toEqual([0, 1, 0, 1, 0, 1]);
   });
 
-  it('lets small frames go together, so that not each of them waits for a fragment of the other channel', () => {
+  it('sends small frames in one turn', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Rpc, Buffer.alloc(400_000));
     for (let i = 0; i < 3; i++) queue.push(Channel.Raft, Buffer.from('raft'));
     expect(order(drain(queue)).slice(0, 6)).toEqual([0, 0, 0, 1, 1, 1]);
   });
 
-  it('sends no snapshot without credit, and everything else all the same', () => {
+  it('pauses only snapshots when out of credit', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Snapshot, Buffer.alloc(1_000_000));
     const sent = order(drain(queue, 100_000));
@@ -187,7 +187,7 @@ describe('the send queue', () => {
     expect(order(drain(queue)).length).toBe(Math.ceil(1_000_000 / (FRAGMENT_BYTES - 12)) - 2);
   });
 
-  it('gives a snapshot its share though the others never rest', () => {
+  it('does not starve snapshots', () => {
     const queue = new SendQueue(LIMITS);
     queue.push(Channel.Snapshot, Buffer.alloc(200_000));
     let othersBytes = 0;
@@ -204,7 +204,7 @@ describe('the send queue', () => {
     expect(othersBytes).toBeLessThan(4 * SNAPSHOT_SHARE_BYTES);
   });
 
-  it('F42 refuses what is above its bound, counts tiny frames too, and takes one frame of any size when empty', () => {
+  it('is bounded but accepts any frame when empty', () => {
     const queue = new SendQueue({ raftBytes: 1000, rpcBytes: 1000, snapshotBytes: 1000 });
     expect(queue.push(Channel.Raft, Buffer.alloc(5000))).toBe(true);
     expect(queue.push(Channel.Raft, Buffer.alloc(0))).toBe(false);

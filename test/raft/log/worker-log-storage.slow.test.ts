@@ -1,0 +1,107 @@
+/** Tests that the log worker reclaims space under load and on a full disk, in real time. */
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { index, openLogStorage, term, type LogStorage } from '../../../src/raft/index.js';
+import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
+import { SimRandom } from '../../support/random.js';
+import { bundleWorker } from './bundled-worker.js';
+
+describe('LogStorage disk use', () => {
+  let directory: string;
+  let log: LogStorage;
+
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'quorate-log-space-'));
+  });
+
+  afterEach(async () => {
+    await log.close();
+    await rm(directory, { recursive: true });
+  });
+
+  const KIB = 1024;
+  const GROUPS = 24;
+  async function openFaulty(syncMs: number, capacityBytes: number): Promise<LogStorage> {
+    await writeFile(
+      join(directory, 'faults.json'),
+      JSON.stringify({ syncMs, capacityBytes }),
+    );
+    const workerUrl = await bundleWorker('./faulty-worker.mjs');
+    return openLogStorage({ directory, segmentBytes: 64 * KIB, zeroAheadBytes: 16 * KIB, workerUrl });
+  }
+  const create = (group: number) => log.append({ group, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });
+  const write = (group: number, at: number, bytes: number) =>
+    log.append({ group, hardState: null, snapshot: null, entries: [entry(at, 1, 'x'.repeat(bytes))] });
+
+  /** Keeps the log busy with staggered writers that retain three entries each. Returns the peak segment count. */
+  async function busy(writesEach: number): Promise<number> {
+    let most = 0;
+    const random = new SimRandom('busy');
+    await Promise.all(
+      Array.from({ length: GROUPS }, async (_, group) => {
+        await create(group);
+        for (let at = 1; at <= writesEach; at++) {
+          await write(group, at, 4 * KIB);
+          if (at > 3) log.compact(group, index(at - 3), term(1));
+          most = Math.max(most, log.stats().segments);
+          await new Promise((resolve) => setTimeout(resolve, random.next() * 6));
+        }
+      }),
+    );
+    return most;
+  }
+
+  it('reclaims segments under continuous load', async () => {
+    log = await openFaulty(3, 1024 * 1024 * KIB);
+    const most = await busy(120);
+    expect(most).toBeGreaterThan(1);
+    // About 200 segments were filled, with 7 live at a time.
+    expect(most).toBeLessThan(40);
+  });
+
+  it('keeps writing on a disk with little spare capacity', async () => {
+    log = await openFaulty(3, 4096 * KIB);
+    await busy(120);
+    expect(log.full).toBe(false);
+  });
+
+  it('recovers from a disk full of obsolete segments', async () => {
+    log = await openFaulty(20, 2048 * KIB);
+    await create(1);
+    let last = 0;
+    for (let written = 0; written < 1600; written += 100) await write(1, ++last, 100 * KIB);
+    const before = log.stats().segments;
+    expect(before).toBeGreaterThan(5);
+    log.compact(1, index(last), term(1));
+    const small = write(1, last + 1, 10);
+    // This write is queued during the previous sync and needs several segments of space.
+    await new Promise((resolve) => setImmediate(resolve));
+    const big = write(1, last + 2, 1000 * KIB);
+    await Promise.all([small, big]);
+    expect(log.full).toBe(false);
+    await vi.waitFor(() => expect(log.stats().segments).toBeLessThan(3), 10_000);
+  });
+
+  it('processes a compaction queued behind blocked writes', async () => {
+    log = await openFaulty(0, 2048 * KIB);
+    await create(1);
+    let last = 0;
+    for (let written = 0; written < 1600; written += 100) await write(1, ++last, 100 * KIB);
+    const compactable = last;
+    const waiting = [write(1, ++last, 1000 * KIB)];
+    await vi.waitFor(() => expect(log.full).toBe(true));
+    // More data than fits in the ring, or on the disk even after the compaction.
+    const others = Array.from({ length: 6 }, (_, group) => group + 2);
+    waiting.push(...others.map(create));
+    waiting.push(...others.map((group) => write(group, 1, 1500 * KIB)));
+    const outcome = Promise.allSettled(waiting);
+    await new Promise((resolve) => setImmediate(resolve));
+    log.compact(1, index(compactable), term(1));
+    await vi.waitFor(() => expect(log.stats().segments).toBeLessThan(3), 10_000);
+    await log.close();
+    expect(new Set((await outcome).map(({ status }) => status))).toEqual(new Set(['rejected']));
+  });
+
+});
