@@ -3,16 +3,15 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openLogStorage, type LogStorage } from '../../src/raft/index.js';
+import { type LogStorage, openLogStorage } from '../../src/raft/index.js';
 import { openInProcessLog } from '../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
+import { workerUrl } from '../raft/log/bundled-worker.js';
+import { systemClock } from '../raft/transport/system-clock.js';
 import { SimDisk } from '../support/disk.js';
 import { SimRandom } from '../support/random.js';
 import { SimLog } from '../support/sim-log.js';
 import { describeLogStorage, type LogFixture } from './log-storage.contract.js';
-import { workerUrl } from '../raft/log/bundled-worker.js';
-import { systemClock } from '../raft/transport/system-clock.js';
-
 
 const SEGMENT_BYTES = 16 * 1024;
 

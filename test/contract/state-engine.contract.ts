@@ -1,14 +1,14 @@
 /** The contract suite for every `StateEngines` implementation. */
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type EngineOp, type EngineRow, type EngineSnapshot, type StateEngine, type StateEngines } from '../../src/raft/index.js';
+import type { EngineOp, EngineRow, EngineSnapshot, StateEngine, StateEngines } from '../../src/raft/index.js';
 
 export interface StateEnginesHarness {
   readonly engines: StateEngines;
   /** Reopens the same files after a clean shutdown. */
   restart(): Promise<StateEngines>;
   /** Makes a range of flushed rows unreadable while the engine is open. */
-  spoil(name: string): Promise<void>;
+  corrupt(name: string): Promise<void>;
   cleanup(): Promise<void>;
 }
 
@@ -184,7 +184,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await engine.write(keysOf(await engine.range(ALL)).map(del));
         const model = new Map<string, Buffer>();
         await fc.assert(
-          fc.asyncProperty(fc.array(op, { maxLength: 30, size: 'max' }), range, async (ops, asked) => {
+          fc.asyncProperty(fc.array(op, { maxLength: 30, size: 'max' }), range, async (ops, query) => {
             await engine.write(ops);
             for (const { key: k, value } of ops) {
               if (value === null) model.delete(k.toString('hex'));
@@ -193,12 +193,12 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
             const expected: [string, Buffer][] = [];
             let sum = 0;
             for (const [hex, value] of [...model].sort(([a], [b]) => (a < b ? -1 : 1))) {
-              if (hex < asked.gte.toString('hex') || hex >= asked.lt.toString('hex')) continue;
-              if (expected.length >= asked.limit || sum >= asked.maxBytes) break;
+              if (hex < query.gte.toString('hex') || hex >= query.lt.toString('hex')) continue;
+              if (expected.length >= query.limit || sum >= query.maxBytes) break;
               expected.push([hex, value]);
               sum += hex.length / 2 + value.length;
             }
-            const found = await engine.range(asked);
+            const found = await engine.range(query);
             expect(found.map((row) => [row.key.toString('hex'), row.value])).toEqual(expected);
           }),
           { seed: 31, numRuns: 200 },
@@ -263,7 +263,7 @@ export function stateEngineContract(title: string, open: () => Promise<StateEngi
         await engine.write(keys.map((key) => put(key, textOf(key))));
         await engine.flush();
         snapshot = engine.snapshot();
-        await harness.spoil('shard-1');
+        await harness.corrupt('shard-1');
       });
 
       afterEach(() => snapshot.close());

@@ -3,19 +3,19 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevelEngines } from '../../src/kv/store/engine/index.js';
-import { type Clock } from '../../src/raft/index.js';
+import type { Clock } from '../../src/raft/index.js';
 import { corruptBlock } from '../kv/store/engine/level-image.js';
+import { systemClock } from '../raft/transport/system-clock.js';
 import { SimRandom } from '../support/random.js';
 import { SimEngines } from '../support/sim-engine.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
-import { systemClock } from '../raft/transport/system-clock.js';
 
 stateEngineContract('LevelDB', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'quorate-engine-'));
   return {
     engines: await openLevelEngines({ directory }),
     restart: () => openLevelEngines({ directory }),
-    spoil: async (name) => corruptBlock(join(directory, name)),
+    corrupt: async (name) => corruptBlock(join(directory, name)),
     cleanup: () => rm(directory, { recursive: true }),
   };
 });
@@ -23,7 +23,7 @@ stateEngineContract('LevelDB', async () => {
 const simulated = (engines: SimEngines): StateEnginesHarness => ({
   engines,
   restart: async () => engines,
-  spoil: async (name) => {
+  corrupt: async (name) => {
     engines.corruptBlock(name, new SimRandom('spoil'));
   },
   cleanup: async () => undefined,

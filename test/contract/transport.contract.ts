@@ -83,11 +83,11 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       return [a, b];
     };
 
-    const ask = async (from: Node, address: string): Promise<DiscoveredNode | null> => {
-      const heard: (DiscoveredNode | null)[] = [];
-      void from.transport.discover(address).then((found) => heard.push(found));
-      await world.until(() => heard.length === 1);
-      return heard[0]!;
+    const discover = async (from: Node, address: string): Promise<DiscoveredNode | null> => {
+      const results: (DiscoveredNode | null)[] = [];
+      void from.transport.discover(address).then((found) => results.push(found));
+      await world.until(() => results.length === 1);
+      return results[0]!;
     };
 
     it('delivers the frames of a channel in order, with their sender', async () => {
@@ -324,18 +324,18 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       const b = await open('n2', { clusterId: () => null });
       const n1 = { node: 'n1', incarnation: 'n1-first', clusterId: 'c1' };
       const n2 = { node: 'n2', incarnation: 'n2-first', clusterId: null };
-      expect(await ask(a, world.address('n2'))).toEqual(n2);
-      expect(await ask(b, world.address('n1'))).toEqual(n1);
+      expect(await discover(a, world.address('n2'))).toEqual(n2);
+      expect(await discover(b, world.address('n1'))).toEqual(n1);
       // A shared seed list includes the node's own address.
-      expect(await ask(a, world.address('n1'))).toEqual(n1);
+      expect(await discover(a, world.address('n1'))).toEqual(n1);
     });
 
     it('discovers nothing at a closed port or an invalid address', async () => {
       const b = await open('n2');
       await b.transport.close();
       const a = await open('n1');
-      expect(await ask(a, world.address('n2'))).toBeNull();
-      expect(await ask(a, 'nowhere')).toBeNull();
+      expect(await discover(a, world.address('n2'))).toBeNull();
+      expect(await discover(a, 'nowhere')).toBeNull();
     });
 
     it('creates no peers and adopts no cluster id during discovery', async () => {
@@ -343,8 +343,8 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       const onClusterId = (clusterId: string): number => learned.push(clusterId);
       const a = await open('n1', { clusterId: () => null, onClusterId });
       const b = await open('n2');
-      expect(await ask(a, world.address('n2'))).not.toBeNull();
-      expect(await ask(b, world.address('n1'))).not.toBeNull();
+      expect(await discover(a, world.address('n2'))).not.toBeNull();
+      expect(await discover(b, world.address('n1'))).not.toBeNull();
       expect([a.send('n2', 'x'), b.send('n1', 'x')]).toEqual([false, false]);
       expect([...a.events, ...b.events, ...learned]).toEqual([]);
     });
@@ -352,7 +352,7 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
     it('keeps existing connections during discovery', async () => {
       const [a, b] = await pair();
       a.send('n2', 'before');
-      for (let i = 0; i < 3; i++) expect(await ask(a, world.address('n2'))).toMatchObject({ node: 'n2' });
+      for (let i = 0; i < 3; i++) expect(await discover(a, world.address('n2'))).toMatchObject({ node: 'n2' });
       a.send('n2', 'after');
       b.send('n1', 'back');
       await world.until(() => b.frames.length === 2 && a.frames.length === 1);
@@ -363,8 +363,8 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
     it('does not discover a node of another cluster', async () => {
       const a = await open('n1', { clusterId: () => 'c1' });
       const b = await open('n2', { clusterId: () => 'c2' });
-      expect(await ask(a, world.address('n2'))).toBeNull();
-      expect(await ask(b, world.address('n1'))).toBeNull();
+      expect(await discover(a, world.address('n2'))).toBeNull();
+      expect(await discover(b, world.address('n1'))).toBeNull();
     });
 
     it('rejects discovery from a wiped or removed node', async () => {
@@ -372,16 +372,16 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       const b = await open('n2', { incarnation: 'wiped' });
       const c = await open('n3');
       a.transport.setPeers(peers(['n2', 'original']));
-      expect(await ask(b, world.address('n1'))).toBeNull();
-      expect(await ask(c, world.address('n1'))).toBeNull();
+      expect(await discover(b, world.address('n1'))).toBeNull();
+      expect(await discover(c, world.address('n1'))).toBeNull();
     });
 
     it('cancels discovery on close', async () => {
       const a = await open('n1');
       await open('n2');
-      const asked = a.transport.discover(world.address('n2'));
+      const pending = a.transport.discover(world.address('n2'));
       await a.transport.close();
-      expect(await asked).toBeNull();
+      expect(await pending).toBeNull();
       expect(await a.transport.discover(world.address('n2'))).toBeNull();
     });
 

@@ -55,7 +55,9 @@ describe('membership changes', () => {
           const after = idsOf(next.conf.voters);
           const learning = idsOf([...next.conf.learners, ...next.conf.learnersNext]);
           // Each step must be reflected in the result.
-          const last = new Map(one.steps.map((wish) => [wish.op === 'remove' ? wish.id : wish.member.id, wish.op]));
+          const last = new Map(
+            one.steps.map((applied) => [applied.op === 'remove' ? applied.id : applied.member.id, applied.op]),
+          );
           for (const [id, op] of last)
             expect([after.includes(id), learning.includes(id)]).toEqual([op === 'add_voter', op === 'add_learner']);
           const moved = [...before.filter((id) => !after.includes(id)), ...after.filter((id) => !before.includes(id))];

@@ -1,12 +1,12 @@
 /** Unit tests for campaigns, votes and pre-votes on a single core. */
 import { describe, expect, it } from 'vitest';
 import { index, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
-import { entry, leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
+import { entry, leader, message, options } from './single-core.js';
 
-const answer = (from: number, atTerm: number, reject = false) =>
+const voteResponse = (from: number, atTerm: number, reject = false) =>
   message(MessageType.VoteResponse, from, atTerm, { reject });
-const preAnswer = (from: number, atTerm: number, reject = false) =>
+const preVoteResponse = (from: number, atTerm: number, reject = false) =>
   message(MessageType.PreVoteResponse, from, atTerm, { reject });
 
 /** A candidate whose own vote is not durable yet. */
@@ -14,7 +14,7 @@ function candidate(more: Parameters<typeof options>[0] = {}): { core: RaftCore; 
   const core = new RaftCore(options(more));
   core.campaign();
   core.ready();
-  for (const { id } of core.conf.voters) core.step(preAnswer(id, 1));
+  for (const { id } of core.conf.voters) core.step(preVoteResponse(id, 1));
   const { seq } = core.ready();
   expect([core.role, core.term, seq]).toEqual(['candidate', 1, 1]);
   return { core, seq };
@@ -73,12 +73,12 @@ describe('a vote', () => {
   it('for oneself counts only when durable and in its own term', () => {
     const { core, seq } = candidate();
     // The disk is slow and 3 rejects, so a second attempt starts.
-    core.step(answer(3, 1, true));
+    core.step(voteResponse(3, 1, true));
     core.campaign();
-    core.step(preAnswer(2, 2));
+    core.step(preVoteResponse(2, 2));
     const second = core.ready();
     core.persisted(seq);
-    core.step(answer(2, 2));
+    core.step(voteResponse(2, 2));
     expect([core.role, core.term]).toEqual(['candidate', 2]);
     core.persisted(second.seq);
     expect(core.role).toBe('leader');
@@ -87,17 +87,17 @@ describe('a vote', () => {
   it('cannot be changed by a later response', () => {
     const { core, seq } = candidate({ conf: confOf([1, 2, 3, 4, 5]) });
     core.persisted(seq);
-    core.step(answer(2, 1));
-    core.step(answer(2, 1, true));
-    core.step(answer(3, 1));
+    core.step(voteResponse(2, 1));
+    core.step(voteResponse(2, 1, true));
+    core.step(voteResponse(3, 1));
     expect(core.role).toBe('leader');
   });
 
   it('is ignored once a leader is known', () => {
     const { core } = candidate();
     core.step(message(MessageType.Heartbeat, 2, 1));
-    core.step(answer(2, 1, true));
-    core.step(answer(3, 1, true));
+    core.step(voteResponse(2, 1, true));
+    core.step(voteResponse(3, 1, true));
     expect([core.role, core.leader]).toEqual(['follower', 2]);
   });
 });
@@ -108,18 +108,18 @@ describe('an election', () => {
     return core.role;
   };
 
-  const asked = (core: RaftCore): string[] =>
+  const requests = (core: RaftCore): string[] =>
     core.ready().messages.map((m) => `${m.type === MessageType.Vote ? 'Vote' : m.type} ${m.term} of ${m.to}`);
 
   it('is retried in the same term until a voter rejects', () => {
     const { core, seq } = candidate();
-    expect([ticks(core, 50), asked(core)]).toEqual(['candidate', []]);
+    expect([ticks(core, 50), requests(core)]).toEqual(['candidate', []]);
     core.persisted(seq);
     for (let i = 0; i < 20; i++) {
-      expect([ticks(core, 9), asked(core)]).toEqual(['candidate', []]);
-      expect([ticks(core, 1), asked(core)]).toEqual(['candidate', ['Vote 1 of 2', 'Vote 1 of 3']]);
+      expect([ticks(core, 9), requests(core)]).toEqual(['candidate', []]);
+      expect([ticks(core, 1), requests(core)]).toEqual(['candidate', ['Vote 1 of 2', 'Vote 1 of 3']]);
     }
-    core.step(answer(3, 1));
+    core.step(voteResponse(3, 1));
     expect([core.role, core.term]).toEqual(['leader', 1]);
   });
 
@@ -127,7 +127,7 @@ describe('an election', () => {
     const { core, seq } = candidate();
     ticks(core, 50);
     core.persisted(seq);
-    core.step(answer(3, 1, true));
+    core.step(voteResponse(3, 1, true));
     expect([ticks(core, 9), ticks(core, 1)]).toEqual(['candidate', 'pre_candidate']);
   });
 
@@ -163,9 +163,9 @@ describe('a pre-vote', () => {
   it('ends when a majority rejects it', () => {
     const core = new RaftCore(options());
     core.campaign();
-    core.step(preAnswer(2, 0, true));
+    core.step(preVoteResponse(2, 0, true));
     expect(core.role).toBe('pre_candidate');
-    core.step(preAnswer(3, 0, true));
+    core.step(preVoteResponse(3, 0, true));
     expect(core.role).toBe('follower');
   });
 
@@ -190,9 +190,9 @@ describe('a pre-vote', () => {
     core.step(message(MessageType.Vote, 3, 1));
     core.ready();
     core.campaign();
-    core.step(preAnswer(2, 1));
+    core.step(preVoteResponse(2, 1));
     expect([core.role, core.term]).toEqual(['pre_candidate', 1]);
-    core.step(preAnswer(2, 2));
+    core.step(preVoteResponse(2, 2));
     expect([core.role, core.term]).toEqual(['candidate', 2]);
   });
 });
@@ -216,12 +216,12 @@ describe('forgetLeader', () => {
     core.step(message(MessageType.Heartbeat, 3, 2));
     core.persisted(core.ready().seq);
     expect([roleAfter(core, 9), roleAfter(core, 1)]).toEqual(['follower', 'pre_candidate']);
-    const asked = (): number => core.ready().messages.length;
-    expect(asked()).toBe(2);
+    const requests = (): number => core.ready().messages.length;
+    expect(requests()).toBe(2);
     // The next attempt comes a whole timeout later.
     roleAfter(core, 9);
-    expect(asked()).toBe(0);
+    expect(requests()).toBe(0);
     roleAfter(core, 1);
-    expect(asked()).toBe(2);
+    expect(requests()).toBe(2);
   });
 });

@@ -1,8 +1,8 @@
 /** Unit tests for a leader's tracking of member activity, quorum confirmation and transfers. */
 import { describe, expect, it } from 'vitest';
 import { index, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
-import { leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
+import { leader, message, options } from './single-core.js';
 
 describe('a member that is silent for an election timeout', () => {
   it('is inactive until its next response', () => {
@@ -44,11 +44,11 @@ describe('ticksSinceConfirmed', () => {
     const beat = core.ready().messages.findLast(({ type, to }) => type === MessageType.Heartbeat && to === 2)!;
     for (let i = 0; i < 5; i++) core.tick();
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: beat.logTerm }));
-    const sent_ago = core.ticksSinceConfirmed();
-    expect([sent_ago >= 5, sent_ago < 8]).toEqual([true, true]);
+    const ageTicks = core.ticksSinceConfirmed();
+    expect([ageTicks >= 5, ageTicks < 8]).toEqual([true, true]);
     // An older tick is ignored, and a future one is capped at the current tick.
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: term(1) }));
-    expect(core.ticksSinceConfirmed()).toBe(sent_ago);
+    expect(core.ticksSinceConfirmed()).toBe(ageTicks);
     core.step(message(MessageType.HeartbeatResponse, 2, 1, { logTerm: term(1_000) }));
     expect(core.ticksSinceConfirmed()).toBe(0);
   });
@@ -84,17 +84,17 @@ describe('the target of a transfer', () => {
     core.propose([Buffer.from('a')]);
     core.persisted(core.ready().seq);
     core.transferLeader(2);
-    const told = (): number[] =>
+    const targets = (): number[] =>
       core
         .ready()
         .messages.filter((m) => m.type === MessageType.TimeoutNow)
         .map((m) => m.to);
-    expect(told()).toEqual([]);
+    expect(targets()).toEqual([]);
     core.step(message(MessageType.AppendResponse, 2, 1, { index: index(2) }));
-    expect(told()).toEqual([2]);
+    expect(targets()).toEqual([2]);
     core.step(message(MessageType.AppendResponse, 3, 1, { index: index(2) }));
-    expect(told()).toEqual([]);
+    expect(targets()).toEqual([]);
     expect(core.transferLeader(2)).toEqual({ ok: true });
-    expect(told()).toEqual([]);
+    expect(targets()).toEqual([]);
   });
 });

@@ -134,10 +134,10 @@ describe('LogView', () => {
       log.append(entry(i + 1, t, 0));
     });
     for (let from = 0; from <= terms.length; from++) {
-      for (let most = 0; most <= 8; most++) {
+      for (let max = 0; max <= 8; max++) {
         let expected = from;
-        while (expected > 0 && terms[expected - 1]! > most) expected--;
-        expect(log.lastIndexWithTermAtMost(from, most)).toBe(expected);
+        while (expected > 0 && terms[expected - 1]! > max) expected--;
+        expect(log.lastIndexWithTermAtMost(from, max)).toBe(expected);
       }
     }
   });
@@ -162,8 +162,8 @@ describe('Inflights', () => {
       fc.property(
         limits,
         fc.array(fc.tuple(sizes, freed), { maxLength: 400, size: 'max' }),
-        ([messages, most], steps) => {
-          const window = new Inflights(messages, most);
+        ([messages, max], steps) => {
+          const window = new Inflights(messages, max);
           let model: { end: number; size: number }[] = [];
           let end = 0;
           for (const [size, free] of steps) {
@@ -177,7 +177,7 @@ describe('Inflights', () => {
             model = model.filter((message) => message.end > upTo);
             const bytes = model.reduce((sum, message) => sum + message.size, 0);
             expect([window.count, window.bytes]).toEqual([model.length, bytes]);
-            expect([window.full, window.freeBytes]).toEqual([model.length >= messages || bytes >= most, most - bytes]);
+            expect([window.full, window.freeBytes]).toEqual([model.length >= messages || bytes >= max, max - bytes]);
           }
         },
       ),

@@ -10,8 +10,8 @@ import {
   RaftCore,
   term,
 } from '../../../src/raft/core/index.js';
-import { entry, leader, message, options } from './lone-core.js';
 import { confOf } from './random-cluster.js';
+import { entry, leader, message, options } from './single-core.js';
 
 describe('Ready', () => {
   it('persists term and vote before granting a vote', () => {
@@ -186,9 +186,9 @@ describe('proposals', () => {
   it('are accepted up to exactly maxUncommittedBytes', () => {
     const core = leader({ maxUncommittedBytes: 300 });
     core.propose([Buffer.alloc(100)]);
-    const room = 300 - core.uncommittedBytes - (core.uncommittedBytes - 100);
-    expect(core.propose([Buffer.alloc(room + 1)])).toEqual({ ok: false, reason: 'too_many_uncommitted' });
-    expect(core.propose([Buffer.alloc(room)]).ok).toBe(true);
+    const freeBytes = 300 - core.uncommittedBytes - (core.uncommittedBytes - 100);
+    expect(core.propose([Buffer.alloc(freeBytes + 1)])).toEqual({ ok: false, reason: 'too_many_uncommitted' });
+    expect(core.propose([Buffer.alloc(freeBytes)]).ok).toBe(true);
     expect(core.uncommittedBytes).toBe(300);
   });
 
@@ -294,13 +294,13 @@ describe('a ReadIndex round', () => {
 });
 
 describe('pending reads', () => {
-  const MOST = 65_536;
-  const askFor = (core: RaftCore, count: number): boolean[] =>
+  const MAX_PENDING = 65_536;
+  const requestReads = (core: RaftCore, count: number): boolean[] =>
     Array.from({ length: count }, (_, context) => core.readIndex(context));
 
   it('are bounded on the leader', () => {
     const core = leader();
-    expect(askFor(core, MOST - 1)).not.toContain(false);
+    expect(requestReads(core, MAX_PENDING - 1)).not.toContain(false);
     core.step(message(MessageType.ReadIndex, 2, 1, { context: 7 }));
     core.step(message(MessageType.ReadIndex, 3, 1, { context: 8 }));
     expect(core.readIndex(9)).toBe(false);
@@ -314,7 +314,7 @@ describe('pending reads', () => {
   it('are bounded on a follower', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Heartbeat, 2, 1));
-    expect(askFor(core, MOST)).not.toContain(false);
+    expect(requestReads(core, MAX_PENDING)).not.toContain(false);
     expect(core.readIndex(9)).toBe(false);
     core.ready();
     expect(core.readIndex(9)).toBe(true);

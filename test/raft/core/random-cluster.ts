@@ -67,7 +67,7 @@ export class RandomCluster {
   #faults: Faults;
   #context = 0;
   #payload = 0;
-  readsAnswered = 0;
+  readsServed = 0;
   snapshotsInstalled = 0;
   confChanges = 0;
 
@@ -166,7 +166,7 @@ export class RandomCluster {
       if (atLeast === undefined) throw new Error(`result for unknown read ${context}`);
       replica.reads.delete(context);
       if (index === null) continue;
-      this.readsAnswered++;
+      this.readsServed++;
       if (index < atLeast) throw new Error(`stale read: index ${index}, but ${atLeast} was applied before`);
     }
     for (const to of ready.snapshotsTo) this.#sendSnapshot(replica, to);
@@ -174,13 +174,13 @@ export class RandomCluster {
 
   #send(from: Replica, messages: readonly Message[]): void {
     for (const message of messages) {
-      this.#checkPromise(from, message);
+      this.#checkDurable(from, message);
       this.network.push(message);
     }
   }
 
   /** Checks that votes and acknowledgements are durable before they are sent. */
-  #checkPromise(from: Replica, message: Message): void {
+  #checkDurable(from: Replica, message: Message): void {
     const { hardState, last } = from.disk;
     const grantsVote = message.type === MessageType.VoteResponse && !message.reject;
     if (grantsVote && hardState.term <= message.term && hardState.vote !== message.to) {
@@ -297,15 +297,15 @@ export class RandomCluster {
       return;
     }
     const isVoter = conf.voters.some((m) => m.id === id);
-    const steps: ConfChangeStep[] = isVoter ? [this.#lessOf(id)] : [{ op: 'add_voter', member: member(id) }];
+    const steps: ConfChangeStep[] = isVoter ? [this.#removeOrDemote(id)] : [{ op: 'add_voter', member: member(id) }];
     // Replace a member, as the controller does.
     const leaves = isVoter || this.random() < 0.5 ? undefined : this.#pick(conf.voters);
-    if (leaves !== undefined) steps.push(this.#lessOf(leaves.id));
+    if (leaves !== undefined) steps.push(this.#removeOrDemote(leaves.id));
     if (isVoter && conf.voters.length <= 2) return;
     if (core.proposeConfChange({ steps, transition }).ok) this.confChanges++;
   }
 
-  #lessOf(id: ReplicaId): ConfChangeStep {
+  #removeOrDemote(id: ReplicaId): ConfChangeStep {
     return this.random() < 0.5 ? { op: 'remove', id } : { op: 'add_learner', member: member(id) };
   }
 
@@ -351,7 +351,7 @@ export class RandomCluster {
   }
 
   /** Stops all faults and returns the leader once all members have applied a new entry. */
-  calm(): RaftCore {
+  recover(): RaftCore {
     this.#faults = { loss: 0, repeat: 0, crash: 0, membership: 0 };
     this.cut.clear();
     for (const replica of this.replicas) if (replica.core === null) this.#start(replica);

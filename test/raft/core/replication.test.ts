@@ -1,12 +1,12 @@
 /** Unit tests for a leader's handling of follower responses, especially delayed ones. */
 import { describe, expect, it } from 'vitest';
-import { MessageType, RaftCore, index, term, type Message } from '../../../src/raft/core/index.js';
-import { entry, leader, message, options } from './lone-core.js';
+import { index, type Message, MessageType, RaftCore, term } from '../../../src/raft/core/index.js';
 import { confOf } from './random-cluster.js';
+import { entry, leader, message, options } from './single-core.js';
 
 const accepts = (from: number, upTo: number, atTerm = 1): Message =>
   message(MessageType.AppendResponse, from, atTerm, { index: index(upTo) });
-const refuses = (from: number, at: number, hint: number, atTerm = 1): Message =>
+const rejects = (from: number, at: number, hint: number, atTerm = 1): Message =>
   message(MessageType.AppendResponse, from, atTerm, {
     index: index(at),
     logTerm: term(1),
@@ -55,20 +55,20 @@ describe('an acknowledgement', () => {
 describe('a rejection', () => {
   it('is ignored for an acknowledged index', () => {
     const core = leader();
-    core.step(refuses(3, 1, 0));
+    core.step(rejects(3, 1, 0));
     expect(progressOf(core, 3)).toBe('replicate 1 2');
-    core.step(refuses(3, 2, 1));
+    core.step(rejects(3, 2, 1));
     expect(progressOf(core, 3)).toBe('probe 1 2');
     // `match` never decreases.
-    core.step(refuses(3, 1, 0));
+    core.step(rejects(3, 1, 0));
     expect(progressOf(core, 3)).toBe('probe 1 2');
   });
 
   it('is ignored unless it is for the latest probe', () => {
     const core = compactedLeader();
-    core.step(refuses(3, 9, 2, 2));
+    core.step(rejects(3, 9, 2, 2));
     expect(progressOf(core, 3)).toBe('probe 0 6');
-    core.step(refuses(3, 5, 2, 2));
+    core.step(rejects(3, 5, 2, 2));
     expect(progressOf(core, 3)).toBe('probe 0 3');
   });
 
@@ -80,7 +80,7 @@ describe('a rejection', () => {
     expect([progressOf(core, 3), appendsTo3()]).toEqual(['probe 1 2', 1]);
     for (let beat = 0; beat < 3; beat++) {
       for (let i = 0; i < 3; i++) {
-        core.step(refuses(3, 1, 0));
+        core.step(rejects(3, 1, 0));
         expect([progressOf(core, 3), appendsTo3()]).toEqual(['probe 1 2', 0]);
       }
       core.tick();
@@ -91,10 +91,10 @@ describe('a rejection', () => {
 
   it('of a probe at index 0 triggers a snapshot', () => {
     const following = leader();
-    following.step(refuses(3, 0, 0));
+    following.step(rejects(3, 0, 0));
     expect(progressOf(following, 3)).toBe('replicate 1 2');
     const probing = compactedLeader();
-    probing.step(refuses(3, 0, 0, 2));
+    probing.step(rejects(3, 0, 0, 2));
     expect(progressOf(probing, 3)).toBe('probe 0 6');
     const entries = [1, 2, 3].map((i) => entry(i, 1));
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 0, commit: index(0) } }));
@@ -115,9 +115,9 @@ describe('a rejection', () => {
 
   it('is ignored while a snapshot is in flight', () => {
     const core = compactedLeader();
-    core.step(refuses(3, 5, 2, 2));
+    core.step(rejects(3, 5, 2, 2));
     expect(core.ready().snapshotsTo).toEqual([3]);
-    core.step(refuses(3, 2, 1, 2));
+    core.step(rejects(3, 2, 1, 2));
     expect(progressOf(core, 3)).toBe('snapshot 0 3');
     expect(core.ready().messages).toEqual([]);
   });
@@ -126,11 +126,11 @@ describe('a rejection', () => {
 describe('an outgoing snapshot', () => {
   const streaming = (): RaftCore => {
     const core = compactedLeader();
-    core.step(refuses(3, 5, 2, 2));
+    core.step(rejects(3, 5, 2, 2));
     expect(core.ready().snapshotsTo).toEqual([3]);
     return core;
   };
-  const heard = (core: RaftCore): void => {
+  const heartbeatRound = (core: RaftCore): void => {
     core.tick();
     core.step(message(MessageType.HeartbeatResponse, 3, 2));
   };
@@ -140,7 +140,7 @@ describe('an outgoing snapshot', () => {
     core.reportSnapshot(3, true, index(5));
     expect(progressOf(core, 3)).toBe('probe 0 6');
     expect(core.ready().messages).toEqual([]);
-    heard(core);
+    heartbeatRound(core);
     const { messages } = core.ready();
     expect(messages.filter((m) => m.type === MessageType.Append).map((m) => [m.to, m.index])).toEqual([[3, 5]]);
   });
@@ -149,7 +149,7 @@ describe('an outgoing snapshot', () => {
     const core = streaming();
     core.reportSnapshot(3, false, index(5));
     expect(core.ready().snapshotsTo).toEqual([]);
-    heard(core);
+    heartbeatRound(core);
     expect(core.ready().snapshotsTo).toEqual([3]);
   });
 
@@ -189,7 +189,7 @@ describe('an outgoing snapshot', () => {
 });
 
 describe('heartbeats', () => {
-  const told = (core: RaftCore): string[] => {
+  const heartbeats = (core: RaftCore): string[] => {
     core.tick();
     const beats = core.ready().messages.filter((m) => m.type === MessageType.Heartbeat);
     return beats.map((m) => `${m.to}: commit ${m.commit} of ${m.index}`);
@@ -200,7 +200,7 @@ describe('heartbeats', () => {
     core.propose([Buffer.from('a')]);
     core.persisted(core.ready().seq);
     core.step(accepts(2, 2));
-    expect(told(core)).toEqual(['2: commit 2 of 2', '3: commit 1 of 2']);
+    expect(heartbeats(core)).toEqual(['2: commit 2 of 2', '3: commit 1 of 2']);
   });
 
   it('use the index of the no-op as the bound until it commits', () => {
@@ -212,7 +212,7 @@ describe('heartbeats', () => {
     core.persisted(core.ready().seq);
     for (const id of [2, 3]) core.step(message(MessageType.VoteResponse, id, 2));
     expect([core.role, core.commitBound]).toEqual(['leader', 3]);
-    expect(told(core)).toEqual(['2: commit 0 of 3', '3: commit 0 of 3']);
+    expect(heartbeats(core)).toEqual(['2: commit 0 of 3', '3: commit 0 of 3']);
   });
 
   it('trigger at most one probe per interval', () => {
@@ -229,8 +229,8 @@ describe('heartbeats', () => {
   it('of a ReadIndex round go only to voters', () => {
     const core = leader({ conf: confOf([1, 2, 3], [4]) });
     core.readIndex(7);
-    const asked = core.ready().messages.filter((m) => m.type === MessageType.Heartbeat);
-    expect(asked.map((m) => m.to)).toEqual([2, 3]);
+    const sent = core.ready().messages.filter((m) => m.type === MessageType.Heartbeat);
+    expect(sent.map((m) => m.to)).toEqual([2, 3]);
   });
 });
 
@@ -247,7 +247,7 @@ const replica = (id: number, base: number, terms: readonly number[]): RaftCore =
   );
 
 /** Exchanges messages until all cores are idle. */
-function talk(cores: readonly RaftCore[]): void {
+function exchange(cores: readonly RaftCore[]): void {
   while (cores.some((core) => core.hasReady())) {
     for (const core of cores) {
       const { seq, messages, messagesAfterAppend } = core.ready();
@@ -265,7 +265,7 @@ describe.each([100, 2 ** 30, 2 ** 31 - 2, 2 ** 32 - 2, 2 ** 52])('after %d entri
   ])('a follower that %s gets the log of a new leader', (_, terms) => {
     const cores = [replica(1, base, [1, 1, 3, 3]), replica(2, base, terms)];
     cores[0]!.campaign();
-    talk(cores);
+    exchange(cores);
     for (const core of cores) {
       expect(core.entriesFrom(index(base + 1), 1_000).map(({ term }) => term)).toEqual([1, 1, 3, 3, 4]);
       expect(core.commit).toBe(base + 5);

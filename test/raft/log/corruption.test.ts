@@ -48,9 +48,9 @@ const HISTORY: readonly (readonly LogOp[])[] = [
 type Files = ReadonlyMap<string, Buffer>;
 
 /** A disk that holds `files`. */
-type Place = (files: Files) => LogFiles;
+type DiskFactory = (files: Files) => LogFiles;
 
-const inMemory: Place = (files) => {
+const inMemory: DiskFactory = (files) => {
   const disk = new SimDisk({ random: new SimRandom('corruption') });
   for (const [name, bytes] of files) disk.put(name, bytes);
   return disk;
@@ -62,14 +62,14 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(scratch, { recursive: true }));
 
-const onRealFiles: Place = (files) => {
+const onRealFiles: DiskFactory = (files) => {
   const directory = mkdtempSync(join(scratch, 'log-'));
   for (const [name, bytes] of files) writeFileSync(join(directory, name), bytes);
   return new NodeLogFiles(directory);
 };
 
 /** Every byte in memory; real files, whose syncs take time, at every 61st. */
-const PLACES: readonly (readonly [string, Place, number])[] = [
+const DISKS: readonly (readonly [string, DiskFactory, number])[] = [
   ['in memory', inMemory, 1],
   ['on real files', onRealFiles, 61],
 ];
@@ -98,8 +98,8 @@ function written(how: 'closed' | 'crashed', options = ONE_SEGMENT): Written {
   return { files: new Map(segments.map((name) => [name, disk.contents(name)])), images: driven.images, ends, segments };
 }
 
-function reopened(place: Place, log: Written, segment: string, bytes: Buffer): LogImage {
-  const files = place(new Map(log.files).set(segment, bytes));
+function reopened(newDisk: DiskFactory, log: Written, segment: string, bytes: Buffer): LogImage {
+  const files = newDisk(new Map(log.files).set(segment, bytes));
   const first = new DrivenLog(files, ONE_SEGMENT);
   first.log.close();
   // A second recovery must reach the same result.
@@ -119,19 +119,19 @@ const flipped = (bytes: Buffer, at: number, bit: number): Buffer => {
 };
 
 /** Size of the segment's preamble. */
-const openingBytes = (bytes: Buffer, segment: number): number =>
+const preambleBytes = (bytes: Buffer, segment: number): number =>
   scanSegment(bytes, segment, null, 0, 'a segment')
     .items.filter((item) => item.kind === 'batch')
     .find((batch) => batch.header.synced > 0)!.header.offset;
 
-describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, place, step) => {
+describe.each(DISKS)('a log of one segment, %s', { timeout: 120_000 }, (_name, newDisk, step) => {
   it('keeps exactly the complete batches after truncation', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
     for (let at = 0; at < bytes.length; at += step) {
       const whole = Math.max(0, log.ends.filter((end) => end <= at).length - 1);
-      const found = reopened(place, log, segment, bytes.subarray(0, at));
+      const found = reopened(newDisk, log, segment, bytes.subarray(0, at));
       expect(damagedOf(found), `cut at ${at}`).toEqual([]);
       expect(differences(found, log.images[whole]!), `cut at ${at}`).toEqual([]);
     }
@@ -144,7 +144,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     const start = log.ends[0]!;
     const damaged = new Set<number>();
     for (let at = 0; at < log.ends.at(-1)!; at += step) {
-      const found = reopened(place, log, segment, flipped(bytes, at, at % 8));
+      const found = reopened(newDisk, log, segment, flipped(bytes, at, at % 8));
       expect(differences(found, log.images.at(-1)!), `flipped at ${at}`).toEqual([]);
       if (at < start) expect(damagedOf(found), `flipped at ${at}`).toEqual([]);
       if (at >= log.ends.at(-2)!) expect(damagedOf(found), `flipped at ${at}`).not.toEqual([]);
@@ -159,7 +159,7 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     const bytes = contents(log, segment);
     const lastBatch = log.ends.at(-2)!;
     for (let at = 0; at < log.ends.at(-1)!; at += step) {
-      const found = reopened(place, log, segment, flipped(bytes, at, (at * 5) % 8));
+      const found = reopened(newDisk, log, segment, flipped(bytes, at, (at * 5) % 8));
       const image = log.images.at(at < lastBatch ? -1 : -2)!;
       expect(differences(found, image), `flipped at ${at}`).toEqual([]);
       if (at >= lastBatch) expect(damagedOf(found), `flipped at ${at}`).toEqual([]);
@@ -173,14 +173,14 @@ describe.each(PLACES)('a log of one segment, %s', { timeout: 120_000 }, (_name, 
     for (let at = log.ends.at(-2)!; at < log.ends.at(-1)! - 8; at += Math.min(step, 11)) {
       const torn = Buffer.from(bytes);
       torn.fill(0xff, at, at + 8);
-      const found = reopened(place, log, segment, torn);
+      const found = reopened(newDisk, log, segment, torn);
       expect(damagedOf(found), `torn at ${at}`).toEqual([]);
       expect(differences(found, log.images.at(-2)!), `torn at ${at}`).toEqual([]);
     }
   });
 });
 
-describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_name, place, step) => {
+describe.each(DISKS)('a log of several segments, %s', { timeout: 120_000 }, (_name, newDisk, step) => {
   const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
   it('recovers each group intact or damaged after a bit flip in any segment', () => {
@@ -189,7 +189,7 @@ describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_n
     for (const segment of log.segments) {
       const bytes = contents(log, segment);
       for (let at = 0; at < bytes.length; at += step) {
-        const found = reopened(place, log, segment, flipped(bytes, at, at % 8));
+        const found = reopened(newDisk, log, segment, flipped(bytes, at, at % 8));
         expect(differences(found, log.images.at(-1)!), `${segment} flipped at ${at}`).toEqual([]);
       }
     }
@@ -200,7 +200,7 @@ describe.each(PLACES)('a log of several segments, %s', { timeout: 120_000 }, (_n
     const segment = log.segments[0]!;
     const bytes = contents(log, segment);
     for (let at = 0; at < bytes.length; at += step) {
-      const found = reopened(place, log, segment, bytes.subarray(0, at));
+      const found = reopened(newDisk, log, segment, bytes.subarray(0, at));
       expect(differences(found, log.images.at(-1)!), `cut at ${at}`).toEqual([]);
     }
   });
@@ -257,7 +257,7 @@ describe('recovery from corruption', () => {
   describe.each([
     ['in memory', inMemory],
     ['on real files', onRealFiles],
-  ] as const)('damaged groups after old segments are deleted, %s', (_name, place) => {
+  ] as const)('damaged groups after old segments are deleted, %s', (_name, newDisk) => {
     /** Corrupts the last batch of three idle groups, recovers, and reclaims the old segment. */
     function damagedAndTidied(): LogFiles {
       const disk = new SimDisk({ random: new SimRandom('verdict') });
@@ -267,7 +267,7 @@ describe('recovery from corruption', () => {
       driven.log.close();
       const [segment] = disk.list();
       const bytes = disk.contents(segment!);
-      const files = place(new Map([[segment!, flipped(bytes, bytes.lastIndexOf('2/1'), 1)]]));
+      const files = newDisk(new Map([[segment!, flipped(bytes, bytes.lastIndexOf('2/1'), 1)]]));
       const { log } = new DrivenLog(files, ONE_SEGMENT);
       log.sync();
       while (log.maintain(4096)) log.sync();
@@ -309,9 +309,9 @@ describe('recovery from corruption', () => {
         // Remove the sync marker after the preamble.
         const files = damagedAndTidied();
         const segment = files.open('0000000002.wal');
-        const opening = openingBytes(segment.read(0, segment.sizeBytes()), 2);
-        const copy = (opening - SEGMENT_HEADER_BYTES) / 2;
-        segment.truncate(opening);
+        const preamble = preambleBytes(segment.read(0, segment.sizeBytes()), 2);
+        const copy = (preamble - SEGMENT_HEADER_BYTES) / 2;
+        segment.truncate(preamble);
         const at = SEGMENT_HEADER_BYTES + 60 + (broken === 'its last copy' ? copy : 0);
         if (broken !== 'nothing') segment.write([Buffer.from([segment.read(at, 1)[0]! ^ 4])], at);
         segment.close();
@@ -325,7 +325,7 @@ describe('recovery from corruption', () => {
     const log = written('closed', SMALL);
     const last = log.segments.at(-1)!;
     const bytes = contents(log, last);
-    const files = new Map(log.files).set(last, bytes.subarray(0, openingBytes(bytes, log.segments.length)));
+    const files = new Map(log.files).set(last, bytes.subarray(0, preambleBytes(bytes, log.segments.length)));
     const whole = new DrivenLog(inMemory(files), SMALL).found;
     expect(damagedOf(whole)).toEqual([]);
     files.delete(log.segments.at(-2)!);
@@ -340,9 +340,9 @@ describe('recovery from corruption', () => {
   it('does not treat a long unreadable first segment as a new log', () => {
     const log = written('closed');
     const segment = log.segments[0]!;
-    const rotten = Buffer.alloc(16 * 1024, 0xa5);
-    contents(log, segment).copy(rotten, 0, 0, SEGMENT_HEADER_BYTES);
-    expect(() => reopened(inMemory, log, segment, rotten)).toThrow(/0000000001.wal is unreadable/);
+    const corrupt = Buffer.alloc(16 * 1024, 0xa5);
+    contents(log, segment).copy(corrupt, 0, 0, SEGMENT_HEADER_BYTES);
+    expect(() => reopened(inMemory, log, segment, corrupt)).toThrow(/0000000001.wal is unreadable/);
   });
 
   it('tolerates corruption in one copy of the preamble', () => {

@@ -6,16 +6,15 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { openLogStorage, type LogStorage } from '../../../src/raft/index.js';
+import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
 import { openInProcessLog } from '../../../src/raft/log/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
-import { workerUrl } from './bundled-worker.js';
 import { systemClock } from '../transport/system-clock.js';
-
+import { workerUrl } from './bundled-worker.js';
 
 const create = (log: LogStorage) => log.append({ group: 1, hardState: null, snapshot: snapshotAt(0, 0), entries: [] });
 const append = (log: LogStorage, at: number, bytes = 10) =>

@@ -1,17 +1,17 @@
 /** Tests the log's use of disk and memory: segment cleaning, full disks and recovery cost. */
 import { describe, expect, it, vi } from 'vitest';
 import { index, term } from '../../../src/raft/index.js';
-import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
-import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimDisk } from '../../support/disk.js';
-import { SimRandom } from '../../support/random.js';
-import { SimLog } from '../../support/sim-log.js';
-import { DrivenLog, damagedOf, differences, type LogOp } from './log-model.js';
 import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
 import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
 import { encodePreamble } from '../../../src/raft/log/segments/segment-preamble.js';
+import { SegmentedLog } from '../../../src/raft/log/segments/segmented-log.js';
+import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { SimDisk } from '../../support/disk.js';
+import { SimRandom } from '../../support/random.js';
+import { SimLog } from '../../support/sim-log.js';
 import { systemClock } from '../transport/system-clock.js';
+import { DrivenLog, damagedOf, differences, type LogOp } from './log-model.js';
 
 const SEGMENT_BYTES = 8192;
 const OPTIONS = { segmentBytes: SEGMENT_BYTES, zeroAheadBytes: 1024 };
@@ -55,12 +55,12 @@ describe('segment cleaning', () => {
   it('bounds disk use and preserves an idle group beside a busy one', () => {
     const disk = new SimDisk({ random: new SimRandom('space') });
     const driven = newLog(disk);
-    let most = 0;
+    let peak = 0;
     for (let round = 0; round < 40; round++) {
       churn(driven, 2 + round * 50, 50);
-      most = Math.max(most, disk.usedBytes());
+      peak = Math.max(peak, disk.usedBytes());
     }
-    expect(most).toBeLessThan(6 * SEGMENT_BYTES);
+    expect(peak).toBeLessThan(6 * SEGMENT_BYTES);
     disk.crash();
     const found = new DrivenLog(disk, OPTIONS).found;
     expect(damagedOf(found)).toEqual([]);
@@ -295,12 +295,12 @@ function diskOfAge(segment: number, random: SimRandom): SimDisk {
   const disk = new SimDisk({ random, name: 'old' });
   const salt = Buffer.alloc(8, 7);
   const table = new GroupTable();
-  const opening = encodePreamble(table, { segment, salt, previousSegment: segment - 1, previousLength: 0 });
+  const preamble = encodePreamble(table, { segment, salt, previousSegment: segment - 1, previousLength: 0 });
   const mark = Buffer.alloc(BATCH_HEADER_BYTES);
-  sealBatch(mark, { salt, segment, offset: opening.length, synced: opening.length, digest: table.digest });
+  sealBatch(mark, { salt, segment, offset: preamble.length, synced: preamble.length, digest: table.digest });
   const files = disk.view();
   const file = files.create(segmentName(segment));
-  file.write([opening, mark], 0);
+  file.write([preamble, mark], 0);
   file.sync();
   files.syncDirectory();
   return disk;

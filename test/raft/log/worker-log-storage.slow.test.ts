@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { index, openLogStorage, term, type LogStorage } from '../../../src/raft/index.js';
+import { index, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimRandom } from '../../support/random.js';
 import { bundleWorker } from './bundled-worker.js';
@@ -24,10 +24,7 @@ describe('LogStorage disk use', () => {
   const KIB = 1024;
   const GROUPS = 24;
   async function openFaulty(syncMs: number, capacityBytes: number): Promise<LogStorage> {
-    await writeFile(
-      join(directory, 'faults.json'),
-      JSON.stringify({ syncMs, capacityBytes }),
-    );
+    await writeFile(join(directory, 'faults.json'), JSON.stringify({ syncMs, capacityBytes }));
     const workerUrl = await bundleWorker('./faulty-worker.mjs');
     return openLogStorage({ directory, segmentBytes: 64 * KIB, zeroAheadBytes: 16 * KIB, workerUrl });
   }
@@ -37,7 +34,7 @@ describe('LogStorage disk use', () => {
 
   /** Keeps the log busy with staggered writers that retain three entries each. Returns the peak segment count. */
   async function busy(writesEach: number): Promise<number> {
-    let most = 0;
+    let peak = 0;
     const random = new SimRandom('busy');
     await Promise.all(
       Array.from({ length: GROUPS }, async (_, group) => {
@@ -45,20 +42,20 @@ describe('LogStorage disk use', () => {
         for (let at = 1; at <= writesEach; at++) {
           await write(group, at, 4 * KIB);
           if (at > 3) log.compact(group, index(at - 3), term(1));
-          most = Math.max(most, log.stats().segments);
+          peak = Math.max(peak, log.stats().segments);
           await new Promise((resolve) => setTimeout(resolve, random.next() * 6));
         }
       }),
     );
-    return most;
+    return peak;
   }
 
   it('reclaims segments under continuous load', async () => {
     log = await openFaulty(3, 1024 * 1024 * KIB);
-    const most = await busy(120);
-    expect(most).toBeGreaterThan(1);
+    const peak = await busy(120);
+    expect(peak).toBeGreaterThan(1);
     // About 200 segments were filled, with 7 live at a time.
-    expect(most).toBeLessThan(40);
+    expect(peak).toBeLessThan(40);
   });
 
   it('keeps writing on a disk with little spare capacity', async () => {
@@ -103,5 +100,4 @@ describe('LogStorage disk use', () => {
     await log.close();
     expect(new Set((await outcome).map(({ status }) => status))).toEqual(new Set(['rejected']));
   });
-
 });

@@ -17,7 +17,7 @@ describe('a leader whose disk is full', () => {
     await world.scheduler.runFor(1_000);
     n1.disk.limitTo(n1.disk.usedBytes());
     for (let i = 0; i < 100; i++) n1.propose(`k${i}=${'x'.repeat(1_000)}`);
-    await world.until(() => n1.life!.log.full);
+    await world.until(() => n1.proc!.log.full);
     await world.until(() => world.leader !== null && world.leader !== n1, 10_000);
     const answers: string[] = [];
     for (let i = 0; i < 10 && answers.at(-1) !== 'applied'; i++) {
@@ -40,10 +40,10 @@ async function besideABusyGroup(world: World): Promise<void> {
   const n1 = world.nodes[0]!;
   await world.until(() => n1.host.get(OTHER)!.isReadyLeader);
   const propose = (): void => {
-    if (n1.life === null) return;
+    if (n1.proc === null) return;
     const waiter = { applied: () => undefined, rejected: () => undefined, unknown: () => undefined };
     n1.host.get(OTHER)!.propose(Buffer.from('o=1'), waiter);
-    n1.life.clock.after(20, propose);
+    n1.proc.clock.after(20, propose);
   };
   propose();
 }
@@ -58,12 +58,12 @@ describe('a node that is out of disk space', () => {
       const isThere = () => n2.engines.names().some((name) => name.startsWith(`g${GROUP}-`));
       if (space === 'little') n2.disk.lowOnSpaceWhile(isThere);
       else n2.disk.limitTo(n2.disk.usedBytes());
-      await world.until(() => n2.life!.log.full);
+      await world.until(() => n2.proc!.log.full);
       const removed = n2.host.remove(GROUP);
       await world.until(() => !isThere());
       n2.disk.limitTo(Number.POSITIVE_INFINITY);
       await world.run(removed);
-      await world.until(() => !n2.life!.log.full);
+      await world.until(() => !n2.proc!.log.full);
       await world.end();
     },
   );
@@ -74,7 +74,7 @@ describe('a node that is out of disk space', () => {
     const isThere = () => n2.engines.names().some((name) => name.startsWith(`g${GROUP}-`));
     await world.scheduler.runFor(1_000);
     n2.disk.limitTo(0);
-    expect(n2.life!.log.full).toBe(false);
+    expect(n2.proc!.log.full).toBe(false);
     const removed = n2.host.remove(GROUP);
     await world.until(() => !isThere());
     n2.disk.limitTo(Number.POSITIVE_INFINITY);
@@ -85,7 +85,7 @@ describe('a node that is out of disk space', () => {
   it('shuts down if the disk fills while a replica is being created', async () => {
     const world = await World.ready('made last');
     const n1 = world.nodes[0]!;
-    n1.life!.log.setSyncLatency(500, 500);
+    n1.proc!.log.setSyncLatency(500, 500);
     n1.propose('a=1');
     await world.scheduler.runFor(50);
     n1.disk.limitTo(n1.disk.usedBytes());
@@ -93,7 +93,7 @@ describe('a node that is out of disk space', () => {
     n1.propose(`b=${'x'.repeat(300_000)}`);
     const made = n1.host.join(OTHER, 9).catch((error: Error) => error.message);
     await world.scheduler.runFor(5);
-    expect(n1.life!.log.full).toBe(false);
+    expect(n1.proc!.log.full).toBe(false);
     await world.run(n1.stop());
     expect(await made).toContain('closed');
   });
@@ -108,9 +108,9 @@ describe('a node that is out of disk space', () => {
     n2.disk.lowOnSpaceWhile(() => states() > 1);
     n2.engineDelayMs = (operation) => (operation === 'flush' ? 500 : 0.2);
     await world.run(n2.start());
-    await world.until(() => n2.life!.log.full);
-    await world.until(() => states() === 1 && !n2.life!.log.full);
-    await world.agreed();
+    await world.until(() => n2.proc!.log.full);
+    await world.until(() => states() === 1 && !n2.proc!.log.full);
+    await world.converged();
     await world.end();
   });
 });

@@ -90,7 +90,7 @@ describe('close', () => {
       await world.run(Promise.all(settled));
       for (const node of world.nodes) await world.run(node.start());
       await world.elected();
-      await world.agreed();
+      await world.converged();
       await world.end();
     }
   });
@@ -100,7 +100,7 @@ describe('close', () => {
     const n1 = world.nodes[0]!;
     n1.disk.limitTo(n1.disk.usedBytes());
     const pending = Array.from({ length: 100 }, (_, i) => n1.propose(`k${i}=${'x'.repeat(1000)}`));
-    await world.until(() => n1.life!.log.full);
+    await world.until(() => n1.proc!.log.full);
     await world.run(n1.host.close(), 1000);
     expect(pending.every(({ outcome }) => outcome?.kind === 'unknown' || outcome?.kind === 'rejected')).toBe(true);
   });
@@ -149,7 +149,7 @@ describe('an engine that fails or is slow', () => {
     }
     expect(overloaded).toBeGreaterThan(100);
     n1.engines.resume(name);
-    await world.agreed();
+    await world.converged();
     await world.put(['after=1']);
     await world.end();
   });
@@ -172,7 +172,7 @@ describe('an engine that fails or is slow', () => {
       expect((lastIndex - applied) * FAT.length).toBeLessThan(5_000_000);
     }
     for (const [i, node] of slow.entries()) node.engines.resume(names[i]!);
-    await world.agreed();
+    await world.converged();
     expect(n1.replica.isLeader).toBe(true);
     expect(n1.chain.count).toBe(pending.filter(({ outcome }) => outcome?.kind === 'applied').length);
     await world.end();

@@ -8,38 +8,38 @@ const WAITER = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 /** Drives an inbox as `Replica` does: on each proposal and each wakeup. */
 class Leader {
   readonly scheduler = new SimScheduler();
-  readonly inbox = new ProposalInbox(new SimClock(this.scheduler), () => this.pass());
+  readonly inbox = new ProposalInbox(new SimClock(this.scheduler), () => this.turn());
   /** Sizes of the appends, in order. */
   readonly appends: number[] = [];
-  unanswered = 0;
+  pending = 0;
   appending = false;
 
   propose(count: number, bytes = 100): void {
     for (let i = 0; i < count; i++) this.inbox.add(Buffer.alloc(bytes), WAITER);
-    this.pass();
+    this.turn();
   }
 
-  pass(): void {
-    const taken = this.inbox.take(this.unanswered, this.appending).length;
+  turn(): void {
+    const taken = this.inbox.take(this.pending, this.appending).length;
     if (taken === 0) return;
     this.appends.push(taken);
-    this.unanswered += taken;
+    this.pending += taken;
     this.appending = true;
   }
 
   durable(): void {
     this.appending = false;
-    this.pass();
+    this.turn();
   }
 
-  answer(): void {
-    this.unanswered = 0;
+  complete(): void {
+    this.pending = 0;
   }
 
   /** Completes the append in flight and all pending proposals. */
   done(): void {
     this.durable();
-    this.answer();
+    this.complete();
   }
 
   /** A leader that has served one batch of `count` concurrent clients. */
@@ -84,7 +84,7 @@ describe('ProposalInbox', () => {
 
     const slow = await Leader.after(32);
     slow.propose(32);
-    slow.answer();
+    slow.complete();
     slow.propose(20);
     await slow.scheduler.runFor(50);
     slow.durable();

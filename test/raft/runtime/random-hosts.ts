@@ -11,13 +11,13 @@ import { SimRandom } from '../../support/random.js';
 import type { CrashKind } from '../../support/sim-engine.js';
 import { recoverAfterPowerCut } from '../../support/sim-log.js';
 import { type Applied, ChainMachine } from './chain-machine.js';
-import { GroupBook } from './group-book.js';
+import { GroupModel } from './group-model.js';
 import { World, type WorldNode } from './world.js';
 
 const NODES = 5;
 const GROUPS = 3;
 /** Time allowed for recovery. Must exceed the 15 s timeout of a snapshot sent to a removed member. */
-const CALM_MS = 25_000;
+const RECOVERY_MS = 25_000;
 const FAR = Number.POSITIVE_INFINITY;
 
 const tinyLogs = (random: SimRandom): Partial<RaftSettings> => ({
@@ -31,33 +31,33 @@ const tinyLogs = (random: SimRandom): Partial<RaftSettings> => ({
 
 /** Reports applied commands to the group's model. */
 class WatchedMachine extends ChainMachine {
-  readonly #book: GroupBook;
+  readonly #model: GroupModel;
 
-  constructor(book: GroupBook) {
+  constructor(model: GroupModel) {
     super();
-    this.#book = book;
+    this.#model = model;
   }
 
   override apply(entry: Entry): Applied {
     const applied = super.apply(entry);
-    this.#book.applied(Buffer.from(entry.data).toString(), applied);
+    this.#model.applied(Buffer.from(entry.data).toString(), applied);
     return applied;
   }
 }
 
 /** A random action and its relative weight. */
-type Deed = readonly [weight: number, run: () => void];
+type Action = readonly [weight: number, run: () => void];
 
 export class RandomHosts {
   readonly world: World;
   readonly #random: SimRandom;
-  readonly books: GroupBook[] = [];
-  readonly #deeds: readonly (() => void)[];
+  readonly models: GroupModel[] = [];
+  readonly #actions: readonly (() => void)[];
   readonly #failures: string[] = [];
   readonly #durable = new Map<WorldNode, DurableLog>();
   #nextReplica = 100;
   #nextText = 0;
-  #calm = false;
+  #recovering = false;
   readonly counts = {
     acknowledged: 0,
     reads: 0,
@@ -73,25 +73,25 @@ export class RandomHosts {
     this.world = new World(`hosts ${seed}`, tinyLogs(this.#random), NODES);
     for (const node of this.world.nodes) {
       this.#durable.set(node, new DurableLog());
-      node.newMachine = (group) => new WatchedMachine(this.books.find(({ id }) => id === group)!);
+      node.newMachine = (group) => new WatchedMachine(this.models.find(({ id }) => id === group)!);
       this.#start(node);
     }
-    for (let i = 0; i < GROUPS; i++) this.#found();
-    this.#deeds = this.#drawDeeds();
+    for (let i = 0; i < GROUPS; i++) this.#createGroup();
+    this.#actions = this.#pickActions();
   }
 
   /** Each run enables a random subset of faults, because some mask others. */
-  #drawDeeds(): readonly (() => void)[] {
+  #pickActions(): readonly (() => void)[] {
     const { network } = this.world;
     const random = this.#random;
     const any = (): WorldNode => random.pick(this.world.nodes);
-    const troubles: readonly Deed[] = [
+    const faults: readonly Action[] = [
       [6, () => this.#crash(any())],
       [2, () => this.#crashSoon(any())],
       [1, () => this.#restartAll()],
       [3, () => this.#stop(any())],
-      [3, () => any().life?.clock.pause()],
-      [1, () => any().life?.clock.suspend()],
+      [3, () => any().proc?.clock.pause()],
+      [1, () => any().proc?.clock.suspend()],
       [3, () => network.isolate(any().id, this.world.nodes)],
       [3, () => network.partition(any().id, any().id, random.chance(0.5))],
       [2, () => network.sever(any().id, any().id, random.pick([0, 100, 2_000]))],
@@ -99,20 +99,20 @@ export class RandomHosts {
       [3, () => this.#slowDown(any())],
       [3, () => this.#fill(any())],
       [6, () => this.#change()],
-      [2, () => this.#giveUp()],
+      [2, () => this.#abortChange()],
       [1, () => this.#replaceGroup()],
       [4, () => this.#transfer()],
     ];
-    const deeds: readonly Deed[] = [
+    const actions: readonly Action[] = [
       [40, () => this.#propose()],
       [10, () => this.#read()],
       [10, () => this.#start(any())],
-      [5, () => any().life?.clock.resume()],
+      [5, () => any().proc?.clock.resume()],
       [5, () => network.heal()],
-      [4, () => this.#relieve(any())],
-      ...troubles.filter(() => random.chance(0.7)),
+      [4, () => this.#clearDiskFaults(any())],
+      ...faults.filter(() => random.chance(0.7)),
     ];
-    return deeds.flatMap(([weight, run]) => Array.from({ length: weight }, () => run));
+    return actions.flatMap(([weight, run]) => Array.from({ length: weight }, () => run));
   }
 
   // ---- Steps
@@ -122,8 +122,8 @@ export class RandomHosts {
     let events = random.int(0, 40);
     if (random.chance(0.4)) await this.world.scheduler.runWhile(() => events-- > 0, this.world.scheduler.nowMs + 100);
     else await this.world.scheduler.runFor(random.pick([1, 10, 50, 200]));
-    this.#govern(random.pick([0, 0.3, 1]));
-    random.pick(this.#deeds)();
+    this.#reconcile(random.pick([0, 0.3, 1]));
+    random.pick(this.#actions)();
     this.#check();
   }
 
@@ -142,34 +142,34 @@ export class RandomHosts {
       if (ended !== undefined) this.#fail(`${node.id} ended: ${ended.stack}`);
     }
     for (const { id, host } of this.world.running) {
-      for (const book of this.books) {
-        const replica = host.get(book.id);
-        if (replica !== undefined) book.checkLeader(replica);
-        const damaged = host.damaged(book.id);
+      for (const model of this.models) {
+        const replica = host.get(model.id);
+        if (replica !== undefined) model.checkLeader(replica);
+        const damaged = host.damaged(model.id);
         // A removal on a full disk may delete the engine before the log records it.
         if (
           damaged !== undefined &&
-          book.hosting.some(({ node, replica }) => node === id && host.matchesReplica(book.id, replica))
+          model.hosting.some(({ node, replica }) => node === id && host.matchesReplica(model.id, replica))
         )
-          this.#fail(`${id}: group ${book.id} is damaged: ${damaged.reason}`);
+          this.#fail(`${id}: group ${model.id} is damaged: ${damaged.reason}`);
       }
     }
     if (this.#failures.length > 0) throw new Error(`${this.#failures.join('\n')}\n${this.describe()}`);
   }
 
   #unlessGone(node: WorldNode, work: Promise<void>): void {
-    const { life } = node;
+    const { proc } = node;
     work.catch((error: Error) => {
       const closed = error instanceof ProcessGone || error instanceof LogClosedError;
-      if (node.life === life && !closed) this.#fail(`${node.id}: ${error.stack}`);
+      if (node.proc === proc && !closed) this.#fail(`${node.id}: ${error.stack}`);
     });
   }
 
   // ---- Clients
 
-  #replicaOf(book: GroupBook): { node: WorldNode; replica: Replica } | null {
+  #replicaOf(model: GroupModel): { node: WorldNode; replica: Replica } | null {
     const hosts = this.world.running.flatMap((node) => {
-      const replica = node.host.get(book.id);
+      const replica = node.host.get(model.id);
       return replica === undefined ? [] : [{ node, replica }];
     });
     const leaders = hosts.filter(({ replica }) => replica.isLeader);
@@ -177,18 +177,18 @@ export class RandomHosts {
     return from.length === 0 ? null : this.#random.pick(from);
   }
 
-  #pickBook(): GroupBook {
-    return this.#random.pick(this.books.filter(({ retired }) => !retired));
+  #pickGroup(): GroupModel {
+    return this.#random.pick(this.models.filter(({ retired }) => !retired));
   }
 
   #propose(): void {
-    const book = this.#pickBook();
-    const at = this.#replicaOf(book);
+    const model = this.#pickGroup();
+    const at = this.#replicaOf(model);
     const size = this.#random.pick([1, 100, 1_000]);
-    if (at !== null) for (let i = this.#random.int(1, 10); i > 0; i--) this.#write(book, at.replica, size);
+    if (at !== null) for (let i = this.#random.int(1, 10); i > 0; i--) this.#write(model, at.replica, size);
   }
 
-  #write(book: GroupBook, replica: Replica, size: number, ended = (_applied: boolean): void => undefined): void {
+  #write(model: GroupModel, replica: Replica, size: number, ended = (_applied: boolean): void => undefined): void {
     const text = `k${this.#random.int(0, 9)}=${++this.#nextText}${'x'.repeat(size)}`;
     let answers = 0;
     const answered = (): void => {
@@ -197,13 +197,13 @@ export class RandomHosts {
     replica.propose(Buffer.from(text), {
       applied: (result, index) => {
         answered();
-        book.acknowledge(text, index, (result as Applied).chain);
+        model.acknowledge(text, index, (result as Applied).chain);
         this.counts.acknowledged++;
         ended(true);
       },
       rejected: () => {
         answered();
-        book.refuse(text);
+        model.reject(text);
         ended(false);
       },
       unknown: () => {
@@ -214,14 +214,14 @@ export class RandomHosts {
   }
 
   #read(): void {
-    const book = this.#pickBook();
-    const at = this.#replicaOf(book);
+    const model = this.#pickGroup();
+    const at = this.#replicaOf(model);
     if (at === null) return;
-    const { acknowledged } = book;
+    const { acknowledged } = model;
     at.replica.read({
       ready: () => {
         const { index } = at.replica.machine as ChainMachine;
-        if (index < acknowledged) this.#fail(`${at.node.id} reads group ${book.id} at ${index}, not ${acknowledged}`);
+        if (index < acknowledged) this.#fail(`${at.node.id} reads group ${model.id} at ${index}, not ${acknowledged}`);
         this.counts.reads++;
       },
       rejected: () => undefined,
@@ -231,7 +231,7 @@ export class RandomHosts {
   // ---- Faults
 
   #start(node: WorldNode): void {
-    if (node.life !== null) return;
+    if (node.proc !== null) return;
     const random = this.#random;
     node.logOptions = {
       durable: this.#durable.get(node)!,
@@ -240,24 +240,24 @@ export class RandomHosts {
       maintenanceBytes: random.pick([1_024, 64 * 1024]),
     };
     const started = node.start();
-    const { life } = node;
+    const { proc } = node;
     started.catch((error: Error) => {
       // The node crashed or ran out of space while opening its log. It is restarted later.
-      const passing = error instanceof ProcessGone || error instanceof LogFullError;
-      if (node.life === life && !passing) this.#fail(`${node.id}: ${error.stack}`);
+      const transient = error instanceof ProcessGone || error instanceof LogFullError;
+      if (node.proc === proc && !transient) this.#fail(`${node.id}: ${error.stack}`);
     });
-    if (!this.#calm && random.chance(0.1)) this.#crashSoon(node);
+    if (!this.#recovering && random.chance(0.1)) this.#crashSoon(node);
   }
 
   #crash(node: WorldNode, kind: CrashKind = this.#random.pick(['kill', 'power-cut'])): void {
-    if (node.life === null) return;
+    if (node.proc === null) return;
     node.crash(kind);
     this.counts.crashes++;
   }
 
   /** Starts a graceful shutdown. */
   #stop(node: WorldNode): void {
-    if (node.life?.host != null) this.#unlessGone(node, node.stop());
+    if (node.proc?.host != null) this.#unlessGone(node, node.stop());
   }
 
   /** Schedules a crash in the middle of a later operation. */
@@ -265,14 +265,14 @@ export class RandomHosts {
     const random = this.#random;
     const kind = random.pick(['kill', 'power-cut'] as const);
     const die = (): void => {
-      if (node.life !== null) this.#crash(node, kind);
+      if (node.proc !== null) this.#crash(node, kind);
       // The log is not open yet.
       else if (kind === 'kill') node.disk.kill();
       else node.disk.crash();
     };
     const after = random.int(0, random.pick([3, 30, 300]));
     const continuations = random.chance(0.3) ? null : random.int(0, random.pick([0, 3, 15]));
-    if (random.chance(0.5)) node.life?.clock.interrupt({ after, continuations, die });
+    if (random.chance(0.5)) node.proc?.clock.interrupt({ after, continuations, die });
     else node.disk.interrupt({ after, fromNextFile: random.chance(0.3), die });
   }
 
@@ -295,7 +295,7 @@ export class RandomHosts {
   #slowDown(node: WorldNode): void {
     const random = this.#random;
     const syncMs = random.pick([2, 30, 300, 2_000]);
-    node.life?.log.setSyncLatency(syncMs / 4, syncMs);
+    node.proc?.log.setSyncLatency(syncMs / 4, syncMs);
     const slow = random.pick(['write', 'flush', 'open', 'remove', 'read']);
     const delayMs = random.pick([5, 100, 1_000]);
     node.engineDelayMs = (operation) => (operation === slow ? delayMs : 0.2);
@@ -308,15 +308,15 @@ export class RandomHosts {
     this.counts.fullDisks++;
   }
 
-  #relieve(node: WorldNode): void {
+  #clearDiskFaults(node: WorldNode): void {
     node.disk.limitTo(FAR);
     node.disk.lowOnSpaceWhile(() => false);
-    node.life?.log.setSyncLatency(0.2, 2);
+    node.proc?.log.setSyncLatency(0.2, 2);
     node.engineDelayMs = () => 0.2;
   }
 
   #transfer(): void {
-    this.#replicaOf(this.#pickBook())?.replica.transferLeader(this.#random.pick(this.world.nodes).id);
+    this.#replicaOf(this.#pickGroup())?.replica.transferLeader(this.#random.pick(this.world.nodes).id);
   }
 
   // ---- Controller
@@ -325,105 +325,105 @@ export class RandomHosts {
     return nodes.map(({ id }) => ({ node: id, replica: this.#nextReplica++ }));
   }
 
-  #found(): void {
+  #createGroup(): void {
     const nodes = this.#random.shuffle(this.world.nodes).slice(0, this.#random.pick([1, 2, 3, 3, 3]));
-    this.books.push(new GroupBook(this.books.length + 1, this.#newMembers(nodes), (what) => this.#fail(what)));
+    this.models.push(new GroupModel(this.models.length + 1, this.#newMembers(nodes), (what) => this.#fail(what)));
   }
 
   #replaceGroup(): void {
-    this.#pickBook().retired = true;
-    this.#found();
+    this.#pickGroup().retired = true;
+    this.#createGroup();
     this.counts.removed++;
   }
 
   /** Adds and removes random members. */
   #change(): void {
-    const book = this.#pickBook();
-    if (book.change !== null) return;
+    const model = this.#pickGroup();
+    if (model.change !== null) return;
     const random = this.#random;
-    const { members } = book;
+    const { members } = model;
     const others = this.world.nodes.filter(({ id }) => members.every(({ node }) => node !== id));
     const joining = this.#newMembers(random.shuffle(others).slice(0, random.int(0, 2)));
     const staying = random.shuffle(members).slice(random.int(0, 2));
     const target = [...staying, ...joining];
-    if (target.length > 0) book.change = { before: members, target };
+    if (target.length > 0) model.change = { before: members, target };
   }
 
-  #giveUp(): void {
-    const book = this.#pickBook();
-    const { change } = book;
+  #abortChange(): void {
+    const model = this.#pickGroup();
+    const { change } = model;
     if (change === null || change.abandoned !== undefined) return;
-    book.change = { before: change.before, target: change.before, abandoned: change.target };
+    model.change = { before: change.before, target: change.before, abandoned: change.target };
   }
 
   /** Runs each pending reconciliation step with the given probability. */
-  #govern(eagerness: number): void {
-    for (const book of this.books) {
-      for (const node of this.world.running) if (this.#random.chance(eagerness)) this.#keep(node, book);
-      if (this.#random.chance(eagerness)) this.#drive(book);
+  #reconcile(probability: number): void {
+    for (const model of this.models) {
+      for (const node of this.world.running) if (this.#random.chance(probability)) this.#reconcileReplica(node, model);
+      if (this.#random.chance(probability)) this.#drive(model);
     }
   }
 
   /** Creates or removes a node's replica to match the intended members. */
-  #keep(node: WorldNode, { id, hosting, members, asFounded }: GroupBook): void {
+  #reconcileReplica(node: WorldNode, { id, hosting, members, hasInitialMembers: asFounded }: GroupModel): void {
     const { host } = node;
     const own = hosting.find((member) => member.node === node.id);
     if (host.has(id)) {
       if (own === undefined || !host.matchesReplica(id, own.replica)) this.#unlessGone(node, host.remove(id));
     } else if (own !== undefined) {
       const all = members.map((member) => ({ id: member.replica, node: member.node }));
-      const founds = asFounded && members.includes(own);
-      const made = founds ? host.create(id, own.replica, all, own === members[0]) : host.join(id, own.replica);
+      const bootstraps = asFounded && members.includes(own);
+      const made = bootstraps ? host.create(id, own.replica, all, own === members[0]) : host.join(id, own.replica);
       this.#unlessGone(node, made);
     }
   }
 
   /** Runs the next step of a membership change on a confirmed leader. */
-  #drive(book: GroupBook): void {
-    const { change } = book;
-    if (change === null || book.retired) return;
+  #drive(model: GroupModel): void {
+    const { change } = model;
+    if (change === null || model.retired) return;
     for (const { host } of this.world.running) {
-      const replica = host.get(book.id);
+      const replica = host.get(model.id);
       if (replica?.isReadyLeader !== true) continue;
       const ready = (): void => {
-        if (book.change === change && replica.isReadyLeader) this.#takeStep(book, replica);
+        if (model.change === change && replica.isReadyLeader) this.#takeStep(model, replica);
       };
       replica.read({ ready, rejected: () => undefined });
     }
   }
 
-  #takeStep(book: GroupBook, replica: Replica): void {
-    const change = book.change!;
+  #takeStep(model: GroupModel, replica: Replica): void {
+    const change = model.change!;
     const { conf, confIndex, confSettled: settled, id: leader } = replica;
     const term = replica.status().term;
     const step = nextMemberStep(change, { conf, confIndex, settled, leader, term }, new Set());
     if (step.kind === 'change') replica.proposeConfChange(step.change, confIndex);
     else if (step.kind === 'transfer') replica.transferLeader(step.to);
-    else if (step.kind === 'done') book.changed(change.target);
-    else if (step.kind === 'taken') book.changed(change.abandoned!);
-    if (book.change === null) this.counts.changes++;
+    else if (step.kind === 'done') model.changed(change.target);
+    else if (step.kind === 'taken') model.changed(change.abandoned!);
+    if (model.change === null) this.counts.changes++;
   }
 
   // ---- Recovery
 
   /** Stops all faults and waits for convergence. Returns the time it took. */
-  async calm(): Promise<number> {
+  async recover(): Promise<number> {
     const { world } = this;
-    this.#calm = true;
+    this.#recovering = true;
     world.network.setFaults({ loss: 0, duplicate: 0, reorder: 0, reset: 0, delayMaxMs: 1 });
     world.network.heal();
     for (const node of world.nodes) {
-      node.life?.clock.interrupt(null);
+      node.proc?.clock.interrupt(null);
       node.disk.interrupt(null);
-      node.life?.clock.resume();
-      this.#relieve(node);
+      node.proc?.clock.resume();
+      this.#clearDiskFaults(node);
     }
     const fromMs = world.scheduler.nowMs;
-    const written = new Map<GroupBook, boolean>();
+    const written = new Map<GroupModel, boolean>();
     while (!this.#settled(written)) {
-      if (world.scheduler.nowMs > fromMs + CALM_MS) throw new Error(`did not converge:\n${this.describe()}`);
+      if (world.scheduler.nowMs > fromMs + RECOVERY_MS) throw new Error(`did not converge:\n${this.describe()}`);
       for (const node of world.nodes) this.#start(node);
-      this.#govern(1);
+      this.#reconcile(1);
       await world.scheduler.runFor(100);
       this.#check();
     }
@@ -432,9 +432,9 @@ export class RandomHosts {
     return tookMs;
   }
 
-  #settled(written: Map<GroupBook, boolean>): boolean {
+  #settled(written: Map<GroupModel, boolean>): boolean {
     if (this.world.running.length < NODES || this.#streaming()) return false;
-    const there = this.books.map((book) => this.#isSettled(book, written));
+    const there = this.models.map((model) => this.#isSettled(model, written));
     return there.every(Boolean);
   }
 
@@ -442,19 +442,19 @@ export class RandomHosts {
     return this.world.nodes.some(({ engines }) => engines.openNames().some((name) => engines.openSnapshots(name) > 0));
   }
 
-  #isSettled(book: GroupBook, written: Map<GroupBook, boolean>): boolean {
-    const hosts = this.world.nodes.filter(({ host }) => host.has(book.id));
-    if (book.change !== null && !book.retired) return false;
-    const replicas = hosts.map(({ host }) => host.get(book.id));
-    if (hosts.length !== book.hosting.length) return false;
-    if (book.retired) return true;
+  #isSettled(model: GroupModel, written: Map<GroupModel, boolean>): boolean {
+    const hosts = this.world.nodes.filter(({ host }) => host.has(model.id));
+    if (model.change !== null && !model.retired) return false;
+    const replicas = hosts.map(({ host }) => host.get(model.id));
+    if (hosts.length !== model.hosting.length) return false;
+    if (model.retired) return true;
     const leader = replicas.find((replica) => replica?.isReadyLeader === true);
     if (leader === undefined || leader.conf.voters.length !== hosts.length) return false;
-    if (!written.has(book)) {
-      written.set(book, false);
-      this.#write(book, leader, 1, (applied) => (applied ? written.set(book, true) : written.delete(book)));
+    if (!written.has(model)) {
+      written.set(model, false);
+      this.#write(model, leader, 1, (applied) => (applied ? written.set(model, true) : written.delete(model)));
     }
-    if (written.get(book) !== true) return false;
+    if (written.get(model) !== true) return false;
     const hashes = new Set(replicas.map((replica) => replica?.machine.stateHash()));
     return hashes.size === 1 && replicas.every((replica) => replica?.applied === leader.lastIndex);
   }
@@ -475,18 +475,18 @@ export class RandomHosts {
 
   describe(): string {
     const lines = this.world.running.flatMap(({ id, host }) =>
-      this.books.flatMap((book) => {
-        const replica = host.get(book.id);
-        if (replica === undefined) return host.has(book.id) ? [`${id} g${book.id} busy`] : [];
+      this.models.flatMap((model) => {
+        const replica = host.get(model.id);
+        if (replica === undefined) return host.has(model.id) ? [`${id} g${model.id} busy`] : [];
         const { conf, progress, ...status } = replica.status();
         const ids = (members: readonly { id: number }[]): string => members.map((member) => member.id).join(',');
         const members = `voters=${ids(conf.voters)} outgoing=${ids(conf.outgoing)} learners=${ids(conf.learners)}`;
-        return [`${id} g${book.id} ${members} ${JSON.stringify(status)} ${JSON.stringify(progress)}`];
+        return [`${id} g${model.id} ${members} ${JSON.stringify(status)} ${JSON.stringify(progress)}`];
       }),
     );
-    const books = this.books.map(({ id, members, change, retired }) =>
+    const models = this.models.map(({ id, members, change, retired }) =>
       JSON.stringify({ id, members, change, retired }),
     );
-    return [`at ${this.world.scheduler.nowMs} ms`, ...books, ...lines].join('\n');
+    return [`at ${this.world.scheduler.nowMs} ms`, ...models, ...lines].join('\n');
   }
 }

@@ -17,7 +17,7 @@ describe('three replicas', () => {
     pending.forEach(({ outcome }, i) => {
       expect(outcome).toMatchObject({ kind: 'applied', chain: chainOf(texts.slice(0, i + 1)) });
     });
-    await world.agreed();
+    await world.converged();
     for (const node of world.nodes) expect(node.chain.chain).toBe(chainOf(texts));
     await world.end();
   });
@@ -27,7 +27,7 @@ describe('three replicas', () => {
     const leader = world.nodes[0]!;
     await world.put(['first=1']);
     await world.scheduler.runFor(100);
-    leader.life!.log.setSyncLatency(10, 10);
+    leader.proc!.log.setSyncLatency(10, 10);
     const before = leader.appendSizes.length;
     const first = leader.propose('a=1');
     await world.scheduler.runFor(2);
@@ -58,7 +58,7 @@ describe('three replicas', () => {
     await world.until(() => n2!.replica.isReadyLeader || n3!.replica.isReadyLeader);
     expect(lost.every(({ outcome }) => outcome === null)).toBe(true);
     world.network.heal();
-    await world.agreed();
+    await world.converged();
     expect(lost.map(({ outcome }) => outcome)).toEqual(lost.map(() => ({ kind: 'rejected', reason: 'superseded' })));
     expect(n1!.chain.chain).toBe(chainOf(['a=1']));
     await world.end();
@@ -80,8 +80,8 @@ describe('three replicas', () => {
   it('schedule no extra turn for outgoing messages', async () => {
     const world = await World.ready('turns');
     await world.put(['a=1']);
-    await world.agreed();
-    const { clock } = world.nodes.find((node) => node !== world.leader)!.life!;
+    await world.converged();
+    const { clock } = world.nodes.find((node) => node !== world.leader)!.proc!;
     const soon = clock.soon.bind(clock);
     let turns = 0;
     clock.soon = (run) => {
@@ -122,9 +122,9 @@ describe('three replicas', () => {
       }
       for (const node of world.random.fork('victims').shuffle(world.nodes).slice(0, 2)) node.crash();
       await world.scheduler.runFor(world.random.between(1, 2000));
-      for (const node of world.nodes) if (node.life === null) await world.run(node.start());
+      for (const node of world.nodes) if (node.proc === null) await world.run(node.start());
       await world.elected();
-      await world.agreed();
+      await world.converged();
       for (const name of acknowledged) expect(world.leader!.chain.register(name)).toBe(name.slice(1));
       await world.end();
     }
@@ -133,7 +133,7 @@ describe('three replicas', () => {
   it('never elect two leaders in a term across power losses', async () => {
     const world = await World.ready('terms');
     const leaders = new Map<number, string>();
-    const look = (): void => {
+    const check = (): void => {
       for (const node of world.running) {
         const replica = node.host.get(GROUP);
         if (replica?.isLeader !== true) continue;
@@ -141,14 +141,14 @@ describe('three replicas', () => {
         leaders.set(replica.term, node.id);
       }
     };
-    const chance = world.random.fork('chance');
+    const random = world.random.fork('chance');
     for (let round = 0; round < 40; round++) {
-      const victims = chance.shuffle(world.nodes).slice(0, chance.int(1, 3));
+      const victims = random.shuffle(world.nodes).slice(0, random.int(1, 3));
       for (const node of victims) node.crash();
       for (const node of victims) await world.run(node.start());
-      const untilMs = world.scheduler.nowMs + chance.between(300, 1500);
+      const untilMs = world.scheduler.nowMs + random.between(300, 1500);
       await world.scheduler.runWhile(() => {
-        look();
+        check();
         return true;
       }, untilMs);
     }
@@ -221,45 +221,39 @@ describe('an asymmetric partition', () => {
       expect(Math.max(...terms())).toBeLessThanOrEqual(2 * elections);
     }
     world.network.heal();
-    await world.agreed();
+    await world.converged();
     expect(Math.max(...terms())).toBeLessThanOrEqual(2 * elections);
     await world.end();
   });
 });
 
 describe('an election with a timeout of 1,000 ms', () => {
-  it.each([800, 1_200, 2_000, 3_500])(
-    'succeeds when every sync takes %i ms',
-    async (syncMs) => {
-      const world = await World.ready('slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 });
-      await world.put(['before=1']);
-      world.leader!.crash('kill');
-      for (const { life } of world.running) life!.log.setSyncLatency(0.9 * syncMs, 1.1 * syncMs);
-      await world.until(() => world.leader !== null, 60_000);
-      for (const { life } of world.running) life!.log.setSyncLatency(1, 1);
-      await world.put(['after=1']);
-      await world.end();
-    },
-  );
+  it.each([800, 1_200, 2_000, 3_500])('succeeds when every sync takes %i ms', async (syncMs) => {
+    const world = await World.ready('slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 });
+    await world.put(['before=1']);
+    world.leader!.crash('kill');
+    for (const { proc } of world.running) proc!.log.setSyncLatency(0.9 * syncMs, 1.1 * syncMs);
+    await world.until(() => world.leader !== null, 60_000);
+    for (const { proc } of world.running) proc!.log.setSyncLatency(1, 1);
+    await world.put(['after=1']);
+    await world.end();
+  });
 
   it.each([
     [3, [2]],
     [3, [3]],
     [5, [2, 4]],
-  ])(
-    'succeeds among %i nodes when required voters %j take 3,000 ms to sync',
-    async (size, slow) => {
-      const world = await World.ready('some slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 }, size);
-      await world.put(['before=1']);
-      world.leader!.crash('kill');
-      for (const id of slow) world.nodes[id - 1]!.life!.log.setSyncLatency(3_000, 3_000);
-      const fromMs = world.scheduler.nowMs;
-      await world.until(() => world.leader !== null);
-      // Enough for a few rounds of votes and the no-op.
-      expect(world.scheduler.nowMs - fromMs).toBeLessThan(20_000);
-      await world.end();
-    },
-  );
+  ])('succeeds among %i nodes when required voters %j take 3,000 ms to sync', async (size, slow) => {
+    const world = await World.ready('some slow disks', { heartbeatMs: 100, electionTimeoutMs: 1_000 }, size);
+    await world.put(['before=1']);
+    world.leader!.crash('kill');
+    for (const id of slow) world.nodes[id - 1]!.proc!.log.setSyncLatency(3_000, 3_000);
+    const fromMs = world.scheduler.nowMs;
+    await world.until(() => world.leader !== null);
+    // Enough for a few rounds of votes and the no-op.
+    expect(world.scheduler.nowMs - fromMs).toBeLessThan(20_000);
+    await world.end();
+  });
 });
 
 const MISSED = 5_000;
@@ -269,24 +263,24 @@ it('applies a large backlog over several turns', async () => {
   const n3 = world.nodes[2]!;
   n3.crash('kill');
   await world.put(Array.from({ length: MISSED }, (_, i) => `k${i % 10}=${i}`));
-  let inOneGo = 0;
-  let most = 0;
+  let inTurn = 0;
+  let peak = 0;
   n3.machine = {
     beforeApply: () => {
-      inOneGo++;
-      most = Math.max(most, inOneGo);
+      inTurn++;
+      peak = Math.max(peak, inTurn);
     },
   };
   await world.run(n3.start());
-  const { clock } = n3.life!;
+  const { clock } = n3.proc!;
   const soon = clock.soon.bind(clock);
   clock.soon = (run) =>
     soon(() => {
-      inOneGo = 0;
+      inTurn = 0;
       run();
     });
-  await world.agreed();
+  await world.converged();
   expect(n3.chain.count).toBeGreaterThanOrEqual(MISSED);
-  expect(most).toBeGreaterThan(100);
-  expect(most).toBeLessThanOrEqual(1_024);
+  expect(peak).toBeGreaterThan(100);
+  expect(peak).toBeLessThanOrEqual(1_024);
 });

@@ -32,7 +32,7 @@ export const SETTINGS: RaftSettings = {
   rowCacheBytes: 16 * 1024,
 };
 
-export interface Life {
+export interface NodeProcess {
   readonly clock: SimClock;
   readonly transport: SimTransport;
   readonly log: SimLog;
@@ -49,8 +49,8 @@ export class WorldNode {
   readonly disk: SimDisk;
   readonly engines: SimEngines;
   readonly #world: World;
-  life: Life | null = null;
-  #lives = 0;
+  proc: NodeProcess | null = null;
+  #starts = 0;
   /** Options for the state machines created from now on. */
   machine: ChainMachineOptions = {};
   newMachine: (group: GroupId) => ChainMachine = () => new ChainMachine(this.machine);
@@ -70,18 +70,18 @@ export class WorldNode {
     this.disk = new SimDisk({ random: world.random.fork(`disk ${id}`), name: id });
     this.engines = new SimEngines({
       clock: {
-        monotonicMs: () => this.life!.clock.monotonicMs(),
-        wallMs: () => this.life!.clock.wallMs(),
-        after: (delayMs, run) => this.life!.clock.after(delayMs, run),
-        soon: (run) => this.life!.clock.soon(run),
+        monotonicMs: () => this.proc!.clock.monotonicMs(),
+        wallMs: () => this.proc!.clock.wallMs(),
+        after: (delayMs, run) => this.proc!.clock.after(delayMs, run),
+        soon: (run) => this.proc!.clock.soon(run),
       },
       delayMs: (operation) => this.engineDelayMs(operation),
     });
   }
 
   get host(): ReplicaHost {
-    if (this.life?.host == null) throw new Error(`${this.id} is not running`);
-    return this.life.host;
+    if (this.proc?.host == null) throw new Error(`${this.id} is not running`);
+    return this.proc.host;
   }
 
   get replica(): Replica {
@@ -98,7 +98,7 @@ export class WorldNode {
   async start(): Promise<void> {
     const { scheduler, network, random, peers, settings } = this.#world;
     const clock = new SimClock(scheduler);
-    const stream = random.fork(`${this.id} life ${++this.#lives}`);
+    const stream = random.fork(`${this.id} life ${++this.#starts}`);
     const log = new SimLog({ disk: this.disk, clock, random: stream.fork('log'), ...this.logOptions });
     const transport = network.open({
       self: this.id,
@@ -113,10 +113,10 @@ export class WorldNode {
       this.appendSizes.push(write.entries.length);
       return append(write);
     };
-    const life: Life = { clock, transport, log, host: null };
-    this.life = life;
+    const proc: NodeProcess = { clock, transport, log, host: null };
+    this.proc = proc;
     const fatal = (error: Error): void => {
-      if (this.life === life) this.fatals.push(error);
+      if (this.proc === proc) this.fatals.push(error);
     };
     log.onFailure(fatal);
     const host = await ReplicaHost.open({
@@ -130,10 +130,10 @@ export class WorldNode {
       changed: () => undefined,
       fatal,
       event: (level, text) => {
-        if (this.life === life) this.events.push(`${level} ${text}`);
+        if (this.proc === proc) this.events.push(`${level} ${text}`);
       },
     });
-    life.host = host;
+    proc.host = host;
     transport.setPeers(peers);
   }
 
@@ -146,27 +146,27 @@ export class WorldNode {
   }
 
   crash(kind: 'kill' | 'power-cut' = 'power-cut'): void {
-    const life = this.life!;
-    this.life = null;
-    life.clock.stop();
+    const proc = this.proc!;
+    this.proc = null;
+    proc.clock.stop();
     this.#world.network.crash(this.id, kind === 'kill' ? 'process' : 'host');
     if (kind === 'kill') this.disk.kill();
     else this.disk.crash();
-    this.engines.crash(this.#world.random.fork(`${this.id} crash ${this.#lives}`), kind);
+    this.engines.crash(this.#world.random.fork(`${this.id} crash ${this.#starts}`), kind);
   }
 
   /** Shuts down in production order: host, log, transport. */
   async stop(): Promise<void> {
-    const life = this.life!;
-    await life.host!.close();
-    await life.log.close();
-    await life.transport.close();
-    life.clock.stop();
+    const proc = this.proc!;
+    await proc.host!.close();
+    await proc.log.close();
+    await proc.transport.close();
+    proc.clock.stop();
     // The node may have crashed and restarted in the meantime.
-    if (this.life !== life) return;
-    this.life = null;
+    if (this.proc !== proc) return;
+    this.proc = null;
     // On a full disk the host can leave engines open; process exit closes them.
-    this.engines.crash(this.#world.random.fork(`${this.id} stop ${this.#lives}`), 'kill');
+    this.engines.crash(this.#world.random.fork(`${this.id} stop ${this.#starts}`), 'kill');
   }
 
   propose(text: string): { outcome: Outcome | null } {
@@ -184,12 +184,12 @@ export class WorldNode {
   }
 
   /** Starts a linearizable read that stores the result of `query`. */
-  read<T>(look: (machine: ChainMachine) => T): { value: T | null; rejected: boolean } {
+  read<T>(query: (machine: ChainMachine) => T): { value: T | null; rejected: boolean } {
     const pending: { value: T | null; rejected: boolean } = { value: null, rejected: false };
     const replica = this.replica;
     replica.read({
       ready: () => {
-        pending.value = look(replica.machine as ChainMachine);
+        pending.value = query(replica.machine as ChainMachine);
       },
       rejected: () => {
         pending.rejected = true;
@@ -252,7 +252,7 @@ export class World {
   }
 
   get running(): readonly WorldNode[] {
-    return this.nodes.filter((node) => node.life?.host != null);
+    return this.nodes.filter((node) => node.proc?.host != null);
   }
 
   get leader(): WorldNode | null {
@@ -275,7 +275,7 @@ export class World {
   }
 
   /** Waits until all running replicas have applied the whole log, and checks that their states are equal. */
-  async agreed(): Promise<void> {
+  async converged(): Promise<void> {
     await this.until(() => {
       const hosts = this.running.filter((node) => node.host.get(GROUP) !== undefined);
       const top = Math.max(...hosts.map((node) => node.replica.lastIndex));

@@ -24,7 +24,7 @@ const hello: fc.Arbitrary<Hello> = fc.record({
   incarnation: name,
   target: fc.option(name),
 });
-const answer: fc.Arbitrary<HelloResponse> = fc.record({
+const response: fc.Arbitrary<HelloResponse> = fc.record({
   clusterId: fc.option(name),
   node: name,
   incarnation: name,
@@ -37,7 +37,7 @@ const identity = (clusterId: string | null, incarnation = 'i') => ({ clusterId, 
 describe('handshake', () => {
   it('round-trips across chunk boundaries and keeps trailing bytes', () => {
     fc.assert(
-      fc.property(hello, answer, fc.nat(200), fc.uint8Array({ maxLength: 20 }), (h, a, cut, tail) => {
+      fc.property(hello, response, fc.nat(200), fc.uint8Array({ maxLength: 20 }), (h, a, cut, tail) => {
         for (const [bytes, check] of [
           [encodeHello(h), (body: Buffer) => expect(decodeHello(body)).toEqual(h)],
           [encodeHelloResponse(a), (body: Buffer) => expect(decodeHelloResponse(body)).toEqual(a)],
@@ -45,9 +45,9 @@ describe('handshake', () => {
           const reader = new HandshakeReader();
           const at = cut % bytes.length;
           expect(reader.push(bytes.subarray(0, at))).toBeNull();
-          const greeting = reader.push(Buffer.concat([bytes.subarray(at), tail]));
-          expect(greeting!.rest.equals(Buffer.from(tail))).toBe(true);
-          check(greeting!.body);
+          const handshake = reader.push(Buffer.concat([bytes.subarray(at), tail]));
+          expect(handshake!.rest.equals(Buffer.from(tail))).toBe(true);
+          check(handshake!.body);
         }
       }),
       { seed: SEED, numRuns: 200 },

@@ -30,7 +30,7 @@ export class RawClient {
   }
 
   /** Performs the handshake as `node`. A null target makes it a discovery probe. */
-  async greet(node: string, target: string | null, clusterId: string | null = 'c1'): Promise<void> {
+  async sendHello(node: string, target: string | null, clusterId: string | null = 'c1'): Promise<void> {
     this.socket.write(encodeHello({ clusterId, node, incarnation: 'raw', target }));
     await until(() => this.received.length > 0, 'a hello response');
   }
@@ -47,18 +47,18 @@ export class RawServer {
   receivedBytes = 0;
   readonly #server: Server;
   readonly #node: string;
-  readonly #greeting: Buffer | null;
+  readonly #handshake: Buffer | null;
   readonly #parsers: FrameParser[] = [];
 
-  private constructor(node: string, greeting: Buffer | null) {
+  private constructor(node: string, handshake: Buffer | null) {
     this.#node = node;
-    this.#greeting = greeting;
+    this.#handshake = handshake;
     this.#server = createServer((socket) => this.#accept(socket));
   }
 
   /** `handshake` overrides the normal hello response. */
-  static async open(node: string, greeting: Buffer | null = null): Promise<RawServer> {
-    const server = new RawServer(node, greeting);
+  static async open(node: string, handshake: Buffer | null = null): Promise<RawServer> {
+    const server = new RawServer(node, handshake);
     await new Promise<void>((resolve) => server.#server.listen(0, '127.0.0.1', resolve));
     return server;
   }
@@ -86,7 +86,7 @@ export class RawServer {
         greeted = true;
         const identity = { clusterId: 'c1', node: this.#node, incarnation: 'raw' };
         socket.write(
-          this.#greeting ?? encodeHelloResponse({ ...identity, rejection: null, maxFrameBytes: 64 * 1024 * 1024 }),
+          this.#handshake ?? encodeHelloResponse({ ...identity, rejection: null, maxFrameBytes: 64 * 1024 * 1024 }),
         );
       }
     });

@@ -22,7 +22,7 @@ const MIB = 1024 * 1024;
 type LookedUp = (error: Error | null, addresses: LookupAddress[]) => void;
 
 /** Makes every DNS lookup return `addresses` after `afterMs`. */
-function namesAre(addresses: readonly string[], afterMs = 0): { count: () => number; restore: () => void } {
+function mockDns(addresses: readonly string[], afterMs = 0): { count: () => number; restore: () => void } {
   const spy = vi.spyOn(dns, 'lookup').mockImplementation(((_host: string, _options: unknown, done: LookedUp) => {
     const found = addresses.map((address) => ({ address, family: 4 }));
     setTimeout(() => done(null, found), afterMs);
@@ -70,8 +70,8 @@ describe('TCP transport', () => {
     clients.push(raw);
     return raw;
   };
-  const server = async (node: string, greeting: Buffer | null = null): Promise<RawServer> => {
-    const raw = await RawServer.open(node, greeting);
+  const server = async (node: string, handshake: Buffer | null = null): Promise<RawServer> => {
+    const raw = await RawServer.open(node, handshake);
     raws.push(raw);
     return raw;
   };
@@ -120,7 +120,7 @@ describe('TCP transport', () => {
     const seen: string[] = [];
     b.onFrame(Channel.Raft, (_from, frame) => seen.push(frame.toString()));
     const peer = client(b);
-    await peer.greet('n1', 'n2');
+    await peer.sendHello('n1', 'n2');
     const bad = fragment(Channel.Raft, Buffer.from('bad'));
     bad[13]! ^= 1;
     peer.socket.write(
@@ -134,7 +134,7 @@ describe('TCP transport', () => {
   it('rejects an oversized inbound frame', async () => {
     const b = await open('n2', { frameBytes: 1000 });
     const peer = client(b);
-    await peer.greet('n1', 'n2');
+    await peer.sendHello('n1', 'n2');
     peer.socket.write(fragment(Channel.Rpc, Buffer.alloc(1001)));
     await peer.ended();
     expect(reasons()).toEqual(['inbound_broken: frame larger than 1000 bytes']);
@@ -163,15 +163,15 @@ describe('TCP transport', () => {
   });
 
   it('rejects a listener with another protocol version', async () => {
-    const greeting = encodeHelloResponse({
+    const handshake = encodeHelloResponse({
       clusterId: 'c1',
       node: 'raw',
       incarnation: 'i',
       rejection: null,
       maxFrameBytes: 1,
     });
-    greeting.writeUInt16LE(9, 4);
-    const raw = await server('raw', greeting);
+    handshake.writeUInt16LE(9, 4);
+    const raw = await server('raw', handshake);
     const a = await open('n1');
     const events = eventsOf(a);
     toRaw(a, raw);
@@ -274,7 +274,7 @@ describe('TCP transport', () => {
     const b = await open('n2');
     const events = eventsOf(a);
     // As if the first server in resolv.conf were down.
-    const lookup = namesAre(['127.0.0.1'], 500);
+    const lookup = mockDns(['127.0.0.1'], 500);
     try {
       const address = `n2.test:${b.address.port}`;
       a.setPeers(new Map([['n2', { address, incarnation: null }]]));
@@ -317,7 +317,7 @@ describe('TCP transport', () => {
     const frames: string[] = [];
     b.onFrame(Channel.Raft, (from) => frames.push(from));
     const stranger = client(b);
-    await stranger.greet('n9', null);
+    await stranger.sendHello('n9', null);
     stranger.socket.write(fragment(Channel.Raft, Buffer.from('x')));
     await stranger.ended();
     expect(decodeHelloResponse(new HandshakeReader().push(stranger.received)!.body)).toEqual({
@@ -335,7 +335,7 @@ describe('TCP transport', () => {
   it('rejects a discovery probe from another cluster', async () => {
     const b = await open('n2');
     const stranger = client(b);
-    await stranger.greet('n9', null, 'c2');
+    await stranger.sendHello('n9', null, 'c2');
     await stranger.ended();
     expect(decodeHelloResponse(new HandshakeReader().push(stranger.received)!.body).rejection?.name).toBe(
       'wrong_cluster',
@@ -348,9 +348,9 @@ describe('TCP transport', () => {
     const frames: string[] = [];
     b.onFrame(Channel.Raft, (_from, frame) => frames.push(frame.toString()));
     const peer = client(b);
-    await peer.greet('n1', 'n2');
+    await peer.sendHello('n1', 'n2');
     const other = client(b);
-    await other.greet('n1', null);
+    await other.sendHello('n1', null);
     await other.ended();
     peer.socket.write(fragment(Channel.Raft, Buffer.from('still here')));
     await until(() => frames.length === 1);
@@ -366,16 +366,16 @@ describe('TCP transport', () => {
   });
 
   it('reports a malformed or incompatible discovery response', async () => {
-    const answer = encodeHelloResponse({
+    const response = encodeHelloResponse({
       clusterId: 'c1',
       node: 'raw',
       incarnation: 'i',
       rejection: null,
       maxFrameBytes: 1,
     });
-    const bad = Buffer.from(answer);
+    const bad = Buffer.from(response);
     bad[bad.length - 1]! ^= 1;
-    const newer = Buffer.from(answer);
+    const newer = Buffer.from(response);
     newer.writeUInt16LE(9, 4);
     const a = await open('n1');
     const [broken, later] = [await server('raw', bad), await server('raw', newer)];
@@ -401,7 +401,7 @@ describe('TCP transport', () => {
     const { port } = joining.address;
     await openAt('n4', '127.0.0.3', port, null);
     const member = await openAt('n1', '127.0.0.4', port, 'c1');
-    const lookup = namesAre(['127.0.0.2', '127.0.0.3', '127.0.0.4']);
+    const lookup = mockDns(['127.0.0.2', '127.0.0.3', '127.0.0.4']);
     const address = `all.test:${port}`;
     try {
       expect((await joining.discover(address))?.node).toBe('n1');
@@ -418,10 +418,10 @@ describe('TCP transport', () => {
   it('closes discovery connections on close', async () => {
     const raw = await server('raw', Buffer.alloc(0));
     const a = await open('n1');
-    const asked = a.discover(raw.address);
+    const pending = a.discover(raw.address);
     await until(() => raw.sockets.length === 1);
     await a.close();
-    expect(await asked).toBeNull();
+    expect(await pending).toBeNull();
     await until(() => raw.sockets[0]!.destroyed);
   });
 

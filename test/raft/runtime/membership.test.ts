@@ -6,7 +6,7 @@ import { chainOf } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 
 const MIB = 1024 * 1024;
-const NEWCOMER = 40;
+const JOINING_ID = 40;
 const WRITES = Array.from({ length: 20 }, (_, i) => `k${i}=${i}`);
 
 /** A group on three nodes, plus n4 without a replica. */
@@ -28,13 +28,13 @@ async function withFourth(
   return { world, n4: world.nodes[3]!, change };
 }
 
-const asLearner: ConfChangeStep = { op: 'add_learner', member: { id: NEWCOMER, node: 'n4' } };
-const asVoter: ConfChangeStep = { op: 'add_voter', member: { id: NEWCOMER, node: 'n4' } };
+const asLearner: ConfChangeStep = { op: 'add_learner', member: { id: JOINING_ID, node: 'n4' } };
+const asVoter: ConfChangeStep = { op: 'add_voter', member: { id: JOINING_ID, node: 'n4' } };
 
 describe('a replica that joins', () => {
   it('stays passive until it receives a snapshot', async () => {
     const { world, n4, change } = await withFourth('joins');
-    await world.run(n4.host.join(GROUP, NEWCOMER));
+    await world.run(n4.host.join(GROUP, JOINING_ID));
     await world.scheduler.runFor(5_000);
     expect(n4.replica.status()).toMatchObject({ role: 'learner', term: 0, applied: 0 });
     expect(n4.replica.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
@@ -54,15 +54,15 @@ describe('a replica that joins', () => {
 
   it('keeps its id across power losses before and after the snapshot', async () => {
     const { world, n4, change } = await withFourth('joins and falls');
-    await world.run(n4.host.join(GROUP, NEWCOMER));
+    await world.run(n4.host.join(GROUP, JOINING_ID));
     n4.crash();
     await world.run(n4.start());
-    expect(n4.replica.id).toBe(NEWCOMER);
+    expect(n4.replica.id).toBe(JOINING_ID);
     change(asLearner);
     await world.until(() => n4.replica.conf.voters.length === 3);
     n4.crash();
     await world.run(n4.start());
-    expect([n4.replica.id, n4.replica.status().role]).toEqual([NEWCOMER, 'learner']);
+    expect([n4.replica.id, n4.replica.status().role]).toEqual([JOINING_ID, 'learner']);
     await world.put(['after=1']);
     await world.until(() => n4.chain.register('after') === '1');
     await world.end();
@@ -70,15 +70,15 @@ describe('a replica that joins', () => {
 
   it('recovers from a crash before its engine was created', async () => {
     const { world, n4, change } = await withFourth('joins without an engine');
-    const { log } = n4.life!;
+    const { log } = n4.proc!;
     const append = log.append.bind(log);
     log.append = (write) =>
       append(write).then(() => {
         n4.crash('kill');
         return new Promise(() => {});
       });
-    void n4.host.join(GROUP, NEWCOMER);
-    await world.until(() => n4.life === null);
+    void n4.host.join(GROUP, JOINING_ID);
+    await world.until(() => n4.proc === null);
     expect(await n4.engines.list()).toEqual([]);
     await world.run(n4.start());
     change(asLearner);
@@ -89,13 +89,13 @@ describe('a replica that joins', () => {
   it('is not sent a snapshot that predates its membership', async () => {
     const { world, n4, change } = await withFourth('joins a slow engine');
     const [n1] = world.nodes as [WorldNode];
-    await world.run(n4.host.join(GROUP, NEWCOMER));
+    await world.run(n4.host.join(GROUP, JOINING_ID));
     await world.scheduler.runFor(1_000);
     n1.engineDelayMs = (operation) => (operation === 'write' ? 400 : 0.2);
     change(asLearner);
     await world.until(() => n4.replica.conf.voters.length === 3);
     expect(n1.events.some((event) => event.includes('snapshot predates the replica'))).toBe(true);
-    expect(n4.replica.conf.learners).toEqual([{ id: NEWCOMER, node: 'n4' }]);
+    expect(n4.replica.conf.learners).toEqual([{ id: JOINING_ID, node: 'n4' }]);
     await world.end();
   });
 });
@@ -104,12 +104,12 @@ describe('a learner', () => {
   it.each([60, 100, 150])('is promoted under load with a sync latency of %i ms', async (syncMs) => {
     const { world, n4, change } = await withFourth('slow learner');
     const { replica } = world.leader!;
-    n4.life!.log.setSyncLatency(syncMs, syncMs);
-    await world.run(n4.host.join(GROUP, NEWCOMER));
+    n4.proc!.log.setSyncLatency(syncMs, syncMs);
+    await world.run(n4.host.join(GROUP, JOINING_ID));
     change(asLearner);
     const write = (): void => {
       world.leader!.propose('steady=1');
-      world.leader!.life!.clock.after(5, write);
+      world.leader!.proc!.clock.after(5, write);
     };
     write();
     await world.scheduler.runFor(3_000);
@@ -158,10 +158,10 @@ describe('a leader that is removed', () => {
     );
     expect(change).toMatchObject({ ok: true });
     await world.until(() => replica.commit === replica.lastIndex);
-    n1.life!.log.setSyncLatency(5_000, 5_000);
+    n1.proc!.log.setSyncLatency(5_000, 5_000);
     // Fill the link, so that the send queue determines the order of n1's messages.
-    slowLink(n1.life!.transport, n1.life!.clock, MIB);
-    n1.life!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
+    slowLink(n1.proc!.transport, n1.proc!.clock, MIB);
+    n1.proc!.transport.send('n2', Channel.Rpc, Buffer.alloc(10_000));
     const fromMs = world.scheduler.nowMs;
     await world.until(() => n2.replica.isReadyLeader);
     expect(world.scheduler.nowMs - fromMs).toBeLessThan(world.settings.electionTimeoutMs);
@@ -176,7 +176,7 @@ describe('a delayed membership change', () => {
     const seenAt = replica.confIndex;
     change(asLearner);
     await world.until(() => replica.conf.learners.length === 1);
-    change({ op: 'remove', id: NEWCOMER });
+    change({ op: 'remove', id: JOINING_ID });
     await world.until(() => replica.conf.learners.length === 0);
     const late = replica.proposeConfChange({ steps: [asLearner], transition: 'auto' }, seenAt);
     expect(late).toMatchObject({ ok: false, reason: 'outdated' });

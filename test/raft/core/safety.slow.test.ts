@@ -13,7 +13,7 @@ function run(seed: number, size: number, faults: Faults): RandomCluster {
     cluster.step();
     if (i % 50 === 0) cluster.checkLogMatching();
   }
-  cluster.calm();
+  cluster.recover();
   cluster.checkLogMatching();
   return cluster;
 }
@@ -28,7 +28,7 @@ describe('Raft safety', () => {
       fc.property(seeds, (seed) => {
         const cluster = run(seed, 3, { loss: 0.1, repeat: 0.1, crash: 0, membership: 0 });
         applied += cluster.committed.length;
-        reads += cluster.readsAnswered;
+        reads += cluster.readsServed;
       }),
       RUNS,
     );

@@ -1,36 +1,36 @@
 /** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
-import { index, type Message, MessageType } from '../../../src/raft/core/index.js';
-import { Channel } from '../../../src/raft/index.js';
-import { Freshness } from '../../../src/raft/runtime/read/freshness.js';
-import { HeartbeatEchoes } from '../../../src/raft/runtime/read/heartbeat-echoes.js';
-import { PauseDetector } from '../../../src/raft/runtime/read/pause-detector.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
-import { SETTINGS, World, type WorldNode } from './world.js';
+import { index, type Message, MessageType } from '../../../../src/raft/core/index.js';
+import { Channel } from '../../../../src/raft/index.js';
+import { Freshness } from '../../../../src/raft/runtime/read/freshness.js';
+import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-echoes.js';
+import { PauseDetector } from '../../../../src/raft/runtime/read/pause-detector.js';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../../src/raft/transport/index.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { SimRandom } from '../../../support/random.js';
+import { SETTINGS, World, type WorldNode } from '../world.js';
 
 const BIG = 'x'.repeat(10_000);
 const HEARTBEAT_MS = SETTINGS.heartbeatMs;
 const BOUND_MS = 500;
 
 /** Runs until register `k` on `node` holds `value`, checking that the node never claims to be fresh before that. */
-async function neverCallsOldFresh(world: World, node: WorldNode, value: string): Promise<void> {
-  const lies: string[] = [];
+async function expectStaleUntil(world: World, node: WorldNode, value: string): Promise<void> {
+  const violations: string[] = [];
   await world.until(() => {
     if (node.chain.register('k') === value) return true;
     const { role } = node.replica;
     const ageMs = node.replica.stalenessMs();
-    if (ageMs < BOUND_MS) lies.push(`${role} says ${ageMs} ms`);
+    if (ageMs < BOUND_MS) violations.push(`${role} says ${ageMs} ms`);
     return false;
   });
-  expect(lies).toEqual([]);
+  expect(violations).toEqual([]);
   await world.until(() => node.replica.stalenessMs() < BOUND_MS);
 }
 
 /** Rewrites the Raft messages that a node sends. */
 function tapMessages(node: WorldNode, change: (message: Message) => Message): void {
-  const { transport } = node.life!;
+  const { transport } = node.proc!;
   const send = transport.send.bind(transport);
   transport.send = (to, channel, frame) => {
     if (channel !== Channel.Raft) return send(to, channel, frame);
@@ -45,12 +45,12 @@ describe('a restarted replica', () => {
     const world = await World.ready('away');
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
-    await world.agreed();
+    await world.converged();
     n3.crash();
     await world.put(['k=new']);
     await world.scheduler.runFor(60_000);
     await world.run(n3.start());
-    await neverCallsOldFresh(world, n3, 'new');
+    await expectStaleUntil(world, n3, 'new');
     await world.end();
   });
 
@@ -58,14 +58,14 @@ describe('a restarted replica', () => {
     const world = await World.ready('away long', { snapshotLogBytes: 20_000 });
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
-    await world.agreed();
+    await world.converged();
     n3.crash();
     await world.put(Array.from({ length: 100 }, (_, i) => `a${i}=${BIG}`));
     await world.put(['k=new']);
     await world.scheduler.runFor(60_000);
     n3.engineDelayMs = (operation) => (operation === 'write' ? 200 : 0.2);
     await world.run(n3.start());
-    await neverCallsOldFresh(world, n3, 'new');
+    await expectStaleUntil(world, n3, 'new');
     expect(n3.events.some((event) => event.includes('restored from a snapshot'))).toBe(true);
     await world.end();
   });
@@ -81,8 +81,8 @@ describe('a process pause or host suspend', () => {
     const world = await World.ready(`${how} ${place}`);
     const paused = world.nodes[place]!;
     await world.put(['k=old']);
-    await world.agreed();
-    const { clock } = paused.life!;
+    await world.converged();
+    const { clock } = paused.proc!;
     if (how === 'asleep') clock.suspend();
     else clock.pause();
     const others = world.nodes.filter((node) => node !== paused);
@@ -92,7 +92,7 @@ describe('a process pause or host suspend', () => {
     await world.until(() => pending.outcome !== null);
     await world.scheduler.runFor(30_000);
     clock.resume();
-    await neverCallsOldFresh(world, paused, 'new');
+    await expectStaleUntil(world, paused, 'new');
     await world.end();
   });
 });
@@ -102,16 +102,16 @@ describe('a leader deposed during a pause', () => {
     const world = await World.ready('vouches', {}, 5);
     const [n1, n2, n3, n4, n5] = world.nodes as [WorldNode, WorldNode, WorldNode, WorldNode, WorldNode];
     await world.put(['k=old']);
-    await world.agreed();
+    await world.converged();
     world.network.split(['n1', 'n2'], ['n3', 'n4', 'n5']);
-    n1.life!.clock.pause();
+    n1.proc!.clock.pause();
     const others = [n3, n4, n5];
     await world.until(() => others.some((node) => node.replica.isReadyLeader));
     const pending = others.find((node) => node.replica.isReadyLeader)!.propose('k=new');
     await world.until(() => pending.outcome !== null);
     await world.scheduler.runFor(30_000);
     expect(n2.replica.term).toBe(n1.replica.term);
-    n1.life!.clock.resume();
+    n1.proc!.clock.resume();
     let heard = false;
     const untilMs = world.scheduler.nowMs + 5_000;
     await world.scheduler.runWhile(() => {
@@ -121,7 +121,7 @@ describe('a leader deposed during a pause', () => {
     }, untilMs);
     expect(heard).toBe(true);
     world.network.heal();
-    await neverCallsOldFresh(world, n2, 'new');
+    await expectStaleUntil(world, n2, 'new');
     await world.end();
   });
 
@@ -129,7 +129,7 @@ describe('a leader deposed during a pause', () => {
     const world = await World.ready('answers held back');
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
     await world.put(['k=old']);
-    await world.agreed();
+    await world.converged();
     const answered = new Set<string>();
     for (const node of [n2, n3]) {
       tapMessages(node, (message) => {
@@ -139,24 +139,24 @@ describe('a leader deposed during a pause', () => {
       });
     }
     await world.until(() => answered.size === 2);
-    n1.life!.clock.pause();
+    n1.proc!.clock.pause();
     await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
     const successor = n2.replica.isReadyLeader ? n2 : n3;
     const pending = successor.propose('k=new');
     await world.until(() => pending.outcome !== null);
     // Keep n1 from learning the new term: crash the successor and drop n1's messages.
     successor.crash();
-    const { transport } = n1.life!;
+    const { transport } = n1.proc!;
     const send = transport.send.bind(transport);
     transport.send = () => true;
-    n1.life!.clock.resume();
+    n1.proc!.clock.resume();
     await world.scheduler.runFor(3 * HEARTBEAT_MS);
     expect(n1.replica.role).toBe('leader');
     world.network.heal();
     world.scheduler.after(3 * HEARTBEAT_MS, () => {
       transport.send = send;
     });
-    await neverCallsOldFresh(world, n1, 'new');
+    await expectStaleUntil(world, n1, 'new');
     await world.end();
   });
 });
@@ -166,24 +166,24 @@ describe('a delayed heartbeat', () => {
     const world = await World.ready('held back');
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
-    await world.agreed();
+    await world.converged();
     world.network.split(['n3'], ['n1', 'n2']);
     // Shorter than the connection timeout, so the old heartbeats are eventually delivered.
     await world.scheduler.runFor(3 * HEARTBEAT_MS);
     await world.put(['k=new']);
     await world.scheduler.runFor(5_000);
     world.network.heal();
-    await neverCallsOldFresh(world, n3, 'new');
+    await expectStaleUntil(world, n3, 'new');
     await world.end();
   });
 
   it('is ignored if its token is unknown', () => {
-    const stamps = new HeartbeatEchoes(new SimRandom(1));
-    const [first, second] = [stamps.issue(10), stamps.issue(20)];
-    expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([10, 20]);
-    expect([0, first - 1, second + 1].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, null, null]);
-    for (let i = 0; i < 1_023; i++) stamps.issue(30 + i);
-    expect([first, second].map((stamp) => stamps.sentAtMs(stamp))).toEqual([null, 20]);
+    const echoes = new HeartbeatEchoes(new SimRandom(1));
+    const [first, second] = [echoes.issue(10), echoes.issue(20)];
+    expect([first, second].map((token) => echoes.sentAtMs(token))).toEqual([10, 20]);
+    expect([0, first - 1, second + 1].map((token) => echoes.sentAtMs(token))).toEqual([null, null, null]);
+    for (let i = 0; i < 1_023; i++) echoes.issue(30 + i);
+    expect([first, second].map((token) => echoes.sentAtMs(token))).toEqual([null, 20]);
     // Tokens do not survive a restart.
     const later = new HeartbeatEchoes(new SimRandom(2));
     later.issue(5);
@@ -195,7 +195,7 @@ describe('staleness in normal operation', () => {
   it('stays near two heartbeat intervals, idle or busy', async () => {
     const world = await World.ready('well');
     await world.put(['k=0']);
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(4 * HEARTBEAT_MS);
     const worst = new Map<string, number>();
     const watch = async (durationMs: number): Promise<void> => {
@@ -219,38 +219,35 @@ describe('staleness in normal operation', () => {
     ['leader', 'back', 0, -3_600_000],
     ['follower', 'forward', 2, 3_600_000],
     ['follower', 'back', 2, -3_600_000],
-  ])(
-    'recovers within four heartbeats when the clock of a %s is set %s',
-    async (_, how, place, byMs) => {
-      const world = await World.ready(`set ${how} ${place}`);
-      const set = world.nodes[place]!;
-      const others = world.nodes.filter((node) => node !== set);
-      await world.put(['k=1']);
-      for (let i = 0; i < 20; i++) {
-        await world.scheduler.runFor(20 * HEARTBEAT_MS + 7);
-        const atMs = world.scheduler.nowMs;
-        set.life!.clock.jumpWall(byMs);
-        expect(set.replica.stalenessMs()).toBeGreaterThan(1_000_000);
-        await world.scheduler.runWhile(
-          () => {
-            for (const { replica } of others) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
-            return true;
-          },
-          atMs + 3 * HEARTBEAT_MS,
-        );
-        for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
-      }
-      expect(world.leader).toBe(world.nodes[0]);
-      await world.end();
-    },
-  );
+  ])('recovers within four heartbeats when the clock of a %s is set %s', async (_, how, place, byMs) => {
+    const world = await World.ready(`set ${how} ${place}`);
+    const set = world.nodes[place]!;
+    const others = world.nodes.filter((node) => node !== set);
+    await world.put(['k=1']);
+    for (let i = 0; i < 20; i++) {
+      await world.scheduler.runFor(20 * HEARTBEAT_MS + 7);
+      const atMs = world.scheduler.nowMs;
+      set.proc!.clock.jumpWall(byMs);
+      expect(set.replica.stalenessMs()).toBeGreaterThan(1_000_000);
+      await world.scheduler.runWhile(
+        () => {
+          for (const { replica } of others) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+          return true;
+        },
+        atMs + 3 * HEARTBEAT_MS,
+      );
+      for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+    }
+    expect(world.leader).toBe(world.nodes[0]);
+    await world.end();
+  });
 
   it('is bounded under an older leader that sends no commit bound', async () => {
     const world = await World.ready('version before');
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];
     tapMessages(n1, (message) => (message.type === MessageType.Heartbeat ? { ...message, index: index(0) } : message));
     await world.put(['k=1']);
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(2_000);
     for (let i = 0; i < 100; i++) {
       await world.scheduler.runFor(7);
@@ -367,13 +364,13 @@ describe('PauseDetector', () => {
   const setUp = () => {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
-    const pulse = new PauseDetector(clock, 100);
+    const detector = new PauseDetector(clock, 100);
     const tick = async (afterMs: number): Promise<number> => {
       await scheduler.runFor(afterMs);
-      pulse.tick();
-      return pulse.asOfMs();
+      detector.tick();
+      return detector.asOfMs();
     };
-    return { clock, pulse, tick };
+    return { clock, detector, tick };
   };
 
   it('backdates messages for one heartbeat interval after a late tick', async () => {
@@ -384,7 +381,7 @@ describe('PauseDetector', () => {
   });
 
   it('adds clock jumps to its time and never goes back', async () => {
-    const { clock, pulse, tick } = setUp();
+    const { clock, detector, tick } = setUp();
     await tick(50);
     for (const [byMs, nowMs] of [
       [600_000, 600_050],
@@ -392,8 +389,8 @@ describe('PauseDetector', () => {
       [-5_000, 605_050],
     ] as const) {
       clock.jumpWall(byMs);
-      expect(pulse.nowMs()).toBe(nowMs);
-      expect(pulse.asOfMs()).toBe(50);
+      expect(detector.nowMs()).toBe(nowMs);
+      expect(detector.asOfMs()).toBe(50);
     }
     const seen: number[] = [];
     for (let i = 0; i < 4; i++) seen.push(await tick(50));
@@ -408,10 +405,10 @@ describe('PauseDetector', () => {
   });
 
   it('remembers earlier ticks', async () => {
-    const { pulse, tick } = setUp();
+    const { detector, tick } = setUp();
     await tick(50);
     await tick(50);
-    expect([0, 1, 2, 3].map((ago) => pulse.asOfMs(ago))).toEqual([100, 50, 0, Number.NEGATIVE_INFINITY]);
-    expect(pulse.asOfMs(Number.POSITIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY);
+    expect([0, 1, 2, 3].map((ago) => detector.asOfMs(ago))).toEqual([100, 50, 0, Number.NEGATIVE_INFINITY]);
+    expect(detector.asOfMs(Number.POSITIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY);
   });
 });

@@ -61,7 +61,7 @@ function drawOps(random: SimRandom, image: LogImage): LogOp[] {
 }
 
 /** Runs random operations. Returns true if disk space was limited at any point. */
-function live(
+function runOps(
   driven: DrivenLog,
   disk: SimDisk,
   random: SimRandom,
@@ -139,12 +139,12 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         let images: readonly LogImage[] = [new Map()];
         let synced = 1;
         let scarce = false;
-        for (let life = 0; life < 4; life++) {
+        for (let restart = 0; restart < 4; restart++) {
           const driven = new DrivenLog(disk, OPTIONS);
           expect(damagedOf(driven.found)).toEqual([]);
           const survivors = images.slice(synced - 1);
           expect(isSurvivor(driven.found, survivors, scarce), `${differences(driven.found, survivors[0]!)}`).toBe(true);
-          scarce = live(driven, disk, random, random.int(1, 60), { endFull: true });
+          scarce = runOps(driven, disk, random, random.int(1, 60), { endFull: true });
           images = driven.images;
           synced = driven.synced;
           if (random.chance(0.2)) {
@@ -162,13 +162,13 @@ describe('the log against its model', { timeout: 120_000 }, () => {
   });
 
   it('recovers after repeated mid-operation crashes and failed syncs', () => {
-    let deaths = 0;
+    let crashes = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = new SimRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         let survivors: readonly LogImage[] = [new Map()];
-        for (let life = 0; life < 8; life++) {
+        for (let restart = 0; restart < 8; restart++) {
           const end = (): void => (random.chance(0.5) ? disk.kill() : disk.crash());
           const fromNextFile = random.chance(0.5);
           const after = random.int(0, fromNextFile ? 3 : 40);
@@ -181,20 +181,20 @@ describe('the log against its model', { timeout: 120_000 }, () => {
               true,
             );
             if (random.chance(0.2)) disk.failNextSync(new Error('EIO'));
-            live(driven, disk, random, random.int(0, 30), { mayFill: false });
+            runOps(driven, disk, random, random.int(0, 30), { mayFill: false });
             end();
           } catch (error) {
             const { message } = error as Error;
             if (message === 'EIO') end();
             else if (!(error instanceof ProcessGone)) throw error;
-            deaths++;
+            crashes++;
           }
           if (driven !== null) survivors = driven.images.slice(driven.synced - 1);
         }
       }),
       { seed: 20_240_604, numRuns: 300 },
     );
-    expect(deaths).toBeGreaterThan(500);
+    expect(crashes).toBeGreaterThan(500);
   });
 
   it('recovers each group intact or damaged after bit flips', () => {
@@ -204,7 +204,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         const random = new SimRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         const driven = new DrivenLog(disk, OPTIONS);
-        live(driven, disk, random, random.int(5, 80));
+        runOps(driven, disk, random, random.int(5, 80));
         driven.log.close();
         for (let flips = random.int(1, 3); flips > 0; flips--) disk.flipSomewhere();
         const found = opened(disk)?.found;
@@ -223,16 +223,16 @@ describe('the log against its model', { timeout: 120_000 }, () => {
         const random = new SimRandom(seed);
         const disk = new SimDisk({ random: random.fork('disk'), sectorBytes: 64 });
         const first = new DrivenLog(disk, OPTIONS);
-        live(first, disk, random, random.int(5, 60));
+        runOps(first, disk, random, random.int(5, 60));
         first.log.close();
         disk.flipSomewhere();
         let images: readonly LogImage[] | null = null;
         let scarce = false;
-        for (let life = 0; life < 3; life++) {
+        for (let restart = 0; restart < 3; restart++) {
           const driven = opened(disk);
           // Only the first recovery may reject the log.
           if (driven === null) {
-            expect(life).toBe(0);
+            expect(restart).toBe(0);
             return;
           }
           const found = driven.found;
@@ -242,7 +242,7 @@ describe('the log against its model', { timeout: 120_000 }, () => {
             );
           }
           const untouched = random.chance(0.3);
-          scarce = !untouched && live(driven, disk, random, random.int(1, 40));
+          scarce = !untouched && runOps(driven, disk, random, random.int(1, 40));
           images = driven.images.slice(driven.synced - 1);
           disk.crash();
         }

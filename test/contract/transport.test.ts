@@ -1,10 +1,10 @@
 /** Runs the transport contract against the simulated network and TCP. */
-import { type Transport } from '../../../src/raft/index.js';
-import { transportContract, type TransportIdentity, type TransportWorld } from '../../contract/transport.contract.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimNetwork } from '../../support/network.js';
-import { SimRandom } from '../../support/random.js';
-import { TcpWorld } from './tcp-world.js';
+import type { Transport } from '../../src/raft/index.js';
+import { TcpWorld } from '../raft/transport/tcp-world.js';
+import { SimClock, SimScheduler } from '../support/clock.js';
+import { SimNetwork } from '../support/network.js';
+import { SimRandom } from '../support/random.js';
+import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.js';
 
 class SimWorld implements TransportWorld {
   readonly #scheduler = new SimScheduler();

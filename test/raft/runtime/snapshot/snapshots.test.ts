@@ -1,9 +1,9 @@
 /** Tests log compaction and the sending, receiving and installation of snapshots. */
 import { describe, expect, it } from 'vitest';
-import { Channel, type EngineRange, type RaftSettings } from '../../../src/raft/index.js';
-import { type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
-import { chainOf, registerKey } from './chain-machine.js';
-import { GROUP, World, type WorldNode } from './world.js';
+import { Channel, type EngineRange, type RaftSettings } from '../../../../src/raft/index.js';
+import type { SnapshotFrame } from '../../../../src/raft/runtime/snapshot/snapshot-codec.js';
+import { chainOf, registerKey } from '../chain-machine.js';
+import { GROUP, World, type WorldNode } from '../world.js';
 
 const BIG = 'x'.repeat(10_000);
 const TINY = { snapshotLogBytes: 20_000 };
@@ -20,7 +20,7 @@ async function withLaggard(
   const world = await World.ready(seed, { ...TINY, ...settings });
   const n3 = world.nodes[2]!;
   await world.put(['before=1']);
-  await world.agreed();
+  await world.converged();
   n3.crash();
   await world.put(commands);
   await world.until(() => world.leader!.replica.status().firstIndex > 10);
@@ -42,11 +42,11 @@ describe('a replica that needs a snapshot', () => {
     const { world, n3 } = await withLaggard('laggard', commands);
     await world.run(n3.start());
     const engine = (await n3.engines.list())[0];
-    await world.agreed();
+    await world.converged();
     expect(n3.chain.chain).toBe(chainOf(['before=1', ...commands]));
     expect(n3.events.some((event) => event.includes('restored from a snapshot'))).toBe(true);
     await world.put(['after=1']);
-    await world.agreed();
+    await world.converged();
     expect(n3.chain.register('after')).toBe('1');
     await world.scheduler.runFor(1000);
     const engines = await n3.engines.list();
@@ -67,35 +67,35 @@ describe('a replica that needs a snapshot', () => {
       await world.run(node.start());
     }
     await world.until(() => world.leader !== null);
-    const rotten = world.leader!;
-    const name = (await rotten.engines.list())[0]!;
-    const flipped = rotten.engines.flipBit(name, world.random, (key) => key.equals(registerKey('k7')));
+    const corrupt = world.leader!;
+    const name = (await corrupt.engines.list())[0]!;
+    const flipped = corrupt.engines.flipBit(name, world.random, (key) => key.equals(registerKey('k7')));
     expect(flipped).not.toBeNull();
     await world.run(n3.start());
-    await world.until(() => rotten.host.damaged(GROUP) !== undefined);
-    expect(rotten.host.damaged(GROUP)?.reason).toMatch(/rotten/);
+    await world.until(() => corrupt.host.damaged(GROUP) !== undefined);
+    expect(corrupt.host.damaged(GROUP)?.reason).toMatch(/rotten/);
     await world.until(() => world.leader !== null && n3.replica.applied === world.leader.replica.applied);
     for (const command of commands) {
       const [register, value] = command.split('=');
       expect(n3.chain.register(register!)).toBe(value);
     }
-    expect(rotten.fatals).toEqual([]);
+    expect(corrupt.fatals).toEqual([]);
     await world.end();
   });
 
   it('gets it from a new leader if the first has an unreadable block', async () => {
     const { world, n3 } = await withLaggard('unreadable', fat(30));
-    const rotten = world.leader!;
-    const name = (await rotten.engines.list())[0]!;
+    const corrupt = world.leader!;
+    const name = (await corrupt.engines.list())[0]!;
     // No client reads these rows, so only the snapshot finds the corruption.
-    expect(rotten.engines.corruptBlock(name, { next: () => 0.5 })).not.toBeNull();
+    expect(corrupt.engines.corruptBlock(name, { next: () => 0.5 })).not.toBeNull();
     await world.run(n3.start());
-    await world.until(() => rotten.host.damaged(GROUP) !== undefined);
-    expect(rotten.host.damaged(GROUP)?.reason).toMatch(/cannot be decoded/);
+    await world.until(() => corrupt.host.damaged(GROUP) !== undefined);
+    expect(corrupt.host.damaged(GROUP)?.reason).toMatch(/cannot be decoded/);
     await world.until(() => world.leader !== null && n3.replica.applied === world.leader.replica.applied);
-    expect(world.leader).not.toBe(rotten);
+    expect(world.leader).not.toBe(corrupt);
     for (let i = 0; i < 30; i++) expect(n3.chain.register(`k${i}`)).toBe(`${i}${BIG}`);
-    expect(rotten.fatals).toEqual([]);
+    expect(corrupt.fatals).toEqual([]);
     await world.end();
   });
 
@@ -107,12 +107,12 @@ describe('a replica that needs a snapshot', () => {
     engine.snapshot = () => {
       const taken = snapshot();
       const range = taken.range.bind(taken);
-      const ofState = (asked: EngineRange): boolean => asked.limit !== undefined;
+      const ofState = (query: EngineRange): boolean => query.limit !== undefined;
       return {
         close: () => taken.close(),
-        range: async (asked) => {
-          if (ofState(asked)) throw Object.assign(new Error('EIO: i/o error, read'), { code: 'EIO' });
-          return range(asked);
+        range: async (query) => {
+          if (ofState(query)) throw Object.assign(new Error('EIO: i/o error, read'), { code: 'EIO' });
+          return range(query);
         },
       };
     };
@@ -152,7 +152,7 @@ describe('a replica that needs a snapshot', () => {
       await world.run(n3.start());
       await world.until(() => n3.replica.applied >= world.leader!.replica.status().firstIndex - 1, 300_000);
       world.network.setFaults({ loss: 0, duplicate: 0, reorder: 0 });
-      await world.agreed();
+      await world.converged();
       expect(n3.chain.chain).toBe(chainOf(['before=1', ...fat(150)]));
       await world.scheduler.runFor(1000);
       expect(await n3.engines.list()).toHaveLength(1);
@@ -170,7 +170,7 @@ describe('a replica that needs a snapshot', () => {
     sender.crash('kill');
     await world.until(() => n3.chain.count === 201);
     await world.run(sender.start());
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(1000);
     expect(await n3.engines.list()).toHaveLength(1);
     await world.end();
@@ -178,19 +178,19 @@ describe('a replica that needs a snapshot', () => {
 
   it('deletes a partial snapshot after the sender times out', async () => {
     const { world, n3 } = await withLaggard('half done', fat(200));
-    let heard = true;
-    for (const node of world.nodes) node.onSnapshotFrame = () => heard;
+    let deliver = true;
+    for (const node of world.nodes) node.onSnapshotFrame = () => deliver;
     n3.engineDelayMs = () => 30;
     await world.run(n3.start());
     await world.until(() => n3.replica.snapshotIncoming);
-    heard = false;
+    deliver = false;
     // All retransmissions are dropped.
     await world.scheduler.runFor(25_000);
     expect(n3.replica.snapshotIncoming).toBe(false);
     expect(await n3.engines.list()).toHaveLength(1);
-    heard = true;
+    deliver = true;
     await world.until(() => n3.chain.count === 201);
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(1000);
     expect(await n3.engines.list()).toHaveLength(1);
     await world.end();
@@ -198,24 +198,24 @@ describe('a replica that needs a snapshot', () => {
 
   it('deletes a partial snapshot from a deposed leader', async () => {
     const { world, n3 } = await withLaggard('deposed sender', fat(200));
-    let heard = true;
-    for (const node of world.nodes) node.onSnapshotFrame = () => heard;
+    let deliver = true;
+    for (const node of world.nodes) node.onSnapshotFrame = () => deliver;
     n3.engineDelayMs = () => 30;
     await world.run(n3.start());
     await world.until(() => n3.replica.snapshotIncoming);
     const sender = world.leader!;
-    const heir = world.nodes.find((node) => node !== sender && node !== n3)!;
-    heard = false;
-    expect(sender.replica.transferLeader(heir.id)).toMatchObject({ ok: true });
-    await world.until(() => n3.replica.term === heir.replica.term && heir.replica.isReadyLeader);
+    const successor = world.nodes.find((node) => node !== sender && node !== n3)!;
+    deliver = false;
+    expect(sender.replica.transferLeader(successor.id)).toMatchObject({ ok: true });
+    await world.until(() => n3.replica.term === successor.replica.term && successor.replica.isReadyLeader);
     await world.scheduler.runFor(1_000);
     // Well before the idle timeout.
     expect(n3.replica.snapshotIncoming).toBe(false);
     expect(await n3.engines.list()).toHaveLength(1);
     expect(n3.events.some((event) => event.includes('sender is no longer the leader'))).toBe(true);
-    heard = true;
+    deliver = true;
     await world.until(() => n3.chain.count === 201);
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 
@@ -224,18 +224,18 @@ describe('a replica that needs a snapshot', () => {
     const sent = framesOf(world.leader!);
     const acked = framesOf(n3);
     n3.engineDelayMs = () => 50;
-    let most = 0;
+    let peak = 0;
     await world.run(n3.start());
     await world.until(() => {
       const top = Math.max(-1, ...sent.map((frame) => frame.seq));
       const done = Math.max(-1, ...acked.filter(({ kind }) => kind === 'ack').map((frame) => frame.seq));
-      most = Math.max(most, top - done);
+      peak = Math.max(peak, top - done);
       return n3.chain.count === 401;
     });
     expect(sent.length).toBeGreaterThan(10);
-    expect(most).toBeGreaterThan(1);
+    expect(peak).toBeGreaterThan(1);
     // The window, plus slack for acknowledgements in flight.
-    expect(most).toBeLessThanOrEqual(8);
+    expect(peak).toBeLessThanOrEqual(8);
     await world.end();
   });
 
@@ -251,7 +251,7 @@ describe('a replica that needs a snapshot', () => {
       seen.push(n3.replica.snapshotIncoming);
     }
     n3.engineDelayMs = () => 0.2;
-    await world.agreed();
+    await world.converged();
     expect(seen.includes(true)).toBe(true);
     expect(n3.chain.count).toBe(451);
     await world.end();
@@ -278,7 +278,7 @@ describe('a replica that needs a snapshot', () => {
       }, untilMs);
     }
     expect(switches).toBeGreaterThan(0);
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 
@@ -303,7 +303,7 @@ describe('a replica that needs a snapshot', () => {
     const world = await World.ready('behind', TINY);
     const n3 = world.nodes[2]!;
     await world.put(['before=1']);
-    await world.agreed();
+    await world.converged();
     // Stall the current engine with one slow write. The new engine is fast.
     n3.engineDelayMs = (operation) => {
       if (operation !== 'write') return 0.2;
@@ -322,7 +322,7 @@ describe('a replica that needs a snapshot', () => {
     world.network.heal();
     await world.until(() => restoredBy(n3) === 1, 15_000);
     await world.put(['after=1']);
-    await world.agreed();
+    await world.converged();
     expect(n3.chain.register('huge11')).toBe('gone');
     await world.end();
   });
@@ -336,7 +336,7 @@ describe('a replica that needs a snapshot', () => {
       },
     };
     await world.run(n3.start());
-    await world.agreed();
+    await world.converged();
     expect(n3.events).toContain('error cannot open received snapshot: a row is corrupt');
     expect(n3.replica.damage).toBeNull();
     await world.scheduler.runFor(1000);
@@ -371,7 +371,7 @@ async function withSteadyWrites(seed: string, settings: Partial<RaftSettings> = 
       rejected: () => rejected++,
       unknown: () => undefined,
     });
-    leader.life!.clock.after(8, write);
+    leader.proc!.clock.after(8, write);
   };
   write();
   const stop = (): void => {
@@ -388,29 +388,29 @@ const restoredBy = (node: WorldNode): number =>
 describe('a replica that needs a snapshot under load', () => {
   it('catches up with a single snapshot', async () => {
     const { world, n3, stop } = await withSteadyWrites('steady');
-    const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 20;
-    await world.until(() => restoredBy(n3) > 0 && abreast(), 10_000);
+    const caughtUp = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 20;
+    await world.until(() => restoredBy(n3) > 0 && caughtUp(), 10_000);
     n3.engineDelayMs = () => 0.2;
     await world.scheduler.runFor(5_000);
-    expect(abreast()).toBe(true);
+    expect(caughtUp()).toBe(true);
     expect(restoredBy(n3)).toBe(1);
     // The retained entries are released.
     expect(logBytesOf(world.leader!)).toBeLessThan(3 * TINY.snapshotLogBytes);
     stop();
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 
   it.each([60, 300])('needs only one if it takes %i ms to open', async (openMs) => {
     const { world, n3, stop } = await withSteadyWrites('slow to open');
-    n3.machine = { beforeOpen: () => new Promise((resolve) => n3.life!.clock.after(openMs, resolve)) };
-    const abreast = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 50;
-    await world.until(() => restoredBy(n3) > 0 && abreast(), 15_000);
+    n3.machine = { beforeOpen: () => new Promise((resolve) => n3.proc!.clock.after(openMs, resolve)) };
+    const caughtUp = (): boolean => n3.replica.applied >= world.leader!.replica.applied - 50;
+    await world.until(() => restoredBy(n3) > 0 && caughtUp(), 15_000);
     await world.scheduler.runFor(10_000);
-    expect([restoredBy(n3), abreast()]).toEqual([1, true]);
+    expect([restoredBy(n3), caughtUp()]).toEqual([1, true]);
     stop();
     n3.engineDelayMs = () => 0.2;
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 
@@ -418,17 +418,17 @@ describe('a replica that needs a snapshot under load', () => {
     const catchUpLogBytes = 60_000;
     const { world, stop } = await withSteadyWrites('beyond the reserve', { catchUpLogBytes });
     const leader = world.leader!;
-    let most = 0;
+    let peak = 0;
     for (let i = 0; i < 1_000; i++) {
       await world.scheduler.runFor(10);
-      most = Math.max(most, logBytesOf(leader));
+      peak = Math.max(peak, logBytesOf(leader));
     }
     expect(leader.events.some((event) => event.startsWith('warn log reserve exhausted'))).toBe(true);
-    expect(most).toBeGreaterThan(catchUpLogBytes);
+    expect(peak).toBeGreaterThan(catchUpLogBytes);
     // Plus the entries written during buffering and the flush.
-    expect(most).toBeLessThan(2 * TINY.snapshotLogBytes + catchUpLogBytes + 40_000);
+    expect(peak).toBeLessThan(2 * TINY.snapshotLogBytes + catchUpLogBytes + 40_000);
     stop();
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 
@@ -439,7 +439,7 @@ describe('a replica that needs a snapshot under load', () => {
     await world.scheduler.runFor(2_000);
     expect(logBytesOf(world.leader!)).toBeLessThan(3 * TINY.snapshotLogBytes);
     stop();
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 });
@@ -466,7 +466,7 @@ describe('a crash of the receiver', () => {
       else switched++;
       const all = ['before=1', ...fat(40)];
       expect(n3.chain.chain).toBe(chainOf(all.slice(0, n3.chain.count)));
-      await world.agreed();
+      await world.converged();
       expect(n3.chain.chain).toBe(chainOf(all));
       await world.end();
     }
@@ -480,7 +480,7 @@ describe('compaction', () => {
     const world = await World.ready('compaction', TINY);
     const commands = fat(100);
     await world.put(commands);
-    await world.agreed();
+    await world.converged();
     for (const node of world.nodes) {
       const { firstIndex, lastIndex } = node.replica.status();
       expect(lastIndex - firstIndex).toBeLessThan(10);
@@ -488,7 +488,7 @@ describe('compaction', () => {
     for (const node of world.nodes) node.crash();
     for (const node of world.nodes) await world.run(node.start());
     await world.elected();
-    await world.agreed();
+    await world.converged();
     for (const node of world.nodes) expect(node.chain.chain).toBe(chainOf(commands));
     await world.end();
   });
@@ -511,7 +511,7 @@ describe('closing a host or removing a group during a snapshot', () => {
       await world.run(n3.stop());
       await world.run(n3.start());
       if (step % 3 === 0) expect(n3.host.has(GROUP)).toBe(false);
-      else await world.agreed();
+      else await world.converged();
       await world.end();
     }
   });

@@ -35,13 +35,13 @@ describe('a quiet group keeps its leader and its latency', () => {
     [5, 400],
   ])('while %i others write 1 MiB values over %i Mbit/s links', async (groups, mbit) => {
     const { world, leader, busy } = await worldWith('busy line', groups);
-    const line = slowLink(leader.life!.transport, leader.life!.clock, (mbit * 1_000_000) / 8);
+    const link = slowLink(leader.proc!.transport, leader.proc!.clock, (mbit * 1_000_000) / 8);
     const value = Buffer.alloc(MIB - 100, 'x');
     value.write('k=');
     let over = false;
     const write = (group: number): void => {
       const again = (): void => {
-        if (!over) leader.life!.clock.after(1, () => write(group));
+        if (!over) leader.proc!.clock.after(1, () => write(group));
       };
       leader.host.get(group)!.propose(value, { applied: again, rejected: again, unknown: again });
     };
@@ -53,7 +53,7 @@ describe('a quiet group keeps its leader and its latency', () => {
       const fromMs = world.scheduler.nowMs;
       const applied = (): void => {
         took.push(world.scheduler.nowMs - fromMs);
-        leader.life!.clock.after(50, writeSmall);
+        leader.proc!.clock.after(50, writeSmall);
       };
       quiet.propose(Buffer.from('small=1'), { applied, rejected: () => undefined, unknown: () => undefined });
     };
@@ -67,7 +67,7 @@ describe('a quiet group keeps its leader and its latency', () => {
     });
     over = true;
     expect
-      .soft([...seen], `${line.rejected} frames rejected`)
+      .soft([...seen], `${link.rejected} frames rejected`)
       .toEqual(['led by n1: true, n2 and n3 know n1,n1, 0 terms later']);
     took.sort((a, b) => a - b);
     expect(took[Math.floor(took.length / 2)], took.map(Math.round).join(' ')).toBeLessThan(200);
@@ -92,12 +92,12 @@ describe('a restarted follower', () => {
       }
     }
     await world.until(() => applied === groups * mib);
-    const line = slowLink(leader.life!.transport, leader.life!.clock, 100_000_000 / 8, ['n3']);
+    const link = slowLink(leader.proc!.transport, leader.proc!.clock, 100_000_000 / 8, ['n3']);
     await world.run(n3.start());
     const fromMs = world.scheduler.nowMs;
     await world.until(() => busy.every((group) => n3.host.get(group)!.applied === leader.host.get(group)!.applied));
     const onceMs = (groups * mib * MIB * 8 * 1000) / 100_000_000;
     expect(world.scheduler.nowMs - fromMs).toBeLessThan(1.1 * onceMs + 500);
-    expect(line.sentBytes[Channel.Raft]).toBeLessThan(1.05 * groups * mib * MIB);
+    expect(link.sentBytes[Channel.Raft]).toBeLessThan(1.05 * groups * mib * MIB);
   });
 });

@@ -14,8 +14,7 @@ import { SimEngines } from '../../support/sim-engine.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 
-const damagedState = (): Error =>
-  Object.assign(new Error('a record is corrupt'), { code: 'DAMAGED_STATE' });
+const damagedState = (): Error => Object.assign(new Error('a record is corrupt'), { code: 'DAMAGED_STATE' });
 
 async function withDamaged(seed: string): Promise<{ world: World; n2: WorldNode }> {
   const world = await World.ready(seed);
@@ -84,7 +83,7 @@ describe('a replica whose state machine detects corruption', () => {
     const world = await World.ready('broken off');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
-    await world.agreed();
+    await world.converged();
     n2.crash('kill');
     n2.machine = {
       beforeApply: (text) => {
@@ -92,7 +91,7 @@ describe('a replica whose state machine detects corruption', () => {
       },
     };
     await world.run(n2.start());
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(100);
     n2.engineDelayMs = (operation) => (operation === 'write' ? 500 : 0.2);
     // One round is being written, one is buffered, and the third fails.
@@ -117,7 +116,7 @@ describe('a replica whose state machine detects corruption', () => {
     };
     await world.run(n2.start());
     expect(checked).toBe(1);
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 });
@@ -133,7 +132,7 @@ describe('a replica whose engine detects corruption', () => {
       if (state !== 'its own') n2.crash();
       await world.put(Array.from({ length: 60 }, (_, i) => `k${i}=${'x'.repeat(1000)}`));
       if (state !== 'its own') await world.run(n2.start());
-      await world.agreed();
+      await world.converged();
       expect(n2.events.some((event) => event.includes('restored from a snapshot'))).toBe(state !== 'its own');
       await world.until(() => !n2.replica.snapshotIncoming);
       await world.run(n2.replica.settled());
@@ -163,7 +162,7 @@ describe('a transient read error', () => {
     const world = await World.ready('unreadable');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
-    await world.agreed();
+    await world.converged();
     await world.run(n2.replica.settled());
     n2.crash('kill');
     n2.machine = {
@@ -172,7 +171,7 @@ describe('a transient read error', () => {
       },
     };
     await world.run(n2.start());
-    await world.agreed();
+    await world.converged();
     n2.replica.engine.get = () => {
       throw new Error('IO error: 000005.ldb: Too many open files');
     };
@@ -181,7 +180,7 @@ describe('a transient read error', () => {
     expect(n2.fatals.splice(0).map(({ message }) => message)).toEqual([expect.stringContaining('Too many open files')]);
     n2.crash('kill');
     await world.run(n2.start());
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 });
@@ -215,10 +214,10 @@ describe('opening a replica', () => {
     const world = await World.ready('beyond');
     const n2 = world.nodes[1]!;
     await world.put(['a=1']);
-    await world.agreed();
+    await world.converged();
     const early = n2.disk.list().map((name) => ({ name, bytes: n2.disk.contents(name) }));
     await world.put(['b=1', 'c=1', 'd=1']);
-    await world.agreed();
+    await world.converged();
     await world.scheduler.runFor(100);
     n2.crash('kill');
     for (const name of n2.disk.list()) n2.disk.remove(name);
@@ -240,12 +239,12 @@ describe('opening a replica', () => {
     };
     await expect(world.run(n2.start())).rejects.toThrow('too many open files');
     n2.machine = {};
-    const { transport, clock } = n2.life!;
+    const { transport, clock } = n2.proc!;
     await transport.close();
     clock.stop();
     n2.disk.kill();
     await world.run(n2.start());
-    await world.agreed();
+    await world.converged();
     await world.end();
   });
 

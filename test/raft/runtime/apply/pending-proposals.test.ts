@@ -1,27 +1,27 @@
 /** Tests how committed entries complete waiting proposals. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { index, term } from '../../../src/raft/core/index.js';
-import { PendingProposals } from '../../../src/raft/runtime/apply/pending-proposals.js';
+import { index, term } from '../../../../src/raft/core/index.js';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
 
 /** Creates waiters and records their outcomes. */
 class Waiters {
-  readonly told = new Map<number, string[]>();
+  readonly outcomes = new Map<number, string[]>();
   #next = 0;
 
   make() {
     const name = this.#next++;
-    const said: string[] = [];
-    this.told.set(name, said);
+    const seen: string[] = [];
+    this.outcomes.set(name, seen);
     return {
-      applied: (result: unknown) => said.push(`applied ${String(result)}`),
-      rejected: (reason: string) => said.push(reason),
-      unknown: () => said.push('unknown'),
+      applied: (result: unknown) => seen.push(`applied ${String(result)}`),
+      rejected: (reason: string) => seen.push(reason),
+      unknown: () => seen.push('unknown'),
     };
   }
 
   get answers(): string[] {
-    return [...this.told.values()].map((said) => said.join(', '));
+    return [...this.outcomes.values()].map((seen) => seen.join(', '));
   }
 }
 
@@ -90,7 +90,7 @@ describe('PendingProposals', () => {
         for (const { kind, count } of steps) {
           for (let i = 0; i < count && kind === 'propose'; i++) {
             log.push(now);
-            mine.push({ name: waiters.told.size, index: log.length - 1, term: now });
+            mine.push({ name: waiters.outcomes.size, index: log.length - 1, term: now });
             pending.add(index(log.length - 1), term(now), waiters.make());
           }
           for (let i = 0; i < count && kind === 'commit' && commit < log.length - 1; i++) {
@@ -107,9 +107,9 @@ describe('PendingProposals', () => {
         for (commit++; commit < log.length; commit++) pending.committed(index(commit), term(log[commit]!), commit);
         const highest = Math.max(...log);
         for (const { name, index: at, term: proposed } of mine) {
-          const said = waiters.told.get(name)!;
-          if (log[at] === proposed) expect(said).toEqual([`applied ${at}`]);
-          else if (proposed < highest) expect(said).toEqual(['superseded']);
+          const seen = waiters.outcomes.get(name)!;
+          if (log[at] === proposed) expect(seen).toEqual([`applied ${at}`]);
+          else if (proposed < highest) expect(seen).toEqual(['superseded']);
         }
       }),
       { numRuns: 300 },

@@ -8,12 +8,12 @@ import type { Applied } from './chain-machine.js';
 
 type Change = Pick<MemberChange, 'before' | 'target' | 'abandoned'>;
 
-export class GroupBook {
+export class GroupModel {
   readonly id: GroupId;
   readonly #fail: (what: string) => void;
   members: readonly ShardMember[];
   /** True while `members` are the initial members. */
-  asFounded = true;
+  hasInitialMembers = true;
   change: Change | null = null;
   retired = false;
   /** Commands by index, as first applied by any replica. */
@@ -41,7 +41,7 @@ export class GroupBook {
     this.change = null;
     if (members === this.members) return;
     this.members = members;
-    this.asFounded = false;
+    this.hasInitialMembers = false;
   }
 
   applied(text: string, { index, chain }: Applied): void {
@@ -62,7 +62,7 @@ export class GroupBook {
     this.acknowledged = Math.max(this.acknowledged, index);
   }
 
-  refuse(text: string): void {
+  reject(text: string): void {
     if (this.#indexOf.has(text)) this.#fail(`${text} was rejected, and is applied`);
     this.#rejected.add(text);
   }

@@ -1,7 +1,7 @@
 /** Tests the node-wide row cache. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { RowCache } from '../../../src/raft/runtime/apply/row-cache.js';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
 
@@ -67,8 +67,8 @@ it('never returns an outdated value', () => {
         const { rows, truth } = scopes[scope]!;
         const name = rows.nameOf(key(String(number)));
         if (kind === 'get') {
-          const told = rows.get(name);
-          if (told !== undefined) expect(told?.toString() ?? null).toBe(truth.get(number) ?? null);
+          const cached = rows.get(name);
+          if (cached !== undefined) expect(cached?.toString() ?? null).toBe(truth.get(number) ?? null);
         } else if (kind === 'update') {
           truth.set(number, value);
           rows.update(name, value === null ? null : key(value));
@@ -80,8 +80,8 @@ it('never returns an outdated value', () => {
       }
       for (const { rows, truth } of scopes) {
         for (const [number, now] of truth) {
-          const told = rows.get(rows.nameOf(key(String(number))));
-          if (told !== undefined) expect(told?.toString() ?? null).toBe(now);
+          const cached = rows.get(rows.nameOf(key(String(number))));
+          if (cached !== undefined) expect(cached?.toString() ?? null).toBe(now);
         }
       }
     }),

@@ -1,12 +1,12 @@
 /** Tests the write buffer between a state machine and its engine. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../src/raft/index.js';
-import { type AppliedMeta, AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
-import { RowCache } from '../../../src/raft/runtime/apply/row-cache.js';
-import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
-import { SimEngines } from '../../support/sim-engine.js';
+import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.js';
+import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
+import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
+import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { SimRandom } from '../../../support/random.js';
+import { SimEngines } from '../../../support/sim-engine.js';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],
@@ -21,7 +21,7 @@ const key = (name: string): Buffer => Buffer.concat([Buffer.of(1), Buffer.from(n
 
 type Model = ReadonlyMap<string, string>;
 
-class Bench {
+class Fixture {
   readonly scheduler = new SimScheduler();
   readonly random: SimRandom;
   readonly engines: SimEngines;
@@ -62,10 +62,10 @@ describe('AppliedState', () => {
   it('reads its own writes and recovers a prefix of whole rounds after a crash', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
-        const bench = new Bench(seed);
-        const { random } = bench;
+        const fixture = new Fixture(seed);
+        const { random } = fixture;
         let history: Model[] = [new Map()];
-        let { state } = await bench.open();
+        let { state } = await fixture.open();
         for (let step = 0; step < 60; step++) {
           const model = new Map(history.at(-1));
           for (let op = random.int(0, 4); op > 0; op--) {
@@ -82,16 +82,16 @@ describe('AppliedState', () => {
           history.push(model);
           state.endRound({ index: index(history.length - 1), term: term(1), conf: CONF });
           expectRows(state, model);
-          if (random.chance(0.1)) await bench.run(state.engine.flush());
-          if (random.chance(0.5)) await bench.scheduler.runFor(random.between(0, 8));
+          if (random.chance(0.1)) await fixture.run(state.engine.flush());
+          if (random.chance(0.5)) await fixture.scheduler.runFor(random.between(0, 8));
           expectRows(state, model);
           if (!random.chance(0.1)) continue;
-          bench.engines.crash(random, random.pick(['power-cut', 'kill']));
-          ({ state } = await bench.open());
+          fixture.engines.crash(random, random.pick(['power-cut', 'kill']));
+          ({ state } = await fixture.open());
           history = history.slice(0, state.written.index + 1);
           expectRows(state, history.at(-1)!);
         }
-        expect(bench.failures).toEqual([]);
+        expect(fixture.failures).toEqual([]);
       }),
       { seed: 31, numRuns: 60 },
     );
@@ -100,9 +100,9 @@ describe('AppliedState', () => {
   it('takes each view at the round that requested it', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
-        const bench = new Bench(seed);
-        const { random } = bench;
-        const { state } = await bench.open();
+        const fixture = new Fixture(seed);
+        const { random } = fixture;
+        const { state } = await fixture.open();
         const model = new Map<string, string>();
         const due: { readonly at: number; readonly rows: Model }[] = [];
         const taken: { readonly at: number; readonly snapshot: EngineSnapshot }[] = [];
@@ -120,15 +120,15 @@ describe('AppliedState', () => {
           state.endRound({ index: index(at), term: term(1), conf: CONF });
           expect(state.viewRequested).toBe(false);
           expectRows(state, model);
-          if (random.chance(0.4)) await bench.scheduler.runFor(random.between(0, 8));
+          if (random.chance(0.4)) await fixture.scheduler.runFor(random.between(0, 8));
         }
-        await bench.run(state.settled(index(60)));
+        await fixture.run(state.settled(index(60)));
         expect(taken.map(({ at }) => at)).toEqual(due.map(({ at }) => at));
         for (const [i, { snapshot }] of taken.entries()) {
-          const rows = await bench.run(snapshot.range({ gte: Buffer.of(1), lt: Buffer.of(2) }));
+          const rows = await fixture.run(snapshot.range({ gte: Buffer.of(1), lt: Buffer.of(2) }));
           const found = new Map(rows.map((row) => [row.key.toString('latin1', 1), row.value.toString()]));
           expect(found).toEqual(due[i]!.rows);
-          expect((await bench.run(AppliedState.readMetaOf(snapshot)))!.index).toBe(due[i]!.at);
+          expect((await fixture.run(AppliedState.readMetaOf(snapshot)))!.index).toBe(due[i]!.at);
           await snapshot.close();
         }
       }),
@@ -137,27 +137,27 @@ describe('AppliedState', () => {
   });
 
   it('cancels pending views when frozen', async () => {
-    const bench = new Bench(6);
-    const { state } = await bench.open();
-    const told: unknown[] = [];
+    const fixture = new Fixture(6);
+    const { state } = await fixture.open();
+    const views: unknown[] = [];
     const round = (i: number): void => {
       state.put(key('a'), Buffer.from(String(i)));
-      state.view((snapshot) => told.push(snapshot));
+      state.view((snapshot) => views.push(snapshot));
       state.endRound({ index: index(i), term: term(1), conf: CONF });
     };
     round(1);
     round(2);
     // This round never ends.
-    state.view((snapshot) => told.push(snapshot));
+    state.view((snapshot) => views.push(snapshot));
     state.freeze();
-    await bench.scheduler.runFor(100);
-    expect(told).toEqual([null, null, null]);
-    expect(bench.engines.openSnapshots('g1-1')).toBe(0);
+    await fixture.scheduler.runFor(100);
+    expect(views).toEqual([null, null, null]);
+    expect(fixture.engines.openSnapshots('g1-1')).toBe(0);
   });
 
   it('settles when everything up to the index can be read through the engine', async () => {
-    const bench = new Bench(1);
-    const { engine, state } = await bench.open();
+    const fixture = new Fixture(1);
+    const { engine, state } = await fixture.open();
     const settled: number[] = [];
     for (let i = 1; i <= 20; i++) {
       state.put(key('a'), Buffer.from(`${i}`));
@@ -166,16 +166,16 @@ describe('AppliedState', () => {
         expect(Number(engine.get(key('a'))!.toString())).toBeGreaterThanOrEqual(i);
         settled.push(i);
       });
-      await bench.scheduler.runFor(1);
+      await fixture.scheduler.runFor(1);
     }
-    await bench.run(state.settled(index(20)));
+    await fixture.run(state.settled(index(20)));
     expect(settled).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
     expect(state.written.index).toBe(20);
   });
 
   it('saturates under a large backlog and signals when it has drained', async () => {
-    const bench = new Bench(2);
-    const { state } = await bench.open();
+    const fixture = new Fixture(2);
+    const { state } = await fixture.open();
     const round = (i: number): void => {
       state.put(key(`big${i}`), Buffer.alloc(4 * 1024 * 1024));
       state.endRound({ index: index(i), term: term(1), conf: CONF });
@@ -187,20 +187,20 @@ describe('AppliedState', () => {
     state.onDrained(() => {
       drained = true;
     });
-    await bench.scheduler.runWhile(() => !drained);
+    await fixture.scheduler.runWhile(() => !drained);
     expect(drained).toBe(true);
     expect(state.saturated).toBe(false);
   });
 
   it('reports a failed write unless it is closed', async () => {
-    const bench = new Bench(3);
-    const { state } = await bench.open();
-    bench.engines.failWrites('g1-1', new Error('EIO'));
+    const fixture = new Fixture(3);
+    const { state } = await fixture.open();
+    fixture.engines.failWrites('g1-1', new Error('EIO'));
     state.put(key('a'), Buffer.from('1'));
     state.endRound({ index: index(1), term: term(1), conf: CONF });
-    await bench.scheduler.runFor(100);
-    expect(bench.failures.map(({ message }) => message)).toEqual(['EIO']);
-    const other = new Bench(4);
+    await fixture.scheduler.runFor(100);
+    expect(fixture.failures.map(({ message }) => message)).toEqual(['EIO']);
+    const other = new Fixture(4);
     const second = await other.open();
     other.engines.failWrites('g1-1', new Error('EIO'));
     second.state.put(key('a'), Buffer.from('1'));
@@ -210,8 +210,8 @@ describe('AppliedState', () => {
   });
 
   it('rejects keys outside the range of the state machine', async () => {
-    const bench = new Bench(5);
-    const { state } = await bench.open();
+    const fixture = new Fixture(5);
+    const { state } = await fixture.open();
     for (const bad of [Buffer.of(0x00, 1), Buffer.of(0xff), Buffer.alloc(0)]) {
       expect(() => state.put(bad, Buffer.from('x'))).toThrow(/invariant/);
     }

@@ -4,13 +4,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
-import { ReplicaHost, index, openLogStorage, openTcpTransport, type GroupId, type Member, type Replica } from '../../../src/raft/index.js';
+import {
+  type GroupId,
+  index,
+  type Member,
+  openLogStorage,
+  openTcpTransport,
+  type Replica,
+  ReplicaHost,
+} from '../../../src/raft/index.js';
 import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 import { SimEngines } from '../../support/sim-engine.js';
+import { workerUrl } from '../log/bundled-worker.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';
-import { workerUrl } from '../log/bundled-worker.js';
 
 const BUSY = { timeout: 60_000, interval: 20 };
 

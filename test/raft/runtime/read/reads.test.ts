@@ -1,9 +1,9 @@
 /** Tests linearizable reads on leaders and followers, across failures and leader changes. */
 import { describe, expect, it, vi } from 'vitest';
-import { World, type WorldNode } from './world.js';
-import { index } from '../../../src/raft/core/index.js';
-import { PendingReads } from '../../../src/raft/runtime/read/pending-reads.js';
-import { ReadBudget } from '../../../src/raft/runtime/read/read-budget.js';
+import { index } from '../../../../src/raft/core/index.js';
+import { PendingReads } from '../../../../src/raft/runtime/read/pending-reads.js';
+import { ReadBudget } from '../../../../src/raft/runtime/read/read-budget.js';
+import { World, type WorldNode } from '../world.js';
 
 const register = (node: WorldNode, name: string) => node.read((machine) => machine.register(name));
 
@@ -99,11 +99,11 @@ describe('a read', () => {
       const during = register(n1, 'x');
       let left = step;
       await world.scheduler.runWhile(() => left-- > 0);
-      n1.life!.clock.pause();
+      n1.proc!.clock.pause();
       await world.until(() => n2.replica.isReadyLeader || n3.replica.isReadyLeader);
       const pending = (n2.replica.isReadyLeader ? n2 : n3).propose('x=2');
       await world.until(() => pending.outcome !== null);
-      n1.life!.clock.resume();
+      n1.proc!.clock.resume();
       const after = register(n1, 'x');
       await world.until(() => during.value !== null && after.value !== null);
       expect(after.value).toBe('2');
@@ -148,7 +148,7 @@ describe('a read', () => {
     n1.engineDelayMs = (operation) => (operation === 'write' ? 30_000 : 0.2);
     // Saturate the write buffer, so that nothing more is applied for 30 s.
     await world.put(Array.from({ length: 22 }, (_, i) => `k${i}=${'y'.repeat(800_000)}`));
-    const clock = n1.life!.clock;
+    const clock = n1.proc!.clock;
     const nowMs = clock.monotonicMs.bind(clock);
     let busyMs = 0;
     vi.spyOn(clock, 'monotonicMs').mockImplementation(() => nowMs() + busyMs);
@@ -219,7 +219,7 @@ it('spreads slow reads over several turns, in order', () => {
 it('shares the read budget fairly between groups', async () => {
   const [GROUPS, READS, READ_MS] = [60, 10, 5];
   const world = await World.ready('many groups');
-  const { host, life } = world.nodes[0]!;
+  const { host, proc } = world.nodes[0]!;
   const members = world.nodes.map((node, i) => ({ id: i + 1, node: node.id }));
   const groups = Array.from({ length: GROUPS }, (_, i) => 100 + i);
   for (const [i, node] of world.nodes.entries()) {
@@ -228,7 +228,7 @@ it('shares the read budget fairly between groups', async () => {
   await world.until(() => groups.every((group) => host.get(group)!.isReadyLeader));
 
   // Make each turn last as long as the reads it serves.
-  const { clock } = life!;
+  const { clock } = proc!;
   const nowMs = clock.monotonicMs.bind(clock);
   let [turnMs, longestMs, idleFromMs] = [0, 0, 0];
   clock.monotonicMs = () => nowMs() + turnMs;

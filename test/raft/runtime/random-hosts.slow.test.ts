@@ -14,7 +14,7 @@ describe('replica hosts under random faults', () => {
     const run = async (seed: number): Promise<void> => {
       const hosts = new RandomHosts(seed);
       for (let i = 0; i < STEPS; i++) await hosts.step();
-      await hosts.calm();
+      await hosts.recover();
       for (const [what, count] of Object.entries(hosts.counts)) sums.set(what, (sums.get(what) ?? 0) + count);
     };
     await fc.assert(fc.asyncProperty(seeds, run), RUNS);

@@ -31,9 +31,9 @@ async function idleWork(): Promise<IdleWork> {
   await world.scheduler.runFor(2_000);
 
   const steps = world.scheduler.steps;
-  const sends = world.nodes.map(({ life }) => vi.spyOn(life!.transport, 'send'));
+  const sends = world.nodes.map(({ proc }) => vi.spyOn(proc!.transport, 'send'));
   const passes = world.nodes.flatMap(({ host }) => GROUPS.map((group) => vi.spyOn(host.get(group)!, 'runTurn')));
-  const disks = world.nodes.flatMap((node) => [vi.spyOn(node.life!.log, 'append'), vi.spyOn(node, 'engineDelayMs')]);
+  const disks = world.nodes.flatMap((node) => [vi.spyOn(node.proc!.log, 'append'), vi.spyOn(node, 'engineDelayMs')]);
   await world.scheduler.runFor(SECONDS * 1_000);
 
   const heartbeats = (SECONDS * 1_000) / world.settings.heartbeatMs;

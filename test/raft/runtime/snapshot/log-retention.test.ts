@@ -1,8 +1,8 @@
 /** Tests how much log is retained for followers that receive a snapshot. */
 import { describe, expect, it } from 'vitest';
-import { index, type Progress } from '../../../src/raft/core/index.js';
-import { CatchUpTracker } from '../../../src/raft/runtime/snapshot/catch-up-tracker.js';
-import { LogReserve } from '../../../src/raft/runtime/snapshot/log-reserve.js';
+import { index, type Progress } from '../../../../src/raft/core/index.js';
+import { CatchUpTracker } from '../../../../src/raft/runtime/snapshot/catch-up-tracker.js';
+import { LogReserve } from '../../../../src/raft/runtime/snapshot/log-reserve.js';
 
 const follower = (id: number, match: number): Progress => ({
   id,
@@ -48,4 +48,3 @@ describe('LogReserve', () => {
     expect([reserve.take(a, 101), reserve.take(a, 100)]).toEqual([false, true]);
   });
 });
-
