@@ -11,7 +11,7 @@ export type AdminOperation = keyof AdminOperations;
 export type AdminRequest<Op extends AdminOperation> = RequestOf<AdminOperations[Op]>;
 export type AdminResponse<Op extends AdminOperation> = ResponseOf<AdminOperations[Op]>;
 
-type EncodedRequest = Pick<Call, 'method' | 'path' | 'query' | 'headers' | 'body' | 'safety' | 'takesLong'>;
+type EncodedRequest = Pick<Call, 'method' | 'path' | 'query' | 'headers' | 'body' | 'safety' | 'longRunning'>;
 
 const encode = (value: unknown): string =>
   value instanceof Uint8Array ? encodeBytes(value) : encodeURIComponent(String(value));
@@ -39,6 +39,6 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): En
     headers: { 'Content-Type': 'application/json' },
     body: Buffer.from(JSON.stringify(Object.fromEntries(fields))),
     safety: dryRun ? 'read' : method === 'POST' ? 'once' : 'repeatable',
-    takesLong: dryRun,
+    longRunning: dryRun,
   };
 }

@@ -1,6 +1,4 @@
-/**
- * The adapter of `HttpSend` on axios, with connections kept alive.
- */
+/** Implements `HttpSend` with axios and keep-alive connections. */
 import {
   type ClientRequest,
   Agent as HttpAgent,
@@ -16,59 +14,56 @@ import { type HttpResponse, type HttpSend, NotSent } from './http-send.js';
 
 export interface AxiosSend {
   readonly send: HttpSend;
-  /** Ends idle connections, so that the process can end. */
+  /** Closes all connections. */
   close(): void;
 }
 
-function answer(response: AxiosResponse): HttpResponse {
+function toResponse(response: AxiosResponse): HttpResponse {
   const headers: Record<string, string | undefined> = {};
   for (const [name, value] of Object.entries(response.headers)) {
     headers[name.toLowerCase()] = Array.isArray(value) ? value.join(', ') : String(value);
   }
   const data: unknown = response.data;
-  if (!Buffer.isBuffer(data)) throw new Error('invariant: axios gives a Buffer for responseType arraybuffer on Node');
+  if (!Buffer.isBuffer(data)) throw new Error('invariant: the response body is a Buffer');
   return { status: response.status, headers, body: data };
 }
 
 /**
- * Sees whether a request was ever given a connection. Until then no byte of it has left, however it ends: refused, cut off while a
- * machine that is switched off does not answer, or in the queue for one of the connections. The reason alone does not tell: a
- * connection that was there may end by the same codes, long after it has carried the request (what routers say meanwhile is the
- * reason that Linux gives in the end, tcp(7)).
+ * Tracks whether a request ever had a connection; if not, it was definitely not sent. The error code cannot tell: Linux
+ * also reports EHOSTUNREACH for an established connection once retransmissions time out (tcp(7)).
  */
-class Connecting {
-  /** Whether the request may have left. */
-  done = false;
+class ConnectionTracker {
+  connected = false;
 
-  /** What axios calls in place of `node:http` and `node:https`. */
-  readonly request = (options: RequestOptions, answered: (response: IncomingMessage) => void): ClientRequest => {
-    const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, answered);
+  /** Called by axios instead of `http.request` or `https.request`. */
+  readonly request = (options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest => {
+    const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
     return request.once('socket', (socket) => this.#watch(socket));
   };
 
   #watch(socket: Socket): void {
-    // Where the system knows no way there it has refused before this is told. Nothing is written to a socket that has ended.
+    // Without a route, the connect has already failed by the time the socket event fires.
     if (socket.destroyed) return;
     if (!socket.connecting) {
-      this.done = true;
+      this.connected = true;
       return;
     }
-    // With TLS nothing is written before the handshake is done: no TLS there, or none that both know, is no connection either.
+    // With TLS, nothing is sent until the handshake completes.
     socket.once(socket instanceof TLSSocket ? 'secure' : 'connect', () => {
-      // Node has looked at the certificate by now, and has closed the connection where it does not trust it.
-      this.done = !socket.destroyed;
+      // Node has already destroyed the socket if the certificate is untrusted.
+      this.connected = !socket.destroyed;
     });
   }
 }
 
-/** `waitedMs`: if it was cut off. */
-function failure(error: unknown, waitedMs: number, mayHaveLeft: boolean): Error {
-  // A name with several addresses fails as an AggregateError with a code of its own and often without a message.
+/** `waitedMs` is used only in timeout messages. */
+function toError(error: unknown, waitedMs: number, maybeSent: boolean): Error {
+  // A host with several addresses fails with an AggregateError, which often has a code but no message.
   const code = axios.isAxiosError(error) ? (error.code ?? '') : '';
   const message = error instanceof Error ? error.message || code : String(error);
-  const what = mayHaveLeft ? 'answer' : 'connection';
+  const what = maybeSent ? 'response' : 'connection';
   const why = code === 'ERR_CANCELED' ? `no ${what} within ${Math.round(waitedMs)} ms` : message;
-  return mayHaveLeft ? new Error(why) : new NotSent(why);
+  return maybeSent ? new Error(why) : new NotSent(why);
 }
 
 export function createAxiosSend(): AxiosSend {
@@ -79,25 +74,25 @@ export function createAxiosSend(): AxiosSend {
     httpAgent,
     httpsAgent,
     responseType: 'arraybuffer',
-    // Every status is an answer; what it means is decided by the retry rules, not by axios.
+    // The retry loop interprets status codes.
     validateStatus: () => true,
     decompress: false,
     maxRedirects: 0,
     maxContentLength: Number.POSITIVE_INFINITY,
     maxBodyLength: Number.POSITIVE_INFINITY,
-    // A cluster's nodes are reached directly, whatever HTTP_PROXY says.
+    // Ignore HTTP_PROXY.
     proxy: false,
-    // Bodies are bytes already.
+    // Bodies are raw bytes.
     transformRequest: [(data: unknown) => data],
     transformResponse: [(data: unknown) => data],
   });
   const send: HttpSend = async ({ method, url, headers, body, timeoutMs, connectMs = timeoutMs }) => {
-    const connecting = new Connecting();
-    const cutOff = new AbortController();
-    // axios's own timeout watches the socket only once there is one; these cover the queue for a connection, name lookup and connecting too.
-    const end = setTimeout(() => cutOff.abort(), timeoutMs);
-    const connected = setTimeout(() => {
-      if (!connecting.done) cutOff.abort();
+    const tracker = new ConnectionTracker();
+    const abort = new AbortController();
+    // Unlike axios's timeout, these also cover the connection queue, DNS lookup and connect.
+    const requestTimer = setTimeout(() => abort.abort(), timeoutMs);
+    const connectTimer = setTimeout(() => {
+      if (!tracker.connected) abort.abort();
     }, connectMs);
     try {
       const response = await instance.request({
@@ -105,15 +100,15 @@ export function createAxiosSend(): AxiosSend {
         url,
         headers: { Accept: '*/*', 'Accept-Encoding': 'identity', 'User-Agent': 'quorate-client', ...headers },
         data: body === undefined ? undefined : Buffer.from(body.buffer, body.byteOffset, body.byteLength),
-        transport: connecting,
-        signal: cutOff.signal,
+        transport: tracker,
+        signal: abort.signal,
       });
-      return answer(response);
+      return toResponse(response);
     } catch (error) {
-      throw failure(error, connecting.done ? timeoutMs : connectMs, connecting.done);
+      throw toError(error, tracker.connected ? timeoutMs : connectMs, tracker.connected);
     } finally {
-      clearTimeout(end);
-      clearTimeout(connected);
+      clearTimeout(requestTimer);
+      clearTimeout(connectTimer);
     }
   };
   return {

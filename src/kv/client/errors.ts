@@ -1,13 +1,10 @@
-/**
- * What a call of the client throws. `QuorateError`: refused or failed, and whatever was asked has not happened.
- * `OutcomeUnknown`: it may or may not have happened, now or later.
- */
+/** The client's error classes, and parsing of error responses. */
 import type { ErrorCode } from '../api/index.js';
 import type { HttpResponse } from './http-send.js';
 
 export interface Problem {
   readonly code: ErrorCode;
-  /** 0: no answer came from any node. */
+  /** HTTP status, or 0 if no node responded. */
   readonly status: number;
   readonly detail: string;
   readonly retryable?: boolean;
@@ -16,10 +13,11 @@ export interface Problem {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `precondition_failed`: the key's revision now; null where there is no such key. */
+  /** With `precondition_failed`: the key's current revision, or null if it does not exist. */
   readonly revision?: string | null;
 }
 
+/** A failed call. It was not applied, unless this is the subclass `OutcomeUnknown`. */
 export class QuorateError extends Error {
   override readonly name: string = 'QuorateError';
   readonly code: ErrorCode;
@@ -39,10 +37,10 @@ export class QuorateError extends Error {
   }
 }
 
-/** The write may have been applied, or may yet be. Only reading tells, or the same call with the same idempotency key. */
+/** The write may have been applied, or may still be. Read the key, or retry with the same idempotency key. */
 export class OutcomeUnknown extends QuorateError {
   override readonly name = 'OutcomeUnknown';
-  /** The key under which the call may be repeated safely for ten minutes; null if it was turned off, or the machine has slept since. */
+  /** Makes a retry safe for ten minutes. Null if the call had no key, or it may have expired during a suspend. */
   readonly idempotencyKey: string | null;
 
   constructor(detail: string, idempotencyKey: string | null) {
@@ -79,12 +77,12 @@ const CODES: Readonly<Record<ErrorCode, true>> = {
 const isCode = (code: unknown): code is ErrorCode => typeof code === 'string' && Object.hasOwn(CODES, code);
 const isFields = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null;
 
-/** The revision behind `ETag: "<revision>"`. */
+/** Returns the revision in the ETag header, or null. */
 export function revisionOf(response: HttpResponse): string | null {
   return /^"(\d+)"$/.exec(response.headers['etag'] ?? '')?.[1] ?? null;
 }
 
-/** Reads problem+json (RFC 9457). null: this is no answer of a Quorate node (a proxy's, another server's). */
+/** Parses problem+json (RFC 9457). Returns null if the response is not from a Quorate node. */
 export function readProblem(response: HttpResponse): Problem | null {
   let body: unknown;
   try {
@@ -108,8 +106,8 @@ export function readProblem(response: HttpResponse): Problem | null {
   };
 }
 
-export const strangeAnswer = (base: string, response: HttpResponse): Problem => ({
+export const unexpectedResponse = (base: string, response: HttpResponse): Problem => ({
   code: 'internal',
   status: response.status,
-  detail: `unexpected answer ${response.status} from ${base}: is it a Quorate node?`,
+  detail: `unexpected status ${response.status} from ${base}: is it a Quorate node?`,
 });

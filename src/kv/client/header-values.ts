@@ -1,12 +1,12 @@
 /**
- * What may go into a write's headers. The transport takes characters that no header can carry out of a value in silence: two
- * idempotency keys could become one, and the second write be answered by the record of the first. So it is refused here.
+ * Validates write options that become HTTP headers. axios silently strips invalid characters, which could make two
+ * idempotency keys equal and suppress the second write.
  */
 import { QuorateError } from './errors.js';
 import type { PutOptions } from './types.js';
 
 const VISIBLE_1_128 = /^[\x21-\x7e]{1,128}$/;
-/** A space at either end would not arrive. */
+/** HTTP trims leading and trailing spaces. */
 const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 const REVISION_OR_ANY = /^(?:[0-9]+|\*)$/;
 
@@ -16,7 +16,7 @@ function check(name: string, value: string | undefined, allowed: RegExp, rule: s
   throw new QuorateError({ code: 'invalid_argument', status: 400, detail });
 }
 
-/** @throws QuorateError `invalid_argument`, before anything is sent */
+/** @throws QuorateError `invalid_argument` */
 export function checkHeaderValues({ ifMatch, ifNoneMatch, idempotencyKey, contentType }: PutOptions): void {
   check('revision in ifMatch', ifMatch, REVISION_OR_ANY, 'digits or *');
   check('value of ifNoneMatch', ifNoneMatch, /^\*$/, '*');

@@ -1,35 +1,31 @@
-/**
- * The one way out of the client: a function that sends an HTTP request. Production gives axios (`axios-send.ts`), the
- * simulator its own network.
- */
+/** The client's network interface. Implemented with axios in production, and by the simulator in tests. */
 
 export interface HttpRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
-  /** Absolute; its path is sent as it stands. */
+  /** Absolute and already encoded. */
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
-  /** The promise settles by then. */
+  /** Deadline for the whole request. */
   readonly timeoutMs: number;
-  /** What is sent only once is not given the whole time to reach a node that is not there: `NotSent` by then. Default: `timeoutMs`. */
+  /** Reject with `NotSent` if there is no connection after this long. Default: `timeoutMs`. */
   readonly connectMs?: number;
 }
 
 export interface HttpResponse {
-  /** Any status is an answer, not an error. */
   readonly status: number;
-  /** Names in lower case. */
+  /** Names are lower case. */
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly body: Buffer;
 }
 
 /**
- * Rejects with `NotSent` if the request certainly never left (also where time ran out while it waited for a connection); with any
- * other error where it may have arrived (connection lost, timeout).
+ * Resolves for every HTTP status. Rejects with `NotSent` if the request was definitely not sent, and with any other
+ * error if it may have arrived.
  */
 export type HttpSend = (request: HttpRequest) => Promise<HttpResponse>;
 
-/** No connection came about: the request has certainly not been carried out. */
+/** No connection was established, so the request was not applied. */
 export class NotSent extends Error {
   override readonly name = 'NotSent';
 }

@@ -1,4 +1,4 @@
-/** The door of the room, and of the package: the TypeScript client. */
+/** Package entry point: the TypeScript client. See docs/client.md. */
 export type {
   BalanceLine,
   BalanceSettingsView,

@@ -1,11 +1,11 @@
 /**
- * Keys on their way into a URL. Every byte that is not unreserved (RFC 3986 section 2.3) is percent-encoded, `/` stands.
- * Segments that are empty, `.` or `..` would be collapsed by URL parsers on the way, even percent-encoded (WHATWG URL,
- * "double-dot path segment"): such a key goes as base64url, which `enc=b64url` tells the server.
+ * Encodes keys for URLs. Percent-encodes all but `/` and unreserved bytes (RFC 3986 section 2.3). Keys with an empty,
+ * `.` or `..` segment use base64url instead, because URL parsers collapse those segments even when percent-encoded
+ * (WHATWG URL, "double-dot path segment").
  */
 import { QuorateError } from './errors.js';
 
-/** Text stands for its UTF-8. */
+/** A string is encoded as UTF-8. */
 export type KeyInput = string | Uint8Array;
 
 const SLASH = 0x2f;
@@ -16,16 +16,16 @@ const ESCAPED: readonly string[] = Array.from({ length: 256 }, (_, byte) => {
   return /[A-Za-z0-9\-._~]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
 });
 
-/** @throws QuorateError `invalid_key` for text with a lone surrogate, which no UTF-8 can carry. */
+/** @throws QuorateError `invalid_key` for a lone surrogate, which has no UTF-8 encoding */
 export function keyBytes(key: KeyInput): Uint8Array {
   if (typeof key !== 'string') return key;
   if (/\p{Surrogate}/u.test(key)) {
-    throw new QuorateError({ code: 'invalid_key', status: 400, detail: 'the key is text with a lone surrogate' });
+    throw new QuorateError({ code: 'invalid_key', status: 400, detail: 'key contains a lone surrogate' });
   }
   return Buffer.from(key, 'utf8');
 }
 
-/** For a query: everything escaped but the unreserved. */
+/** Percent-encodes bytes for a query string. */
 export function encodeBytes(bytes: Uint8Array): string {
   let text = '';
   for (const byte of bytes) text += ESCAPED[byte];
@@ -47,7 +47,7 @@ function collapses(bytes: Uint8Array): boolean {
   return false;
 }
 
-/** What follows `/v1/kv/`, and the query parameter it needs, if any. */
+/** Returns the path after `/v1/kv/`, and whether it needs `enc=b64url`. */
 export function encodeKeyPath(key: Uint8Array): { readonly path: string; readonly base64url: boolean } {
   if (collapses(key)) return { path: Buffer.from(key).toString('base64url'), base64url: true };
   let path = '';

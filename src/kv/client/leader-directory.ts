@@ -1,21 +1,21 @@
 /**
- * What the client knows of the cluster: which shard has which slot, who leads it, and which nodes answer. All of it is a
- * hint. A wrong hint costs a hop (nodes pass requests on), never a wrong answer.
+ * Chooses the node for each request from cached slot owners, leaders and recent failures. The cache is only a hint:
+ * nodes forward requests, so a stale entry costs one extra hop.
  */
 import { parseSlots, SLOT_COUNT } from '../../shardctrl/model/slot-ranges.js';
 import { slotOfKey } from '../../shardctrl/model/slots.js';
 import type { ClusterView } from '../api/index.js';
 
-/** How long a node that did not answer is left alone, doubling with each failure in a row. */
+/** How long to avoid an unreachable node. Doubles with each consecutive failure. */
 const PENALTY_MS = { first: 250, max: 10_000 } as const;
-/** Leaders change without a new epoch; a hint older than this is renewed on use. */
+/** Leaders change without a new epoch, so the cache also expires by age. */
 const REFRESH_AFTER_MS = 15_000;
 const REFRESH_GAP_MS = 500;
 
-interface Knowledge {
+interface CachedMap {
   readonly cluster: string;
   readonly epoch: number;
-  /** By slot, index into `shards`; 0xffff: nobody. */
+  /** Index into `shards` by slot, or `UNOWNED`. */
   readonly owners: Uint16Array;
   readonly shards: readonly string[];
   /** Base URLs by node id. */
@@ -33,23 +33,23 @@ export interface DirectoryOptions {
   readonly endpoints: readonly string[];
   readonly nowMs: () => number;
   /** Uniform in [0, 1). */
-  readonly chance: () => number;
-  /** null: nothing is learnt of the map; every call goes to the endpoints in turn. */
+  readonly random: () => number;
+  /** If false, ignore the shard map and use the endpoints round-robin. */
   readonly direct: boolean;
 }
 
-const NOBODY = 0xffff;
+const UNOWNED = 0xffff;
 
 export class LeaderDirectory {
   readonly #options: DirectoryOptions;
-  /** Nodes found in the map are reached the same way as the endpoints given. */
+  /** Discovered nodes use the scheme of the first endpoint. */
   readonly #scheme: string;
   readonly #penalties = new Map<string, Penalty>();
-  /** Node ids by shard. */
+  /** Leader node by shard. */
   readonly #leaders = new Map<string, string>();
-  #known: Knowledge | null = null;
+  #map: CachedMap | null = null;
   #candidates: readonly string[];
-  #turn: number;
+  #nextIndex: number;
   #newestEpoch = -1;
   #refreshedMs = Number.NEGATIVE_INFINITY;
   #leaderLost = false;
@@ -58,27 +58,27 @@ export class LeaderDirectory {
     this.#options = options;
     this.#candidates = options.endpoints;
     this.#scheme = options.endpoints[0]?.startsWith('https:') ? 'https://' : 'http://';
-    this.#turn = Math.floor(options.chance() * options.endpoints.length);
+    this.#nextIndex = Math.floor(options.random() * options.endpoints.length);
   }
 
-  /** How many nodes there are to try. */
+  /** Number of known nodes. */
   get size(): number {
     return this.#candidates.length;
   }
 
-  /** null: it makes no difference where a request for this key goes first. */
+  /** Returns null if direct routing is off. */
   slotOf(key: Uint8Array): number | null {
     return this.#options.direct ? slotOfKey(key) : null;
   }
 
-  /** Where to send next: the slot's leader if known and not failing, else any node in turn. `avoid` was tried last. */
+  /** Returns the slot's leader if known and reachable, otherwise the next node. Skips `avoid` if possible. */
   pick(slot: number | null, avoid: string | null): string {
     const leader = slot === null ? null : this.#leaderOf(slot);
     if (leader !== null && leader !== avoid && this.#penaltyMs(leader) <= 0) return leader;
     let best: string | null = null;
     let bestPenaltyMs = Number.POSITIVE_INFINITY;
     for (let i = 0; i < this.#candidates.length; i++) {
-      const base = this.#candidates[(this.#turn + i) % this.#candidates.length];
+      const base = this.#candidates[(this.#nextIndex + i) % this.#candidates.length];
       if (base === undefined || (base === avoid && this.#candidates.length > 1)) continue;
       const penaltyMs = Math.max(0, this.#penaltyMs(base));
       if (penaltyMs < bestPenaltyMs) {
@@ -86,17 +86,17 @@ export class LeaderDirectory {
         bestPenaltyMs = penaltyMs;
       }
     }
-    this.#turn = (this.#turn + 1) % this.#candidates.length;
+    this.#nextIndex = (this.#nextIndex + 1) % this.#candidates.length;
     if (best === null) throw new Error('invariant: a client has at least one endpoint');
     return best;
   }
 
   #leaderOf(slot: number): string | null {
-    const known = this.#known;
-    if (known === null) return null;
-    const shard = known.shards[known.owners[slot] ?? NOBODY];
+    const map = this.#map;
+    if (map === null) return null;
+    const shard = map.shards[map.owners[slot] ?? UNOWNED];
     const node = shard === undefined ? undefined : this.#leaders.get(shard);
-    return node === undefined ? null : (known.nodes.get(node) ?? null);
+    return node === undefined ? null : (map.nodes.get(node) ?? null);
   }
 
   #penaltyMs(base: string): number {
@@ -104,59 +104,58 @@ export class LeaderDirectory {
     return penalty === undefined ? 0 : penalty.untilMs - this.#options.nowMs();
   }
 
-  /** A node answered, whatever it said. */
-  answered(base: string, epoch: number | null): void {
+  /** Records a response of any status. */
+  recordResponse(base: string, epoch: number | null): void {
     this.#penalties.delete(base);
     if (epoch !== null && epoch > this.#newestEpoch) this.#newestEpoch = epoch;
   }
 
-  /** A node did not answer, or refused what it should have led. */
-  failed(base: string, slot: number | null, unreachable: boolean): void {
+  /** Records a failed attempt. Forgets the slot's leader if it was `base`. */
+  recordFailure(base: string, slot: number | null, unreachable: boolean): void {
     if (unreachable) {
       const penalty = this.#penalties.get(base) ?? { failures: 0, untilMs: 0 };
       const waitMs = Math.min(PENALTY_MS.max, PENALTY_MS.first * 2 ** penalty.failures);
       this.#penalties.set(base, { failures: penalty.failures + 1, untilMs: this.#options.nowMs() + waitMs });
     }
     if (slot === null || this.#leaderOf(slot) !== base) return;
-    const known = this.#known;
-    const shard = known?.shards[known.owners[slot] ?? NOBODY];
+    const map = this.#map;
+    const shard = map?.shards[map.owners[slot] ?? UNOWNED];
     if (shard !== undefined) this.#leaders.delete(shard);
     this.#leaderLost = true;
   }
 
-  /** An answer told whose a slot is now: the map follows when it is fetched. A shard that is not known yet has a newer epoch to tell. */
-  owner(slot: number, shard: string): void {
-    const known = this.#known;
-    if (known === null || known.shards[known.owners[slot] ?? NOBODY] === shard) return;
-    const index = known.shards.indexOf(shard);
-    if (index >= 0) known.owners[slot] = index;
+  /** Applies an ownership hint. An unknown shard is ignored: it comes with a new epoch, which triggers a refresh. */
+  setOwner(slot: number, shard: string): void {
+    const map = this.#map;
+    if (map === null || map.shards[map.owners[slot] ?? UNOWNED] === shard) return;
+    const index = map.shards.indexOf(shard);
+    if (index >= 0) map.owners[slot] = index;
   }
 
-  /** A refusal told who leads a shard. */
-  hint(shard: string, leader: string): void {
+  setLeader(shard: string, leader: string): void {
     this.#leaders.set(shard, leader);
   }
 
-  /** True, at most twice a second, when what is known is missing, outdated or was found wrong. The caller then fetches. */
+  /** Returns true if the caller should fetch the cluster view now. Limited to twice a second. */
   takeRefresh(): boolean {
     if (!this.#options.direct) return false;
     const nowMs = this.#options.nowMs();
     if (nowMs - this.#refreshedMs < REFRESH_GAP_MS) return false;
-    const known = this.#known;
+    const map = this.#map;
     const due =
-      known === null
+      map === null
         ? this.#newestEpoch >= 0
-        : known.epoch < this.#newestEpoch || this.#leaderLost || nowMs - known.atMs > REFRESH_AFTER_MS;
+        : map.epoch < this.#newestEpoch || this.#leaderLost || nowMs - map.atMs > REFRESH_AFTER_MS;
     if (due) this.#refreshedMs = nowMs;
     return due;
   }
 
-  /** Takes in `/v1/cluster`, unless it is older than what is known. Where another cluster has taken the place of the one that was here, epochs begin anew. */
-  learn(view: ClusterView): void {
+  /** Caches a cluster view unless it is older than the current one. A different cluster ID resets the epoch. */
+  update(view: ClusterView): void {
     if (!this.#options.direct) return;
-    if (this.#known !== null && view.cluster_id !== this.#known.cluster) this.#newestEpoch = view.epoch;
-    else if (this.#known !== null && view.epoch < this.#known.epoch) return;
-    const owners = new Uint16Array(SLOT_COUNT).fill(NOBODY);
+    if (this.#map !== null && view.cluster_id !== this.#map.cluster) this.#newestEpoch = view.epoch;
+    else if (this.#map !== null && view.epoch < this.#map.epoch) return;
+    const owners = new Uint16Array(SLOT_COUNT).fill(UNOWNED);
     this.#leaders.clear();
     view.shards.forEach((shard, index) => {
       const parsed = parseSlots(shard.slots);
@@ -164,7 +163,7 @@ export class LeaderDirectory {
       if (shard.leader !== null) this.#leaders.set(shard.id, shard.leader);
     });
     const nodes = new Map(view.nodes.map((node) => [node.id, `${this.#scheme}${node.http}`] as const));
-    this.#known = {
+    this.#map = {
       cluster: view.cluster_id,
       epoch: view.epoch,
       owners,

@@ -1,7 +1,4 @@
-/**
- * The client without the map: keys and cluster calls as methods. It knows how requests look; when and where they are sent
- * (again) is the caller's business (`retrying-caller.ts`), who leads what the directory's (`leader-directory.ts`).
- */
+/** The public client. Builds requests and decodes responses; `RetryingCaller` sends them. */
 
 import type {
   BalanceSettingsView,
@@ -27,8 +24,8 @@ import { checkHeaderValues } from './header-values.js';
 import { encodeBytes, encodeKeyPath, type KeyInput, keyBytes } from './key-path.js';
 import { LeaderDirectory } from './leader-directory.js';
 import { readDeleted, readFound, readPage, readStored, readView } from './responses.js';
-import { type Call, RetryingCaller, type Safety } from './retrying-caller.js';
-import { drawIdempotencyKey, systemClock, systemRandom } from './system-ports.js';
+import { type Call, RetryingCaller, type RetrySafety } from './retrying-caller.js';
+import { newIdempotencyKey, systemClock, systemRandom } from './system-ports.js';
 import type {
   BalanceOptions,
   BalanceSettingsOptions,
@@ -65,7 +62,7 @@ function nullIfNotFound(error: unknown): null {
 
 function checkEndpoint(endpoint: string): string {
   if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new RangeError(`endpoint ${JSON.stringify(endpoint)}: must look like http://127.0.0.1:7001`);
+    throw new RangeError(`invalid endpoint ${JSON.stringify(endpoint)} (example: http://127.0.0.1:7001)`);
   }
   return endpoint.replace(/\/+$/, '');
 }
@@ -77,7 +74,10 @@ function readQuery({ consistency, maxStalenessMs }: ReadOptions): string[] {
   ];
 }
 
-/** Goes to the endpoints given, in turn; nodes pass its requests on. Has the same methods and retries as `QuorateClient`. */
+/**
+ * A client for a Quorate cluster. Routes requests to shard leaders and retries them when that is safe.
+ * Any call can throw `QuorateError`, and any call that changes something can throw `OutcomeUnknown`.
+ */
 export class QuorateClient {
   readonly #options: QuorateClientOptions;
   readonly #timeoutMs: number;
@@ -85,9 +85,14 @@ export class QuorateClient {
   readonly #caller: RetryingCaller;
   readonly #ownSend: AxiosSend | null;
 
-  /** @throws RangeError for endpoints that are no URLs, or a timeout out of range */
+  /**
+   * Creates a client. Connections are opened on first use.
+   * @param options endpoints and defaults for all calls
+   * @throws RangeError if `endpoints` is empty or contains an invalid URL
+   * @example const client = new QuorateClient({ endpoints: ['http://127.0.0.1:7001'] });
+   */
   constructor(options: QuorateClientOptions) {
-    if (options.endpoints.length === 0) throw new RangeError('endpoints: at least one is needed');
+    if (options.endpoints.length === 0) throw new RangeError('endpoints: must not be empty');
     const clock = options.clock ?? systemClock;
     const random = options.random ?? systemRandom;
     this.#options = options;
@@ -95,12 +100,12 @@ export class QuorateClient {
     this.#directory = new LeaderDirectory({
       endpoints: [...new Set(options.endpoints.map(checkEndpoint))],
       nowMs: () => clock.monotonicMs(),
-      chance: () => random.next(),
+      random: () => random.next(),
       direct: options.direct ?? true,
     });
     this.#ownSend = options.send === undefined ? createAxiosSend() : null;
     const send = options.send ?? this.#ownSend?.send;
-    if (send === undefined) throw new Error('invariant: a client has a way to send');
+    if (send === undefined) throw new Error('invariant: send is set');
     this.#caller = new RetryingCaller({
       send,
       clock,
@@ -111,9 +116,13 @@ export class QuorateClient {
   }
 
   /**
-   * Stores a value. Text is stored as its UTF-8.
-   * @throws QuorateError `precondition_failed` (with the key's revision now), or any other refusal
-   * @throws OutcomeUnknown
+   * Writes a key, replacing its value and expiry. Resolves once a majority of replicas has synced the write.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param value bytes, or a string to store as UTF-8
+   * @param options TTL, content type, conditions and idempotency key
+   * @throws QuorateError `precondition_failed` if a condition does not hold
+   * @throws OutcomeUnknown if the write may have been applied
+   * @example const { revision } = await client.put('users/42', 'Ada', { ttl: '30d' });
    */
   async put(key: KeyInput, value: string | Uint8Array, options: PutOptions = {}): Promise<PutResult> {
     const { ttl, contentType } = options;
@@ -123,7 +132,13 @@ export class QuorateClient {
     return readStored(await this.#write('PUT', key, options, { query, headers, body }));
   }
 
-  /** null: there is no such key. */
+  /**
+   * Reads a key. Returns null if it does not exist.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param options read consistency; linearizable by default
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const name = (await client.get('users/42'))?.value.toString();
+   */
   async get(key: KeyInput, options: ReadOptions = {}): Promise<GetResult | null> {
     const { path, query, slot } = this.#locateKey(key);
     try {
@@ -135,8 +150,12 @@ export class QuorateClient {
   }
 
   /**
-   * null: there was no such key.
-   * @throws QuorateError @throws OutcomeUnknown
+   * Deletes a key. Returns the revision of the deletion, or null if the key did not exist.
+   * @param key 1 to 1,024 bytes; a string is encoded as UTF-8
+   * @param options conditions and idempotency key
+   * @throws QuorateError `precondition_failed` if a condition does not hold
+   * @throws OutcomeUnknown if the deletion may have been applied
+   * @example await client.delete('users/42', { ifMatch: revision });
    */
   async delete(key: KeyInput, options: WriteOptions = {}): Promise<{ readonly revision: string } | null> {
     try {
@@ -147,7 +166,12 @@ export class QuorateClient {
     }
   }
 
-  /** One page, in byte order of the keys. Only a missing cursor means the end. */
+  /**
+   * Returns one page of keys in byte order. A page may be short or empty; only a null cursor marks the end.
+   * @param options key range, page size and the cursor of the previous page
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { items, cursor } = await client.listPage({ prefix: 'users/', limit: 50 });
+   */
   async listPage(options: ListOptions & { readonly cursor?: string } = {}): Promise<ListedPage> {
     const { prefix, start, end, limit, keysOnly, cursor } = options;
     const query = readQuery(options);
@@ -160,7 +184,12 @@ export class QuorateClient {
     return readPage(await this.#read('/v1/kv', query, options, null));
   }
 
-  /** Page after page. Not a snapshot: a key that is there throughout appears exactly once. */
+  /**
+   * Like `list()`, but yields one page at a time.
+   * @param options key range, page size and consistency
+   * @throws QuorateError if a page cannot be fetched
+   * @example for await (const items of client.listPages({ limit: 1000 })) console.log(items.length);
+   */
   async *listPages(options: ListOptions = {}): AsyncGenerator<readonly ListedKey[], void, void> {
     let cursor: string | null = null;
     do {
@@ -170,18 +199,35 @@ export class QuorateClient {
     } while (cursor !== null);
   }
 
-  /** Key after key. */
+  /**
+   * Iterates over keys in byte order. Not a snapshot, but a key that exists throughout appears exactly once.
+   * @param options key range, page size and consistency; the timeout applies per page
+   * @throws QuorateError if a page cannot be fetched
+   * @example for await (const { key } of client.list({ prefix: 'users/' })) console.log(key.toString());
+   */
   async *list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
     for await (const items of this.listPages(options)) yield* items;
   }
 
+  /**
+   * Returns the state of the nodes, the shards and the controller.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { health } = await client.cluster();
+   */
   async cluster(options: CallOptions = {}): Promise<ClusterView> {
     const view = await this.#admin('GET /v1/cluster', {}, options, 'shards');
-    this.#directory.learn(view);
+    this.#directory.update(view);
     return view;
   }
 
-  /** `epoch`: an earlier map. `waitEpoch`: once the map has reached it, or after at most 10 s the map as it is. */
+  /**
+   * Returns the shard map.
+   * @param options.epoch return the map of this earlier epoch
+   * @param options.waitEpoch wait up to 10 s for this epoch, then return the current map
+   * @throws QuorateError `not_found` for an unknown epoch
+   * @example const next = await client.map({ waitEpoch: current.epoch + 1 });
+   */
   async map(options: CallOptions & { readonly epoch?: number; readonly waitEpoch?: number } = {}): Promise<MapView> {
     return this.#admin(
       'GET /v1/cluster/map',
@@ -191,38 +237,73 @@ export class QuorateClient {
     );
   }
 
+  /**
+   * Returns the slot, shard, leader and members responsible for a key.
+   * @param key need not exist
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { shard, leader } = await client.locate('users/42');
+   */
   async locate(key: KeyInput, options: CallOptions = {}): Promise<LocateView> {
     return this.#admin('GET /v1/cluster/locate', { key: Buffer.from(keyBytes(key)) }, options, 'slot', {
-      waits: false,
+      sendTimeout: false,
     });
   }
 
-  /** Plans, and unless `dryRun` starts. Never sent twice: after `OutcomeUnknown` ask `planStatus()`. */
-  async reshard(wish: ReshardOptions): Promise<PlanView> {
+  /**
+   * Starts a plan that changes the number of shards. Follow it with `planStatus()`.
+   * @param spec target shard count, distribution and limits
+   * @throws QuorateError `conflict` if another plan is active, `plan_impossible` if the request cannot be satisfied
+   * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
+   * @example const plan = await client.reshard({ shards: 4 });
+   */
+  async reshard(spec: ReshardOptions): Promise<PlanView> {
     const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, by, weights, excludeShards, excludeNodes, ...options } =
-      wish;
+      spec;
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     const parts = { by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
     return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
   }
 
+  /**
+   * Starts a plan that moves specific slots to a shard.
+   * @param options slots, destination and limits
+   * @throws QuorateError `conflict` if another plan is active, `plan_impossible` if the request cannot be satisfied
+   * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
+   * @example await client.move({ slots: '0-99', to: 's2' });
+   */
   async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, ...options }: MoveOptions): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     return this.#admin('POST /v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, 'moves');
   }
 
+  /**
+   * Pauses, resumes or cancels a plan. Cancelling does not undo batches that are already installed.
+   * @param id plan ID
+   * @throws QuorateError `not_found` for an unknown plan, `conflict` for a finished one
+   * @example await client.planAction('p1', 'pause');
+   */
   async planAction(id: string, action: PlanAction, options: CallOptions = {}): Promise<PlanView> {
     return this.#admin(`POST /v1/admin/reshard/{id}/${action}`, { id }, options, 'moves');
   }
 
-  /** Without an id: the latest plan, and the history. null: there has never been one, or none of that id. */
+  /**
+   * Returns a plan and its progress, or null if there is none.
+   * @param id plan ID; omit it for the latest plan with the plan history
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const finished = (await client.planStatus('p1'))?.state === 'done';
+   */
   async planStatus(id?: string, options: CallOptions = {}): Promise<PlanView | null> {
     if (id === undefined) return this.#admin('GET /v1/admin/reshard', {}, options, 'moves').catch(nullIfNotFound);
     return this.#admin('GET /v1/admin/reshard/{id}', { id }, options, 'moves').catch(nullIfNotFound);
   }
 
-  /** What the batches of a plan have proved so far, oldest first. */
+  /**
+   * Returns the key count, checksums and pause of each migrated batch, oldest first.
+   * @param id plan ID
+   * @throws QuorateError `not_found` for an unknown plan
+   * @example const receipts = await client.planReceipts('p1');
+   */
   async planReceipts(id: string, options: CallOptions = {}): Promise<readonly ReceiptView[]> {
     const receipts: ReceiptView[] = [];
     for (let after: number | undefined = 0; after !== undefined; ) {
@@ -238,26 +319,44 @@ export class QuorateClient {
     return receipts;
   }
 
-  /** The slots and keys that are asked for most: `limit` of each at most, 10 by default. */
+  /**
+   * Returns the most requested slots and keys.
+   * @param options.limit maximum number of each; default 10
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { keys } = await client.hot({ limit: 5 });
+   */
   async hot({ limit, ...options }: CallOptions & { readonly limit?: number } = {}): Promise<HotView> {
     return this.#admin('GET /v1/cluster/hot', { limit }, options, 'slots');
   }
 
-  /** What shards carry, and what would be done about it. */
+  /**
+   * Returns the load of each shard and the plan that `balance()` would start.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { state, plan } = await client.balanceStatus();
+   */
   async balanceStatus(options: CallOptions = {}): Promise<BalanceView> {
     return this.#admin('GET /v1/admin/balance', {}, options, 'plan');
   }
 
   /**
-   * Relieves overloaded shards. Where there is nothing to move, nothing is started and the plan's state is `planned`. Never
-   * sent twice, as `reshard`.
+   * Starts a plan that moves slots off overloaded shards. If nothing needs to move, its state stays `planned`.
+   * @param options dry run and limits
+   * @throws QuorateError `conflict` if another plan is active
+   * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
+   * @example await client.balance({ maxPauseMs: 100 });
    */
   async balance({ dryRun, maxPauseMs, maxRateBytes, ...options }: BalanceOptions = {}): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes };
     return this.#admin('POST /v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, 'moves');
   }
 
-  /** What is left out stays as it is. */
+  /**
+   * Changes the balancing settings.
+   * @param options at least one setting; omitted ones are unchanged
+   * @throws QuorateError `invalid_body` for a value out of range
+   * @example await client.setBalance({ auto: true });
+   */
   async setBalance({
     auto,
     limitPercent,
@@ -268,68 +367,124 @@ export class QuorateClient {
     return this.#admin('PUT /v1/admin/balance', body, options, 'auto');
   }
 
-  /** `peer`: `host:port` of a node that runs and belongs to no cluster yet. The node as the cluster knows it then. */
+  /**
+   * Adds a running node to the cluster. Idempotent.
+   * @param peer peer address (`host:port`) of a node started with `join`
+   * @throws QuorateError `unavailable` if the node cannot be reached
+   * @example await client.addNode('10.0.0.4:7101');
+   */
   async addNode(peer: string, options: CallOptions = {}): Promise<NodeView> {
     return this.#admin('POST /v1/admin/nodes', { peer }, options, 'state', IDEMPOTENT);
   }
 
   /**
-   * Begins to move the node's replicas off; once none is left it leaves for good, and `cluster()` does not show it any more.
-   * @throws QuorateError `not_found` also for a node that has left already
+   * Starts draining a node. Once it has no replicas, it is removed permanently and disappears from `cluster()`.
+   * @param id node ID
+   * @throws QuorateError `not_found` if unknown or already removed, `plan_impossible` if too few nodes remain
+   * @example await client.removeNode('n3');
    */
   async removeNode(id: string, options: CallOptions = {}): Promise<NodeView> {
     return this.#admin('DELETE /v1/admin/nodes/{id}', { id }, options, 'state');
   }
 
-  /** The members of a shard, and where a change of them is. */
+  /**
+   * Returns the members of a shard and any change in progress.
+   * @param shard shard ID
+   * @throws QuorateError `not_found` for an unknown shard
+   * @example const { members, joining } = await client.members('s1');
+   */
   async members(shard: string, options: CallOptions = {}): Promise<MembersView> {
     return this.#admin('GET /v1/admin/shards/{id}/members', { id: shard }, options, 'members');
   }
 
-  /** Begins the change; `members()` tells how far it is. Never sent twice: after `OutcomeUnknown` look there first. */
+  /**
+   * Starts a membership change. Follow it with `members()`.
+   * @param shard shard ID
+   * @throws QuorateError `conflict` if another change is in progress
+   * @throws OutcomeUnknown if the change may have started; check `members()` before retrying
+   * @example await client.changeMembers('s1', { add: ['n4'], remove: ['n1'] });
+   */
   async changeMembers(shard: string, { add, remove, ...options }: ChangeMembersOptions): Promise<MembersView> {
     return this.#admin('POST /v1/admin/shards/{id}/members', { id: shard, add, remove }, options, 'members');
   }
 
-  /** Resolves once `to`, a member, leads the shard. */
+  /**
+   * Transfers the leadership of a shard and waits for it to complete.
+   * @param shard shard ID
+   * @param to node ID of the new leader
+   * @throws QuorateError `invalid_argument` if `to` is not a voting member
+   * @example await client.transferLeader('s1', 'n2');
+   */
   async transferLeader(shard: string, to: string, options: CallOptions = {}): Promise<LeaderView> {
     return this.#admin('POST /v1/admin/shards/{id}/transfer-leader', { id: shard, to }, options, 'leader', IDEMPOTENT);
   }
 
-  /** What is set for the whole cluster. */
+  /**
+   * Returns the cluster-wide settings.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { rebuild_after } = await client.settings();
+   */
   async settings(options: CallOptions = {}): Promise<SettingsView> {
     return this.#admin('GET /v1/admin/settings', {}, options, 'rebuild_after');
   }
 
-  /** In force once it resolves. */
+  /**
+   * Changes the cluster-wide settings. They are in effect when the call resolves.
+   * @param options.rebuildAfter a duration of at least `1s`, or null to disable rebuilding
+   * @throws QuorateError `invalid_body` for an invalid duration
+   * @example await client.changeSettings({ rebuildAfter: '10m' });
+   */
   async changeSettings({ rebuildAfter, ...options }: SettingsOptions): Promise<SettingsView> {
     return this.#admin('PUT /v1/admin/settings', { rebuild_after: rebuildAfter }, options, 'rebuild_after');
   }
 
-  /** Begins a verification; `verification()` tells how far it is. Never sent twice: after `OutcomeUnknown` see `verifications()`. */
+  /**
+   * Starts comparing the replicas of shards. Follow it with `verification()`.
+   * @param options scope and limits; all shards by default
+   * @throws OutcomeUnknown if it may have started; check `verifications()` before retrying
+   * @example const { id } = await client.verify({ shards: ['s1'] });
+   */
   async verify({ shards, plan, mibPerS, giveUpMs, ...options }: VerifyOptions = {}): Promise<VerifyView> {
     const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs };
     return this.#admin('POST /v1/admin/verify', body, options, 'state');
   }
 
-  /** null: no node knows it, or the one that did has started again since. */
+  /**
+   * Returns a verification's progress and findings, or null if it is unknown or its coordinator has restarted.
+   * @param id verification ID
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const clean = (await client.verification(id))?.result === 'clean';
+   */
   async verification(id: string, options: CallOptions = {}): Promise<VerifyView | null> {
     return this.#admin('GET /v1/admin/verify/{id}', { id }, options, 'state').catch(nullIfNotFound);
   }
 
-  /** Those that nodes remember, newest first. */
+  /**
+   * Lists recent verifications, newest first.
+   * @param options.timeoutMs deadline of this call
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example const { runs } = await client.verifications();
+   */
   async verifications(options: CallOptions = {}): Promise<VerifyRunsView> {
     return this.#admin('GET /v1/admin/verify', {}, options, 'runs');
   }
 
-  /** What it has found so far stays; again, or too late: no effect. */
+  /**
+   * Cancels a verification and keeps its findings. Has no effect on a finished one.
+   * @param id verification ID
+   * @throws QuorateError `not_found` for an unknown verification
+   * @example await client.cancelVerification(id);
+   */
   async cancelVerification(id: string, options: CallOptions = {}): Promise<VerifyView> {
     return this.#admin('POST /v1/admin/verify/{id}/cancel', { id }, options, 'state', IDEMPOTENT);
   }
 
   /**
-   * Calls any admin route, with the field names of the HTTP API. Input and response are typed by the route. A POST that
-   * may have taken effect is not retried.
+   * Calls any admin route. Input and response are typed by the route.
+   * @param operation method and path template
+   * @param input path, query and body fields, named as in the HTTP API
+   * @throws OutcomeUnknown if a change may have been applied; a POST is then not retried
    * @example await client.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p1', limit: 10 });
    */
   request<Op extends AdminOperation>(
@@ -340,7 +495,10 @@ export class QuorateClient {
     return this.#admin(operation, input, options);
   }
 
-  /** Ends idle connections. Calls in progress end as they may. */
+  /**
+   * Closes the client's connections. Await pending calls first.
+   * @example client.close();
+   */
   close(): void {
     this.#ownSend?.close();
   }
@@ -374,7 +532,7 @@ export class QuorateClient {
       safety: 'read',
       idempotencyKey: null,
       timeoutMs,
-      waits: true,
+      sendTimeout: true,
     });
   }
 
@@ -387,14 +545,14 @@ export class QuorateClient {
     checkHeaderValues(options);
     const { path, query, slot } = this.#locateKey(key);
     const { ifMatch, ifNoneMatch, idempotencyKey: given } = options;
-    const idempotencyKey = given === false ? null : (given ?? drawIdempotencyKey(this.#options.random));
+    const idempotencyKey = given === false ? null : (given ?? newIdempotencyKey(this.#options.random));
     const headers = { ...parts.headers };
     if (ifMatch !== undefined) headers['If-Match'] = ifMatch === '*' ? '*' : `"${ifMatch}"`;
     if (ifNoneMatch !== undefined) headers['If-None-Match'] = ifNoneMatch;
     if (idempotencyKey !== null) headers['Idempotency-Key'] = idempotencyKey;
-    // "Must exist" and "must not exist" may come true again in between; a revision never does.
+    // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
     const guarded = ifMatch !== undefined && ifMatch !== '*';
-    const safety: Safety = idempotencyKey !== null ? 'keyed' : guarded ? 'guarded' : 'once';
+    const safety: RetrySafety = idempotencyKey !== null ? 'keyed' : guarded ? 'guarded' : 'once';
     const call: Call = {
       method,
       path,
@@ -405,7 +563,7 @@ export class QuorateClient {
       safety,
       idempotencyKey,
       timeoutMs: this.#timeoutOf(options),
-      waits: true,
+      sendTimeout: true,
     };
     return this.#caller.call(call);
   }
@@ -423,7 +581,7 @@ export class QuorateClient {
       slot: null,
       idempotencyKey: null,
       timeoutMs: this.#timeoutOf(options),
-      waits: true,
+      sendTimeout: true,
       ...overrides,
     });
     return readView<AdminResponse<Op>>(response, requiredField);

@@ -1,7 +1,4 @@
-/**
- * JSON answers read into what callers get. A body that is not what the contract says is an error with a name, not an
- * `undefined` somewhere later.
- */
+/** Decodes successful responses. A malformed one throws `QuorateError` with code `internal`. */
 import { QuorateError, revisionOf } from './errors.js';
 import type { HttpResponse } from './http-send.js';
 import type { GetResult, ListedKey, ListedPage, PutResult } from './types.js';
@@ -9,7 +6,7 @@ import type { GetResult, ListedKey, ListedPage, PutResult } from './types.js';
 type Fields = Readonly<Record<string, unknown>>;
 
 function malformed(what: string): QuorateError {
-  return new QuorateError({ code: 'internal', status: 200, detail: `the node's answer is malformed: ${what}` });
+  return new QuorateError({ code: 'internal', status: 200, detail: `malformed response: ${what}` });
 }
 
 const isFields = (value: unknown): value is Fields =>
@@ -28,13 +25,13 @@ export function readJson(response: HttpResponse): Fields {
 
 function text(fields: Fields, name: string): string {
   const value = fields[name];
-  if (typeof value !== 'string') throw malformed(`no text in ${name}`);
+  if (typeof value !== 'string') throw malformed(`${name} is not a string`);
   return value;
 }
 
 function number(fields: Fields, name: string): number {
   const value = fields[name];
-  if (typeof value !== 'number') throw malformed(`no number in ${name}`);
+  if (typeof value !== 'number') throw malformed(`${name} is not a number`);
   return value;
 }
 
@@ -61,7 +58,7 @@ export function readDeleted(response: HttpResponse): { readonly revision: string
 export function readFound(response: HttpResponse): GetResult {
   const { headers, body } = response;
   const revision = revisionOf(response);
-  if (revision === null) throw malformed('no ETag');
+  if (revision === null) throw malformed('missing ETag');
   const expires = headers['x-quorate-expires-in'];
   return {
     value: body,
@@ -74,7 +71,7 @@ export function readFound(response: HttpResponse): GetResult {
 }
 
 function readItem(item: unknown): ListedKey {
-  if (!isFields(item)) throw malformed('an item is no object');
+  if (!isFields(item)) throw malformed('item is not an object');
   const contentType = item['content_type'];
   const expires = item['expires_in'];
   return {
@@ -90,14 +87,14 @@ function readItem(item: unknown): ListedKey {
 export function readPage(response: HttpResponse): ListedPage {
   const body = readJson(response);
   const { items, cursor } = body;
-  if (!Array.isArray(items)) throw malformed('no items');
-  if (cursor !== undefined && cursor !== null && typeof cursor !== 'string') throw malformed('cursor is no text');
+  if (!Array.isArray(items)) throw malformed('missing items');
+  if (cursor !== undefined && cursor !== null && typeof cursor !== 'string') throw malformed('cursor is not a string');
   return { items: items.map(readItem), cursor: cursor ?? null };
 }
 
-/** Views of the cluster are read as the contract's types; the one field that all of them need is checked. */
+/** Decodes an admin response, checking only that `field` is present. */
 export function readView<T>(response: HttpResponse, field?: keyof T & string): T {
   const body = readJson(response);
-  if (field !== undefined && body[field] === undefined) throw malformed(`no ${field}`);
+  if (field !== undefined && body[field] === undefined) throw malformed(`missing ${field}`);
   return body as T;
 }

@@ -1,23 +1,25 @@
 /**
- * One call of the client: attempts until an answer, a refusal that no retry can change, or the deadline.
+ * Retries a call until it succeeds, is rejected or reaches its deadline.
  *
- * The loop is our own although cockatiel is at hand: its policies count attempts on the global clock and timers, while
- * here the deadline, the pauses and their jitter come from injected ports, so that a simulated run repeats exactly; and
- * what may be retried depends on what all attempts so far may have done, not on the last one alone.
+ * This does not use a retry library: time and jitter must be injectable for the simulator, and the result depends on
+ * all earlier attempts. Once one attempt may have been applied, a later failure is `OutcomeUnknown`.
  */
 import type { ClusterView, ErrorCode } from '../api/index.js';
-import { type Attempt, judge } from './attempt-outcome.js';
+import { type Attempt, classifyAttempt } from './attempt-outcome.js';
 import { OutcomeUnknown, type Problem, QuorateError } from './errors.js';
 import type { HttpRequest, HttpResponse, HttpSend } from './http-send.js';
 import type { LeaderDirectory } from './leader-directory.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
 
 /**
- * What protects a call from a second effect when it is sent again after an attempt that may have been carried out.
- * `read`: it has none. `keyed`: an idempotency key. `guarded`: `If-Match` with a revision, which never comes back.
- * `repeatable`: what it asks for is a state, and asking again where it holds changes nothing. `once`: nothing; it is not sent again.
+ * Why a call can be retried after an attempt that may have been applied.
+ *   - `read`: it changes nothing.
+ *   - `keyed`: it has an idempotency key.
+ *   - `guarded`: it has `If-Match` with a revision, and revisions are never reused.
+ *   - `repeatable`: it is naturally idempotent.
+ *   - `once`: it cannot be retried.
  */
-export type Safety = 'read' | 'keyed' | 'guarded' | 'repeatable' | 'once';
+export type RetrySafety = 'read' | 'keyed' | 'guarded' | 'repeatable' | 'once';
 
 export interface Call {
   readonly method: HttpRequest['method'];
@@ -26,15 +28,15 @@ export interface Call {
   readonly query: readonly string[];
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
-  /** null: any node will do. */
+  /** Null for a request that any node can serve. */
   readonly slot: number | null;
-  readonly safety: Safety;
+  readonly safety: RetrySafety;
   readonly idempotencyKey: string | null;
   readonly timeoutMs: number;
-  /** False: the path answers at once, and no `?timeout=` is sent along. */
-  readonly waits: boolean;
-  /** A node has to ask others a lot: where the first attempt has not brought it, the next one has all the time that is left. */
-  readonly takesLong?: boolean;
+  /** Whether to send `?timeout=`. False for routes that never wait. */
+  readonly sendTimeout: boolean;
+  /** After a timeout or error response, give the next attempt all the remaining time. */
+  readonly longRunning?: boolean;
 }
 
 export interface CallerPorts {
@@ -42,62 +44,59 @@ export interface CallerPorts {
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   readonly directory: LeaderDirectory;
-  /** Give up once every node has refused the connection twice in a row. */
+  /** See `QuorateClientOptions.failFast`. */
   readonly failFast: boolean;
 }
 
 const BACKOFF_MS = { first: 20, max: 1_000 } as const;
 /**
- * An attempt at a node that hangs must leave time for other nodes. Where none of them has answered in that time, it may be the line:
- * an answer of some megabytes takes as long as it takes, and so the next round has twice the time.
+ * Bounds one attempt, so that a hung node leaves time to try others. The limit doubles after every node has timed out,
+ * because the cause may be a large response on a slow link.
  */
 const ATTEMPT_MS = { min: 2_500, max: 10_000 } as const;
 const ATTEMPTS_PER_CALL = 3;
-/** What failed after so much of its time was cut off: timers may end some milliseconds too early. */
-const CUT_OFF = 0.9;
-/** The server's deadline lies before ours, so that its answer, not our timeout, ends a slow attempt. */
-const ANSWER_MARGIN_MS = 250;
+/** A failure after this fraction of the limit counts as a timeout, since timers can fire slightly early. */
+const TIMED_OUT_FRACTION = 0.9;
+/** The server times out this much earlier than the client, so that its more informative error arrives. */
+const RESPONSE_MARGIN_MS = 250;
 const SERVER_TIMEOUT_MS_MAX = 60_000;
-/** After that many answers of 500 another attempt promises nothing. */
-const LASTING_FAILURES_MAX = 3;
+const INTERNAL_ERRORS_MAX = 3;
 const REFRESH_TIMEOUT_MS = 3_000;
 /**
- * Deadlines go by the monotonic clock, which stands still while the machine sleeps; idempotency records do not wait for it. Where the wall clock was
- * set ahead it looks the same. Where only the process stands still that clock goes on, and is found far beyond the deadline.
+ * A longer suspend may have outlived the server's idempotency record. A host suspend stops the monotonic clock and
+ * shows as a wall clock jump. A process pause shows as monotonic time far past the deadline.
  */
-const STOOD_STILL_MS_MAX = 60_000;
+const SUSPEND_MS_MAX = 60_000;
 
-/** What all attempts of one call have come to. */
-interface Course {
-  readonly endMs: number;
-  /** How far the two clocks were apart when it began. */
-  readonly apartMs: number;
-  /** What a node has for one attempt, the way there and back included. */
+/** Accumulated over all attempts of one call. */
+interface CallState {
+  readonly deadlineMs: number;
+  /** At the start of the call. */
+  readonly wallOffsetMs: number;
+  /** Base time limit of one attempt. */
   readonly attemptMs: number;
   avoid: string | null;
-  /** An attempt that may have been carried out. */
+  /** The first failure after which the call may have been applied. */
   uncertain: Problem | null;
-  /** What a node said last: it knows why, while an attempt that nobody answered, or that the deadline cut short, does not. */
-  said: Problem | null;
-  /** How the last attempt ended, if not well. */
-  last: Problem | null;
-  lasting: number;
+  /** Reported in preference to `lastError`, because a server error explains more than a timeout. */
+  lastServerError: Problem | null;
+  lastError: Problem | null;
+  internalErrors: number;
   attempts: number;
-  /** Attempts cut off for taking too long. */
-  cutOff: number;
-  /** Connections refused in a row. */
-  refusals: number;
-  /** Of the attempts so far that were answered. */
+  timeouts: number;
+  /** Consecutive failures to connect. */
+  connectFailures: number;
+  /** Longest time to a response. */
   slowestMs: number;
 }
 
-type Times = Pick<HttpRequest, 'timeoutMs' | 'connectMs'>;
+type AttemptTimeouts = Pick<HttpRequest, 'timeoutMs' | 'connectMs'>;
 
 /**
- * The refusals that an idempotency record gives again, so that they speak for every earlier attempt too. Not any 404: a proxy says that of itself
- * while no node is behind it.
+ * Errors that an idempotency record replays, so they also settle earlier uncertain attempts. Matched by code, because a
+ * proxy can produce a 404 of its own.
  */
-const RECORDED: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_found', 'precondition_failed']);
+const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_found', 'precondition_failed']);
 
 /** Wall time minus monotonic time. Grows when the host is suspended. */
 const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();
@@ -111,79 +110,79 @@ export class RetryingCaller {
   }
 
   /**
-   * Resolves with an answer of 2xx or 304.
-   * @throws QuorateError refused, or not carried out by the deadline
-   * @throws OutcomeUnknown a write that may have been carried out
+   * Resolves with a 2xx or 304 response.
+   * @throws QuorateError if the call was not applied
+   * @throws OutcomeUnknown if a write may have been applied
    */
   async call(call: Call): Promise<HttpResponse> {
     const { clock, directory } = this.#ports;
-    const endMs = clock.monotonicMs() + call.timeoutMs;
+    const deadlineMs = clock.monotonicMs() + call.timeoutMs;
     const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, call.timeoutMs / ATTEMPTS_PER_CALL));
     const attemptMs = call.safety === 'once' ? call.timeoutMs : shareMs;
-    const course: Course = {
-      endMs,
-      apartMs: wallOffsetMs(clock),
+    const state: CallState = {
+      deadlineMs,
+      wallOffsetMs: wallOffsetMs(clock),
       attemptMs,
       avoid: null,
       uncertain: null,
-      said: null,
-      last: null,
-      lasting: 0,
+      lastServerError: null,
+      lastError: null,
+      internalErrors: 0,
       attempts: 0,
-      cutOff: 0,
-      refusals: 0,
+      timeouts: 0,
+      connectFailures: 0,
       slowestMs: 0,
     };
     const sameTarget = this.#target(call, Math.min(attemptMs, call.timeoutMs));
     for (;;) {
-      const leftMs = course.endMs - clock.monotonicMs();
-      const rounds = 2 ** Math.floor(course.cutOff / directory.size);
-      // What is sent only once may take all the time there is, but not to reach a node that is not there: others are.
-      const whole = call.safety === 'once' || (call.takesLong === true && (course.cutOff > 0 || course.said !== null));
+      const remainingMs = state.deadlineMs - clock.monotonicMs();
+      const scale = 2 ** Math.floor(state.timeouts / directory.size);
+      // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
+      const useAllTime = call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
       const times = {
-        timeoutMs: whole ? leftMs : Math.min(leftMs, attemptMs * rounds),
-        connectMs: Math.min(leftMs, shareMs * rounds),
+        timeoutMs: useAllTime ? remainingMs : Math.min(remainingMs, attemptMs * scale),
+        connectMs: Math.min(remainingMs, shareMs * scale),
       };
-      const target = whole ? this.#target(call, leftMs) : sameTarget;
-      const attempt = await this.#attempt(call, target, course.avoid, times);
-      const tookMs = clock.monotonicMs() - (course.endMs - leftMs);
-      if (attempt.kind === 'answer') course.slowestMs = Math.max(course.slowestMs, tookMs);
-      else if (tookMs >= CUT_OFF * shareMs * rounds) course.cutOff++;
-      const pauseMs = this.#next(call, course, attempt);
-      if (pauseMs === null) {
-        if (attempt.kind !== 'answer') throw new Error('invariant: only an answer ends a call well');
+      const target = useAllTime ? this.#target(call, remainingMs) : sameTarget;
+      const attempt = await this.#attempt(call, target, state.avoid, times);
+      const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
+      if (attempt.kind === 'response') state.slowestMs = Math.max(state.slowestMs, tookMs);
+      else if (tookMs >= TIMED_OUT_FRACTION * shareMs * scale) state.timeouts++;
+      const delayMs = this.#retryDelay(call, state, attempt);
+      if (delayMs === null) {
+        if (attempt.kind !== 'response') throw new Error('invariant: a successful attempt has a response');
         return attempt.response;
       }
-      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
-      this.#endIfTooLate(call, course);
+      await new Promise<void>((resolve) => clock.after(delayMs, resolve));
+      this.#checkDeadline(call, state);
     }
   }
 
-  /** A pause may have lasted longer than it was meant to: the machine slept, or the process alone stood still (a container that was paused, a debugger). */
-  #endIfTooLate(call: Call, course: Course): void {
-    const { last, uncertain } = course;
-    if (last === null) throw new Error('invariant: only what has failed is followed by a pause');
-    if (this.#ports.clock.monotonicMs() >= course.endMs) throw this.#end(call, course, course.said ?? last);
-    if (call.safety === 'keyed' && uncertain !== null && this.#stoodStill(course))
-      throw this.#unknown(call, course, uncertain);
+  /** Throws if the backoff lasted too long, because the host was suspended or the process paused. */
+  #checkDeadline(call: Call, state: CallState): void {
+    const { lastError, uncertain } = state;
+    if (lastError === null) throw new Error('invariant: a backoff follows a failure');
+    if (this.#ports.clock.monotonicMs() >= state.deadlineMs) throw this.#finalError(call, state, state.lastServerError ?? lastError);
+    if (call.safety === 'keyed' && uncertain !== null && this.#wasSuspended(state))
+      throw this.#outcomeUnknown(call, state, uncertain);
   }
 
-  /** So long that an idempotency key may protect the call no more from a second effect, nor the caller who would repeat it. */
-  #stoodStill({ apartMs: beforeMs, endMs }: Course): boolean {
+  /** True if the call's idempotency record may have expired during a suspend or pause. */
+  #wasSuspended({ wallOffsetMs: beforeMs, deadlineMs }: CallState): boolean {
     const { clock } = this.#ports;
     const sleptMs = wallOffsetMs(clock) - beforeMs;
-    return Math.max(sleptMs, clock.monotonicMs() - endMs) > STOOD_STILL_MS_MAX;
+    return Math.max(sleptMs, clock.monotonicMs() - deadlineMs) > SUSPEND_MS_MAX;
   }
 
-  /** The same for every attempt under an idempotency key: the query is part of what it stands for. */
+  /** Builds path and query. They must be identical for all attempts with one idempotency key. */
   #target(call: Call, attemptMs: number): string {
-    const serverMs = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(attemptMs - ANSWER_MARGIN_MS, attemptMs / 2));
-    const timeout = call.waits ? [`timeout=${Math.max(1, Math.round(serverMs))}ms`] : [];
+    const serverMs = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(attemptMs - RESPONSE_MARGIN_MS, attemptMs / 2));
+    const timeout = call.sendTimeout ? [`timeout=${Math.max(1, Math.round(serverMs))}ms`] : [];
     const query = [...call.query, ...timeout];
     return `${call.path}?${query.join('&')}`;
   }
 
-  async #attempt(call: Call, target: string, avoid: string | null, times: Times): Promise<Attempt> {
+  async #attempt(call: Call, target: string, avoid: string | null, times: AttemptTimeouts): Promise<Attempt> {
     const { directory, send } = this.#ports;
     const base = directory.pick(call.slot, avoid);
     const { method, headers, body } = call;
@@ -195,102 +194,100 @@ export class RetryingCaller {
         ...times,
         ...(body === undefined ? {} : { body }),
       });
-      return { kind: 'answer', base, response };
+      return { kind: 'response', base, response };
     } catch (error) {
       return { kind: 'failure', base, error };
     }
   }
 
-  /** null: done. Otherwise how long to wait before the next attempt; throws where there is none. */
-  #next(call: Call, course: Course, attempt: Attempt): number | null {
-    const verdict = judge(attempt);
-    this.#note(call, attempt);
-    course.attempts++;
-    if (verdict.kind !== 'done') {
-      course.last = verdict.problem;
-      if (attempt.kind === 'answer') course.said = verdict.problem;
+  /** Returns the delay in ms before the next attempt, or null on success. Throws if the call has failed. */
+  #retryDelay(call: Call, state: CallState, attempt: Attempt): number | null {
+    const outcome = classifyAttempt(attempt);
+    this.#updateDirectory(call, attempt);
+    state.attempts++;
+    if (outcome.kind !== 'done') {
+      state.lastError = outcome.problem;
+      if (attempt.kind === 'response') state.lastServerError = outcome.problem;
     }
-    switch (verdict.kind) {
+    switch (outcome.kind) {
       case 'done':
         return null;
-      case 'refused': {
-        const spoken = call.safety === 'keyed' && RECORDED.has(verdict.problem.code);
-        if (course.uncertain !== null && !spoken) throw this.#unknown(call, course, verdict.problem);
-        throw new QuorateError(verdict.problem);
+      case 'rejected': {
+        const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(outcome.problem.code);
+        if (state.uncertain !== null && !replayed) throw this.#outcomeUnknown(call, state, outcome.problem);
+        throw new QuorateError(outcome.problem);
       }
       case 'definite': {
-        course.avoid = attempt.base;
-        const { shard, leader } = verdict.problem;
-        if (shard !== undefined && leader !== undefined) this.#ports.directory.hint(shard, leader);
-        if (shard !== undefined && call.slot !== null) this.#ports.directory.owner(call.slot, shard);
-        if (this.#nobodyThere(course, attempt)) throw this.#end(call, course, verdict.problem);
-        return this.#pause(call, course, verdict.problem, verdict.retryAfterMs);
+        state.avoid = attempt.base;
+        const { shard, leader } = outcome.problem;
+        if (shard !== undefined && leader !== undefined) this.#ports.directory.setLeader(shard, leader);
+        if (shard !== undefined && call.slot !== null) this.#ports.directory.setOwner(call.slot, shard);
+        if (this.#allUnreachable(state, attempt)) throw this.#finalError(call, state, outcome.problem);
+        return this.#backoff(call, state, outcome.problem, outcome.retryAfterMs);
       }
       case 'uncertain':
-        course.avoid = attempt.base;
-        // A read has no outcome to be unsure of.
-        if (call.safety !== 'read') course.uncertain ??= verdict.problem;
-        if (call.safety === 'once') throw this.#unknown(call, course, verdict.problem);
-        if (verdict.lasting && ++course.lasting >= LASTING_FAILURES_MAX) throw this.#end(call, course, verdict.problem);
-        return this.#pause(call, course, verdict.problem, null);
+        state.avoid = attempt.base;
+        if (call.safety !== 'read') state.uncertain ??= outcome.problem;
+        if (call.safety === 'once') throw this.#outcomeUnknown(call, state, outcome.problem);
+        if (outcome.internalError && ++state.internalErrors >= INTERNAL_ERRORS_MAX) throw this.#finalError(call, state, outcome.problem);
+        return this.#backoff(call, state, outcome.problem, null);
     }
   }
 
-  #nobodyThere(course: Course, attempt: Attempt): boolean {
+  #allUnreachable(state: CallState, attempt: Attempt): boolean {
     const { failFast, directory } = this.#ports;
-    course.refusals = attempt.kind === 'failure' ? course.refusals + 1 : 0;
-    return failFast && course.refusals >= 2 * directory.size;
+    state.connectFailures = attempt.kind === 'failure' ? state.connectFailures + 1 : 0;
+    return failFast && state.connectFailures >= 2 * directory.size;
   }
 
-  /** Exponential with jitter; at least what the server asked for. Throws where the deadline comes first. */
-  #pause(call: Call, course: Course, problem: Problem, askedMs: number | null): number {
+  /** Exponential backoff with jitter, at least `retryAfterMs`. Throws if the deadline comes first. */
+  #backoff(call: Call, state: CallState, problem: Problem, retryAfterMs: number | null): number {
     const { clock, random } = this.#ports;
-    const ceilingMs = Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** Math.min(course.attempts, 16));
-    const pauseMs = Math.max(askedMs ?? 0, ceilingMs * (0.5 + 0.5 * random.next()));
-    // A write that certainly was not carried out is not sent once more, only to be cut off: nobody would know then.
-    const neededMs = call.safety === 'read' ? 0 : Math.min(2 * course.slowestMs, course.attemptMs);
-    if (clock.monotonicMs() + pauseMs + neededMs >= course.endMs) {
-      throw this.#end(call, course, course.said ?? problem);
+    const ceilingMs = Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** Math.min(state.attempts, 16));
+    const delayMs = Math.max(retryAfterMs ?? 0, ceilingMs * (0.5 + 0.5 * random.next()));
+    // Do not start a write that is likely to time out: a definite failure would become an unknown outcome.
+    const neededMs = call.safety === 'read' ? 0 : Math.min(2 * state.slowestMs, state.attemptMs);
+    if (clock.monotonicMs() + delayMs + neededMs >= state.deadlineMs) {
+      throw this.#finalError(call, state, state.lastServerError ?? problem);
     }
-    return pauseMs;
+    return delayMs;
   }
 
-  #end(call: Call, course: Course, last: Problem): QuorateError {
-    if (course.uncertain !== null) return this.#unknown(call, course, last);
-    // A gateway's or a node's 504 to a read: there is no outcome to know, only no answer.
-    const code = last.code === 'outcome_unknown' ? 'unavailable' : last.code;
-    return new QuorateError({ ...last, code });
+  #finalError(call: Call, state: CallState, lastError: Problem): QuorateError {
+    if (state.uncertain !== null) return this.#outcomeUnknown(call, state, lastError);
+    // For a read, 504 just means unavailable.
+    const code = lastError.code === 'outcome_unknown' ? 'unavailable' : lastError.code;
+    return new QuorateError({ ...lastError, code });
   }
 
-  #unknown(call: Call, course: Course, last: Problem): OutcomeUnknown {
-    const first = course.uncertain ?? last;
-    const since = first === last ? '' : `; at last: ${last.detail}`;
-    const detail = `it may or may not have been carried out: ${first.detail}${since}`;
-    return this.#stoodStill(course)
+  #outcomeUnknown(call: Call, state: CallState, lastError: Problem): OutcomeUnknown {
+    const first = state.uncertain ?? lastError;
+    const suffix = first === lastError ? '' : `; last error: ${lastError.detail}`;
+    const detail = `outcome unknown: ${first.detail}${suffix}`;
+    return this.#wasSuspended(state)
       ? new OutcomeUnknown(
-          `${detail}; meanwhile this machine slept or the program stood still, too long to send it again`,
+          `${detail}; the client was suspended for too long to retry safely`,
           null,
         )
       : new OutcomeUnknown(detail, call.idempotencyKey);
   }
 
-  /** Keeps what the attempt tells about the cluster. */
-  #note(call: Call, attempt: Attempt): void {
+  #updateDirectory(call: Call, attempt: Attempt): void {
     const { directory } = this.#ports;
     const { base } = attempt;
-    if (attempt.kind === 'failure') directory.failed(base, call.slot, true);
+    if (attempt.kind === 'failure') directory.recordFailure(base, call.slot, true);
     else {
       const { status, headers } = attempt.response;
       const epoch = /^\d{1,15}$/.exec(headers['x-quorate-epoch'] ?? '');
-      directory.answered(base, epoch === null ? null : Number(epoch[0]));
+      directory.recordResponse(base, epoch === null ? null : Number(epoch[0]));
       const shard = headers['x-quorate-shard'];
-      if (shard !== undefined && call.slot !== null) directory.owner(call.slot, shard);
-      if (status === 421 || status >= 503) directory.failed(base, call.slot, false);
+      if (shard !== undefined && call.slot !== null) directory.setOwner(call.slot, shard);
+      if (status === 421 || status >= 503) directory.recordFailure(base, call.slot, false);
     }
     if (!this.#refreshing && directory.takeRefresh()) void this.#refresh();
   }
 
-  /** In the background: nobody waits for it, and it fails silently, since all it brings is a shorter way. */
+  /** Fetches the cluster view in the background. A failure only costs extra hops, so it is not reported. */
   async #refresh(): Promise<void> {
     this.#refreshing = true;
     const { directory, send } = this.#ports;
@@ -298,9 +295,9 @@ export class RetryingCaller {
     try {
       const url = `${base}/v1/cluster`;
       const response = await send({ method: 'GET', url, headers: {}, timeoutMs: REFRESH_TIMEOUT_MS });
-      if (response.status === 200) directory.learn(JSON.parse(response.body.toString('utf8')) as ClusterView);
+      if (response.status === 200) directory.update(JSON.parse(response.body.toString('utf8')) as ClusterView);
     } catch {
-      directory.failed(base, null, true);
+      directory.recordFailure(base, null, true);
     } finally {
       this.#refreshing = false;
     }

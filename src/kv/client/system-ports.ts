@@ -1,4 +1,4 @@
-/** The real world behind the client's ports: the process's clock, timers and randomness. */
+/** The client's injectable clock and randomness, with their default implementations. */
 import { randomBytes } from 'node:crypto';
 
 export interface ClientClock {
@@ -20,11 +20,11 @@ export const systemClock: ClientClock = {
   after: (delayMs, run) => setTimeout(run, delayMs),
 };
 
-/** For jitter. */
+/** Used only for jitter. */
 export const systemRandom: ClientRandom = { next: () => Math.random() };
 
-/** 128 bits as 32 hexadecimal digits. Without `random` from the system's secure source. */
-export function drawIdempotencyKey(random: ClientRandom | undefined): string {
+/** Returns 128 random bits in hex, from `node:crypto` unless `random` is given. */
+export function newIdempotencyKey(random: ClientRandom | undefined): string {
   if (random === undefined) return randomBytes(16).toString('hex');
   let key = '';
   for (let word = 0; word < 4; word++) {

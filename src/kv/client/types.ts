@@ -1,57 +1,51 @@
-/** What callers of the client give and get. */
+/** Options and results of `QuorateClient`. */
 import type { Consistency } from '../api/index.js';
 import type { HttpSend } from './http-send.js';
 import type { KeyInput } from './key-path.js';
 import type { ClientClock, ClientRandom } from './system-ports.js';
 
 export interface QuorateClientOptions {
-  /** Base URLs of one or more nodes: `http://127.0.0.1:7001`. The others are found through them. */
+  /** Base URLs of one or more nodes, such as `http://127.0.0.1:7001`. Other nodes are discovered. */
   readonly endpoints: readonly string[];
-  /** For each call with all its retries. Default 10 s, at most 300 s: idempotency records live ten minutes. */
+  /** Deadline per call, including retries. Default 10 s. At most 300 s, since idempotency records last 10 minutes. */
   readonly timeoutMs?: number;
-  /**
-   * Give up before the deadline once every node known has refused the connection twice in a row: nobody is there. For
-   * people who wait; a program had better outlast a restart. Default false.
-   */
+  /** Fail early after two rounds of failed connections to all known nodes. For interactive tools. Default false. */
   readonly failFast?: boolean;
-  /** Default: axios with connections kept alive. */
+  /** HTTP transport. Default: axios with keep-alive. */
   readonly send?: HttpSend;
-  /** Default: the process's own clock and timers. */
+  /** Default: the system clock. */
   readonly clock?: ClientClock;
-  /** Jitter, and idempotency keys. Default: `Math.random`, and `node:crypto` for the keys. */
+  /** Source of jitter and idempotency keys. Default: `Math.random` and `node:crypto` respectively. */
   readonly random?: ClientRandom;
-  /** Fetch the shard map in the background and go straight to leaders. Default true. */
+  /** Cache the shard map and send requests directly to leaders. Default true. */
   readonly direct?: boolean;
 }
 
 export interface CallOptions {
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
-  readonly consistency?: Consistency;
-  /** With `stale`: the oldest state that will do. */
-  readonly maxStalenessMs?: number;
+  readonly consistency?: Consistency | undefined;
+  /** Maximum staleness. Requires `consistency: 'stale'`. */
+  readonly maxStalenessMs?: number | undefined;
 }
 
 export interface WriteOptions extends CallOptions {
-  /** The revision that the key must have, or `*`: it must exist. */
-  readonly ifMatch?: string;
-  /** The key must not exist. */
-  readonly ifNoneMatch?: '*';
-  /**
-   * 1 to 128 visible ASCII characters, or false for none. Default: a random one of 128 bits, so that a write can be
-   * retried without a second effect.
-   */
-  readonly idempotencyKey?: string | false;
+  /** Write only if the key has this revision, or with `*` if it exists. */
+  readonly ifMatch?: string | undefined;
+  /** Write only if the key does not exist. */
+  readonly ifNoneMatch?: '*' | undefined;
+  /** Deduplicates retries. 1 to 128 visible ASCII characters, or false to disable. Default: random. */
+  readonly idempotencyKey?: string | false | undefined;
 }
 
 export interface PutOptions extends WriteOptions {
-  /** Milliseconds, or as the API writes it (`90s`). Without it the key never expires. */
-  readonly ttl?: number | string;
+  /** Milliseconds, or a duration such as `90s`. Default: no expiry. */
+  readonly ttl?: number | string | undefined;
   /** Default `application/octet-stream`. */
-  readonly contentType?: string;
+  readonly contentType?: string | undefined;
 }
 
 export interface PutResult {
@@ -68,24 +62,24 @@ export interface GetResult {
   readonly revision: string;
   readonly version: number;
   readonly shard: string;
-  /** null: never. */
+  /** Null if the key does not expire. */
   readonly expiresInMs: number | null;
 }
 
 export interface ListOptions extends ReadOptions {
-  readonly prefix?: KeyInput;
+  readonly prefix?: KeyInput | undefined;
   /** Inclusive. */
-  readonly start?: KeyInput;
+  readonly start?: KeyInput | undefined;
   /** Exclusive. */
-  readonly end?: KeyInput;
-  /** Of one page: 1 to 1,000, default 100. */
-  readonly limit?: number;
-  readonly keysOnly?: boolean;
+  readonly end?: KeyInput | undefined;
+  /** Page size: 1 to 1,000, default 100. */
+  readonly limit?: number | undefined;
+  readonly keysOnly?: boolean | undefined;
 }
 
 export interface ListedKey {
   readonly key: Buffer;
-  /** null with `keysOnly`. */
+  /** Null with `keysOnly`. */
   readonly value: Buffer | null;
   readonly revision: string;
   readonly version: number;
@@ -95,74 +89,70 @@ export interface ListedKey {
 
 export interface ListedPage {
   readonly items: readonly ListedKey[];
-  /** For the next page; null at the end. */
+  /** Cursor of the next page, or null on the last page. */
   readonly cursor: string | null;
 }
 
-export interface ReshardOptions extends CallOptions {
+export interface PlanOptions extends CallOptions {
+  /** Return the plan without starting it. */
+  readonly dryRun?: boolean | undefined;
+  /** Target pause per batch of slots; best effort. Default 50. */
+  readonly maxPauseMs?: number | undefined;
+  /** Copy rate limit in bytes per second, at least 1,024. */
+  readonly maxRateBytes?: number | undefined;
+}
+
+export interface ReshardOptions extends PlanOptions {
   readonly shards: number;
-  readonly replicas?: number;
-  /** Only the plan. */
-  readonly dryRun?: boolean;
-  readonly maxPauseMs?: number;
-  /** Bytes a second that its copies may send. */
-  readonly maxRateBytes?: number;
-  /** What is evened out; default: slots. */
-  readonly by?: 'slots' | 'bytes' | 'keys';
-  /** By shard, kept until they are changed. */
-  readonly weights?: Readonly<Record<string, number>>;
-  /** Shards that neither give nor take. */
-  readonly excludeShards?: readonly string[];
-  /** Nodes that no replica of a new shard is placed on. */
-  readonly excludeNodes?: readonly string[];
+  readonly replicas?: number | undefined;
+  /** Quantity to distribute evenly. Default `slots`. */
+  readonly by?: 'slots' | 'bytes' | 'keys' | undefined;
+  /** Relative weights by shard ID. They persist for later plans. */
+  readonly weights?: Readonly<Record<string, number>> | undefined;
+  /** Shards to leave unchanged. */
+  readonly excludeShards?: readonly string[] | undefined;
+  /** Nodes to avoid when placing new shards. */
+  readonly excludeNodes?: readonly string[] | undefined;
 }
 
-export interface MoveOptions extends CallOptions {
-  /** `0-99,200`. */
+export interface MoveOptions extends PlanOptions {
+  /** Slots and inclusive ranges, such as `0-99,200`. */
   readonly slots: string;
-  /** `s2`. */
+  /** Destination shard, such as `s2`. */
   readonly to: string;
-  readonly dryRun?: boolean;
-  readonly maxPauseMs?: number;
-  readonly maxRateBytes?: number;
 }
 
-export interface BalanceOptions extends CallOptions {
-  /** Only the plan. */
-  readonly dryRun?: boolean;
-  readonly maxPauseMs?: number;
-  readonly maxRateBytes?: number;
-}
+export type BalanceOptions = PlanOptions;
 
 export interface BalanceSettingsOptions extends CallOptions {
-  /** The controller carries out what it proposes. */
-  readonly auto?: boolean;
-  /** A shard is overloaded when it carries so much more than its fair share. */
-  readonly limitPercent?: number;
-  /** It counts once it has been so for as long. */
-  readonly holdSeconds?: number;
+  /** Start rebalancing plans automatically. */
+  readonly auto?: boolean | undefined;
+  /** A shard is overloaded at this percentage above its fair share. */
+  readonly limitPercent?: number | undefined;
+  /** How long an overload must last. */
+  readonly holdSeconds?: number | undefined;
 }
 
-/** Node ids; at least one in all, each at most once. */
+/** Node IDs. At least one is required, and none may appear twice. */
 export interface ChangeMembersOptions extends CallOptions {
-  readonly add?: readonly string[];
-  readonly remove?: readonly string[];
+  readonly add?: readonly string[] | undefined;
+  readonly remove?: readonly string[] | undefined;
 }
 
 export interface SettingsOptions extends CallOptions {
-  /** So long a node has to be down (`10m`) before its replicas are made anew on others; null: they never are. */
+  /** Downtime, such as `10m`, after which a node's replicas are rebuilt elsewhere. Null disables rebuilding. */
   readonly rebuildAfter: string | null;
 }
 
 export interface VerifyOptions extends CallOptions {
-  /** Those whose records are read, like `s1`. Default: all; with `plan` none, only what states keep of them is compared. */
-  readonly shards?: readonly string[];
-  /** Also its receipts, and whether what they prove still holds. */
-  readonly plan?: string;
-  /** What each node reads at most. Default 8. */
-  readonly mibPerS?: number;
-  /** A view that has been open for so long is given up. Default 6 hours. */
-  readonly giveUpMs?: number;
+  /** Shards to scan record by record. Default: all, or none if `plan` is set (only slot digests are compared). */
+  readonly shards?: readonly string[] | undefined;
+  /** ID of a plan whose receipts to check. */
+  readonly plan?: string | undefined;
+  /** Read rate limit per node in MiB/s. Default 8. */
+  readonly mibPerS?: number | undefined;
+  /** Time limit for scanning a replica. Default 6 hours. */
+  readonly giveUpMs?: number | undefined;
 }
 
 export type PlanAction = 'pause' | 'resume' | 'cancel';

@@ -117,7 +117,7 @@ test('exits with 1 and a hint when no node is reachable', async () => {
   const { exit, out, err } = await runInProcess(['get', 'k', '--endpoints', gone.url, '--timeout', '300ms']);
   expect([exit, out]).toEqual([1, '']);
   expect(err).toMatch(
-    /^quorate: http:\S+ does not answer: [^\n]*ECONNREFUSED[^\n]*; check --endpoints, or start a cluster with 'quorate dev'\n$/,
+    /^quorate: request to http:\S+ failed: [^\n]*ECONNREFUSED[^\n]*; check --endpoints, or start a cluster with 'quorate dev'\n$/,
   );
 });
 

@@ -1,3 +1,4 @@
+/** The axios transport against real sockets, especially when it reports `NotSent`. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -23,7 +24,7 @@ async function serve(handle: (request: IncomingMessage, response: ServerResponse
   return `http://127.0.0.1:${(listening.address() as AddressInfo).port}`;
 }
 
-test('path, headers and body arrive as given; status, headers and body come back as they are', async () => {
+test('passes requests and responses through unchanged', async () => {
   const base = await serve((request, response) => {
     const chunks: Buffer[] = [];
     request.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -34,21 +35,21 @@ test('path, headers and body arrive as given; status, headers and body come back
   });
   const body = Buffer.from([0, 1, 0xfe]);
   const url = `${base}/v1/kv/a%20%FF+b?enc=b64url`;
-  const answer = await send({ method: 'PUT', url, headers: { 'Content-Type': 'x/y' }, body, timeoutMs: 5_000 });
-  expect(answer.status).toBe(418);
-  expect(answer.headers['x-seen']).toBe('PUT /v1/kv/a%20%FF+b?enc=b64url x/y');
-  expect(answer.body).toEqual(Buffer.from([0xff, 0, 0, 1, 0xfe]));
+  const reply = await send({ method: 'PUT', url, headers: { 'Content-Type': 'x/y' }, body, timeoutMs: 5_000 });
+  expect(reply.status).toBe(418);
+  expect(reply.headers['x-seen']).toBe('PUT /v1/kv/a%20%FF+b?enc=b64url x/y');
+  expect(reply.body).toEqual(Buffer.from([0xff, 0, 0, 1, 0xfe]));
 });
 
-test('compressed and redirecting answers are left as they are', async () => {
+test('does not decompress or follow redirects', async () => {
   const base = await serve((_, response) => {
     response.writeHead(302, { Location: '/elsewhere', 'Content-Encoding': 'gzip' }).end('not gzip');
   });
-  const answer = await send({ method: 'GET', url: base, headers: {}, timeoutMs: 5_000 });
-  expect([answer.status, answer.body.toString()]).toEqual([302, 'not gzip']);
+  const reply = await send({ method: 'GET', url: base, headers: {}, timeoutMs: 5_000 });
+  expect([reply.status, reply.body.toString()]).toEqual([302, 'not gzip']);
 });
 
-test('an empty value is an empty body with its length', async () => {
+test('sends an empty body with its length', async () => {
   const base = await serve((request, response) => {
     response.end(String(request.headers['content-length']));
   });
@@ -56,7 +57,7 @@ test('an empty value is an empty body with its length', async () => {
   expect((await send(request)).body.toString()).toBe('0');
 });
 
-test('connections are reused', async () => {
+test('reuses connections', async () => {
   const ports = new Set<number | undefined>();
   const base = await serve((request, response) => {
     ports.add(request.socket.remotePort);
@@ -66,7 +67,7 @@ test('connections are reused', async () => {
   expect(ports.size).toBe(1);
 });
 
-test('a refused connection was certainly not sent; a broken one and silence may have been', async () => {
+test('reports NotSent for a refused connection, but not for a reset or timeout', async () => {
   const base = await serve((request, response) => {
     if (request.url === '/break') response.socket?.destroy();
   });
@@ -77,17 +78,16 @@ test('a refused connection was certainly not sent; a broken one and silence may 
   );
   const silent = await failure(`${base}/silent`, 500);
   expect(silent).toSatisfy((error) => error instanceof Error && !(error instanceof NotSent));
-  expect(String(silent)).toContain('no answer within 500 ms');
+  expect(String(silent)).toContain('no response within 500 ms');
   const closed = server;
   closed?.closeAllConnections();
   await new Promise((resolve) => closed?.close(resolve));
   expect(await failure(base, 5_000)).toBeInstanceOf(NotSent);
 });
 
-// What Linux says of a connection that was there, once its retransmissions are over and routers have said "unreachable" (tcp(7)): by
-// the code alone it would be one that never came about.
+// Linux also reports these codes for an established connection after retransmissions time out (tcp(7)).
 test.each(['EHOSTUNREACH', 'ENETUNREACH', 'ECONNREFUSED'])(
-  'a request that has arrived may have been carried out, though its connection ends by %s',
+  'does not report NotSent when an established connection fails with %s',
   async (code) => {
     const sockets: Socket[] = [];
     const opened = (message: unknown): void => void sockets.push((message as { socket: Socket }).socket);
@@ -106,8 +106,8 @@ test.each(['EHOSTUNREACH', 'ENETUNREACH', 'ECONNREFUSED'])(
   },
 );
 
-// No TCP goes to this address: the system refuses to connect at once, as it does where a machine has no network or no way to a node.
-test.each(['http', 'https'])('what no way leads to was certainly not sent: %s', async (scheme) => {
+// Connecting to this address fails immediately, as on a host without a network.
+test.each(['http', 'https'])('reports NotSent without a route: %s', async (scheme) => {
   const url = `${scheme}://255.255.255.255:7001/v1/kv/a`;
   const request = { method: 'PUT', url, headers: {}, body: Buffer.from('v'), timeoutMs: 5_000 } as const;
   const error = await send(request).catch((failure: unknown) => failure);
@@ -115,31 +115,31 @@ test.each(['http', 'https'])('what no way leads to was certainly not sent: %s', 
   expect(error).toBeInstanceOf(NotSent);
 });
 
-test('what was meant for TLS was certainly not sent to a port that speaks none', async () => {
+test('reports NotSent when the TLS handshake fails', async () => {
   const base = (await serve((_, response) => void response.end())).replace('http:', 'https:');
   const request = { method: 'PUT', url: base, headers: {}, body: Buffer.from('v'), timeoutMs: 5_000 } as const;
   expect(await send(request).catch((error: unknown) => error)).toBeInstanceOf(NotSent);
 });
 
 test.each(['TLSv1.2', 'TLSv1.3'] as const)(
-  'what was meant for somebody whose certificate is not trusted was certainly not sent: %s',
+  'reports NotSent for an untrusted certificate: %s',
   async (maxVersion) => {
     let bytes = 0;
-    const stranger = createTlsServer({ key: STRANGER_KEY, cert: STRANGER_CERT, maxVersion }, (socket) =>
+    const foreign = createTlsServer({ key: STRANGER_KEY, cert: STRANGER_CERT, maxVersion }, (socket) =>
       socket.on('data', (data) => (bytes += data.length)).on('error', () => undefined),
     );
-    await new Promise<void>((resolve) => stranger.listen(0, '127.0.0.1', resolve));
-    const url = `https://127.0.0.1:${(stranger.address() as AddressInfo).port}/v1/kv/a`;
+    await new Promise<void>((resolve) => foreign.listen(0, '127.0.0.1', resolve));
+    const url = `https://127.0.0.1:${(foreign.address() as AddressInfo).port}/v1/kv/a`;
     const request = { method: 'PUT', url, headers: {}, body: Buffer.alloc(100_000), timeoutMs: 5_000 } as const;
     const error = await send(request).catch((failure: unknown) => failure);
-    await new Promise((resolve) => stranger.close(resolve));
+    await new Promise((resolve) => foreign.close(resolve));
     expect(String(error)).toContain('self-signed certificate');
     expect(bytes).toBe(0);
     expect(error).toBeInstanceOf(NotSent);
   },
 );
 
-test('what waits for one of 256 connections when its time is up was certainly not sent', async () => {
+test('reports NotSent after a timeout in the connection queue', async () => {
   const open: ServerResponse[] = [];
   const urls = new Set<string | undefined>();
   let full = (): void => undefined;
@@ -155,7 +155,7 @@ test('what waits for one of 256 connections when its time is up was certainly no
   const busy = Array.from({ length: 256 }, () => put('/busy', { timeoutMs: 60_000 }));
   await taken;
   const queued = await Promise.all(
-    // What is sent only once is to find another node in time.
+    // connectMs also limits time in the queue.
     [{ timeoutMs: 100 }, { timeoutMs: 60_000, connectMs: 100 }].map((times) =>
       put('/queued', times).catch((error: unknown) => error),
     ),
@@ -169,15 +169,15 @@ test('what waits for one of 256 connections when its time is up was certainly no
   expect([...urls]).toEqual(['/busy']);
 });
 
-/** As a machine that is switched off: its port answers no attempt to connect, since nobody takes what is in its queue. */
-const DEAF = `require('node:net').createServer().listen({ port: 0, host: '127.0.0.1', backlog: 1 }, function () {
+/** Imitates a powered-off host: the listener never accepts, so connects hang once its backlog is full. */
+const NEVER_ACCEPTS = `require('node:net').createServer().listen({ port: 0, host: '127.0.0.1', backlog: 1 }, function () {
   require('node:fs').writeSync(1, String(this.address().port));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 })`;
 
-test('what was given up before there was a connection was certainly not sent', async () => {
-  const deaf: ChildProcess = spawn(process.execPath, ['-e', DEAF], { stdio: ['ignore', 'pipe', 'inherit'] });
-  const port = await new Promise<number>((resolve) => deaf.stdout?.once('data', (text) => resolve(Number(text))));
+test('reports NotSent after a connect timeout', async () => {
+  const listener: ChildProcess = spawn(process.execPath, ['-e', NEVER_ACCEPTS], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const port = await new Promise<number>((resolve) => listener.stdout?.once('data', (text) => resolve(Number(text))));
   const fillers = Array.from({ length: 8 }, () => connect(port, '127.0.0.1').on('error', () => undefined));
   await new Promise((resolve) => setTimeout(resolve, 200));
   const request = { method: 'PUT', url: `http://127.0.0.1:${port}/`, headers: {}, body: Buffer.from('v') } as const;
@@ -188,7 +188,7 @@ test('what was given up before there was a connection was certainly not sent', a
     failure({ timeoutMs: 60_000, connectMs: 200 }),
   ]);
   for (const filler of fillers) filler.destroy();
-  deaf.kill('SIGKILL');
+  listener.kill('SIGKILL');
   expect(late).toBeInstanceOf(NotSent);
   expect(String(late)).toContain('no connection within 300 ms');
   expect(early).toBeInstanceOf(NotSent);

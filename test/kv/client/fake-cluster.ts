@@ -1,38 +1,35 @@
-/**
- * What the client sees of the world, under the test's hand: a clock that jumps to the next timer, and an `HttpSend` whose
- * answers the test writes.
- */
+/** A client with scripted responses and a clock that jumps to the next timer. */
 
 import type { QuorateClientOptions } from '../../../src/kv/client/index.js';
 import { type HttpRequest, type HttpResponse, type HttpSend, QuorateClient } from '../../../src/kv/client/index.js';
 
 export class JumpingClock {
   nowMs = 0;
-  /** The machine slept for so long, all in all. */
-  sleptMs = 0;
-  /** So long the process will stand still, the machine awake, while it waits for the next timer. */
-  standstillMs = 0;
+  /** Total host suspend time, which advances only the wall clock. */
+  suspendedMs = 0;
+  /** A process pause to inject before the next timer fires. */
+  pauseMs = 0;
 
   monotonicMs(): number {
     return this.nowMs;
   }
 
   wallMs(): number {
-    return this.nowMs + this.sleptMs;
+    return this.nowMs + this.suspendedMs;
   }
 
   after(delayMs: number, run: () => void) {
     const dueMs = this.nowMs + delayMs;
     const handle = setImmediate(() => {
-      this.nowMs = Math.max(this.nowMs, dueMs) + this.standstillMs;
-      this.standstillMs = 0;
+      this.nowMs = Math.max(this.nowMs, dueMs) + this.pauseMs;
+      this.pauseMs = 0;
       run();
     });
     return { cancel: () => clearImmediate(handle) };
   }
 }
 
-/** Same seed, same sequence (a linear congruential generator; quality does not matter here). */
+/** A linear congruential generator. */
 export function seededRandom(seed: number) {
   let state = seed >>> 0;
   return {
@@ -43,7 +40,7 @@ export function seededRandom(seed: number) {
   };
 }
 
-export type Answer = HttpResponse | Error | { readonly hang: true };
+export type Reply = HttpResponse | Error | { readonly hang: true };
 
 export function json(status: number, body: unknown, headers: Record<string, string> = {}): HttpResponse {
   return {
@@ -71,26 +68,26 @@ export interface Fixture {
   readonly clock: JumpingClock;
   /** Every request, in order. */
   readonly sent: HttpRequest[];
-  /** Only those on keys. */
+  /** Key requests only. */
   readonly calls: () => HttpRequest[];
 }
 
-/** `respond` is asked for each request; a thrown or returned Error rejects, `hang` rejects at the attempt's deadline. */
+/** `respond` scripts each response. An Error rejects immediately, `hang` at the attempt's deadline. */
 export function fixture(
-  respond: (request: HttpRequest, index: number) => Answer,
+  respond: (request: HttpRequest, index: number) => Reply,
   options: Partial<QuorateClientOptions> = {},
 ): Fixture {
   const clock = new JumpingClock();
   const sent: HttpRequest[] = [];
   const send: HttpSend = async (request) => {
     sent.push(request);
-    const answer = respond(request, sent.length - 1);
-    if (answer instanceof Error) throw answer;
-    if ('hang' in answer) {
+    const reply = respond(request, sent.length - 1);
+    if (reply instanceof Error) throw reply;
+    if ('hang' in reply) {
       clock.nowMs += request.timeoutMs;
-      throw new Error(`no answer within ${request.timeoutMs} ms`);
+      throw new Error(`no response within ${request.timeoutMs} ms`);
     }
-    return answer;
+    return reply;
   };
   const client = new QuorateClient({
     endpoints: ['http://a:1', 'http://b:2', 'http://c:3'],

@@ -107,3 +107,6 @@ export function parseKey(text: string, enc: string): Uint8Array {
   }
   return bytes;
 }
+
+/** Accepts a revision with or without the quotes of an ETag. */
+export const parseRevision = (text: string | undefined) => text?.replace(/^"(.*)"$/, '$1');

@@ -121,7 +121,7 @@ describe('put', () => {
     const { exit, err, requests } = await runAgainst(null, ['put', 'k', 'v']);
     expect(exit).toBe(3);
     expect(err).toMatch(
-      /^quorate: it may or may not have been carried out: [^\n]*; check the result before retrying\n$/,
+      /^quorate: outcome unknown: [^\n]*; check the result before retrying\n$/,
     );
     // All attempts use one idempotency key.
     expect(new Set(requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);

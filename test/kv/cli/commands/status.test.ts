@@ -61,6 +61,7 @@ describe('status', () => {
       ['status'],
       (args) => runCli(args, { env: { FORCE_COLOR: '1', CI: 'true' } }),
     );
+    expect(out).toContain('SHARD');
     expect(out).not.toContain('\u001b');
   });
 

@@ -1,7 +1,7 @@
 /** `quorate del`: deletes a key. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseKey } from '../../args/values.js';
+import { parseKey, parseRevision } from '../../args/values.js';
 import { CliError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { keyFields, printable } from '../../render/format.js';
@@ -22,9 +22,8 @@ export const delCommand = (yargs: Argv<GlobalOptions>) =>
       const { ifMatch, idempotencyKey } = args;
       const deleted = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
-          client.delete(key, {
-            ...(ifMatch === undefined ? {} : { ifMatch: ifMatch.replace(/^"(.*)"$/, '$1') }),
-            ...(idempotencyKey === undefined ? {} : { idempotencyKey }),
+          client.delete(key, {            ifMatch: parseRevision(ifMatch),
+            idempotencyKey,
           }),
         ),
       );

@@ -29,10 +29,10 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
   const lists = parseNameLists({ 'exclude-shard': excludeShard, 'exclude-node': excludeNode });
   const { 'exclude-shard': excludeShards, 'exclude-node': excludeNodes } = lists;
   return {
-    ...(by === undefined ? {} : { by }),
+    by,
     ...(weight === undefined ? {} : { weights: parseWeights('--weight', weight) }),
-    ...(excludeShards === undefined ? {} : { excludeShards }),
-    ...(excludeNodes === undefined ? {} : { excludeNodes }),
+    excludeShards,
+    excludeNodes,
   };
 }
 
@@ -75,10 +75,9 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           dryRun: args.dryRun,
           watch: args.watch,
           submit: (dryRun) =>
-            client.reshard({
-              shards,
+            client.reshard({              shards,
               dryRun,
-              ...(replicas === undefined ? {} : { replicas }),
+              replicas,
               ...limits,
               ...distribution,
             }),

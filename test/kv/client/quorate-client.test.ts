@@ -1,8 +1,9 @@
+/** The requests that client methods send, and how they decode responses. */
 import { expect, test } from 'vitest';
 import type { PutOptions } from '../../../src/kv/client/index.js';
 import { fixture, json, problem, raw, stored } from './fake-cluster.js';
 
-test('get tells value, type, revision, version, shard and expiry; null for no key', async () => {
+test('get returns value and metadata, or null', async () => {
   const { client } = fixture(() => ({
     ...raw('v'),
     headers: { ...raw('v').headers, 'x-quorate-expires-in': '1500' },
@@ -18,11 +19,11 @@ test('get tells value, type, revision, version, shard and expiry; null for no ke
   expect(await fixture(() => problem(404, 'key_not_found')).client.get('k')).toBeNull();
 });
 
-test('a 404 that is not about the key is an error', async () => {
+test('get throws on a 404 other than key_not_found', async () => {
   await expect(fixture(() => problem(404, 'not_found')).client.get('k')).rejects.toMatchObject({ code: 'not_found' });
 });
 
-test('conditions, time to live, type and consistency go where the contract wants them', async () => {
+test('encodes conditions, TTL, content type and consistency', async () => {
   const { client, sent } = fixture((request) => (request.method === 'GET' ? raw('v') : stored()));
   await client.put('k', 'v', { ttl: 1500, contentType: 'text/plain', ifMatch: '12' });
   await client.put('k', 'v', { ttl: '5m', ifNoneMatch: '*' });
@@ -47,7 +48,7 @@ test.each<[PutOptions, string]>([
   [{ contentType: 'text/плain' }, 'the content type must be visible ASCII characters, not "text/плain"'],
   [{ contentType: 'a\r\nX: y' }, 'the content type must be visible ASCII characters, not "a\\r\\nX: y"'],
   [{ contentType: 'text/plain ' }, 'the content type must be visible ASCII characters, not "text/plain "'],
-])('what no header can carry is refused, and nothing is sent: %j', async (options, detail) => {
+])('rejects an invalid header value before sending: %j', async (options, detail) => {
   const { client, sent } = fixture(() => stored());
   await expect(client.put('k', 'v', options)).rejects.toMatchObject({ code: 'invalid_argument', detail });
   const { contentType, ...rest } = options;
@@ -57,7 +58,7 @@ test.each<[PutOptions, string]>([
   expect(sent).toEqual([]);
 });
 
-test('what headers can carry goes out as it was given', async () => {
+test('sends valid header values unchanged', async () => {
   const { client, sent } = fixture(() => stored());
   const contentType = 'text/plain; charset="utf-8"';
   const idempotencyKey = `${'!~'.repeat(63)}-7`;
@@ -67,7 +68,7 @@ test('what headers can carry goes out as it was given', async () => {
   ]);
 });
 
-test('list goes on until no cursor comes, through empty pages too, and reads both encodings', async () => {
+test('list follows cursors through empty pages and decodes both encodings', async () => {
   const item = (key: string, encoding: string, value: string) => ({
     key,
     key_encoding: encoding,
@@ -103,7 +104,7 @@ test('list goes on until no cursor comes, through empty pages too, and reads bot
   ]);
 });
 
-test('reshard, move and their status', async () => {
+test('encodes plan requests', async () => {
   const plan = { id: '5', state: 'running', created: 'now', moves: [] };
   const { client, sent } = fixture(() => json(202, plan));
   expect(await client.reshard({ shards: 3, replicas: 2, dryRun: true, maxPauseMs: 50 })).toEqual(plan);
@@ -129,7 +130,7 @@ test('reshard, move and their status', async () => {
   expect(await fixture(() => problem(404, 'not_found')).client.planStatus()).toBeNull();
 });
 
-test('receipts are asked for until there are no more', async () => {
+test('fetches all pages of receipts', async () => {
   const { client, sent } = fixture(({ url }) =>
     url.includes('after=0')
       ? json(200, { id: '5', receipts: [{ number: 1 }, { number: 2 }], next: 2 })
@@ -140,7 +141,7 @@ test('receipts are asked for until there are no more', async () => {
   expect(sent.map(({ url }) => new URL(url).searchParams.get('after'))).toEqual(['0', '2']);
 });
 
-test('load and balance', async () => {
+test('encodes load and balance requests', async () => {
   const plan = { id: '5', state: 'running', created: 'now', moves: [] };
   const hot = { slots: [], keys: [] };
   const settings = { auto: true, limit_percent: 30, hold_s: 60 };
@@ -174,7 +175,7 @@ test('load and balance', async () => {
   ]);
 });
 
-test('nodes come and go, members change, leadership moves', async () => {
+test('encodes node, membership and leadership requests', async () => {
   const node = { id: 'n4', http: 'h:1', peer: 'h:2', labels: {}, state: 'healthy', since: 'now' };
   const members = { id: 's1', members: ['n1'], joining: ['n4'], leaving: [], waits_for: 'n4 is being filled' };
   const leader = { id: 's1', leader: 'n2', term: 3 };
@@ -200,7 +201,7 @@ test('nodes come and go, members change, leadership moves', async () => {
   for (const { url } of sent) expect(new URL(url).searchParams.get('timeout')).toMatch(/^\d+ms$/);
 });
 
-test('settings are shown and set', async () => {
+test('reads and changes settings', async () => {
   const { client, sent } = fixture(({ method }) => json(200, { rebuild_after: method === 'PUT' ? null : '10m' }));
   expect(await client.settings()).toEqual({ rebuild_after: '10m' });
   expect(await client.changeSettings({ rebuildAfter: null })).toEqual({ rebuild_after: null });
@@ -217,17 +218,54 @@ test('settings are shown and set', async () => {
 test.each([
   ['not JSON', Buffer.from('x')],
   ['a field missing', Buffer.from('{"revision":"1"}')],
-])('a malformed answer is an error with a name: %s', async (_, body) => {
+])('throws on a malformed response: %s', async (_, body) => {
   const { client } = fixture(() => ({ status: 200, headers: {}, body }));
-  await expect(client.put('k', 'v')).rejects.toThrow(/the node's answer is malformed/);
+  await expect(client.put('k', 'v')).rejects.toThrow(/malformed response/);
 });
 
-test('a timeout beyond the life of idempotency records is refused', async () => {
+test('rejects a timeout that could outlast idempotency records', async () => {
   await expect(fixture(() => stored()).client.put('k', 'v', { timeoutMs: 400_000 })).rejects.toThrow(RangeError);
 });
 
-test('locate asks for the key, any bytes, and nothing else', async () => {
+test('locate sends only the encoded key', async () => {
   const { client, sent } = fixture(() => json(200, { slot: 5, shard: 's1', leader: 'n1', members: ['n1'], epoch: 1 }));
   expect(await client.locate(Buffer.from([0xff, 0x2b]))).toMatchObject({ slot: 5, shard: 's1' });
   expect(sent.map(({ url }) => new URL(url).pathname + new URL(url).search)).toEqual(['/v1/cluster/locate?key=%FF%2B']);
+});
+
+const VERIFICATION = { id: 'n1-0a1b2c3d', state: 'running', result: null, shards: [], plan: null };
+
+test('encodes verification requests', async () => {
+  const runs = { runs: [{ id: VERIFICATION.id, state: 'running', result: null, started: 'now' }], silent: [] };
+  const { client, sent } = fixture(({ method, url }) =>
+    json(200, method === 'GET' && new URL(url).pathname.endsWith('verify') ? runs : VERIFICATION),
+  );
+  expect(await client.verify()).toEqual(VERIFICATION);
+  await client.verify({ shards: ['s1'], plan: 'p5', mibPerS: 64, giveUpMs: 60_000, timeoutMs: 1_000 });
+  expect(await client.verification(VERIFICATION.id)).toEqual(VERIFICATION);
+  expect(await client.verifications()).toEqual(runs);
+  expect(await client.cancelVerification(VERIFICATION.id)).toEqual(VERIFICATION);
+  expect(
+    sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
+  ).toEqual([
+    ['POST', '/v1/admin/verify', {}],
+    ['POST', '/v1/admin/verify', { shards: ['s1'], plan: 'p5', mib_per_s: 64, give_up_ms: 60_000 }],
+    ['GET', `/v1/admin/verify/${VERIFICATION.id}`, undefined],
+    ['GET', '/v1/admin/verify', undefined],
+    ['POST', `/v1/admin/verify/${VERIFICATION.id}/cancel`, {}],
+  ]);
+});
+
+test('verification returns null only for not_found', async () => {
+  expect(await fixture(() => problem(404, 'not_found')).client.verification('n1-x')).toBeNull();
+  await expect(fixture(() => problem(409, 'conflict')).client.verify()).rejects.toMatchObject({ code: 'conflict' });
+});
+
+test('retries cancelVerification but not verify', async () => {
+  const lost = new Error('connection lost');
+  const begun = fixture(() => lost);
+  await expect(begun.client.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
+  expect(begun.sent).toHaveLength(1);
+  const ended = fixture((_, index) => (index === 0 ? lost : json(200, VERIFICATION)));
+  expect(await ended.client.cancelVerification('n1-x')).toEqual(VERIFICATION);
 });

@@ -1,9 +1,10 @@
+/** Direct routing to shard leaders. */
 import { expect, test } from 'vitest';
 import { NotSent } from '../../../src/kv/client/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { type Answer, fixture, json, problem, raw, stored } from './fake-cluster.js';
+import { type Reply, fixture, json, problem, raw, stored } from './fake-cluster.js';
 
-/** Two shards, the lower half of the slots and the upper, led by n2 and n3. */
+/** Two shards with half of the slots each, led by n2 and n3. */
 function view(
   epoch: number,
   leaders: { s1: string | null; s2: string | null } = { s1: 'n2', s2: 'n3' },
@@ -32,16 +33,16 @@ function view(
   });
 }
 
-const LOW = 'key-0'; // In the other half than HIGH: asserted below.
+const LOW = 'key-0'; 
 const HIGH = 'key-7';
 const host = (url: string | undefined) => url?.slice(0, 'http://a:1'.length);
 
-test('the keys of these tests lie in different shards', () => {
+test('the test keys belong to different shards', () => {
   const slots = [LOW, HIGH].map((key) => slotOfKey(Buffer.from(key)) < 8192);
   expect(new Set(slots).size).toBe(2);
 });
 
-function direct(onKey: (url: string) => Answer, clusterView = () => view(1)) {
+function direct(onKey: (url: string) => Reply, clusterView = () => view(1)) {
   const made = fixture((request) => (request.url.endsWith('/v1/cluster') ? clusterView() : onKey(request.url)), {
     direct: true,
   });
@@ -49,7 +50,7 @@ function direct(onKey: (url: string) => Answer, clusterView = () => view(1)) {
   return { ...made, leaderOf, lookUps: () => made.sent.filter((request) => request.url.endsWith('/v1/cluster')) };
 }
 
-test('once the map is known, each key goes straight to its leader; the map is fetched once', async () => {
+test('fetches the map once and routes each key to its leader', async () => {
   const { client, calls, leaderOf, lookUps } = direct(() => stored());
   await client.put(LOW, '1');
   for (let i = 0; i < 5; i++) {
@@ -61,7 +62,7 @@ test('once the map is known, each key goes straight to its leader; the map is fe
   expect(lookUps()).toHaveLength(1);
 });
 
-test('a newer epoch in an answer makes it fetch the map anew, in the background', async () => {
+test('refreshes the map on a newer epoch', async () => {
   let epoch = 1;
   let leaders = { s1: 'n2', s2: 'n3' };
   const { client, calls, lookUps, clock } = direct(
@@ -80,14 +81,14 @@ test('a newer epoch in an answer makes it fetch the map anew, in the background'
   expect(host(calls().at(-1)?.url)).toBe('http://d:4');
 });
 
-test('a cluster that has taken the place of another one has epochs of its own', async () => {
-  let answer = view(9);
+test('accepts a lower epoch from a different cluster', async () => {
+  let reply = view(9);
   const { client, calls, lookUps, clock } = direct(
     () => ({ ...stored(), headers: { etag: '"1"', 'x-quorate-epoch': '1' } }),
-    () => answer,
+    () => reply,
   );
   await client.put(LOW, '1');
-  answer = view(1, { s1: 'n4', s2: 'n4' }, 'd');
+  reply = view(1, { s1: 'n4', s2: 'n4' }, 'd');
   clock.nowMs += 60_000;
   await client.put(LOW, '1');
   const fetched = lookUps().length;
@@ -99,7 +100,7 @@ test('a cluster that has taken the place of another one has epochs of its own', 
   expect(lookUps()).toHaveLength(fetched);
 });
 
-test('a leader that is gone costs one attempt: then any node, then the new leader', async () => {
+test('falls back to any node when the leader is unreachable', async () => {
   let leaders = { s1: 'n2', s2: 'n3' };
   let dead: string | null = null;
   const { client, calls, clock, leaderOf } = direct(
@@ -118,7 +119,7 @@ test('a leader that is gone costs one attempt: then any node, then the new leade
   expect(host(calls().at(-1)?.url)).toBe('http://d:4');
 });
 
-test('a refusal that names the leader is followed', async () => {
+test('follows a leader hint', async () => {
   const shard = slotOfKey(Buffer.from(LOW)) < 8192 ? 's1' : 's2';
   let refused = false;
   const { client, calls, leaderOf } = direct((url) => {
@@ -131,12 +132,12 @@ test('a refusal that names the leader is followed', async () => {
   expect(host(calls().at(-1)?.url)).toBe('http://d:4');
 });
 
-test('a slot that has moved is asked for where it is now, though the map is the old one', async () => {
+test('follows a moved slot before the map is refreshed', async () => {
   const [here, there] = slotOfKey(Buffer.from(LOW)) < 8192 ? ['s1', 's2'] : ['s2', 's1'];
-  let refusals = 0;
+  let rejections = 0;
   const { client, calls, leaderOf } = direct((url) => {
     if (!url.includes(LOW) || !url.startsWith(leaderOf(LOW))) return stored();
-    refusals++;
+    rejections++;
     return problem(421, 'wrong_shard', { shard: there });
   });
   await client.put(HIGH, '1');
@@ -144,11 +145,11 @@ test('a slot that has moved is asked for where it is now, though the map is the 
     await client.put(LOW, '1');
     expect(host(calls().at(-1)?.url)).toBe(leaderOf(HIGH));
   }
-  expect(refusals).toBe(1);
+  expect(rejections).toBe(1);
   expect(here).not.toBe(there);
 });
 
-test('a read that a node refuses because it does not lead goes to the leader that it names, and later ones at once', async () => {
+test('remembers a leader hint for later reads', async () => {
   const shard = slotOfKey(Buffer.from(LOW)) < 8192 ? 's1' : 's2';
   const { client, calls } = direct((url) =>
     url.startsWith('http://d:4') ? raw('v') : problem(421, 'wrong_shard', { shard, leader: 'n4', slot: 1, epoch: 1 }),
@@ -161,7 +162,7 @@ test('a read that a node refuses because it does not lead goes to the leader tha
   expect(host(calls().at(-1)?.url)).toBe('http://d:4');
 });
 
-test('an answer that tells of another shard is believed', async () => {
+test('learns slot ownership from responses', async () => {
   const there = slotOfKey(Buffer.from(LOW)) < 8192 ? 's2' : 's1';
   const { client, calls, leaderOf } = direct(() => ({
     ...stored(),
@@ -174,7 +175,7 @@ test('an answer that tells of another shard is believed', async () => {
   expect(host(calls().at(-1)?.url)).toBe(leaderOf(HIGH));
 });
 
-test('a map that cannot be fetched or read is done without', async () => {
+test('works without a usable map', async () => {
   const { client } = direct(
     () => stored(),
     () => json(200, { nonsense: true }),
@@ -182,8 +183,8 @@ test('a map that cannot be fetched or read is done without', async () => {
   for (let i = 0; i < 4; i++) await expect(client.put(LOW, '1')).resolves.toMatchObject({ revision: '7' });
 });
 
-test('an endpoint that is none is refused by name', () => {
+test('rejects an invalid endpoint', () => {
   expect(() => fixture(() => stored(), { endpoints: ['127.0.0.1:7001'] })).toThrow(
-    'endpoint "127.0.0.1:7001": must look like http://127.0.0.1:7001',
+    'invalid endpoint "127.0.0.1:7001" (example: http://127.0.0.1:7001)',
   );
 });

@@ -1,11 +1,12 @@
+/** Retry safety, backoff and deadlines. */
 import { describe, expect, test } from 'vitest';
 import { NotSent, OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.js';
-import { type Answer, fixture, json, problem, raw, stored } from './fake-cluster.js';
+import { type Reply, fixture, json, problem, raw, stored } from './fake-cluster.js';
 
-const FAILURES: Readonly<Record<string, () => Answer>> = {
+const FAILURES: Readonly<Record<string, () => Reply>> = {
   'connection refused': () => new NotSent('connect ECONNREFUSED'),
   'connection reset': () => new Error('read ECONNRESET'),
-  'no answer': () => ({ hang: true }),
+  'no response': () => ({ hang: true }),
   '503 no_leader': () => problem(503, 'no_leader', {}, { 'retry-after': '1' }),
   '503 slot_moving': () => problem(503, 'slot_moving', {}, { 'retry-after': '1' }),
   '503 unavailable': () => problem(503, 'unavailable', {}, { 'retry-after': '1' }),
@@ -25,7 +26,7 @@ const DEFINITE = [
   '421 wrong_shard',
 ];
 
-/** What follows a failure: the next attempt, or the end of the call. */
+/** Fails the first attempt and reports whether the client retried or gave up. */
 async function outcome(failure: string, run: (client: ReturnType<typeof fixture>['client']) => Promise<unknown>) {
   const make = FAILURES[failure];
   if (make === undefined) throw new Error(`no failure ${failure}`);
@@ -41,33 +42,33 @@ async function outcome(failure: string, run: (client: ReturnType<typeof fixture>
   }
 }
 
-test('the reason that a node gave is told, not that the last attempt was cut short', async () => {
+test('reports the server error rather than a final timeout', async () => {
   const { client } = fixture((_request, index) => (index === 0 ? problem(503, 'no_leader') : { hang: true }));
   await expect(client.get('k')).rejects.toMatchObject({ code: 'no_leader', detail: 'detail of no_leader' });
 });
 
 describe('after one failed attempt', () => {
-  test.each(Object.keys(FAILURES))('a read is sent again: %s', async (failure) => {
+  test.each(Object.keys(FAILURES))('retries a read: %s', async (failure) => {
     expect(await outcome(failure, (client) => client.get('k'))).toBe('retried');
   });
 
-  test.each(Object.keys(FAILURES))('F50 a write with an idempotency key is sent again: %s', async (failure) => {
+  test.each(Object.keys(FAILURES))('retries a write with an idempotency key: %s', async (failure) => {
     expect(await outcome(failure, (client) => client.put('k', 'v'))).toBe('retried');
     expect(await outcome(failure, (client) => client.delete('k'))).toBe('retried');
   });
 
-  test.each(Object.keys(FAILURES))('a write on a certain revision is sent again: %s', async (failure) => {
+  test.each(Object.keys(FAILURES))('retries a write conditional on a revision: %s', async (failure) => {
     expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifMatch: '5' }))).toBe(
       'retried',
     );
   });
 
   test.each(Object.keys(FAILURES))(
-    'F50 an unprotected write only if it was certainly not applied: %s',
+    'retries an unprotected write only if it was not applied: %s',
     async (failure) => {
       const expected = DEFINITE.includes(failure) ? 'retried' : 'unknown';
       expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false }))).toBe(expected);
-      // Conditions that may come true again protect nothing.
+      // These conditions can become true again, so they do not make a retry safe.
       expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifMatch: '*' }))).toBe(
         expected,
       );
@@ -93,8 +94,8 @@ describe('after one failed attempt', () => {
       },
     };
 
-  /** `retried`: the very same request, once more. */
-  async function afterOne(failure: () => Answer, call: string): Promise<string> {
+  /** `retried` means that an identical request was sent again. */
+  async function afterOne(failure: () => Reply, call: string): Promise<string> {
     const { run, body } = ADMINISTRATION[call]!;
     const { client, sent } = fixture((_, index) => (index === 0 ? failure() : json(200, body)));
     const end = await run(client).then(
@@ -106,24 +107,24 @@ describe('after one failed attempt', () => {
     return end === 'done' && again.length === 1 ? 'retried' : end;
   }
 
-  test.each(Object.entries(FAILURES))('what names a state is asked again: %s', async (_, failure) => {
+  test.each(Object.entries(FAILURES))('retries idempotent admin calls: %s', async (_, failure) => {
     for (const call of ['addNode', 'removeNode', 'transferLeader', 'changeSettings'])
       expect(await afterOne(failure, call)).toBe('retried');
   });
 
   test.each(Object.entries(FAILURES))(
-    'a change of members only if it has certainly not begun: %s',
+    'retries a membership change only if it was not applied: %s',
     async (name, failure) => {
       expect(await afterOne(failure, 'changeMembers')).toBe(DEFINITE.includes(name) ? 'retried' : 'unknown');
     },
   );
 
-  test('a node that is gone when its removal is asked again: it was that, or it never was', async () => {
+  test('reports an unknown outcome when a retried removal finds no node', async () => {
     const { client } = fixture((_, index) => (index === 0 ? new Error('read ECONNRESET') : problem(404, 'not_found')));
     await expect(client.removeNode('n4')).rejects.toBeInstanceOf(OutcomeUnknown);
   });
 
-  test.each(Object.entries(FAILURES))('a plan that is only to be shown is asked for again: %s', async (_, failure) => {
+  test.each(Object.entries(FAILURES))('retries a dry run: %s', async (_, failure) => {
     const plan = json(200, { id: 'p1', state: 'planned', moves: [] });
     const asks: readonly ((client: Client) => Promise<unknown>)[] = [
       (client) => client.reshard({ shards: 3, dryRun: true }),
@@ -136,14 +137,14 @@ describe('after one failed attempt', () => {
     }
   });
 
-  test('a reshard is not started twice', async () => {
+  test('does not start a reshard twice', async () => {
     const { client, sent } = fixture(() => new Error('read ECONNRESET'));
     await expect(client.reshard({ shards: 3 })).rejects.toBeInstanceOf(OutcomeUnknown);
     expect(sent).toHaveLength(1);
   });
 });
 
-test('a reshard finds another node where the first one is switched off, and is given what time is left', async () => {
+test('sends a reshard to another node after a connect timeout', async () => {
   const { client, sent, clock } = fixture(({ timeoutMs, connectMs = timeoutMs }, index) => {
     if (index > 0) return json(202, { id: 'p1', state: 'running', moves: [] });
     clock.nowMs += connectMs;
@@ -157,7 +158,7 @@ test('a reshard finds another node where the first one is switched off, and is g
 });
 
 describe('retries', () => {
-  test('F50 repeat the request exactly: same idempotency key, same query, same body', async () => {
+  test('use the same idempotency key, query and body', async () => {
     const { client, calls } = fixture((_, index) => (index < 6 ? { hang: true } : stored()), { timeoutMs: 60_000 });
     await expect(client.put('a/b', 'value', { ttl: '5m', timeoutMs: 300_000 })).resolves.toMatchObject({
       revision: '7',
@@ -174,7 +175,7 @@ describe('retries', () => {
     }
   });
 
-  test('different calls have different idempotency keys; the same seed the same', async () => {
+  test('use a new idempotency key per call, determined by the seed', async () => {
     const keys = async () => {
       const { client, calls } = fixture(() => stored());
       await client.put('k', '1');
@@ -186,13 +187,13 @@ describe('retries', () => {
     expect(await keys()).toEqual([first, second]);
   });
 
-  test('a key of one’s own is used as it is', async () => {
+  test('use a caller-provided idempotency key', async () => {
     const { client, calls } = fixture((_, index) => (index === 0 ? problem(503, 'no_leader') : stored()));
     await client.put('k', '1', { idempotencyKey: 'order-17' });
     expect(calls().map((request) => request.headers['Idempotency-Key'])).toEqual(['order-17', 'order-17']);
   });
 
-  test('go to another node, and the silent one is left alone for a while', async () => {
+  test('switch nodes and avoid the unreachable one', async () => {
     const { client, sent } = fixture((request) =>
       request.url.startsWith('http://a:1') ? new NotSent('connect ECONNREFUSED') : raw('v'),
     );
@@ -202,9 +203,9 @@ describe('retries', () => {
     expect(sent).toHaveLength(7);
   });
 
-  test('end before a write is sent that would be cut off: a certain no does not become a perhaps', async () => {
+  test('stop before a write attempt that would time out', async () => {
     const { client, clock } = fixture(({ timeoutMs }) => {
-      // The server takes 300 ms to say no; who has less time for it is cut off.
+      // The server takes 300 ms to reject; a shorter attempt times out.
       if (timeoutMs < 300) return { hang: true };
       clock.nowMs += 300;
       return problem(503, 'no_leader');
@@ -219,14 +220,14 @@ describe('retries', () => {
     }
   });
 
-  test('wait longer each time, with jitter, and end at the deadline', async () => {
+  test('back off with jitter until the deadline', async () => {
     const times: number[] = [];
     const { client, clock } = fixture(() => {
       times.push(clock.nowMs);
       return problem(503, 'no_leader', { shard: 's1' });
     });
     const error = await client.put('k', 'v', { timeoutMs: 5_000 }).catch((thrown: unknown) => thrown);
-    // Certainly not applied: this is no unknown outcome.
+    // Definitely not applied.
     expect(error).toBeInstanceOf(QuorateError);
     expect(error).not.toBeInstanceOf(OutcomeUnknown);
     expect(error).toMatchObject({ code: 'no_leader', status: 503, problem: { shard: 's1' } });
@@ -237,7 +238,7 @@ describe('retries', () => {
     expect(gaps.at(-1)).toBeGreaterThanOrEqual(500);
   });
 
-  test('wait as long as an overloaded node asks for; beyond the deadline not at all', async () => {
+  test('honor Retry-After unless it exceeds the deadline', async () => {
     const wait = fixture((_, index) =>
       index === 0 ? problem(429, 'overloaded', {}, { 'retry-after': '2' }) : stored(),
     );
@@ -249,14 +250,14 @@ describe('retries', () => {
     expect(stop.calls()).toHaveLength(1);
   });
 
-  test('one hanging node does not use up the deadline', async () => {
+  test('leave time for other nodes when one hangs', async () => {
     const { client, calls, clock } = fixture((_, index) => (index === 0 ? { hang: true } : raw('v')));
     await client.get('k');
     expect(calls()).toHaveLength(2);
     expect(clock.nowMs).toBeLessThan(5_000);
   });
 
-  test('the server gives up before the client does', async () => {
+  test('give the server a shorter timeout than the client', async () => {
     const { client, calls } = fixture(() => raw('v'));
     await client.get('k');
     const request = calls()[0];
@@ -265,7 +266,7 @@ describe('retries', () => {
     expect(serverMs).toBeLessThan(request?.timeoutMs ?? 0);
   });
 
-  test('failFast ends it when every node has refused the connection twice; a node that answers keeps it going', async () => {
+  test('stop early with failFast only if no node is reachable', async () => {
     const gone = fixture(() => new NotSent('connect ECONNREFUSED'), { failFast: true });
     await expect(gone.client.put('k', 'v')).rejects.toMatchObject({ code: 'unavailable', status: 0 });
     expect(gone.calls()).toHaveLength(6);
@@ -279,7 +280,7 @@ describe('retries', () => {
     await expect(lead.client.put('k', 'v')).resolves.toMatchObject({ revision: '7' });
   });
 
-  test('500 is not tried for ever', async () => {
+  test('are limited for status 500', async () => {
     const { client, calls } = fixture(() => problem(500, 'internal'));
     await expect(client.get('k')).rejects.toMatchObject({ code: 'internal', status: 500 });
     expect(calls()).toHaveLength(3);
@@ -287,17 +288,17 @@ describe('retries', () => {
   });
 });
 
-describe('an attempt that may have been applied stays so, whatever follows', () => {
-  const firstLost = (then: Answer) => (_: unknown, index: number) => (index === 0 ? new Error('reset') : then);
+describe('after an attempt that may have been applied', () => {
+  const firstLost = (then: Reply) => (_: unknown, index: number) => (index === 0 ? new Error('reset') : then);
 
-  test('definite refusals until the deadline: unknown, with the key for a later repetition', async () => {
+  test('later failures end in OutcomeUnknown with the idempotency key', async () => {
     const { client } = fixture(firstLost(problem(503, 'no_leader')));
     const error = await client.put('k', 'v', { idempotencyKey: 'mine' }).catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(OutcomeUnknown);
     expect(error).toMatchObject({ code: 'outcome_unknown', status: 504, idempotencyKey: 'mine' });
   });
 
-  test('412 with an idempotency key is the recorded answer; without one it may be our own first attempt', async () => {
+  test('412 is final only with an idempotency key', async () => {
     const keyed = fixture(firstLost(problem(412, 'precondition_failed', {}, { etag: '"9"' })));
     await expect(keyed.client.put('k', 'v', { ifMatch: '5' })).rejects.toMatchObject({
       code: 'precondition_failed',
@@ -309,7 +310,7 @@ describe('an attempt that may have been applied stays so, whatever follows', () 
     );
   });
 
-  test('404 to a DELETE likewise', async () => {
+  test('404 to a DELETE is final only with an idempotency key', async () => {
     const keyed = fixture(firstLost(problem(404, 'key_not_found')));
     await expect(keyed.client.delete('k')).resolves.toBeNull();
     const bare = fixture(firstLost(problem(404, 'key_not_found')));
@@ -318,13 +319,13 @@ describe('an attempt that may have been applied stays so, whatever follows', () 
     );
   });
 
-  test.each([404, 412])('%i of something that is no node speaks for no attempt', async (status) => {
+  test.each([404, 412])('%i from a proxy leaves the outcome unknown', async (status) => {
     const { client } = fixture(firstLost({ status, headers: {}, body: Buffer.from('404 page not found') }));
     await expect(client.put('k', 'v')).rejects.toBeInstanceOf(OutcomeUnknown);
     await expect(client.put('k', 'v')).rejects.toMatchObject({ code: 'internal', status });
   });
 
-  test('a read that no node answers is no unknown outcome', async () => {
+  test('a read never ends in OutcomeUnknown', async () => {
     const { client } = fixture(() => problem(504, 'outcome_unknown'));
     const error = await client.get('k').catch((thrown: unknown) => thrown);
     expect(error).not.toBeInstanceOf(OutcomeUnknown);
@@ -339,20 +340,20 @@ test.each([
   [413, 'value_too_large'],
   [414, 'key_too_large'],
   [501, 'not_implemented'],
-])('%i %s is told at once', async (status, code) => {
+])('does not retry %i %s', async (status, code) => {
   const { client, calls } = fixture(() => problem(status, code));
   await expect(client.put('k', 'v')).rejects.toMatchObject({ code, status, detail: `detail of ${code}` });
   expect(calls()).toHaveLength(1);
 });
 
-test('an answer of something that is no node is named', async () => {
+test('identifies a response that is not from a node', async () => {
   const { client } = fixture(() => ({ status: 404, headers: {}, body: Buffer.from('<html>') }));
-  await expect(client.get('k')).rejects.toThrow(/unexpected answer 404 from http:\/\/[abc]:\d: is it a Quorate node\?/);
+  await expect(client.get('k')).rejects.toThrow(/unexpected status 404 from http:\/\/[abc]:\d: is it a Quorate node\?/);
 });
 
-test('what takes longer than one attempt may last arrives, where the caller gives it the time', async () => {
-  const slow = (tookMs: number, answer: ReturnType<typeof raw>) =>
-    fixture(({ timeoutMs }) => (timeoutMs < tookMs ? { hang: true } : answer), { direct: false });
+test('extends the attempt timeout for a slow transfer', async () => {
+  const slow = (tookMs: number, reply: ReturnType<typeof raw>) =>
+    fixture(({ timeoutMs }) => (timeoutMs < tookMs ? { hang: true } : reply), { direct: false });
   // 4 MiB, the size of a page, at 2 Mbit/s.
   const page = slow(17_000, json(200, { items: [] }) as never);
   expect(await page.client.listPage({ timeoutMs: 120_000 })).toEqual({ items: [], cursor: null });
@@ -360,42 +361,42 @@ test('what takes longer than one attempt may last arrives, where the caller give
   expect((await value.client.get('k', { timeoutMs: 120_000 }))?.value.toString()).toBe('v');
 });
 
-describe('where the machine of the client sleeps for an hour during a call', () => {
-  const slept = (failure: () => Answer) => {
+describe('after a one-hour host suspend', () => {
+  const slept = (failure: () => Reply) => {
     const world = fixture((_request, index) => {
       if (index > 0) return stored();
-      world.clock.sleptMs = 3_600_000;
+      world.clock.suspendedMs = 3_600_000;
       return failure();
     });
     return world;
   };
 
-  test('F50 a write that may have been carried out is not sent again: its idempotency record is gone', async () => {
+  test('does not retry a write that may have been applied', async () => {
     const { client, calls } = slept(() => new Error('read ECONNRESET'));
     const error = await client.put('k', 'v').catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(OutcomeUnknown);
-    // Nor is the caller told that it may repeat the call.
+    // The expired key is not offered for a manual retry either.
     expect(error).toMatchObject({ idempotencyKey: null, retryable: false });
     expect(calls()).toHaveLength(1);
   });
 
-  test('one that certainly was not is sent', async () => {
+  test('retries a write that was not applied', async () => {
     const { client } = slept(() => new NotSent('connect EHOSTUNREACH'));
     expect(await client.put('k', 'v')).toMatchObject({ revision: '7' });
   });
 });
 
-describe('where the process of the client stands still between two attempts, while the machine is awake', () => {
-  const stopped = (standstillMs: number, failure: () => Answer) => {
+describe('after a process pause beyond the deadline', () => {
+  const stopped = (pauseMs: number, failure: () => Reply) => {
     const world = fixture((_request, index) => {
       if (index > 0) return stored();
-      world.clock.standstillMs = standstillMs;
+      world.clock.pauseMs = pauseMs;
       return failure();
     });
     return world;
   };
 
-  test('F50 a write that may have been carried out is not sent after its deadline: its idempotency record may be gone', async () => {
+  test('does not retry a write that may have been applied', async () => {
     const { client, calls } = stopped(900_000, () => new Error('read ECONNRESET'));
     const error = await client.put('k', 'v').catch((thrown: unknown) => thrown);
     expect(calls()).toHaveLength(1);
@@ -403,17 +404,60 @@ describe('where the process of the client stands still between two attempts, whi
     expect(error).toMatchObject({ idempotencyKey: null, retryable: false });
   });
 
-  test('for a moment: the caller may still repeat it under its key', async () => {
+  test('keeps the idempotency key after a short pause', async () => {
     const { client } = stopped(20_000, () => new Error('read ECONNRESET'));
     const error = await client.put('k', 'v', { idempotencyKey: 'mine' }).catch((thrown: unknown) => thrown);
     expect(error).toMatchObject({ code: 'outcome_unknown', idempotencyKey: 'mine' });
   });
 
-  test('one that certainly was not carried out is not sent after its deadline either, only to be cut off', async () => {
+  test('does not retry a write that was not applied', async () => {
     const { client, calls } = stopped(20_000, () => new NotSent('connect ECONNREFUSED'));
     const error = await client.put('k', 'v').catch((thrown: unknown) => thrown);
     expect(calls()).toHaveLength(1);
     expect(error).not.toBeInstanceOf(OutcomeUnknown);
     expect(error).toMatchObject({ code: 'unavailable', status: 0 });
   });
+});
+
+const plan = { id: 'p1', state: 'planned', created: 'x', moves: [] };
+
+test.each([0, 0.3, 0.6, 0.9])('completes a dry run with one node down and one hung (%d)', async (turn) => {
+  const { client, clock } = fixture(
+    ({ url }) => {
+      if (url.startsWith('http://n1')) return new NotSent('refused');
+      return url.startsWith('http://n2') ? { hang: true } : json(200, plan);
+    },
+    {
+      endpoints: ['http://n1:1', 'http://n2:1', 'http://n3:1', 'http://n4:1'],
+      direct: false,
+      random: { next: () => turn },
+    },
+  );
+  expect(await client.reshard({ shards: 3, dryRun: true })).toEqual(plan);
+  expect(clock.nowMs).toBeLessThan(10_000);
+});
+
+test.each([5_000, 7_000, 8_500])(
+  'a write waits for a leader elected after %i ms',
+  async (electedMs) => {
+    const { client, clock } = fixture(({ url, timeoutMs }) => {
+      const serverMs = Number(/timeout=(\d+)ms/.exec(url)![1]);
+      const waitMs = Math.max(0, electedMs - clock.nowMs);
+      if (Math.min(waitMs, serverMs) > timeoutMs) return { hang: true };
+      clock.nowMs += Math.min(waitMs, serverMs);
+      return waitMs <= serverMs ? stored() : problem(503, 'no_leader');
+    });
+    expect(await client.put('k', 'v')).toMatchObject({ revision: '7' });
+  },
+);
+
+test('completes a dry run when slot statistics take 3 s', async () => {
+  const statisticsMs = 3_000;
+  const { client, clock } = fixture(({ url }) => {
+    // The node spends at most half of the timeout on statistics.
+    const budgetMs = Number(/timeout=(\d+)ms/.exec(url)![1]) / 2;
+    clock.nowMs += Math.min(statisticsMs, budgetMs);
+    return budgetMs < statisticsMs ? problem(503, 'unavailable') : json(200, { id: 'p1', state: 'planned', moves: [] });
+  });
+  expect(await client.reshard({ shards: 2, by: 'bytes', dryRun: true })).toMatchObject({ state: 'planned' });
 });

@@ -1,11 +1,12 @@
+/** Encoding of keys in URLs. */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { encodeBytes, encodeKeyPath, keyBytes } from '../../../src/kv/client/index.js';
 import { fixture, raw } from './fake-cluster.js';
 
-/** What a server takes out of a request target, told by the contract alone. */
+/** Decodes a key independently of the server, following docs/api.md. */
 function keyOfUrl(url: string): Buffer {
-  // Through the URL parser first, as every HTTP client does: this is where segments collapse.
+  // The URL parser is what collapses dot segments.
   const { pathname, searchParams } = new URL(url);
   const path = pathname.slice('/v1/kv/'.length);
   const bytes = Buffer.from(
@@ -27,7 +28,7 @@ const anyKey = fc.oneof(
 );
 
 describe('keys in URLs', () => {
-  test('any key arrives as it was sent', async () => {
+  test('round-trips any key through a path', async () => {
     const { client, sent } = fixture(() => raw('v'));
     await fc.assert(
       fc.asyncProperty(anyKey, async (key) => {
@@ -38,7 +39,7 @@ describe('keys in URLs', () => {
     );
   });
 
-  test('any bytes survive a query', () => {
+  test('round-trips any bytes through a query', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         const text = encodeBytes(bytes);
@@ -68,7 +69,7 @@ describe('keys in URLs', () => {
     expect(encodeKeyPath(keyBytes(key))).toEqual({ path, base64url });
   });
 
-  test('text that has no UTF-8 is refused, not changed', async () => {
+  test('rejects a lone surrogate', async () => {
     const { client, sent } = fixture(() => raw('v'));
     await expect(client.get('a\ud800')).rejects.toMatchObject({ code: 'invalid_key' });
     expect(sent).toEqual([]);
