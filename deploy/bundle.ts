@@ -23,15 +23,13 @@ const { outputFiles } = await build({
   // These packages load native addons or locale files relative to their own directories.
   external: ['@node-rs/crc32', 'classic-level', 'level', 'msgpackr', 'yargs'],
   // Bundled CommonJS libraries call `require` for built-in modules.
-  banner: {
-    js: '`npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.',
-  },
+  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,
   sourcesContent: false,
   write: false,
 });
 
-// `npx quorate` may build while nodes start from here: what has not changed is not touched.
+// `npx quorate` may rebuild while nodes are starting from this directory, so leave unchanged files alone.
 mkdirSync(OUT, { recursive: true });
 for (const { path, contents } of outputFiles)
   if (!existsSync(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);

@@ -138,7 +138,8 @@ export class RetryingCaller {
       const remainingMs = state.deadlineMs - clock.monotonicMs();
       const scale = 2 ** Math.floor(state.timeouts / directory.size);
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
-      const useAllTime = call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
+      const useAllTime =
+        call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
       const times = {
         timeoutMs: useAllTime ? remainingMs : Math.min(remainingMs, attemptMs * scale),
         connectMs: Math.min(remainingMs, shareMs * scale),
@@ -162,7 +163,8 @@ export class RetryingCaller {
   #checkDeadline(call: Call, state: CallState): void {
     const { lastError, uncertain } = state;
     if (lastError === null) throw new Error('invariant: a backoff follows a failure');
-    if (this.#ports.clock.monotonicMs() >= state.deadlineMs) throw this.#finalError(call, state, state.lastServerError ?? lastError);
+    if (this.#ports.clock.monotonicMs() >= state.deadlineMs)
+      throw this.#finalError(call, state, state.lastServerError ?? lastError);
     if (call.safety === 'keyed' && uncertain !== null && this.#wasSuspended(state))
       throw this.#outcomeUnknown(call, state, uncertain);
   }
@@ -229,7 +231,8 @@ export class RetryingCaller {
         state.avoid = attempt.base;
         if (call.safety !== 'read') state.uncertain ??= outcome.problem;
         if (call.safety === 'once') throw this.#outcomeUnknown(call, state, outcome.problem);
-        if (outcome.internalError && ++state.internalErrors >= INTERNAL_ERRORS_MAX) throw this.#finalError(call, state, outcome.problem);
+        if (outcome.internalError && ++state.internalErrors >= INTERNAL_ERRORS_MAX)
+          throw this.#finalError(call, state, outcome.problem);
         return this.#backoff(call, state, outcome.problem, null);
     }
   }
@@ -265,10 +268,7 @@ export class RetryingCaller {
     const suffix = first === lastError ? '' : `; last error: ${lastError.detail}`;
     const detail = `outcome unknown: ${first.detail}${suffix}`;
     return this.#wasSuspended(state)
-      ? new OutcomeUnknown(
-          `${detail}; the client was suspended for too long to retry safely`,
-          null,
-        )
+      ? new OutcomeUnknown(`${detail}; the client was suspended for too long to retry safely`, null)
       : new OutcomeUnknown(detail, call.idempotencyKey);
   }
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { NotSent } from '../../../src/kv/client/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { type Reply, fixture, json, problem, raw, stored } from './fake-cluster.js';
+import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
 
 /** Two shards with half of the slots each, led by n2 and n3. */
 function view(
@@ -33,7 +33,7 @@ function view(
   });
 }
 
-const LOW = 'key-0'; 
+const LOW = 'key-0';
 const HIGH = 'key-7';
 const host = (url: string | undefined) => url?.slice(0, 'http://a:1'.length);
 

@@ -1,7 +1,7 @@
 /** Retry safety, backoff and deadlines. */
 import { describe, expect, test } from 'vitest';
 import { NotSent, OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.js';
-import { type Reply, fixture, json, problem, raw, stored } from './fake-cluster.js';
+import { fixture, json, problem, type Reply, raw, stored } from './fake-cluster.js';
 
 const FAILURES: Readonly<Record<string, () => Reply>> = {
   'connection refused': () => new NotSent('connect ECONNREFUSED'),
@@ -63,20 +63,17 @@ describe('after one failed attempt', () => {
     );
   });
 
-  test.each(Object.keys(FAILURES))(
-    'retries an unprotected write only if it was not applied: %s',
-    async (failure) => {
-      const expected = DEFINITE.includes(failure) ? 'retried' : 'unknown';
-      expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false }))).toBe(expected);
-      // These conditions can become true again, so they do not make a retry safe.
-      expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifMatch: '*' }))).toBe(
-        expected,
-      );
-      expect(
-        await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifNoneMatch: '*' })),
-      ).toBe(expected);
-    },
-  );
+  test.each(Object.keys(FAILURES))('retries an unprotected write only if it was not applied: %s', async (failure) => {
+    const expected = DEFINITE.includes(failure) ? 'retried' : 'unknown';
+    expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false }))).toBe(expected);
+    // These conditions can become true again, so they do not make a retry safe.
+    expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifMatch: '*' }))).toBe(
+      expected,
+    );
+    expect(await outcome(failure, (client) => client.put('k', 'v', { idempotencyKey: false, ifNoneMatch: '*' }))).toBe(
+      expected,
+    );
+  });
 
   const NODE = { id: 'n4', http: 'h:1', peer: 'h:2', labels: {}, state: 'healthy', since: 'now' };
   const MEMBERS = { id: 's1', members: ['n1'], joining: ['n4'], leaving: [], waits_for: 'n4 is being filled' };
@@ -437,19 +434,16 @@ test.each([0, 0.3, 0.6, 0.9])('completes a dry run with one node down and one hu
   expect(clock.nowMs).toBeLessThan(10_000);
 });
 
-test.each([5_000, 7_000, 8_500])(
-  'a write waits for a leader elected after %i ms',
-  async (electedMs) => {
-    const { client, clock } = fixture(({ url, timeoutMs }) => {
-      const serverMs = Number(/timeout=(\d+)ms/.exec(url)![1]);
-      const waitMs = Math.max(0, electedMs - clock.nowMs);
-      if (Math.min(waitMs, serverMs) > timeoutMs) return { hang: true };
-      clock.nowMs += Math.min(waitMs, serverMs);
-      return waitMs <= serverMs ? stored() : problem(503, 'no_leader');
-    });
-    expect(await client.put('k', 'v')).toMatchObject({ revision: '7' });
-  },
-);
+test.each([5_000, 7_000, 8_500])('a write waits for a leader elected after %i ms', async (electedMs) => {
+  const { client, clock } = fixture(({ url, timeoutMs }) => {
+    const serverMs = Number(/timeout=(\d+)ms/.exec(url)![1]);
+    const waitMs = Math.max(0, electedMs - clock.nowMs);
+    if (Math.min(waitMs, serverMs) > timeoutMs) return { hang: true };
+    clock.nowMs += Math.min(waitMs, serverMs);
+    return waitMs <= serverMs ? stored() : problem(503, 'no_leader');
+  });
+  expect(await client.put('k', 'v')).toMatchObject({ revision: '7' });
+});
 
 test('completes a dry run when slot statistics take 3 s', async () => {
   const statisticsMs = 3_000;

@@ -120,9 +120,7 @@ describe('put', () => {
   test('exits with 3 on an unknown outcome', async () => {
     const { exit, err, requests } = await runAgainst(null, ['put', 'k', 'v']);
     expect(exit).toBe(3);
-    expect(err).toMatch(
-      /^quorate: outcome unknown: [^\n]*; check the result before retrying\n$/,
-    );
+    expect(err).toMatch(/^quorate: outcome unknown: [^\n]*; check the result before retrying\n$/);
     // All attempts use one idempotency key.
     expect(new Set(requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);
   });

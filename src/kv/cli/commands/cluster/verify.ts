@@ -104,11 +104,7 @@ export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
       const mibPerS =
         args.mibPerS === undefined ? undefined : parseInteger('--mib-per-s', args.mibPerS, 1, MIB_PER_S_MAX);
       const giveUpMs = args.giveUpAfter === undefined ? undefined : parseDuration('--give-up-after', args.giveUpAfter);
-      const options = {        shards,
-        plan: args.plan,
-        mibPerS,
-        giveUpMs,
-      };
+      const options = { shards, plan: args.plan, mibPerS, giveUpMs };
       const view = await withClient(args, async (client) => {
         const started = await withHints(HINTS, () => client.verify(options));
         if (!args.watch) return started;

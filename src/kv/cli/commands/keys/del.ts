@@ -21,11 +21,7 @@ export const delCommand = (yargs: Argv<GlobalOptions>) =>
       const key = parseKey(args.key, args.enc);
       const { ifMatch, idempotencyKey } = args;
       const deleted = await withClient(args, (client) =>
-        withHints(WRITE_HINTS, () =>
-          client.delete(key, {            ifMatch: parseRevision(ifMatch),
-            idempotencyKey,
-          }),
-        ),
+        withHints(WRITE_HINTS, () => client.delete(key, { ifMatch: parseRevision(ifMatch), idempotencyKey })),
       );
       if (deleted === null) throw new CliError(`key not found: ${printable(key)}`);
       const result = { ...keyFields(key), revision: deleted.revision, deleted: true };

@@ -27,7 +27,8 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
       const key = parseKey(args.key, args.enc);
       const { consistency, maxStaleness } = args;
       const found = await withClient(args, (client) =>
-        client.get(key, {          consistency,
+        client.get(key, {
+          consistency,
           ...(maxStaleness === undefined ? {} : { maxStalenessMs: parseDuration('--max-staleness', maxStaleness) }),
         }),
       );

@@ -84,11 +84,7 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
       const bound = (text: string | undefined) => (text === undefined ? undefined : parseKey(text, args.enc));
       const [prefix, start, end] = [bound(args.prefix), bound(args.start), bound(args.end)];
       const plain = args.output === 'table' && !args.long;
-      const options: ListOptions = {        keysOnly: plain || (args.keysOnly && !args.long),
-        prefix,
-        start,
-        end,
-      };
+      const options: ListOptions = { keysOnly: plain || (args.keysOnly && !args.long), prefix, start, end };
       await withClient(args, async (client) => {
         if (plain) {
           for await (const items of pages(client, options, limit)) {

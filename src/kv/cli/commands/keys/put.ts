@@ -2,7 +2,7 @@
 import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseDuration, parseKey, parseText, parseRevision } from '../../args/values.js';
+import { parseDuration, parseKey, parseRevision, parseText } from '../../args/values.js';
 import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { keyFields, printable } from '../../render/format.js';
@@ -45,12 +45,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
           : parseText('value', args.value, 'omit VALUE and pass it on stdin');
       const stored = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
-          client.put(key, value, {            ttl,
-            contentType,
-            ifMatch: parseRevision(ifMatch),
-            ifNoneMatch,
-            idempotencyKey,
-          }),
+          client.put(key, value, { ttl, contentType, ifMatch: parseRevision(ifMatch), ifNoneMatch, idempotencyKey }),
         ),
       );
       await print(args.output, { ...keyFields(key), ...stored }, (colors) => {

@@ -74,13 +74,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
-          submit: (dryRun) =>
-            client.reshard({              shards,
-              dryRun,
-              replicas,
-              ...limits,
-              ...distribution,
-            }),
+          submit: (dryRun) => client.reshard({ shards, dryRun, replicas, ...limits, ...distribution }),
         }),
       );
     },
