@@ -3,7 +3,8 @@
  * Node has no API for one, so this opens an empty LevelDB database, which takes an fcntl lock.
  */
 import { join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
+import type { ClassicLevel } from 'classic-level';
+import { Level } from 'level';
 import { LogLockedError } from './segments/log-error.js';
 
 export interface DirectoryLock {
@@ -22,7 +23,8 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     throwIfLocked(directory, error);
   }
   try {
-    await ClassicLevel.destroy(path);
+    // On Node, `Level` is `ClassicLevel`, but its portable type omits `destroy`.
+    await (Level as unknown as typeof ClassicLevel).destroy(path);
     return await open(path);
   } catch (error) {
     throwIfLocked(directory, error);
@@ -31,7 +33,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
 }
 
 async function open(path: string): Promise<DirectoryLock> {
-  const lock = new ClassicLevel(path);
+  const lock = new Level(path);
   await lock.open();
   return { release: () => lock.close() };
 }

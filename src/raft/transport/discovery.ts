@@ -109,7 +109,7 @@ export class Discovery {
   }
 
   #rejected(reason: string, node: string | null): null {
-    this.#context.counters.refusals++;
+    this.#context.counters.handshakesRejected++;
     this.#report('outbound_refused', reason, node);
     return null;
   }

@@ -154,7 +154,7 @@ export class InboundConnection {
   }
 
   #reject(node: NodeId | null, rejection: Rejection): void {
-    this.#context.counters.refusals++;
+    this.#context.counters.handshakesRejected++;
     this.#report('inbound_refused', formatRejection(rejection), node);
     this.#respondAndClose({ ...rejection, detail: rejection.detail.slice(0, DETAIL_CHARS_MAX) });
   }

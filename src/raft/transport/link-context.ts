@@ -69,7 +69,7 @@ export interface TransportStats {
   readonly writes: number;
   readonly dials: number;
   /** Handshakes rejected by either side. */
-  readonly refusals: number;
+  readonly handshakesRejected: number;
   /** Connections closed because of malformed data. */
   readonly malformed: number;
 }
@@ -87,7 +87,7 @@ export function newCounters(): Counters {
     receivedBytes: 0,
     writes: 0,
     dials: 0,
-    refusals: 0,
+    handshakesRejected: 0,
     malformed: 0,
   };
 }

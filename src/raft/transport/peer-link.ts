@@ -218,7 +218,7 @@ export class PeerLink {
   }
 
   #reject(socket: Socket, rejection: Rejection): void {
-    this.#context.counters.refusals++;
+    this.#context.counters.handshakesRejected++;
     if (rejection.name === 'wrong_node' && socket.remoteAddress !== undefined)
       this.#wrongAddresses.add(socket.remoteAddress);
     this.#end(socket, { reason: formatRejection(rejection), rejection });

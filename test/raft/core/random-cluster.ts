@@ -402,7 +402,7 @@ export class RandomCluster {
       .map(({ id, core }) =>
         core === null
           ? `${id} down`
-          : `${id} ${core.role} term=${core.term} leader=${core.leader} log=${core.firstIndex}..${core.lastIndex} commit=${core.commit} applied=${core.appliedIndex} voters=${core.conf.voters.map((m) => m.id)} outgoing=${core.conf.outgoing.map((m) => m.id)} learners=${core.conf.learners.map((m) => m.id)} ${JSON.stringify(core.status().progress)}`,
+          : JSON.stringify(core.status()),
       )
       .join('\n');
   }

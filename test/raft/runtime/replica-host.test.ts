@@ -262,7 +262,8 @@ it('applies a large backlog over several turns', async () => {
   const world = await World.ready('thousands of entries');
   const n3 = world.nodes[2]!;
   n3.crash('kill');
-  await world.put(Array.from({ length: MISSED }, (_, i) => `k${i % 10}=${i}`));
+  const missed = Array.from({ length: MISSED }, (_, i) => world.leader!.propose(`k${i % 10}=${i}`));
+  await world.until(() => missed.every(({ outcome }) => outcome?.kind === 'applied'));
   let inTurn = 0;
   let peak = 0;
   n3.machine = {

@@ -248,7 +248,7 @@ export class World {
 
   async until(condition: () => boolean, limitMs = 60_000): Promise<void> {
     const done = await this.scheduler.runWhile(() => !condition(), this.scheduler.nowMs + limitMs);
-    expect(done || condition(), 'timed out waiting for the condition').toBe(true);
+    if (!done && !condition()) throw new Error(`condition not met after ${limitMs} ms`);
   }
 
   get running(): readonly WorldNode[] {

@@ -328,7 +328,7 @@ describe('TCP transport', () => {
       maxFrameBytes: 1000,
     });
     expect(frames).toEqual([]);
-    expect(b.stats()).toMatchObject({ inbound: 0, refusals: 0, malformed: 0 });
+    expect(b.stats()).toMatchObject({ inbound: 0, handshakesRejected: 0, malformed: 0 });
     expect(reasons()).toEqual([]);
   });
 
@@ -385,7 +385,7 @@ describe('TCP transport', () => {
       'outbound_broken: handshake checksum mismatch',
       `outbound_refused: unknown_version: ${later.address} speaks protocol version 9, we speak 1`,
     ]);
-    expect(a.stats()).toMatchObject({ malformed: 1, refusals: 1, dials: 2 });
+    expect(a.stats()).toMatchObject({ malformed: 1, handshakesRejected: 1, dials: 2 });
   });
 
   it('rejects a discovery response from another cluster', async () => {

@@ -1,4 +1,5 @@
 /** Tests the write buffer between a state machine and its engine. */
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.js';
@@ -53,8 +54,8 @@ class Fixture {
 
 function expectRows(state: AppliedState, model: Model): void {
   for (const name of KEYS) {
-    expect(state.peek(key(name))?.toString()).toBe(model.get(name));
-    expect(state.get(key(name))?.toString()).toBe(model.get(name));
+    assert.equal(state.peek(key(name))?.toString(), model.get(name));
+    assert.equal(state.get(key(name))?.toString(), model.get(name));
   }
 }
 

@@ -1,4 +1,5 @@
 /** Tests how committed entries complete waiting proposals. */
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { index, term } from '../../../../src/raft/core/index.js';
@@ -108,8 +109,8 @@ describe('PendingProposals', () => {
         const highest = Math.max(...log);
         for (const { name, index: at, term: proposed } of mine) {
           const seen = waiters.outcomes.get(name)!;
-          if (log[at] === proposed) expect(seen).toEqual([`applied ${at}`]);
-          else if (proposed < highest) expect(seen).toEqual(['superseded']);
+          if (log[at] === proposed) assert.deepEqual(seen, [`applied ${at}`]);
+          else if (proposed < highest) assert.deepEqual(seen, ['superseded']);
         }
       }),
       { numRuns: 300 },

@@ -1,4 +1,5 @@
 /** Tests the node-wide row cache. */
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
@@ -46,8 +47,8 @@ it('stays within its budget and keeps hot rows', () => {
   rows.fill(popular, key('1'));
   for (let i = 0; i < 10_000; i++) {
     rows.fill(rows.nameOf(key(`row ${i}`)), Buffer.alloc(i % 4_000));
-    expect(rows.get(popular)).toEqual(key('1'));
-    expect(cache.bytes).toBeLessThanOrEqual(50_000);
+    assert.deepEqual(rows.get(popular), key('1'));
+    assert.ok(cache.bytes <= 50_000);
   }
 });
 
@@ -68,7 +69,7 @@ it('never returns an outdated value', () => {
         const name = rows.nameOf(key(String(number)));
         if (kind === 'get') {
           const cached = rows.get(name);
-          if (cached !== undefined) expect(cached?.toString() ?? null).toBe(truth.get(number) ?? null);
+          if (cached !== undefined) assert.equal(cached?.toString() ?? null, truth.get(number) ?? null);
         } else if (kind === 'update') {
           truth.set(number, value);
           rows.update(name, value === null ? null : key(value));
@@ -81,7 +82,7 @@ it('never returns an outdated value', () => {
       for (const { rows, truth } of scopes) {
         for (const [number, now] of truth) {
           const cached = rows.get(rows.nameOf(key(String(number))));
-          if (cached !== undefined) expect(cached?.toString() ?? null).toBe(now);
+          if (cached !== undefined) assert.equal(cached?.toString() ?? null, now);
         }
       }
     }),

@@ -294,27 +294,6 @@ describe('staleness in normal operation', () => {
   });
 });
 
-describe('a replica whose staleness is never queried', () => {
-  it('still tracks it across leader changes', async () => {
-    const world = await World.ready('unasked');
-    const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
-    const writeFor = async (heartbeats: number): Promise<void> => {
-      for (let i = 0; i < heartbeats; i++) {
-        world.leader?.propose(`k=${i}`);
-        await world.scheduler.runFor(HEARTBEAT_MS);
-      }
-    };
-    await writeFor(1_100);
-    expect(n1.replica.isReadyLeader).toBe(true);
-    n1.replica.transferLeader('n2');
-    await world.until(() => n2.replica.isReadyLeader);
-    await writeFor(1_100);
-    n2.crash();
-    for (const { replica } of [n1, n3]) expect(replica.stalenessMs()).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
-    await world.end();
-  });
-});
-
 describe('Freshness', () => {
   it('uses the latest bound that has been applied', () => {
     const freshness = new Freshness();

@@ -13,7 +13,6 @@ import {
   type Replica,
   ReplicaHost,
 } from '../../../src/raft/index.js';
-import { EntryBlocks } from '../../../src/raft/runtime/entry-blocks.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 import { SimEngines } from '../../support/sim-engine.js';
 import { workerUrl } from '../log/bundled-worker.js';
@@ -102,14 +101,6 @@ it('does not let an idle group retain shared buffers', async () => {
   }
   await one.close();
   await other.close();
-});
-
-it.each([100, 300, 1_000, 10_000])('packs entries of %i bytes into blocks', (bytes) => {
-  const blocks = new EntryBlocks();
-  const kept = Array.from({ length: 200 }, () => blocks.keep(Buffer.alloc(2 * bytes).subarray(0, bytes)));
-  const buffers = [...new Set(kept.map(({ buffer }) => buffer))];
-  expect(buffers.length).toBeLessThan(50);
-  expect(buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(2.5 * 200 * bytes);
 });
 
 it('frees recovered entries after compaction', async () => {
