@@ -71,7 +71,9 @@ export function checkIdentity(self: Identity, peer: Identity, expectedIncarnatio
   if (expectedIncarnation !== null && peer.incarnation !== expectedIncarnation) {
     return {
       name: 'wrong_incarnation',
-      detail: `${peer.node} has incarnation ${peer.incarnation}, ${self.node} expects ${expectedIncarnation}: ` + 'its data directory was replaced',
+      detail:
+        `${peer.node} has incarnation ${peer.incarnation}, ${self.node} expects ${expectedIncarnation}: ` +
+        'its data directory was replaced',
     };
   }
   return null;

@@ -399,11 +399,7 @@ export class RandomCluster {
 
   describe(): string {
     return this.replicas
-      .map(({ id, core }) =>
-        core === null
-          ? `${id} down`
-          : JSON.stringify(core.status()),
-      )
+      .map(({ id, core }) => (core === null ? `${id} down` : JSON.stringify(core.status())))
       .join('\n');
   }
 }
