@@ -84,7 +84,7 @@ export function serveController({ clock, host, rpc, proposalClock }: ControllerS
   });
 }
 
-/** Proposes to the local replica. A malformed command is rejected first, so that retries cannot fill the log with it. */
+/** Proposes to the local replica. Rejects a malformed command first, so that retries cannot fill the log with it. */
 export async function proposeToController(
   replica: Replica,
   proposalClock: ProposalClock,

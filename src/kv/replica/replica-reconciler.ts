@@ -111,11 +111,11 @@ export class ReplicaReconciler {
 
   async #reconcile(): Promise<void> {
     const { maps, newestMap } = this.#options;
-    const newest = await newestMap(FETCH_TIMEOUT_MS);
-    if (newest === null) return this.#scheduleRetry();
-    maps.offer(newest.map, newest.retired);
+    const latest = await newestMap(FETCH_TIMEOUT_MS);
+    if (latest === null) return this.#scheduleRetry();
+    maps.offer(latest.map, latest.retired);
     if (this.#isDecommissioned()) return;
-    for (const [group, members] of groupsOf(newest.map)) {
+    for (const [group, members] of groupsOf(latest.map)) {
       if (this.#closed || maps.retired.includes(group)) continue;
       const action = this.#actionFor(group, members);
       if (action === 'remove') this.#remove(group);

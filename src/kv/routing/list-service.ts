@@ -256,6 +256,6 @@ export class ListService {
     const names = reported.map(shardName).join(', ');
     return leaderless.length > 0
       ? { code: 'no_leader', detail: `no leader for ${names}`, shard, epoch }
-      : { code: 'unavailable', detail: `${names} did not answer within ${context.timeoutMs} ms`, shard, epoch };
+      : { code: 'unavailable', detail: `${names} did not respond within ${context.timeoutMs} ms`, shard, epoch };
   }
 }

@@ -165,7 +165,7 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
       return { code: 'slot_moving', detail, shard, phase: reason.phase };
     }
     case 'unreachable':
-      return { code: 'unavailable', detail: `shard ${shard} did not answer within ${timeoutMs} ms${members}`, shard };
+      return { code: 'unavailable', detail: `shard ${shard} did not respond within ${timeoutMs} ms${members}`, shard };
     case 'too_stale': {
       const detail = `no reachable replica of shard ${shard} is within the maximum staleness${members}`;
       return { code: 'unavailable', detail, shard };

@@ -28,7 +28,7 @@ const METHODS: ReadonlySet<number> = new Set(Object.values(Method));
 export const ERROR_BACKOFF_MS = 500;
 
 /** Only `unsent` guarantees that the request had no effect. The relay sends these objects to peers as they are. */
-export type CallFailure =
+type CallFailure =
   | { readonly kind: 'unsent' }
   /** The call timed out or the connection broke. */
   | { readonly kind: 'lost' }
@@ -36,7 +36,7 @@ export type CallFailure =
   | { readonly kind: 'error'; readonly message: string };
 
 export type CallResult = { readonly kind: 'reply'; readonly body: Buffer } | CallFailure;
-export type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
+type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallFailure;
 
 /** Sends a call through a third node. Returns null if the direct link should be used. */
 type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;

@@ -65,6 +65,8 @@ describe('an unreadable block', () => {
     const keys = Array.from({ length: 400 }, (_, i) => `key-${i}`);
     await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, `${key} ${LONG}`)))));
     const node = pick(cluster);
+    const { applied } = cluster.replica(cluster.leaderOf(1)!, 1);
+    await cluster.until(() => cluster.replica(node, 1).applied >= applied, 'the replica to catch up');
     await cluster.settle(cluster.replica(node, 1).settled());
     const { engines } = cluster.machine(node);
     const name = (await engines.list()).find((each) => each.startsWith('g1-'))!;

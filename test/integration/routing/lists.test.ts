@@ -166,7 +166,7 @@ describe('a list', () => {
     for (const id of cluster.machines.keys()) if (id !== outside) cluster.kill(id);
     expect(await list(cluster, outside, request(), 2_000)).toMatchObject({
       kind: 'failed',
-      error: { code: 'unavailable', detail: 's1 did not answer within 2000 ms', shard: 's1' },
+      error: { code: 'unavailable', detail: 's1 did not respond within 2000 ms', shard: 's1' },
     });
     expect(await list(cluster, outside, request())).toMatchObject({
       kind: 'failed',

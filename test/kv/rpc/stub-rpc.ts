@@ -1,4 +1,4 @@
-/** An `Rpc` without a network, for unit tests of services. Encoding, validation and local dispatch are the real ones. */
+/** An `Rpc` without a network, for unit tests of services. Encoding, validation and local dispatch are real. */
 import { expect } from 'vitest';
 import { type CallResult, type Handler, Rpc } from '../../../src/kv/rpc/rpc.js';
 import type { Method } from '../../../src/kv/rpc/typed-rpc.js';
