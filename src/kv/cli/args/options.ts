@@ -36,7 +36,8 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
       requiresArg: true,
       describe: 'Timeout per request, including retries',
       default: '10s',
-    });
+    })
+    .group(['endpoints', 'output', 'timeout', 'help', 'version'], 'Global options:');
 }
 
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */
@@ -63,7 +64,7 @@ export const ENC_OPTION = {
 };
 
 export const PLAN_LIMIT_OPTIONS = {
-  'max-pause': valueOption('Target write pause per batch, e.g. 50ms (best effort)'),
+  'max-pause': valueOption('Target pause per batch, e.g. 50ms (best effort)'),
   'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
 } as const;
 

@@ -69,7 +69,7 @@ export function labelText(labels: Readonly<Record<string, string>>): string {
 export const hasWeights = (shards: readonly { readonly weight?: number }[]): boolean =>
   shards.some(({ weight = 1 }) => weight !== 1);
 
-export const plural = (count: number, one: string): string => `${count} ${one}${count === 1 ? '' : 's'}`;
+export const plural = (count: number, one: string, many = `${one}s`): string => `${count} ${count === 1 ? one : many}`;
 
 export const percentText = (share: number): string => `${(share * 100).toFixed(1)} %`;
 

@@ -60,7 +60,7 @@ function predictedText({ predicted }: PlanView): string {
   const { time_ms: timeMs, pause_ms: pauseMs, pause_ms_max, batches, from } = predicted;
   if (batches === null) return `estimate: ${from}`;
   const pauses = `typical pause ${durationText(pauseMs)}, longest ${durationText(pause_ms_max)}`;
-  return `estimate: ${durationText(timeMs)} in ${batches} batches; ${pauses} (${from})`;
+  return `estimate: ${durationText(timeMs)} in ${plural(batches, 'batch', 'batches')}; ${pauses} (${from})`;
 }
 
 const SLOTS_WIDTH = 48;

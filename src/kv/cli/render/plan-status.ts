@@ -1,7 +1,7 @@
 /** Renders a started plan: the state of its moves, their outcome after a cancellation, and batch receipts. */
 import type { PlanMoveView, PlanView, ReceiptView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
-import { byteText, countText, durationText, shorten } from './format.js';
+import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { planSummary } from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
@@ -136,9 +136,8 @@ export async function renderReceipts(colors: Colors, id: string, receipts: reado
   ]);
   const pauses = receipts.flatMap(({ pause_ms: pauseMs }) => pauseMs ?? []).sort((a, b) => a - b);
   const percentile = (share: number): string => durationText(pauses[Math.ceil(pauses.length * share) - 1] ?? null);
-  const batches = `${receipts.length} ${receipts.length === 1 ? 'batch' : 'batches'}`;
   const stats = `median ${percentile(0.5)}, p99 ${percentile(0.99)}, longest ${percentile(1)}`;
-  const head = `plan ${id}: ${batches}, pauses: ${stats}`;
+  const head = `plan ${id}: ${plural(receipts.length, 'batch', 'batches')}, pauses: ${stats}`;
   return `${colors.bold(head)}\n${await renderTable(colors, BATCH_COLUMNS, rows)}`;
 }
 

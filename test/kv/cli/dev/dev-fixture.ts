@@ -5,11 +5,12 @@ import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterEach, beforeEach, expect } from 'vitest';
+import { build } from 'esbuild';
+import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
 import { cleanEnvironment } from '../run-cli.js';
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
-const HARNESS = here('dev-harness.ts');
+const HARNESS = join(tmpdir(), `quorate-dev-harness-${process.pid}.mjs`);
 const NODE_PROGRAM = [process.execPath, here('fake-dev-node.mjs')];
 
 let scratch: string;
@@ -19,6 +20,19 @@ const servers: Server[] = [];
 
 /** Gives each test a new `data` path, and stops its processes afterwards. */
 export function useDevDirectory(): void {
+  // A bundle starts several times faster than the sources under tsx.
+  beforeAll(async () => {
+    await build({
+      entryPoints: [here('dev-harness.ts')],
+      outfile: HARNESS,
+      bundle: true,
+      format: 'esm',
+      platform: 'node',
+      banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
+    });
+  });
+  afterAll(() => rmSync(HARNESS, { force: true }));
+
   beforeEach(() => {
     scratch = mkdtempSync(join(tmpdir(), 'quorate-dev-'));
     data = join(scratch, 'cluster');
@@ -78,7 +92,7 @@ export class Dev {
 
   constructor(options: object, env: Record<string, string> = {}) {
     const flags = JSON.stringify({ data, ...options });
-    this.child = spawn(process.execPath, ['--import', 'tsx', HARNESS, flags, ...NODE_PROGRAM], {
+    this.child = spawn(process.execPath, [HARNESS, flags, ...NODE_PROGRAM], {
       env: cleanEnvironment(env),
     });
     this.child.stdout?.on('data', (chunk: Buffer) => {
