@@ -1,4 +1,4 @@
-/** The door of the room: what `kv` may use of the controller. */
+/** Public interface of the shard controller. See docs/design/controller.md. */
 
 export * from './balance/balance.js';
 export * from './balance/balance-driver.js';

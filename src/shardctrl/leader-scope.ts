@@ -1,6 +1,6 @@
 /**
- * One stay in office of the driver: from `start` to `stop`. Everything the driver awaits goes through here, so that
- * after the end no answer that still comes can have an effect, and no further command is sent (F57).
+ * Cancellation scope for tasks on the controller leader; it ends when leadership is lost. Drivers route their calls,
+ * proposals and timers through it, so that a deposed leader sends nothing more and ignores late responses.
  */
 import type { Clock, Timer } from '../raft/index.js';
 import type { DriverSettings } from './model/driver-settings.js';
@@ -9,30 +9,30 @@ import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
 import type { ControllerCommand, ControllerResult } from './state/commands.js';
 import type { ControllerPort, DriverEvents } from './state/driver-ports.js';
 
-/** Thrown into the driver's tasks once they are no longer in office. */
-export class TenureOver extends Error {
+/** Unwinds a task whose scope has ended. */
+export class ScopeEnded extends Error {
   override readonly name = 'TenureOver';
 }
 
-/** Somebody who asks shards; told when they do not answer, so that others may take its place meanwhile. */
-export interface Asker {
-  stalled(stalled: boolean): void;
+/** Notified when a shard stops or resumes responding, so that other work can proceed meanwhile. */
+export interface StallListener {
+  setStalled(stalled: boolean): void;
 }
 
-export interface Patience {
-  /** Monotonic; null: as long as it takes. */
-  readonly untilMs: number | null;
-  /** Looked at between attempts, and whenever the controller's state changes. */
-  readonly enough: () => boolean;
+export interface RetryLimit {
+  /** Monotonic time; null means no deadline. */
+  readonly deadlineMs: number | null;
+  /** Checked between attempts and whenever the controller state changes. */
+  readonly cancelled: () => boolean;
 }
 
-/** Calls that are not answered take longer and longer, up to this: where disks are slow, an answer takes longer than a fixed time. */
-const CALL_MS_MAX = 16_000;
+/** The timeout doubles with each attempt up to this limit, so that calls to slow disks eventually succeed. */
+const CALL_TIMEOUT_MAX_MS = 16_000;
 
 const NEVER = (): boolean => false;
-export const FOREVER: Patience = { untilMs: null, enough: NEVER };
+export const FOREVER: RetryLimit = { deadlineMs: null, cancelled: NEVER };
 
-export interface TenureParts {
+export interface DriverOptions {
   readonly clock: Clock;
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
@@ -46,35 +46,34 @@ export class LeaderScope {
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
   readonly settings: DriverSettings;
-  #over = false;
+  #ended = false;
   readonly #timers = new Set<Timer>();
 
-  constructor(parts: TenureParts) {
-    this.clock = parts.clock;
-    this.shards = parts.shards;
-    this.controller = parts.controller;
-    this.event = parts.event;
-    this.settings = parts.settings;
+  constructor(options: DriverOptions) {
+    this.clock = options.clock;
+    this.shards = options.shards;
+    this.controller = options.controller;
+    this.event = options.event;
+    this.settings = options.settings;
   }
 
-  get over(): boolean {
-    return this.#over;
+  get ended(): boolean {
+    return this.#ended;
   }
 
   end(): void {
-    this.#over = true;
+    this.#ended = true;
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
   }
 
-  /** Throws `TenureOver` if it is. */
-  check(): void {
-    if (this.#over) throw new TenureOver();
+  throwIfEnded(): void {
+    if (this.#ended) throw new ScopeEnded();
   }
 
-  /** Never resolves if the tenure ends before. */
+  /** Never resolves if the scope ends first. */
   sleep(delayMs: number): Promise<void> {
-    this.check();
+    this.throwIfEnded();
     return new Promise((resolve) => {
       const timer = this.clock.after(delayMs, () => {
         this.#timers.delete(timer);
@@ -84,62 +83,64 @@ export class LeaderScope {
     });
   }
 
-  /** Waiting time before attempt `attempt` + 1. */
-  backOffMs(attempt: number): number {
-    const { backoffMinMs: backOffFirstMs, backoffMaxMs: backOffLastMs } = this.settings;
-    return Math.min(backOffLastMs, backOffFirstMs * 2 ** Math.min(attempt - 1, 30));
+  /** The delay after the given failed attempt, counted from 1. */
+  backoffMs(attempt: number): number {
+    const { backoffMinMs, backoffMaxMs } = this.settings;
+    return Math.min(backoffMaxMs, backoffMinMs * 2 ** Math.min(attempt - 1, 30));
   }
 
-  /** Until it is applied: a command may well be in the log twice then. */
+  /** Retries until the command is applied. It may end up in the log more than once. */
   async propose(command: ControllerCommand): Promise<ControllerResult> {
     for (let attempt = 1; ; attempt++) {
-      this.check();
+      this.throwIfEnded();
       const proposed = await this.controller.propose(command);
-      this.check();
+      this.throwIfEnded();
       if (proposed.kind === 'applied') return proposed.result;
-      await this.sleep(this.backOffMs(attempt));
+      await this.sleep(this.backoffMs(attempt));
     }
   }
 
   /**
-   * Asks until there is an answer; null when patience has run out, also while a call is under way: nobody waits for a long copy
-   * whose plan was cancelled. A call that was not answered may have been carried out, or be yet: only what may be repeated
-   * may be asked.
+   * Retries a shard call until it gets a response. Returns null at the deadline or on cancellation, even if a call is
+   * in flight. `call` must be idempotent, because an attempt that timed out may still take effect.
    */
-  async ask<T>(
-    asker: Asker,
+  async retry<T>(
+    listener: StallListener,
     call: (timeoutMs: number) => Promise<T>,
-    patience: Patience = FOREVER,
+    limit: RetryLimit = FOREVER,
     timeoutMs: number = this.settings.callTimeoutMs,
   ): Promise<T | null> {
     for (let attempt = 1; ; attempt++) {
-      this.check();
-      const leftMs = this.#leftMs(patience);
-      if (leftMs <= 0 || patience.enough()) return null;
-      const patientMs = Math.max(timeoutMs, Math.min(CALL_MS_MAX, timeoutMs * 2 ** (attempt - 1)));
-      const limitMs = Math.min(patientMs, leftMs);
-      const answer = await this.#once(() => call(limitMs), patience.enough);
-      this.check();
-      if (answer === 'enough') return null;
-      // A call that was cut short tells nothing of the shard: it may only be late for a pause of some milliseconds.
-      if (answer !== null || 2 * limitMs >= this.settings.callTimeoutMs) asker.stalled(answer === null);
-      if (answer !== null) return answer.value;
-      await this.sleep(Math.max(0, Math.min(this.backOffMs(attempt), this.#leftMs(patience))));
+      this.throwIfEnded();
+      const remainingMs = this.#remainingMs(limit);
+      if (remainingMs <= 0 || limit.cancelled()) return null;
+      const grownMs = Math.max(timeoutMs, Math.min(CALL_TIMEOUT_MAX_MS, timeoutMs * 2 ** (attempt - 1)));
+      const limitMs = Math.min(grownMs, remainingMs);
+      const response = await this.#attempt(() => call(limitMs), limit.cancelled);
+      this.throwIfEnded();
+      if (response === 'enough') return null;
+      // A very short timeout is no evidence that the shard is stalled.
+      if (response !== null || 2 * limitMs >= this.settings.callTimeoutMs) listener.setStalled(response === null);
+      if (response !== null) return response.value;
+      await this.sleep(Math.max(0, Math.min(this.backoffMs(attempt), this.#remainingMs(limit))));
     }
   }
 
-  /** null: no answer. */
-  async #once<T>(call: () => Promise<T>, enough: Patience['enough']): Promise<{ readonly value: T } | 'enough' | null> {
+  /** Returns null if the shard is unavailable. */
+  async #attempt<T>(
+    call: () => Promise<T>,
+    cancelled: RetryLimit['cancelled'],
+  ): Promise<{ readonly value: T } | 'enough' | null> {
     let unsubscribe = (): void => undefined;
     try {
-      const answer = call().then((value) => ({ value }));
-      if (enough === NEVER) return await answer;
+      const response = call().then((value) => ({ value }));
+      if (cancelled === NEVER) return await response;
       const stop = new Promise<'enough'>((resolve) => {
         unsubscribe = this.controller.onChange(() => {
-          if (enough()) resolve('enough');
+          if (cancelled()) resolve('enough');
         });
       });
-      return await Promise.race([answer, stop]);
+      return await Promise.race([response, stop]);
     } catch (error) {
       if (error instanceof ShardUnavailable) return null;
       throw error;
@@ -148,19 +149,19 @@ export class LeaderScope {
     }
   }
 
-  #leftMs(patience: Patience): number {
-    return patience.untilMs === null ? Number.POSITIVE_INFINITY : patience.untilMs - this.clock.monotonicMs();
+  #remainingMs(limit: RetryLimit): number {
+    return limit.deadlineMs === null ? Number.POSITIVE_INFINITY : limit.deadlineMs - this.clock.monotonicMs();
   }
 
-  /** The plan, if it still runs. */
-  planOf(id: PlanId): PlanState | null {
+  /** Returns the plan, or null if it has finished. */
+  runningPlan(id: PlanId): PlanState | null {
     const plan = this.controller.state().runningPlan();
     return plan === null || plan.id !== id || isFinished(plan) ? null : plan;
   }
 
-  /** True once the plan starts nothing more: it failed, was cancelled, or is over. */
-  windingUp(id: PlanId): boolean {
-    const plan = this.planOf(id);
+  /** True if the plan starts no more batches because it failed, was cancelled or has finished. */
+  isPlanEnding(id: PlanId): boolean {
+    const plan = this.runningPlan(id);
     return plan === null || plan.ending !== null;
   }
 }

@@ -17,10 +17,10 @@ import {
 import { nextRebuild } from '../../src/shardctrl/membership/rebuild.js';
 import { PlanDriver, type PlanDriverOptions } from '../../src/shardctrl/migration/plan-driver.js';
 import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
-import { nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
-import { planShares } from '../../src/shardctrl/planner/planner.js';
+import { nextRepair } from '../../src/shardctrl/planner/member-repair.js';
+import { planByCount } from '../../src/shardctrl/planner/planner.js';
 import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
-import { planSizes } from '../../src/shardctrl/planner/size-planner.js';
+import { planBySize } from '../../src/shardctrl/planner/size-planner.js';
 import { SimRandom } from '../support/random.js';
 import { MemoryController, nodeOf, receiptOf } from './memory-controller.js';
 
@@ -49,7 +49,7 @@ const dealtOut = (shards: number, slots: number): { id: number; slots: SlotRange
 it('a plan for shards of hundreds of ranges', () => {
   const plan = (slots: number): void => {
     const shards = dealtOut(32, slots);
-    const moves = planShares(
+    const moves = planByCount(
       shards,
       shards.slice(0, 24).map(({ id }) => ({ id, weight: 1 })),
     );
@@ -66,7 +66,7 @@ it('a plan for a hundred shards by bytes, where a few slots hold most of them', 
     return [[Math.floor((i * SLOT_COUNT) / 3), Math.floor(((i + 1) * SLOT_COUNT) / 3) - 1]];
   });
   let looks = 0;
-  const moves = planSizes(
+  const moves = planBySize(
     thirds.map((slots, i) => ({ id: i + 1, slots })),
     Array.from({ length: 100 }, (_, i) => ({ id: i + 1, weight: 1 })),
     (slot) => {
@@ -129,7 +129,7 @@ it('a zone that is down: whoever looks for what to do asks for the state of each
     healthy: (node) => !isLost(node),
     downForMs: (node) => (isLost(node) ? 90_000 : null),
   });
-  const looks = [() => lostReplicas(view), () => nextRebuild(view), () => nextMemberWish(view)];
+  const looks = [() => lostReplicas(view), () => nextRebuild(view), () => nextRepair(view)];
   for (const look of looks) {
     asked = 0;
     look();
@@ -149,8 +149,14 @@ it('a look for replicas that could be spread more evenly, where zones differ in 
   for (const shunned of [[], ['n1']]) {
     // Made anew for each look.
     const look = (): void => {
-      const view = { map, busy: new Set<number>(), healthy: () => true, calm: true, shunned: new Set(shunned) };
-      expect(nextMemberWish(view)).toBeNull();
+      const view = {
+        map,
+        busy: new Set<number>(),
+        healthy: () => true,
+        noPlanRunning: true,
+        shunned: new Set(shunned),
+      };
+      expect(nextRepair(view)).toBeNull();
     };
     const firstMs = cpuMs(look);
     const againMs = quickestMs(look);

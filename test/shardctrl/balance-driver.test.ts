@@ -1,7 +1,7 @@
 /** The watch over the balance, in simulated time, over a controller in memory and loads that the test sets. */
 import { afterEach, describe, expect, it } from 'vitest';
 import {
-  AUTO_PAUSE_MS,
+  AUTO_BALANCE_COOLDOWN_MS,
   BalanceDriver,
   type ControllerProposalOutcome,
   eachSlot,
@@ -175,12 +175,12 @@ describe('the watch over the balance', () => {
     const fromMs = world.clock.wallMs();
     carryOut(world.controller);
     world.load = HOT;
-    await world.run(AUTO_PAUSE_MS / 1_000 - 20);
+    await world.run(AUTO_BALANCE_COOLDOWN_MS / 1_000 - 20);
     expect(isSustained(world.driver.lastStatus!)).toBe(true);
     expect(world.plans).toBe(1);
     await world.run(40);
     expect(world.plans).toBe(2);
-    expect(world.controller.latest.created_ms - fromMs).toBeGreaterThanOrEqual(AUTO_PAUSE_MS);
+    expect(world.controller.latest.created_ms - fromMs).toBeGreaterThanOrEqual(AUTO_BALANCE_COOLDOWN_MS);
   });
 
   it.each<[string, (world: World) => void, (world: World) => void]>([

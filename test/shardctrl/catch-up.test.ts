@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { CatchUp } from '../../src/shardctrl/membership/catch-up.js';
+import { CatchUpTracker } from '../../src/shardctrl/membership/catch-up.js';
 
 const PATIENCE_MS = 10_000;
 
@@ -8,11 +8,11 @@ function watched(
   seconds: number,
   seen: (second: number) => { match?: number; behind?: number; frames?: number },
   termAt: (second: number) => number = () => 1,
-): CatchUp {
-  const catchUp = new CatchUp();
+): CatchUpTracker {
+  const catchUp = new CatchUpTracker();
   for (let second = 0; second <= seconds; second++) {
     const progress = { id: 9, match: 0, behind: 100, frames: 0, ...seen(second) };
-    catchUp.note(progress, termAt(second), second * 1_000);
+    catchUp.record(progress, termAt(second), second * 1_000);
   }
   return catchUp;
 }
@@ -50,10 +50,10 @@ describe('whether a newcomer gets anywhere', () => {
         (s) => Math.floor(s / 9),
       ).isStuck(PATIENCE_MS),
     ).toBe(false);
-    const catchUp = new CatchUp();
+    const catchUp = new CatchUpTracker();
     const seen = { id: 9, match: 0, behind: 100, frames: 0 };
-    catchUp.note(seen, 1, 0);
-    catchUp.note(seen, 1, 600_000);
+    catchUp.record(seen, 1, 0);
+    catchUp.record(seen, 1, 600_000);
     expect(catchUp.isStuck(PATIENCE_MS)).toBe(false);
   });
 });

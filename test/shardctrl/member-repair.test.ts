@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
-import { drainProblem, emptied, nextLeaderWish, nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
+import { checkDrain, drainedNodes, nextLeaderChange, nextRepair } from '../../src/shardctrl/planner/member-repair.js';
 import { mapOf } from './map-of.js';
 
 const wish = (map: ShardMap, more: { away?: string[]; busy?: number[]; calm?: boolean } = {}) =>
-  nextMemberWish({
+  nextRepair({
     map,
     busy: new Set(more.busy ?? []),
     healthy: (node) => !(more.away ?? []).includes(node),
-    calm: more.calm ?? true,
+    noPlanRunning: more.calm ?? true,
   });
 
 const THREE = ['n1', 'n2', 'n3'];
@@ -35,10 +35,10 @@ describe('which change of members is due by itself', () => {
       controller: { ...map.controller, members: mapOf(['n2', 'n3', 'n4'], []).controller.members },
     };
     expect(wish(then)).toMatchObject({ group: 1, add: ['n4'], remove: ['n1'] });
-    expect(emptied(then)).toEqual([]);
+    expect(drainedNodes(then)).toEqual([]);
     const last = { ...then, shards: then.shards.slice(1) };
     expect(wish(last)).toBeNull();
-    expect(emptied(last)).toEqual(['n1']);
+    expect(drainedNodes(last)).toEqual(['n1']);
   });
 
   it('no replica goes by itself to a node that the shard avoids, unless there is no other for one that is drained', () => {
@@ -143,17 +143,18 @@ describe('which change of members is due by itself', () => {
 
 describe('whether a node can be drained', () => {
   it('depends on how many would be left', () => {
-    expect(drainProblem(mapOf(FOUR, [THREE]), 'n1', 3)).toBeNull();
-    expect(drainProblem(mapOf(THREE, [['n1', 'n2']]), 'n1', 3)).toBeNull();
-    expect(drainProblem(mapOf(THREE, [['n1', 'n2']], { draining: ['n3'] }), 'n1', 3)).toBe(
+    expect(checkDrain(mapOf(FOUR, [THREE]), 'n1', 3)).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n1', 3)).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']], { draining: ['n3'] }), 'n1', 3)).toBe(
       's1 has 2 replicas, and only 1 node would be left: add 1 more node first, or take a replica off each',
     );
-    expect(drainProblem(mapOf(THREE, [['n1', 'n2']]), 'n3', 3)).toBeNull();
+    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n3', 3)).toBeNull();
   });
 });
 
 describe('who should lead', () => {
-  const leader = (map: ShardMap) => nextLeaderWish({ map, busy: new Set(), healthy: () => true, calm: true });
+  const leader = (map: ShardMap) =>
+    nextLeaderChange({ map, busy: new Set(), healthy: () => true, noPlanRunning: true });
 
   it('is spread over the nodes', () => {
     expect(leader(mapOf(THREE, [THREE, ['n2', 'n1', 'n3']]))).toBeNull();

@@ -5,7 +5,7 @@
 import { expect, it } from 'vitest';
 import type { ControllerCommand, ShardEntry } from '../../src/shardctrl/index.js';
 import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
-import { emptied, nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
+import { drainedNodes, nextRepair } from '../../src/shardctrl/planner/member-repair.js';
 import { SimRandom } from '../support/random.js';
 import { carryOut, MemoryController, nodeOf } from './memory-controller.js';
 
@@ -94,10 +94,10 @@ class Storm {
     const downForMs = (node: string): number | null => (healthy(node) ? null : 3_600_000);
     for (let changes = 0; changes < CHANGES_MAX; changes++) {
       const { map } = this.#controller;
-      for (const node of emptied(map)) this.#apply({ kind: 'remove_node', node });
+      for (const node of drainedNodes(map)) this.#apply({ kind: 'remove_node', node });
       const seen = { changes: machine.changes(), plan: null, settings: machine.settings(), healthy, downForMs };
       const view = rebuildView({ map: this.#controller.map, ...seen });
-      const wish = nextRebuild(view) ?? nextMemberWish(view);
+      const wish = nextRebuild(view) ?? nextRepair(view);
       if (wish === null) return;
       if (this.#apply({ kind: 'change_members', ...wish }).kind !== 'change_started')
         return this.#fail('what is due is refused');

@@ -47,7 +47,7 @@ describe('a plan by what slots hold', () => {
     }
     expect(controller.machine.plan('p1')).toMatchObject({ forgotten: true, by: 'bytes' });
     expect(controller.machine.slotStats('p1')).toBeNull();
-    expect([...controller.rows.byHex.keys()].some((key) => key.startsWith(RowKind.Figures.toString(16)))).toBe(false);
+    expect([...controller.rows.byHex.keys()].some((key) => key.startsWith(RowKind.SlotStats.toString(16)))).toBe(false);
     expect(controller.machine.slotStats('p999')).toBeNull();
   });
 

@@ -5,7 +5,7 @@ import {
   countSlots,
   fairShares,
   type Holding,
-  planShares,
+  planByCount,
   subtractSlots,
   unionSlots,
 } from '../../src/shardctrl/index.js';
@@ -15,7 +15,7 @@ const targets = (ids: readonly number[]) => ids.map((id) => ({ id, weight: 1 }))
 const start: Holding[] = [{ id: 1, slots: ALL_SLOTS }];
 
 function carried(holdings: readonly Holding[], wanted: readonly { id: number; weight: number }[]) {
-  const moves = planShares(holdings, wanted);
+  const moves = planByCount(holdings, wanted);
   const slots = new Map(holdings.map((holding) => [holding.id, holding.slots]));
   for (const { id } of wanted) if (!slots.has(id)) slots.set(id, []);
   for (const { from, to, slots: moved } of moves) {
@@ -71,8 +71,8 @@ describe('planShares', () => {
 
   it('is deterministic and moves nothing where all is even already', () => {
     const { after } = carried(start, targets([1, 2, 3]));
-    expect(planShares(after, targets([1, 2, 3]))).toEqual([]);
-    expect(planShares(after, targets([1, 2, 3, 4]))).toEqual(planShares([...after].reverse(), targets([4, 3, 2, 1])));
+    expect(planByCount(after, targets([1, 2, 3]))).toEqual([]);
+    expect(planByCount(after, targets([1, 2, 3, 4]))).toEqual(planByCount([...after].reverse(), targets([4, 3, 2, 1])));
   });
 
   it('keeps ranges in one piece: doubling makes no more ranges than shards', () => {
@@ -122,7 +122,7 @@ describe('planShares', () => {
       { id: 2, slots: [[5, 9]] },
     ];
     // Twelve: all that follows on the taker's, and the end of the rest.
-    expect(planShares(after, targets([1, 2]))).toEqual([
+    expect(planByCount(after, targets([1, 2]))).toEqual([
       {
         from: 1,
         to: 2,
@@ -136,7 +136,7 @@ describe('planShares', () => {
       { id: 1, slots: [[10, 19]] },
       { id: 2, slots: [[20, 24]] },
     ];
-    expect(planShares(before, targets([1, 2]))).toEqual([{ from: 1, to: 2, slots: [[18, 19]] }]);
+    expect(planByCount(before, targets([1, 2]))).toEqual([{ from: 1, to: 2, slots: [[18, 19]] }]);
     const between: Holding[] = [
       {
         id: 1,
@@ -147,11 +147,11 @@ describe('planShares', () => {
       },
       { id: 2, slots: [[10, 14]] },
     ];
-    expect(planShares(between, targets([1, 2]))).toEqual([{ from: 1, to: 2, slots: [[0, 9]] }]);
+    expect(planByCount(between, targets([1, 2]))).toEqual([{ from: 1, to: 2, slots: [[0, 9]] }]);
     /** What shard 1 gives to shard 2, which has a range already, so that they have their shares. */
     const given = (from: Holding['slots'], to: Holding['slots'], shares: readonly [number, number]) => {
       const wanted = shares.map((weight, i) => ({ id: i + 1, weight }));
-      return planShares(
+      return planByCount(
         [
           { id: 1, slots: from },
           { id: 2, slots: to },
@@ -184,7 +184,7 @@ describe('planShares', () => {
         { id: 1, weight: 9 },
         { id: 2, weight: 1 },
       ];
-      const moves = planShares([{ id: 1, slots }], wanted);
+      const moves = planByCount([{ id: 1, slots }], wanted);
       expect(moves.map(({ from, to }) => [from, to])).toEqual([[1, 2]]);
       return moves[0]!.slots;
     };
@@ -208,11 +208,11 @@ describe('planShares', () => {
       { id: 2, slots: [[5, 12]] },
       { id: 3, slots: [[13, 14]] },
     ];
-    expect(planShares(holdings, targets([1, 2, 3]))).toEqual([{ from: 2, to: 3, slots: [[10, 12]] }]);
+    expect(planByCount(holdings, targets([1, 2, 3]))).toEqual([{ from: 2, to: 3, slots: [[10, 12]] }]);
   });
 
   it('needs somewhere to move slots to', () => {
-    expect(() => planShares(start, [])).toThrow('a plan needs a shard to move slots to');
+    expect(() => planByCount(start, [])).toThrow('a plan needs a shard to move slots to');
   });
 
   it('rounds up the largest fractions, among equals the lowest ids, and never an ideal that is whole', () => {

@@ -6,7 +6,7 @@ import {
   eachSlot,
   type Holding,
   intersectSlots,
-  planSizes,
+  planBySize,
   type SlotMove,
   slotsOf,
   subtractSlots,
@@ -28,7 +28,7 @@ const sizeIn =
   (slot: number): number =>
     slots[slot]?.[1] ?? 0;
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
-const plan = (one: Case): SlotMove[] => planSizes(holdingsOf(one), one.targets, sizeIn(one));
+const plan = (one: Case): SlotMove[] => planBySize(holdingsOf(one), one.targets, sizeIn(one));
 
 /** What each party has beyond its share: before and after the moves. */
 function oversOf(one: Case, moves: readonly SlotMove[]) {
@@ -140,7 +140,7 @@ describe('planSizes', () => {
     fc.assert(
       fc.property(cases, (one) => {
         const moves = plan(one);
-        const reversed = planSizes([...holdingsOf(one)].reverse(), [...one.targets].reverse(), sizeIn(one));
+        const reversed = planBySize([...holdingsOf(one)].reverse(), [...one.targets].reverse(), sizeIn(one));
         expect(reversed).toEqual(moves);
         const pairs = moves.map(({ from, to }) => from * 100 + to);
         expect(pairs).toEqual([...new Set(pairs)].sort((a, b) => a - b));
@@ -233,6 +233,6 @@ describe('which slots go', () => {
   });
 
   it('needs somewhere to move slots to', () => {
-    expect(() => planSizes([{ id: 1, slots: [[0, 1]] }], [], () => 1)).toThrow('a plan needs a shard');
+    expect(() => planBySize([{ id: 1, slots: [[0, 1]] }], [], () => 1)).toThrow('a plan needs a shard');
   });
 });

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
 import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
-import { nextMemberWish } from '../../src/shardctrl/planner/member-repair.js';
+import { nextRepair } from '../../src/shardctrl/planner/member-repair.js';
 import { MemoryController, nodeOf } from './memory-controller.js';
 
 /** Carries out what is due by itself, until nothing is. */
@@ -17,7 +17,7 @@ function settle(c: MemoryController, down: readonly string[] = []): number {
       healthy,
       downForMs: (node) => (healthy(node) ? null : 3_600_000),
     });
-    const wish = nextRebuild(view) ?? nextMemberWish(view);
+    const wish = nextRebuild(view) ?? nextRepair(view);
     if (wish === null) return steps;
     const result = c.apply({ kind: 'change_members', ...wish });
     if (result.kind !== 'change_started') throw new Error(JSON.stringify(result));

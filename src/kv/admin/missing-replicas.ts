@@ -69,7 +69,7 @@ function inWords(outlook: RebuildStatus): Words {
         reason: `it is next to be rebuilt elsewhere, ${DRIVER_DEFAULTS.rebuildsMax} at a time`,
       };
     case 'waiting': {
-      const limit = formatDuration(outlook.rebuildAfter_ms);
+      const limit = formatDuration(outlook.rebuildAfterMs);
       return { state: 'waiting', reason: `it is rebuilt elsewhere once the node has been down for ${limit}` };
     }
     case 'draining':
@@ -86,7 +86,7 @@ function inWords(outlook: RebuildStatus): Words {
         reason: 'no node to take it: each healthy one has a replica, is being drained, or was excluded',
       };
     case 'no_majority': {
-      const { there, needed } = outlook;
+      const { healthy: there, needed } = outlook;
       const left = `${there} ${there === 1 ? 'is' : 'are'} there`;
       return { state: 'blocked', reason: `it cannot be rebuilt: to agree on it takes ${needed} members, and ${left}` };
     }

@@ -1,28 +1,21 @@
 /**
- * Asks the controller's leader, wherever it is, how the balance of shards stands: only it has been watching. It looks once more
- * when it is asked.
+ * Fetches the balance status from the controller leader, the only node that tracks how long an overload has lasted.
+ * Each request triggers a fresh measurement.
  */
 
 import * as z from 'zod';
-import type { Clock, ReplicaHost } from '../../raft/index.js';
-import {
-  type BalanceDriver,
-  type BalanceStatus,
-  CONTROLLER_GROUP,
-  ShardUnavailable,
-  SLOT_COUNT,
-} from '../../shardctrl/index.js';
-import type { LeaderResponse } from '../cluster/leader-call.js';
-import { defineLeaderMethod } from '../cluster/leader-call.js';
-import type { ShardClient } from '../replica/shard-client.js';
-import type { Rpc } from '../rpc/rpc.js';
+import { type Clock, type ReplicaHost } from '../../raft/index.js';
+import { type BalanceDriver, type BalanceStatus, CONTROLLER_GROUP, ShardUnavailable, SLOT_COUNT } from '../../shardctrl/index.js';
+import { type LeaderResponse, defineLeaderMethod } from '../cluster/leader-call.js';
+import { type ShardClient } from '../replica/shard-client.js';
+import { type Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
 
 const BARRIER_MS = 1_000;
-/** How long nodes have to say what they carry. */
+/** How long nodes have to report their load. */
 const MEASURE_MS = 1_000;
-/** One try; the leader may be another one by then. */
+/** Timeout of one attempt, after which the leader is looked up again. */
 const ATTEMPT_MS = 2_500;
 
 export interface BalanceServiceOptions {
@@ -30,7 +23,7 @@ export interface BalanceServiceOptions {
   readonly host: Pick<ReplicaHost, 'get'>;
   readonly rpc: Rpc;
   readonly caller: ShardClient;
-  /** This node's own; null: it does not lead the controller. */
+  /** The local driver, or null if this node is not the controller leader. */
   readonly driver: () => BalanceDriver | null;
 }
 
@@ -40,7 +33,7 @@ const slots = z.array(z.tuple([slot, slot]));
 const fraction = z.number().min(0);
 const resource = z.enum(['load', 'bytes']);
 const overload = z.object({ shard: count, resource, share: fraction, fairShare: fraction });
-const burden = z.object({
+const shardUsage = z.object({
   id: count,
   load: fraction,
   bytes: fraction,
@@ -53,7 +46,7 @@ const statusSchema: z.ZodType<BalanceStatus> = z.object({
   settings: z.object({ auto: z.boolean(), limit_percent: z.number(), hold_s: z.number() }),
   assessment: z
     .object({
-      shards: z.array(burden),
+      shards: z.array(shardUsage),
       worst: overload.nullable(),
       rest: overload.nullable(),
       moves: z.array(z.object({ from: count, to: count, slots })),
@@ -71,15 +64,15 @@ export class BalanceService {
 
   constructor(options: BalanceServiceOptions) {
     this.#options = options;
-    options.rpc.serve(balanceMethod, ({ measure_ms: measureMs }) => this.#here(measureMs));
+    options.rpc.serve(balanceMethod, ({ measure_ms: measureMs }) => this.#checkLocally(measureMs));
   }
 
-  /** As this node saw it last, if it leads the controller. */
+  /** The most recent local result, or null if this node is not the controller leader. */
   get lastStatus(): BalanceStatus | null {
     return this.#options.driver()?.lastStatus ?? null;
   }
 
-  /** null: no answer in time. */
+  /** Returns null on timeout. */
   async fetchStatus(timeoutMs: number): Promise<BalanceStatus | null> {
     const request = { measure_ms: Math.max(1, Math.min(MEASURE_MS, timeoutMs / 2)) };
     const { caller } = this.#options;
@@ -91,14 +84,14 @@ export class BalanceService {
     }
   }
 
-  /** After a barrier: what has just been set must be seen, and a leader that has been deposed must not speak. */
-  async #here(measureMs: number): Promise<LeaderResponse<BalanceStatus>> {
+  /** The read barrier makes recent settings visible and keeps a deposed leader from responding. */
+  async #checkLocally(measureMs: number): Promise<LeaderResponse<BalanceStatus>> {
     const { clock, host, driver } = this.#options;
     const replica = host.get(CONTROLLER_GROUP);
-    const own = driver();
-    if (own !== null && replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS))) {
-      const standing = await own.check(measureMs);
-      if (standing !== null) return { ok: true, value: standing };
+    const localDriver = driver();
+    if (localDriver !== null && replica?.isReadyLeader === true && (await readBarrier(replica, clock, BARRIER_MS))) {
+      const status = await localDriver.check(measureMs);
+      if (status !== null) return { ok: true, value: status };
     }
     return { ok: false, leader: replica?.leaderNode ?? null };
   }

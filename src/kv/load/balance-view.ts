@@ -1,4 +1,4 @@
-/** The balance of shards in words and in the JSON shapes of the API. */
+/** Converts a balance status to its API representation and a one-line description. */
 import {
   type Assessment,
   type BalanceStatus,
@@ -9,40 +9,39 @@ import {
 } from '../../shardctrl/index.js';
 import type { BalanceLine, BalanceState, BalanceView } from '../api/index.js';
 
-/** Two digits, where there are many shards: a part of 1.4 % is no fair one of 1 %. */
+/** Keeps two significant digits below 10 %: with many shards, 1.4 % and 1 % must not look equal. */
 const percent = (share: number): string =>
   `${share < 0.1 ? Number((share * 100).toPrecision(2)) : Math.round(share * 100)} %`;
 const plural = (count: number, one: string): string => `${count} ${one}${count === 1 ? '' : 's'}`;
 const names = (shards: readonly number[]): string => shards.map(shardName).join(', ');
 const RESOURCES: Readonly<Record<Resource, string>> = { load: 'the load', bytes: 'the bytes' };
 
-function stateOf(standing: BalanceStatus): BalanceState {
-  const { assessment } = standing;
+function stateOf(status: BalanceStatus): BalanceState {
+  const { assessment } = status;
   if (assessment === null) return 'unknown';
   if (assessment.worst === null) return 'balanced';
-  if (!isSustained(standing)) return 'watching';
+  if (!isSustained(status)) return 'watching';
   return assessment.moves.length === 0 ? 'stuck' : 'unbalanced';
 }
 
-/** One sentence for a person. */
-export function describeBalance(standing: BalanceStatus): string {
-  const { settings, assessment, silent } = standing;
-  if (assessment === null)
-    return `${names(silent)} did not say what ${silent.length === 1 ? 'it carries' : 'they carry'}`;
+/** Describes the worst overload and its remedy in one sentence. */
+export function describeBalance(status: BalanceStatus): string {
+  const { settings, assessment, silent } = status;
+  if (assessment === null) return `no load report from ${names(silent)}`;
   const { worst } = assessment;
-  if (worst === null) return `no shard carries ${settings.limit_percent} % more than its fair share`;
-  const carries = `${shardName(worst.shard)} carries ${percent(worst.share)} of ${RESOURCES[worst.resource]} (fair: ${percent(worst.fairShare)})`;
-  return `${carries}${sinceWhen(standing)}: ${remedy(assessment)}`;
+  if (worst === null) return `no shard is more than ${settings.limit_percent} % above its fair share`;
+  const overload = `${shardName(worst.shard)} carries ${percent(worst.share)} of ${RESOURCES[worst.resource]} (fair: ${percent(worst.fairShare)})`;
+  return `${overload}${describeDuration(status)}: ${describeRemedy(assessment)}`;
 }
 
-function sinceWhen(standing: BalanceStatus): string {
-  const { settings, overloaded_ms: overloadedMs } = standing;
-  if (isSustained(standing)) return '';
-  if (overloadedMs === null) return ' while slots are on the move';
-  return ` for ${Math.round(overloadedMs / 1_000)} s, which counts from ${settings.hold_s} s on`;
+function describeDuration(status: BalanceStatus): string {
+  const { settings, overloaded_ms: overloadedMs } = status;
+  if (isSustained(status)) return '';
+  if (overloadedMs === null) return ' while slots are migrating';
+  return ` for ${Math.round(overloadedMs / 1_000)} s (unbalanced after ${settings.hold_s} s)`;
 }
 
-function remedy({ moves, hot, rest }: Assessment): string {
+function describeRemedy({ moves, hot, rest }: Assessment): string {
   const moved = moves.reduce((sum, move) => sum + countSlots(move.slots), 0);
   const parts: string[] = [];
   if (moved > 0) {
@@ -53,20 +52,20 @@ function remedy({ moves, hot, rest }: Assessment): string {
   if (hottest !== undefined) {
     const { slot, share, resource } = hottest;
     parts.push(
-      `slot ${slot} alone is ${percent(share)} of ${RESOURCES[resource]}, against which no move helps: spread its keys over other hash tags`,
+      `slot ${slot} alone is ${percent(share)} of ${RESOURCES[resource]}, so moving it cannot help: spread its keys over other hash tags`,
     );
-  } else if (moved === 0) parts.push('no other shard has room for any of its slots');
+  } else if (moved === 0) parts.push('no other shard has capacity for any of its slots');
   return parts.join('; ');
 }
 
-export function balanceLine(standing: BalanceStatus): BalanceLine {
-  return { auto: standing.settings.auto, state: stateOf(standing), detail: describeBalance(standing) };
+export function balanceLine(status: BalanceStatus): BalanceLine {
+  return { auto: status.settings.auto, state: stateOf(status), detail: describeBalance(status) };
 }
 
-export function balanceView(standing: BalanceStatus, plan: BalanceView['plan']): BalanceView {
-  const { settings, assessment, silent, overloaded_ms: overloadedMs } = standing;
+export function balanceView(status: BalanceStatus, plan: BalanceView['plan']): BalanceView {
+  const { settings, assessment, silent, overloaded_ms: overloadedMs } = status;
   return {
-    ...balanceLine(standing),
+    ...balanceLine(status),
     limit_percent: settings.limit_percent,
     hold_s: settings.hold_s,
     overloaded_s: overloadedMs === null ? null : Math.round(overloadedMs / 1_000),
@@ -83,6 +82,6 @@ export function balanceView(standing: BalanceStatus, plan: BalanceView['plan']):
   };
 }
 
-/** More digits would say more than is known. */
+/** Rates are estimates, so two decimals are enough. */
 export const roundedRate = (rate: number): number => Math.round(rate * 100) / 100;
 export const roundedShare = (share: number): number => Math.round(share * 10_000) / 10_000;

@@ -1,13 +1,12 @@
-/** Which slots and keys are asked for most, out of what the cluster's nodes have told. */
-
+/** Builds the API report of the most requested slots and keys. */
 import { type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
-import type { HotView, SlotLoadView } from '../api/index.js';
+import { type HotView, type SlotLoadView } from '../api/index.js';
 import { encodedKey } from '../api/key-json.js';
 import { roundedRate, roundedShare } from './balance-view.js';
 import { HALF_LIFE_S } from './load-meter.js';
-import type { ClusterLoad } from './load-service.js';
+import { type ClusterLoad } from './load-service.js';
 
-/** At most `limit` slots, and as many keys. */
+/** Reports at most `limit` slots and `limit` keys. */
 export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotView {
   const { reads, writes } = load;
   const owners = ownersOf(map);
@@ -18,9 +17,9 @@ export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotV
     half_life_s: HALF_LIFE_S,
     shards: map.shards.map(({ id }) => {
       const name = shardName(id);
-      const own = (rates: Float64Array): number =>
+      const shardTotal = (rates: Float64Array): number =>
         rates.reduce((sum, rate, slot) => (owners[slot] === name ? sum + rate : sum), 0);
-      const [read, written] = [own(reads), own(writes)];
+      const [read, written] = [shardTotal(reads), shardTotal(writes)];
       return {
         id: name,
         reads_per_s: roundedRate(read),
@@ -43,7 +42,7 @@ export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotV
         ...encodedKey(key),
         slot,
         shard: nameOf(slot),
-        // Slots are counted exactly, keys are not.
+        // Key rates are sampled, so cap them at the slot's exact rate.
         requests_per_s: roundedRate(Math.min(rate, reads[slot]! + writes[slot]!)),
         error_per_s: roundedRate(error),
       };
@@ -53,7 +52,7 @@ export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotV
   };
 }
 
-/** Names of shards by slot. */
+/** Shard names, indexed by slot. */
 function ownersOf(map: ShardMap): readonly (string | undefined)[] {
   const owners: (string | undefined)[] = [];
   for (const { id, slots } of map.shards) {
@@ -62,12 +61,12 @@ function ownersOf(map: ShardMap): readonly (string | undefined)[] {
   return owners;
 }
 
-/** Slots that have any load, the hottest first. */
+/** Slots with any load, hottest first. */
 function hottest({ reads, writes }: ClusterLoad, limit: number): number[] {
-  const of = (slot: number): number => reads[slot]! + writes[slot]!;
+  const rateOf = (slot: number): number => reads[slot]! + writes[slot]!;
   const slots: number[] = [];
   reads.forEach((_, slot) => {
-    if (of(slot) > 0) slots.push(slot);
+    if (rateOf(slot) > 0) slots.push(slot);
   });
-  return slots.sort((a, b) => of(b) - of(a) || a - b).slice(0, limit);
+  return slots.sort((a, b) => rateOf(b) - rateOf(a) || a - b).slice(0, limit);
 }

@@ -1,10 +1,10 @@
 /**
- * What a node tells of its load, as msgpack around two tables of numbers, little-endian:
+ * Wire format of a node's load report: MessagePack around two little-endian tables.
  *
- *   rates := (slot:u16 reads:f32 writes:f32)*      requests a second, ascending by slot
+ *   rates := (slot:u16 reads:f32 writes:f32)*      requests per second, ascending by slot
  *   sizes := (slot:u16 bytes:f64)*                 ascending by slot
  *
- * Tables, since there may be 16,384 rows: checking as many objects one by one would be felt by what else the node does.
+ * The tables are packed because validating up to 16,384 objects would block the event loop.
  */
 import * as z from 'zod';
 import { SLOT_COUNT } from '../../shardctrl/index.js';
@@ -12,7 +12,7 @@ import type { SlotRate } from './load-meter.js';
 
 const RATE_BYTES = 10;
 const SIZE_BYTES = 10;
-/** Of the keys that one node tells of. */
+/** Maximum number of keys in one report. */
 const KEYS_MAX = 1_000;
 
 export interface SlotSize {
@@ -32,7 +32,7 @@ export function encodeRates(rates: readonly SlotRate[]): Buffer {
 
 const viewOf = (table: Uint8Array): DataView => new DataView(table.buffer, table.byteOffset, table.byteLength);
 
-/** No generator of objects: there may be 16,384 rows, and all else that the node does waits meanwhile. */
+/** Takes a callback to avoid allocating an object per row. */
 export function eachRate(table: Uint8Array, visit: (slot: number, reads: number, writes: number) => void): void {
   const view = viewOf(table);
   for (let at = 0; at + RATE_BYTES <= table.length; at += RATE_BYTES) {
@@ -56,32 +56,32 @@ export function eachSize(table: Uint8Array, visit: (slot: number, bytes: number)
   }
 }
 
-const amount = (value: number): boolean => Number.isFinite(value) && value >= 0;
+const isAmount = (value: number): boolean => Number.isFinite(value) && value >= 0;
 
-function soundRates(table: Uint8Array): boolean {
-  let sound = table.length % RATE_BYTES === 0;
+function isValidRateTable(table: Uint8Array): boolean {
+  let valid = table.length % RATE_BYTES === 0;
   eachRate(table, (slot, reads, writes) => {
-    sound &&= slot < SLOT_COUNT && amount(reads) && amount(writes);
+    valid &&= slot < SLOT_COUNT && isAmount(reads) && isAmount(writes);
   });
-  return sound;
+  return valid;
 }
 
-function soundSizes(table: Uint8Array): boolean {
-  let sound = table.length % SIZE_BYTES === 0;
+function isValidSizeTable(table: Uint8Array): boolean {
+  let valid = table.length % SIZE_BYTES === 0;
   eachSize(table, (slot, stored) => {
-    sound &&= slot < SLOT_COUNT && amount(stored);
+    valid &&= slot < SLOT_COUNT && isAmount(stored);
   });
-  return sound;
+  return valid;
 }
 
 export const loadRequestSchema = z.object({
-  /** Bytes of the shards that it leads are wanted as well. */
+  /** Also report slot sizes for the shards the node leads. */
   sizes: z.boolean(),
 });
 
 export interface LoadResponse {
   readonly rates: Uint8Array;
-  /** The shards that it leads. */
+  /** The shards the node leads. */
   readonly leads: readonly { readonly shard: number; readonly term: number; readonly sizes: Uint8Array }[];
   readonly keys: readonly {
     readonly key: Uint8Array;
@@ -96,9 +96,9 @@ const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 const rate = z.number().min(0);
 
 export const loadResponseSchema: z.ZodType<LoadResponse> = z.object({
-  rates: bytes.refine(soundRates, 'no table of rates'),
+  rates: bytes.refine(isValidRateTable, 'invalid rate table'),
   leads: z.array(
-    z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(soundSizes, 'no table of sizes') }),
+    z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(isValidSizeTable, 'invalid size table') }),
   ),
   keys: z.array(z.object({ key: bytes, rate, excess: rate, deviation: rate })).max(KEYS_MAX),
   floor: rate,

@@ -1,53 +1,52 @@
 /**
- * What this node's replicas have been asked for lately: requests a second by slot, reads and writes apart, and the keys that
- * are asked for most. It counts what replicas here carry out, as leader or as follower (any replica serves reads), and
- * never what is only passed on: so what all nodes say adds up to what the cluster does, whoever leads, and a slot that
- * moves takes its load along. It is in memory only: a process that ends takes its part with it.
+ * Measures this node's recent read and write rates per slot, and its most requested keys. In memory only.
  *
- * Counting is on the path of every request, so it is one addition to one array, without a clock and without garbage. The
- * decay is forward (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", ICDE 2009): what has been counted does not shrink as
- * time passes, but each new request counts for more, twice as much after each half-life; whoever reads divides by what one
- * counts for at that moment. The weight is computed once a second; once an hour everything is scaled back to it.
+ * Only requests executed by a local replica count, never forwarded ones, so the reports of all nodes add up to the
+ * cluster's load.
  *
- * Keys go into a sketch (`space-saving.ts`), one request in sixteen, at chance: a key has to be copied for it.
+ * Counting is on the hot path, so it is one array addition with no clock read or allocation. It uses forward decay
+ * (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", ICDE 2009): the weight of a new request doubles every
+ * half-life, and readers divide by the current weight. The weight is updated every second and reset every hour.
+ *
+ * Counting a key requires copying it, so keys are sampled into a sketch (`space-saving.ts`).
  */
 
-import type { Clock, Random, Timer } from '../../raft/index.js';
+import { type Clock, type Random, type Timer } from '../../raft/index.js';
 import { SLOT_COUNT } from '../../shardctrl/index.js';
-import type { RequestCounter } from '../replica/local-executor.js';
+import { type RequestCounter } from '../replica/local-executor.js';
 import { SpaceSaving } from './space-saving.js';
 
 export const HALF_LIFE_S = 60;
-/** With keys of 1 KiB each the sketch takes some 300 KiB; the arrays of slots take 256 KiB. */
-const KEYS_COUNTED = 256;
-/** One request in so many has its key counted, for so many. */
-const SAMPLE = 16;
-const BEAT_MS = 1_000;
-/** Weights grow to 2^60 in between, far from where doubles end. */
+/** With 1 KiB keys the sketch takes about 300 KiB. */
+const SKETCH_CAPACITY = 256;
+/** On average one request in this many has its key sampled. */
+const SAMPLE_INTERVAL = 16;
+const TICK_MS = 1_000;
+/** The weight grows to 2^60 between rescales, well within the range of a double. */
 const RESCALE_S = 60 * HALF_LIFE_S;
-/** Slower than one request in a quarter of an hour is no load. */
+/** Rates below about one request per 15 minutes are not reported. */
 const RATE_MIN = 0.001;
 
 export interface SlotRate {
   readonly slot: number;
-  /** A second. */
+  /** Requests per second. */
   readonly reads: number;
   readonly writes: number;
 }
 
-/** In requests a second. */
+/** All numbers are in requests per second. */
 export interface KeyRate {
   readonly key: Buffer;
   readonly rate: number;
-  /** What the sketch may have counted too much. */
+  /** Upper bound on the sketch's overestimate. */
   readonly excess: number;
-  /** Standard deviation of what sampling makes of it. */
+  /** Standard deviation due to sampling. */
   readonly deviation: number;
 }
 
 export interface HeavyKeys {
   readonly keys: readonly KeyRate[];
-  /** No key that is not among them has more, in requests a second. */
+  /** Upper bound on the rate of any unlisted key, in requests per second. */
   readonly floor: number;
 }
 
@@ -56,21 +55,20 @@ export class LoadMeter implements RequestCounter {
   readonly #random: Random;
   readonly #reads = new Float64Array(SLOT_COUNT);
   readonly #writes = new Float64Array(SLOT_COUNT);
-  readonly #keys = new SpaceSaving(KEYS_COUNTED);
-  readonly #begunMs: number;
-  /** When a request counted for one. */
+  readonly #keys = new SpaceSaving(SKETCH_CAPACITY);
+  readonly #startedMs: number;
+  /** The time at which a request had weight 1. */
   #landmarkMs: number;
   #weight = 1;
-  /** Requests until the next key is counted. */
-  #left = 1;
+  #untilNextSample = 1;
   #timer: Timer;
 
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
     this.#random = random;
-    this.#begunMs = clock.monotonicMs();
-    this.#landmarkMs = this.#begunMs;
-    this.#timer = clock.after(BEAT_MS, () => this.#beat());
+    this.#startedMs = clock.monotonicMs();
+    this.#landmarkMs = this.#startedMs;
+    this.#timer = clock.after(TICK_MS, () => this.#tick());
   }
 
   countRead(slot: number): boolean {
@@ -83,20 +81,20 @@ export class LoadMeter implements RequestCounter {
     return this.#isSampled();
   }
 
-  /** Steps of random length: clients that go round in a circle would else always show the same key. */
+  /** The interval is random because a fixed one would always pick the same key of a cyclic workload. */
   #isSampled(): boolean {
-    if (--this.#left > 0) return false;
-    this.#left = 1 + Math.floor(this.#random.next() * (2 * SAMPLE - 1));
+    if (--this.#untilNextSample > 0) return false;
+    this.#untilNextSample = 1 + Math.floor(this.#random.next() * (2 * SAMPLE_INTERVAL - 1));
     return true;
   }
 
   sampleKey(key: Uint8Array): void {
     const bytes = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
-    this.#keys.add(bytes.toString('latin1'), SAMPLE * this.#weight);
+    this.#keys.add(bytes.toString('latin1'), SAMPLE_INTERVAL * this.#weight);
   }
 
-  #beat(): void {
-    this.#timer = this.#clock.after(BEAT_MS, () => this.#beat());
+  #tick(): void {
+    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
     this.#weight = this.#weightNow();
     if (this.#weight > 2 ** (RESCALE_S / HALF_LIFE_S)) this.#rescale();
   }
@@ -116,23 +114,21 @@ export class LoadMeter implements RequestCounter {
     this.#weight = 1;
   }
 
-  // ------------------------------------------------------------------------------------------------------------ readings
-
   /**
-   * Seconds of a steady load that the counts are worth; of their squares with half the half-life. A meter that has just
-   * begun is worth no more than it has seen, so that it does not show too little for minutes.
+   * The effective length of the averaging window. It is shorter for a new meter, which would otherwise under-report for
+   * minutes.
    */
   #windowSeconds(halfLifeSeconds: number): number {
-    const ageSeconds = Math.max(BEAT_MS, this.#clock.monotonicMs() - this.#begunMs) / 1_000;
+    const ageSeconds = Math.max(TICK_MS, this.#clock.monotonicMs() - this.#startedMs) / 1_000;
     return (halfLifeSeconds / Math.LN2) * (1 - 2 ** (-ageSeconds / halfLifeSeconds));
   }
 
-  /** What a count has to be multiplied with to be requests a second. */
+  /** The factor that converts a count to requests per second. */
   #scale(): number {
     return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
   }
 
-  /** Slots that have any load, ascending. */
+  /** Rates of the slots with any load, ascending by slot. */
   slots(): readonly SlotRate[] {
     const scale = this.#scale();
     const rates: SlotRate[] = [];
@@ -144,7 +140,7 @@ export class LoadMeter implements RequestCounter {
     return rates;
   }
 
-  /** Of all the slots together, inclusive ranges. */
+  /** Total requests per second over the given slots. */
   sum(ranges: readonly (readonly [first: number, last: number])[]): {
     readonly reads: number;
     readonly writes: number;
@@ -161,7 +157,7 @@ export class LoadMeter implements RequestCounter {
     return { reads: reads * scale, writes: writes * scale };
   }
 
-  /** Those asked for most, in no order. */
+  /** The most requested keys, unordered. */
   keys(): HeavyKeys {
     const scale = this.#scale();
     const keys = this.#keys.entries().map(({ key, count, error }): KeyRate => {
@@ -172,7 +168,9 @@ export class LoadMeter implements RequestCounter {
   }
 
   #deviation(rate: number): number {
-    return Math.sqrt((SAMPLE - 1) * rate * this.#windowSeconds(HALF_LIFE_S / 2)) / this.#windowSeconds(HALF_LIFE_S);
+    return (
+      Math.sqrt((SAMPLE_INTERVAL - 1) * rate * this.#windowSeconds(HALF_LIFE_S / 2)) / this.#windowSeconds(HALF_LIFE_S)
+    );
   }
 
   close(): void {

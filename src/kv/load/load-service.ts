@@ -1,29 +1,15 @@
 /**
- * The load of the whole cluster, put together from what each node says of what its own replicas have carried out. Nodes that do
- * not answer are left out, and the shards that nobody said it leads are named: nobody should conclude anything from them.
+ * Serves this node's load report and merges the reports of all nodes. The result lists the nodes and shards that did
+ * not report, so that missing data is not mistaken for zero load.
  */
 
-import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
-import {
-  CONTROLLER_GROUP,
-  type LoadMeasurement,
-  type LoadPort,
-  type ShardMap,
-  SLOT_COUNT,
-} from '../../shardctrl/index.js';
+import { type GroupId, type NodeId, type ReplicaHost } from '../../raft/index.js';
+import { CONTROLLER_GROUP, type LoadMeasurement, type LoadPort, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
-import type { Rpc } from '../rpc/rpc.js';
+import { type Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import {
-  eachRate,
-  eachSize,
-  encodeRates,
-  encodeSizes,
-  type LoadResponse,
-  loadRequestSchema,
-  loadResponseSchema,
-} from './load-codec.js';
-import type { LoadMeter } from './load-meter.js';
+import { eachRate, eachSize, encodeRates, encodeSizes, type LoadResponse, loadRequestSchema, loadResponseSchema } from './load-codec.js';
+import { type LoadMeter } from './load-meter.js';
 
 const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
 
@@ -32,29 +18,29 @@ export interface LoadServiceOptions {
   readonly host: Pick<ReplicaHost, 'groups' | 'get'>;
   readonly rpc: Rpc;
   readonly meter: LoadMeter;
-  /** The node has been silent for so long that nobody should wait for it. */
+  /** Nodes that are down are not queried. */
   readonly down: (node: NodeId) => boolean;
 }
 
-/** In requests a second. */
+/** All numbers are in requests per second. */
 export interface KeyLoad {
   readonly key: Buffer;
   readonly rate: number;
-  /** Most likely (two standard deviations) it is within so much of the truth. */
+  /** Error bound: the sketch's error plus two standard deviations of sampling. */
   readonly error: number;
 }
 
-/** Arrays by slot. */
+/** The typed arrays are indexed by slot. */
 export interface ClusterLoad {
-  /** Requests a second. */
+  /** Requests per second. */
   readonly reads: Float64Array;
   readonly writes: Float64Array;
-  /** Stored; all 0 where they were not asked for. */
+  /** Bytes stored; all 0 unless sizes were requested. */
   readonly bytes: Float64Array;
-  /** The keys asked for most, the first one most. */
+  /** The most requested keys, hottest first. */
   readonly keys: readonly KeyLoad[];
   readonly silentNodes: readonly NodeId[];
-  /** Shards of which nobody has said that it leads them. */
+  /** Shards whose leader did not report. */
   readonly silentShards: readonly GroupId[];
 }
 
@@ -64,16 +50,16 @@ export class LoadService implements LoadPort {
   constructor(options: LoadServiceOptions) {
     this.#options = options;
     const { rpc } = options;
-    rpc.serve(loadMethod, ({ sizes }) => this.#own(sizes));
+    rpc.serve(loadMethod, ({ sizes }) => this.#localReport(sizes));
   }
 
-  #own(sizes: boolean): LoadResponse {
+  #localReport(sizes: boolean): LoadResponse {
     const { meter } = this.#options;
     const { keys, floor } = meter.keys();
-    return { rates: encodeRates(meter.slots()), leads: this.#led(sizes), keys, floor };
+    return { rates: encodeRates(meter.slots()), leads: this.#ledShards(sizes), keys, floor };
   }
 
-  #led(sizes: boolean): LoadResponse['leads'] {
+  #ledShards(sizes: boolean): LoadResponse['leads'] {
     const { host } = this.#options;
     return host.groups().flatMap((shard) => {
       const replica = host.get(shard);
@@ -89,58 +75,58 @@ export class LoadService implements LoadPort {
     return { load: reads.map((rate, slot) => rate + writes[slot]!), bytes, silent: silentShards };
   }
 
-  /** Waits for nobody longer than `timeout_ms`. */
-  async gather(map: ShardMap, wanted: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
+  /** Queries all nodes in parallel, waiting at most `timeoutMs`. */
+  async gather(map: ShardMap, include: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
     const { self, rpc, down } = this.#options;
-    const answers = new Map<NodeId, LoadResponse>();
-    const ask = async (node: NodeId): Promise<void> => {
-      if (node === self) answers.set(node, this.#own(wanted.sizes));
+    const reports = new Map<NodeId, LoadResponse>();
+    const query = async (node: NodeId): Promise<void> => {
+      if (node === self) reports.set(node, this.#localReport(include.sizes));
       else if (!down(node)) {
-        const called = await rpc.request(node, loadMethod, { sizes: wanted.sizes }, timeoutMs);
-        if (called.kind === 'reply') answers.set(node, called.value);
+        const called = await rpc.request(node, loadMethod, { sizes: include.sizes }, timeoutMs);
+        if (called.kind === 'reply') reports.set(node, called.value);
       }
     };
-    await Promise.all(map.nodes.map(({ id }) => ask(id)));
-    const silentNodes = map.nodes.map(({ id }) => id).filter((id) => !answers.has(id));
-    return merged(map, [...answers.values()], silentNodes);
+    await Promise.all(map.nodes.map(({ id }) => query(id)));
+    const silentNodes = map.nodes.map(({ id }) => id).filter((id) => !reports.has(id));
+    return mergeReports(map, [...reports.values()], silentNodes);
   }
 }
 
-function merged(map: ShardMap, answers: readonly LoadResponse[], silentNodes: readonly NodeId[]): ClusterLoad {
+function mergeReports(map: ShardMap, reports: readonly LoadResponse[], silentNodes: readonly NodeId[]): ClusterLoad {
   const reads = new Float64Array(SLOT_COUNT);
   const writes = new Float64Array(SLOT_COUNT);
-  for (const { rates } of answers) {
+  for (const { rates } of reports) {
     eachRate(rates, (slot, read, written) => {
       reads[slot]! += read;
       writes[slot]! += written;
     });
   }
   const bytes = new Float64Array(SLOT_COUNT);
-  const leaders = leadersOf(answers);
+  const leaders = leadersOf(reports);
   for (const { sizes } of leaders.values()) {
     eachSize(sizes, (slot, stored) => {
       bytes[slot] = stored;
     });
   }
   const silentShards = map.shards.map(({ id }) => id).filter((id) => !leaders.has(id));
-  return { reads, writes, bytes, keys: mergedKeys(answers), silentNodes, silentShards };
+  return { reads, writes, bytes, keys: mergeKeys(reports), silentNodes, silentShards };
 }
 
-/** Of two that say so of one shard, the one of the later term is right. */
-function leadersOf(answers: readonly LoadResponse[]): ReadonlyMap<GroupId, LoadResponse['leads'][number]> {
+/** If two nodes claim to lead a shard, the higher term wins. */
+function leadersOf(reports: readonly LoadResponse[]): ReadonlyMap<GroupId, LoadResponse['leads'][number]> {
   const leaders = new Map<GroupId, LoadResponse['leads'][number]>();
-  for (const leading of answers.flatMap(({ leads }) => leads)) {
+  for (const leading of reports.flatMap(({ leads }) => leads)) {
     const known = leaders.get(leading.shard);
     if (known === undefined || known.term < leading.term) leaders.set(leading.shard, leading);
   }
   return leaders;
 }
 
-/** A key that one node tells of may have been asked for at another as often as the least that is told of there. */
-function mergedKeys(answers: readonly LoadResponse[]): KeyLoad[] {
+/** A key missing from a node's report may have up to that node's `floor` there, which adds to its error. */
+function mergeKeys(reports: readonly LoadResponse[]): KeyLoad[] {
   const sums = new Map<string, { rate: number; excess: number; variance: number }>();
-  const floors = answers.reduce((sum, { floor }) => sum + floor, 0);
-  for (const { keys, floor } of answers) {
+  const floors = reports.reduce((sum, { floor }) => sum + floor, 0);
+  for (const { keys, floor } of reports) {
     for (const { key, rate, excess, deviation } of keys) {
       const name = Buffer.from(key).toString('latin1');
       const sum = sums.get(name) ?? { rate: 0, excess: floors, variance: 0 };

@@ -1,21 +1,20 @@
 /**
- * The keys that weigh most in a stream, in bounded memory: Space-Saving (Metwally, Agrawal and El Abbadi, "Efficient computation
- * of frequent and top-k elements in data streams", ICDT 2005), with weights.
+ * Finds the heaviest keys of a stream in bounded memory: weighted Space-Saving (Metwally, Agrawal and El Abbadi,
+ * "Efficient computation of frequent and top-k elements in data streams", ICDT 2005).
  *
- * There are so many counters and no more. A key that has none takes over the least of them, with what stands in it: that much
- * its count may be too high from then on (`error`), and never too low. So every key that weighs more than all weight
- * divided by the number of counters has one. Counters stand in a heap, the least first, each knowing its place.
+ * A fixed number of counters is kept in a min-heap. An untracked key takes over the smallest counter, and the count it
+ * inherits becomes its `error`. Every key heavier than total weight / capacity is guaranteed to be tracked.
  */
 interface Counter {
   key: string;
   count: number;
   error: number;
-  place: number;
+  index: number;
 }
 
-export interface Heavy {
+export interface KeyCount {
   readonly key: string;
-  /** At least what the key weighs, at most that and `error`. */
+  /** Between the key's true weight and that weight plus `error`. */
   readonly count: number;
   readonly error: number;
 }
@@ -29,34 +28,34 @@ export class SpaceSaving {
     this.#capacity = capacity;
   }
 
-  /** `weight` above 0. */
+  /** `weight` must be positive. */
   add(key: string, weight: number): void {
     const known = this.#counters.get(key);
     if (known !== undefined) {
       known.count += weight;
-      this.#sink(known);
+      this.#siftDown(known);
     } else if (this.#heap.length < this.#capacity) {
-      const counter: Counter = { key, count: weight, error: 0, place: this.#heap.length };
+      const counter: Counter = { key, count: weight, error: 0, index: this.#heap.length };
       this.#heap.push(counter);
       this.#counters.set(key, counter);
-      this.#rise(counter);
+      this.#siftUp(counter);
     } else {
-      const least = this.#heap[0]!;
-      this.#counters.delete(least.key);
-      least.key = key;
-      least.error = least.count;
-      least.count += weight;
-      this.#counters.set(key, least);
-      this.#sink(least);
+      const smallest = this.#heap[0]!;
+      this.#counters.delete(smallest.key);
+      smallest.key = key;
+      smallest.error = smallest.count;
+      smallest.count += weight;
+      this.#counters.set(key, smallest);
+      this.#siftDown(smallest);
     }
   }
 
-  /** No key without a counter weighs more. */
+  /** Upper bound on the weight of any untracked key. */
   get floor(): number {
     return this.#heap.length < this.#capacity ? 0 : this.#heap[0]!.count;
   }
 
-  /** Multiplies all there is; `factor` above 0. */
+  /** Multiplies all counts by a positive `factor`. */
   scale(factor: number): void {
     for (const counter of this.#heap) {
       counter.count *= factor;
@@ -64,38 +63,38 @@ export class SpaceSaving {
     }
   }
 
-  /** In no order. */
-  entries(): readonly Heavy[] {
+  /** The tracked keys, unordered. */
+  entries(): readonly KeyCount[] {
     return this.#heap.map(({ key, count, error }) => ({ key, count, error }));
   }
 
-  #put(counter: Counter, place: number): void {
-    this.#heap[place] = counter;
-    counter.place = place;
+  #put(counter: Counter, index: number): void {
+    this.#heap[index] = counter;
+    counter.index = index;
   }
 
-  #rise(counter: Counter): void {
-    let { place } = counter;
-    while (place > 0) {
-      const above = this.#heap[(place - 1) >> 1]!;
-      if (above.count <= counter.count) break;
-      this.#put(above, place);
-      place = (place - 1) >> 1;
+  #siftUp(counter: Counter): void {
+    let { index } = counter;
+    while (index > 0) {
+      const parent = this.#heap[(index - 1) >> 1]!;
+      if (parent.count <= counter.count) break;
+      this.#put(parent, index);
+      index = (index - 1) >> 1;
     }
-    this.#put(counter, place);
+    this.#put(counter, index);
   }
 
-  #sink(counter: Counter): void {
-    let { place } = counter;
+  #siftDown(counter: Counter): void {
+    let { index } = counter;
     for (;;) {
-      const left = this.#heap[2 * place + 1];
-      const right = this.#heap[2 * place + 2];
-      const least = right !== undefined && right.count < left!.count ? right : left;
-      if (least === undefined || least.count >= counter.count) break;
-      const below = least.place;
-      this.#put(least, place);
-      place = below;
+      const left = this.#heap[2 * index + 1];
+      const right = this.#heap[2 * index + 2];
+      const smallest = right !== undefined && right.count < left!.count ? right : left;
+      if (smallest === undefined || smallest.count >= counter.count) break;
+      const childIndex = smallest.index;
+      this.#put(smallest, index);
+      index = childIndex;
     }
-    this.#put(counter, place);
+    this.#put(counter, index);
   }
 }

@@ -1,13 +1,12 @@
 /**
- * Watches the balance of shards on the controller's leader: measures every few seconds, remembers since when some shard has been
- * overloaded, and, where the settings say `auto`, has the moves carried out. What it remembers is gone with its office: the
- * next one waits once more for as long as the settings say.
+ * Measures shard load periodically on the controller leader and, if `auto` is set, proposes a balance plan once an
+ * overload has lasted for `hold_s`. That duration is kept in memory, so it restarts with each new leader.
  *
- * It acts only where all is calm, since moves cost something and nothing is lost by waiting: no plan runs, no members
- * change, every node is healthy, every shard has said what it carries, and those that are to give or take slots can write it down.
+ * Balancing is never urgent, so it waits until no plan or membership change is running, every node is healthy, every
+ * shard has reported its load, and the shards involved can commit.
  */
 import type { Clock, GroupId, NodeId, Timer } from '../../raft/index.js';
-import { AUTO_PAUSE_MS, type BalanceSettings } from '../model/balance-settings.js';
+import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/balance-settings.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
@@ -18,24 +17,23 @@ import type { ControllerCommand } from '../state/commands.js';
 import type { ControllerProposalOutcome, DriverEvents } from '../state/driver-ports.js';
 import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage, type WeightedShard } from './balance.js';
 
-/** What all slots carry, as far as it is known. */
 export interface LoadMeasurement extends SlotUsage {
-  /** Shards that have not said what they carry. */
+  /** Shards that did not report. */
   readonly silent: readonly GroupId[];
 }
 
 export interface LoadPort {
-  /** Never rejects: who does not answer within `timeout_ms` is silent. */
+  /** Never rejects: shards that do not report within `timeoutMs` are listed as silent. */
   measure(map: ShardMap, timeoutMs: number): Promise<LoadMeasurement>;
 }
 
-/** The local replica's state; `ControllerStateMachine` is one. */
+/** The part of the controller state that balancing reads. */
 export interface BalanceControllerView {
   map(): ShardMap | null;
   runningPlan(): PlanState | null;
   changes(): readonly MemberChange[];
   settings(): ClusterSettings;
-  /** When shards were last balanced, milliseconds since 1970; null: never. */
+  /** Unix time of the last balance plan, or null if there was none. */
   lastBalanceMs(): number | null;
 }
 
@@ -43,52 +41,52 @@ export interface BalanceDriverOptions {
   readonly clock: Clock;
   readonly loads: LoadPort;
   readonly shards: Pick<ShardPort, 'probeCommit' | 'probeWritable'>;
-  /** Of this node, which leads the controller and has applied an entry of its own term. */
+  /** The state of the local controller replica. */
   readonly state: () => BalanceControllerView;
   readonly propose: (command: ControllerCommand) => Promise<ControllerProposalOutcome>;
   readonly event: DriverEvents;
   readonly healthy: (node: NodeId) => boolean;
-  /** Makes sure that this node still leads the controller. */
+  /** Confirms with a quorum that this node is still the controller leader. */
   readonly confirm: () => Promise<boolean>;
-  /** In words, for the plan that comes of it. */
-  readonly explain: (standing: BalanceStatus) => string;
-  /** The cluster's time, which plans are stamped with: this node's own may be hours off. */
+  /** Produces the `cause` text of an automatic plan. */
+  readonly explain: (status: BalanceStatus) => string;
+  /** Cluster time, as used in plan timestamps. The local wall clock may be far off. */
   readonly nowMs: () => number;
 }
 
-/** How things stood when somebody looked last. */
+/** The result of a balance check. Sent between nodes as is. */
 export interface BalanceStatus {
   readonly settings: BalanceSettings;
-  /** null: some shards have not said what they carry. */
+  /** Null if some shards did not report; see `silent`. */
   readonly assessment: Assessment | null;
   readonly silent: readonly GroupId[];
-  /** How long some shard has been overloaded without a break, as far as this leader knows; null: none is. */
+  /** How long this leader has continuously seen an overload, or null if there is none. */
   readonly overloaded_ms: number | null;
 }
 
-const LOOK_EVERY_MS = 10_000;
-const LOOK_BESIDE_PLAN_EVERY_MS = 60_000;
-const MEASURE_MS = 2_000;
-/** Rates are means in which what was asked for counts half after so long: a burst is seen long after it is over. */
-const HALF_LIFE_MS = 60_000;
-/** For how long its plans may freeze a slot. Nobody is there to allow more where disks are slow: it must not fail for that again and again. */
-const FROZEN_MS_MAX = 1_000;
+const CHECK_INTERVAL_MS = 10_000;
+const CHECK_INTERVAL_DURING_PLAN_MS = 60_000;
+const CALL_TIMEOUT_MS = 2_000;
+/** Half-life of the exponentially weighted request rates that `LoadPort` reports. */
+const LOAD_HALF_LIFE_MS = 60_000;
+/** Pause limit of automatic plans. Generous, because no operator is there to raise it on slow disks. */
+const AUTO_MAX_PAUSE_MS = 1_000;
 
-const isLong = (lastedMs: number | null, { hold_s: holdSeconds }: BalanceSettings): boolean =>
+const reachesHoldTime = (lastedMs: number | null, { hold_s: holdSeconds }: BalanceSettings): boolean =>
   lastedMs !== null && lastedMs >= holdSeconds * 1_000;
 
-/** Overloaded for long enough that it counts. */
+/** True if the overload has lasted for at least `hold_s`. */
 export const isSustained = ({ settings, overloaded_ms: overloadedMs }: BalanceStatus): boolean =>
-  isLong(overloadedMs, settings);
+  reachesHoldTime(overloadedMs, settings);
 
-/** Without a break, on the monotonic clock. */
-interface Overloaded {
+/** An uninterrupted period of overload, in monotonic time. */
+interface OverloadPeriod {
   readonly sinceMs: number;
   /**
-   * Since when moves help; null: none does. What no move helps against may last for ever, and another shard's burst must not
-   * count for as long as that.
+   * Since when moves would help, or null if none would. Tracked separately so that a permanent hot slot does not make a
+   * short burst on another shard look sustained.
    */
-  readonly helpedSinceMs: number | null;
+  readonly fixableSinceMs: number | null;
 }
 
 const carriersOf = (map: ShardMap): WeightedShard[] =>
@@ -97,16 +95,14 @@ const carriersOf = (map: ShardMap): WeightedShard[] =>
 export class BalanceDriver {
   readonly #options: BalanceDriverOptions;
   #timer: Timer | null = null;
-  #office = 0;
+  #generation = 0;
   #running = false;
-  #overloaded: Overloaded | null = null;
-  /** Of the last half-life, and one of before; the oldest first. */
-  #seen: { readonly atMs: number; readonly load: Float64Array }[] = [];
-  /** What the rates remember of before taken off. */
-  #lately: SlotUsage | null = null;
-  #last: BalanceStatus | null = null;
-  /** When `#last` was found. */
-  #lookedMs = 0;
+  #overloaded: OverloadPeriod | null = null;
+  /** Samples from the last half-life plus one older sample, oldest first. */
+  #samples: { readonly atMs: number; readonly load: Float64Array }[] = [];
+  #recentUsage: SlotUsage | null = null;
+  #lastStatus: BalanceStatus | null = null;
+  #checkedMs = 0;
 
   constructor(options: BalanceDriverOptions) {
     this.#options = options;
@@ -115,71 +111,71 @@ export class BalanceDriver {
   start(): void {
     if (this.#running) return;
     this.#running = true;
-    this.#schedule(++this.#office);
+    this.#schedule(++this.#generation);
   }
 
-  /** At once: nothing is proposed any more, and nothing is remembered. */
+  /** Stops proposing immediately and discards all measurements. */
   stop(): void {
     this.#running = false;
     this.#timer?.cancel();
     this.#overloaded = null;
-    this.#last = null;
-    this.#lately = null;
-    this.#seen = [];
+    this.#lastStatus = null;
+    this.#recentUsage = null;
+    this.#samples = [];
   }
 
-  /** null: nobody has looked yet. */
+  /** Null before the first check. */
   get lastStatus(): BalanceStatus | null {
-    return this.#last;
+    return this.#lastStatus;
   }
 
-  #schedule(office: number): void {
-    this.#timer = this.#options.clock.after(LOOK_EVERY_MS, () => {
-      this.#round(office).then(
-        () => this.#again(office),
+  #schedule(generation: number): void {
+    this.#timer = this.#options.clock.after(CHECK_INTERVAL_MS, () => {
+      this.#round(generation).then(
+        () => this.#reschedule(generation),
         (error: unknown) => {
-          this.#options.event('error', 'watching the balance stumbled; it goes on', { error });
-          this.#again(office);
+          this.#options.event('error', 'balance check failed; will retry', { error });
+          this.#reschedule(generation);
         },
       );
     });
   }
 
-  #again(office: number): void {
-    if (this.#isIn(office)) this.#schedule(office);
+  #reschedule(generation: number): void {
+    if (this.#isCurrent(generation)) this.#schedule(generation);
   }
 
-  #isIn(office: number): boolean {
-    return this.#running && this.#office === office;
+  #isCurrent(generation: number): boolean {
+    return this.#running && this.#generation === generation;
   }
 
-  async #round(office: number): Promise<void> {
-    if (this.#restsBesidePlan()) return;
-    const standing = await this.check(MEASURE_MS);
-    if (!this.#isIn(office) || standing === null) return;
-    const moves = this.#due(standing);
+  async #round(generation: number): Promise<void> {
+    if (this.#skipDuringPlan()) return;
+    const status = await this.check(CALL_TIMEOUT_MS);
+    if (!this.#isCurrent(generation) || status === null) return;
+    const moves = this.#dueMoves(status);
     if (moves === null || !(await this.#canMove(moves)) || !(await this.#options.confirm())) return;
-    if (!this.#isIn(office)) return;
-    const cause = this.#options.explain(standing);
-    const limits = { max_pause_ms: FROZEN_MS_MAX, auto: true };
+    if (!this.#isCurrent(generation)) return;
+    const cause = this.#options.explain(status);
+    const limits = { max_pause_ms: AUTO_MAX_PAUSE_MS, auto: true };
     const proposed = await this.#options.propose({ kind: 'balance', moves: [...moves], cause, ...limits });
     if (proposed.kind === 'applied' && proposed.result.kind === 'plan_started') {
-      this.#options.event('info', 'shards are being balanced', { plan: proposed.result.plan, cause });
+      this.#options.event('info', 'automatic balance plan started', { plan: proposed.result.plan, cause });
     }
   }
 
   /**
-   * A shard whose disks are full can be read from, and takes no writes: so it carries little, and seems to have room. A plan would wait
-   * there for as long as that lasts, and all others for the plan. Who only gives needs no room for data: that is what it gets by it.
+   * Checks that sources can commit and destinations accept data. A shard with full disks rejects writes and so looks
+   * underloaded; a plan that moved slots to it would stall and block all other plans.
    */
   async #canMove(moves: readonly SlotMove[]): Promise<boolean> {
     const { shards } = this.#options;
-    const givers = [...new Set(moves.map(({ from }) => from))];
-    const takers = [...new Set(moves.map(({ to }) => to))];
+    const sources = [...new Set(moves.map(({ from }) => from))];
+    const destinations = [...new Set(moves.map(({ to }) => to))];
     try {
       await Promise.all([
-        ...givers.map((shard) => shards.probeCommit(shard, MEASURE_MS)),
-        ...takers.map((shard) => shards.probeWritable(shard, MEASURE_MS)),
+        ...sources.map((shard) => shards.probeCommit(shard, CALL_TIMEOUT_MS)),
+        ...destinations.map((shard) => shards.probeWritable(shard, CALL_TIMEOUT_MS)),
       ]);
       return true;
     } catch (error) {
@@ -188,81 +184,81 @@ export class BalanceDriver {
     }
   }
 
-  /** To weigh all slots keeps a node from its clients for a moment, while the copying does so already, and nothing would come of it. */
-  #restsBesidePlan(): boolean {
+  /** Checks less often during a plan: a check costs CPU, and its result cannot be acted on. */
+  #skipDuringPlan(): boolean {
     const { clock, state } = this.#options;
-    if (this.#last === null || state().runningPlan() === null) return false;
-    if (clock.monotonicMs() - this.#lookedMs >= LOOK_BESIDE_PLAN_EVERY_MS) return false;
+    if (this.#lastStatus === null || state().runningPlan() === null) return false;
+    if (clock.monotonicMs() - this.#checkedMs >= CHECK_INTERVAL_DURING_PLAN_MS) return false;
     this.#overloaded = null;
-    this.#last = { ...this.#last, overloaded_ms: null };
+    this.#lastStatus = { ...this.#lastStatus, overloaded_ms: null };
     return true;
   }
 
-  /** How things stand now; null: there is no cluster yet, or this driver does not run. */
+  /** Measures and assesses the load now. Returns null if there is no cluster yet or the driver is stopped. */
   async check(timeoutMs: number): Promise<BalanceStatus | null> {
     const { clock, loads, state } = this.#options;
-    const office = this.#office;
+    const generation = this.#generation;
     const map = state().map();
     if (!this.#running || map === null) return null;
     const measured = await loads.measure(map, timeoutMs);
-    if (!this.#isIn(office)) return null;
+    if (!this.#isCurrent(generation)) return null;
     const settings = state().settings().balance;
     const silent = measured.silent.filter((id) =>
       map.shards.some((shard) => shard.id === id && shard.slots.length > 0),
     );
     const limit = settings.limit_percent / 100;
     const carriers = carriersOf(map);
-    this.#lately = this.#withoutPast(measured);
+    this.#recentUsage = this.#recordSample(measured);
     const assessment = silent.length > 0 ? null : assessBalance(carriers, measured, limit);
     const nowMs = clock.monotonicMs();
-    // While slots are on their way nothing is said that will be true when they have arrived.
+    // An overload seen during a migration may be gone when it ends.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
-    // A burst does not last only because the rates remember it.
-    else if (assessment !== null && !isAnyOverloaded(carriers, this.#lately, limit)) this.#overloaded = null;
-    else if (assessment !== null) this.#goOn(assessment.moves.length > 0, nowMs);
-    this.#lookedMs = nowMs;
+    // Ignore a burst that is over but still shows in the decaying rates.
+    else if (assessment !== null && !isAnyOverloaded(carriers, this.#recentUsage, limit)) this.#overloaded = null;
+    else if (assessment !== null) this.#extendOverload(assessment.moves.length > 0, nowMs);
+    this.#checkedMs = nowMs;
     const overloadedMs = this.#overloaded === null ? null : nowMs - this.#overloaded.sinceMs;
-    this.#last = { settings, assessment, silent, overloaded_ms: overloadedMs };
-    return this.#last;
+    this.#lastStatus = { settings, assessment, silent, overloaded_ms: overloadedMs };
+    return this.#lastStatus;
   }
 
-  #goOn(helped: boolean, nowMs: number): void {
-    const { sinceMs, helpedSinceMs } = this.#overloaded ?? { sinceMs: nowMs, helpedSinceMs: null };
-    this.#overloaded = { sinceMs, helpedSinceMs: helped ? (helpedSinceMs ?? nowMs) : null };
+  #extendOverload(fixable: boolean, nowMs: number): void {
+    const { sinceMs, fixableSinceMs } = this.#overloaded ?? { sinceMs: nowMs, fixableSinceMs: null };
+    this.#overloaded = { sinceMs, fixableSinceMs: fixable ? (fixableSinceMs ?? nowMs) : null };
   }
 
-  /** What has been asked for in about the last half-life, without what is left in the rates of before. */
-  #withoutPast({ load, bytes }: LoadMeasurement): SlotUsage {
+  /** Records a sample and returns the load of the last half-life, with the residue of older load subtracted. */
+  #recordSample({ load, bytes }: LoadMeasurement): SlotUsage {
     const nowMs = this.#options.clock.monotonicMs();
-    const last = this.#seen.at(-1);
-    if (last === undefined || nowMs - last.atMs >= LOOK_EVERY_MS / 2) this.#seen.push({ atMs: nowMs, load });
-    while (this.#seen.length > 1 && nowMs - this.#seen[1]!.atMs >= HALF_LIFE_MS) this.#seen.shift();
-    const { atMs, load: then } = this.#seen[0]!;
-    if (nowMs - atMs < HALF_LIFE_MS) return { load, bytes };
-    const left = 2 ** ((atMs - nowMs) / HALF_LIFE_MS);
-    return { load: load.map((rate, slot) => Math.max(0, rate - left * then[slot]!) / (1 - left)), bytes };
+    const last = this.#samples.at(-1);
+    if (last === undefined || nowMs - last.atMs >= CHECK_INTERVAL_MS / 2) this.#samples.push({ atMs: nowMs, load });
+    while (this.#samples.length > 1 && nowMs - this.#samples[1]!.atMs >= LOAD_HALF_LIFE_MS) this.#samples.shift();
+    const { atMs, load: oldLoad } = this.#samples[0]!;
+    if (nowMs - atMs < LOAD_HALF_LIFE_MS) return { load, bytes };
+    const decay = 2 ** ((atMs - nowMs) / LOAD_HALF_LIFE_MS);
+    return { load: load.map((rate, slot) => Math.max(0, rate - decay * oldLoad[slot]!) / (1 - decay)), bytes };
   }
 
-  /** The moves that are to be carried out without being asked for; null: none, or not now. */
-  #due(standing: BalanceStatus): readonly SlotMove[] | null {
-    const { settings, assessment } = standing;
+  /** The moves to start automatically now, or null. */
+  #dueMoves(status: BalanceStatus): readonly SlotMove[] | null {
+    const { settings, assessment } = status;
     if (!settings.auto || assessment === null || assessment.moves.length === 0) return null;
-    const sinceMs = this.#overloaded?.helpedSinceMs ?? null;
-    const helpedMs = sinceMs === null ? null : this.#options.clock.monotonicMs() - sinceMs;
-    if (!isLong(helpedMs, settings) || !this.#isCalm()) return null;
-    return this.#helpsStill(settings) ? assessment.moves : null;
+    const sinceMs = this.#overloaded?.fixableSinceMs ?? null;
+    const fixableMs = sinceMs === null ? null : this.#options.clock.monotonicMs() - sinceMs;
+    if (!reachesHoldTime(fixableMs, settings) || !this.#isQuiescent()) return null;
+    return this.#movesStillHelp(settings) ? assessment.moves : null;
   }
 
-  /** Not only against what the rates remember of a burst. To look for a remedy takes a while: so only when one is due. */
-  #helpsStill({ limit_percent }: BalanceSettings): boolean {
+  /** True if moves also help under the recent load alone. Expensive, so checked only just before proposing. */
+  #movesStillHelp({ limit_percent }: BalanceSettings): boolean {
     const map = this.#options.state().map();
-    if (map === null || this.#lately === null || this.#overloaded === null) return false;
-    if (assessBalance(carriersOf(map), this.#lately, limit_percent / 100).moves.length > 0) return true;
-    this.#overloaded = { ...this.#overloaded, helpedSinceMs: null };
+    if (map === null || this.#recentUsage === null || this.#overloaded === null) return false;
+    if (assessBalance(carriersOf(map), this.#recentUsage, limit_percent / 100).moves.length > 0) return true;
+    this.#overloaded = { ...this.#overloaded, fixableSinceMs: null };
     return false;
   }
 
-  #isCalm(): boolean {
+  #isQuiescent(): boolean {
     const { state, healthy, nowMs } = this.#options;
     const view = state();
     const map = view.map();
@@ -270,6 +266,6 @@ export class BalanceDriver {
       return false;
     if (!map.nodes.every((node) => healthy(node.id))) return false;
     const lastMs = view.lastBalanceMs();
-    return lastMs === null || nowMs() - lastMs >= AUTO_PAUSE_MS;
+    return lastMs === null || nowMs() - lastMs >= AUTO_BALANCE_COOLDOWN_MS;
   }
 }

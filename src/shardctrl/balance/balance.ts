@@ -1,41 +1,34 @@
 /**
- * Whether some shard carries more than it should, and which slots have to move so that it does not: a pure function of what the
- * slots carry now.
+ * Finds overloaded shards and the slot moves that relieve them, as a pure function of per-slot load and size.
  *
- * A shard's fair share is its part of all weights. It is overloaded in a resource (requests, or bytes stored) when it
- * carries more than its fair share and `limit` of it again. What has to move is what it carries beyond its fair share and a third
- * of the limit: less than that would be found unbalanced again by the next breath of wind, more need not move. No shard
- * becomes overloaded by what it is given, in neither resource, so the same load never asks for a second plan.
- *
- * Too little to compare (a few requests, a few megabytes) is no reason for anything. Shards that own no slots take no
- * part: a reshard has just made them, or has left them.
+ * A shard's fair share is proportional to its weight. It is overloaded in a resource (requests or bytes) when it
+ * exceeds that share by more than `limit`. Shards without slots are ignored: a reshard is creating or retiring them.
  */
 import type { GroupId } from '../../raft/index.js';
 import { eachSlot, SLOT_COUNT, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
 import type { SlotMove } from '../planner/planner.js';
-import { isOverloaded, RESOURCES, type Resource, type Scale, type SlotShares } from './overload.js';
-import { relieve } from './rebalance-planner.js';
+import { isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
+import { rebalance } from './rebalance-planner.js';
 
-/** Less than that in all shards together is not compared. */
+/** A resource is ignored while its cluster-wide total is below these minimums. */
 export const LOAD_MIN_PER_S = 50;
 export const BYTES_MIN = 64 * 1024 * 1024;
 
-/** By slot. */
+/** Both arrays are indexed by slot. */
 export interface SlotUsage {
-  /** Requests a second. */
+  /** Requests per second. */
   readonly load: Float64Array;
-  /** Stored. */
   readonly bytes: Float64Array;
 }
 
 export interface WeightedShard {
   readonly id: GroupId;
   readonly slots: SlotRanges;
-  /** Above 0; fair shares are in proportion. */
+  /** Positive; fair shares are proportional to it. */
   readonly weight: number;
 }
 
-/** Shares are fractions of what all shards carry. */
+/** Shares are fractions of the cluster total. */
 export interface ShardUsage {
   readonly id: GroupId;
   readonly load: number;
@@ -52,7 +45,7 @@ export interface Overload {
   readonly fairShare: number;
 }
 
-/** A slot that alone is more than any shard should carry: no move helps against that. */
+/** A slot that would overload any shard on its own, so moving it cannot help. */
 export interface HotSlot {
   readonly slot: number;
   readonly shard: GroupId;
@@ -61,62 +54,62 @@ export interface HotSlot {
 }
 
 export interface Assessment {
-  /** Those that own slots, in the order given. */
+  /** The shards that own slots, in input order. */
   readonly shards: readonly ShardUsage[];
-  /** The worst there is; null: no shard is overloaded. */
+  /** The worst overload, or null if there is none. */
   readonly worst: Overload | null;
-  /** The worst there would be after `moves`. */
+  /** The worst overload that would remain after `moves`. */
   readonly rest: Overload | null;
   readonly moves: readonly SlotMove[];
-  /** Of overloaded shards, the hottest first. */
+  /** Hot slots of overloaded shards, hottest first. */
   readonly hot: readonly HotSlot[];
 }
 
-/** `limit`: 0.3 is 30 % above the fair share. */
-export function assessBalance(carriers: readonly WeightedShard[], carried: SlotUsage, limit: number): Assessment {
-  const { shards, shares, scales } = weigh(carriers, carried);
-  const burdens = shards.map(({ id, slots }, i): ShardUsage => {
-    const { fair, load, bytes } = scales[i]!;
-    const sums = { load: sumOf(carried.load, slots), bytes: sumOf(carried.bytes, slots) };
+/** `limit` is a fraction: 0.3 tolerates 30 % above the fair share. The result is sent between nodes as is. */
+export function assessBalance(allShards: readonly WeightedShard[], usage: SlotUsage, limit: number): Assessment {
+  const { shards, shares, shardShares } = computeShares(allShards, usage);
+  const usages = shards.map(({ id, slots }, i): ShardUsage => {
+    const { fair, load, bytes } = shardShares[i]!;
+    const sums = { load: sumOf(usage.load, slots), bytes: sumOf(usage.bytes, slots) };
     return { id, ...sums, loadShare: load, bytesShare: bytes, fairShare: fair };
   });
-  const worst = worstOf(scales, limit);
-  if (worst === null) return { shards: burdens, worst, rest: null, moves: [], hot: [] };
+  const worst = worstOf(shardShares, limit);
+  if (worst === null) return { shards: usages, worst, rest: null, moves: [], hot: [] };
   const owner = ownersOf(shards);
-  const hot = hotSlots(shards, scales, shares, limit);
+  const hot = hotSlots(shards, shardShares, shares, limit);
   const before = owner.slice();
-  relieve(scales, shares, owner, limit);
-  return { shards: burdens, worst, rest: worstOf(scales, limit), moves: movesBetween(before, owner), hot };
+  rebalance(shardShares, shares, owner, limit);
+  return { shards: usages, worst, rest: worstOf(shardShares, limit), moves: movesBetween(before, owner), hot };
 }
 
-/** As `assess` finds it, without looking for a remedy. */
-export function isAnyOverloaded(carriers: readonly WeightedShard[], carried: SlotUsage, limit: number): boolean {
-  return worstOf(weigh(carriers, carried).scales, limit) !== null;
+/** A cheaper form of `assessBalance` that does not plan moves. */
+export function isAnyOverloaded(allShards: readonly WeightedShard[], usage: SlotUsage, limit: number): boolean {
+  return worstOf(computeShares(allShards, usage).shardShares, limit) !== null;
 }
 
-interface Weighed {
-  /** Those that own slots; `scales` in the same order. */
+interface ClusterShares {
+  /** The shards that own slots, in the same order as `shardShares`. */
   readonly shards: readonly WeightedShard[];
   readonly shares: SlotShares;
-  readonly scales: readonly Scale[];
+  readonly shardShares: readonly ShardShares[];
 }
 
-function weigh(carriers: readonly WeightedShard[], carried: SlotUsage): Weighed {
-  const shards = carriers.filter(({ slots }) => slots.length > 0);
-  const shares = sharesOf(shards, carried);
+function computeShares(allShards: readonly WeightedShard[], usage: SlotUsage): ClusterShares {
+  const shards = allShards.filter(({ slots }) => slots.length > 0);
+  const shares = sharesOf(shards, usage);
   const weights = shards.reduce((sum, { weight }) => sum + weight, 0);
-  const scales = shards.map(({ id, slots, weight }): Scale => {
+  const shardShares = shards.map(({ id, slots, weight }): ShardShares => {
     return { id, fair: weight / weights, load: sumOf(shares.load, slots), bytes: sumOf(shares.bytes, slots) };
   });
-  return { shards, shares, scales };
+  return { shards, shares, shardShares };
 }
 
-function sharesOf(shards: readonly WeightedShard[], carried: SlotUsage): SlotShares {
-  const fractions = (amounts: Float64Array, least: number): Float64Array => {
+function sharesOf(shards: readonly WeightedShard[], usage: SlotUsage): SlotShares {
+  const fractions = (amounts: Float64Array, minTotal: number): Float64Array => {
     const total = shards.reduce((sum, { slots }) => sum + sumOf(amounts, slots), 0);
-    return total < least ? new Float64Array(SLOT_COUNT) : amounts.map((amount) => amount / total);
+    return total < minTotal ? new Float64Array(SLOT_COUNT) : amounts.map((amount) => amount / total);
   };
-  return { load: fractions(carried.load, LOAD_MIN_PER_S), bytes: fractions(carried.bytes, BYTES_MIN) };
+  return { load: fractions(usage.load, LOAD_MIN_PER_S), bytes: fractions(usage.bytes, BYTES_MIN) };
 }
 
 function sumOf(amounts: Float64Array, slots: SlotRanges): number {
@@ -125,14 +118,14 @@ function sumOf(amounts: Float64Array, slots: SlotRanges): number {
   return sum;
 }
 
-/** 0: nobody's. */
+/** Owner by slot; 0 means unowned. */
 function ownersOf(shards: readonly WeightedShard[]): Int32Array {
   const owner = new Int32Array(SLOT_COUNT);
   for (const { id, slots } of shards) for (const [first, last] of slots) owner.fill(id, first, last + 1);
   return owner;
 }
 
-function worstOf(shards: readonly Scale[], limit: number): Overload | null {
+function worstOf(shards: readonly ShardShares[], limit: number): Overload | null {
   let worst: Overload | null = null;
   for (const shard of shards) {
     for (const resource of RESOURCES) {
@@ -146,25 +139,24 @@ function worstOf(shards: readonly Scale[], limit: number): Overload | null {
 
 function hotSlots(
   shards: readonly WeightedShard[],
-  scales: readonly Scale[],
+  shardShares: readonly ShardShares[],
   shares: SlotShares,
   limit: number,
 ): HotSlot[] {
-  const most = Math.max(...scales.map(({ fair }) => fair)) * (1 + limit);
+  const maxShare = Math.max(...shardShares.map(({ fair }) => fair)) * (1 + limit);
   const hot: HotSlot[] = [];
   shards.forEach(({ id, slots }, i) => {
     for (const resource of RESOURCES) {
-      if (!isOverloaded(scales[i]!, resource, limit)) continue;
+      if (!isOverloaded(shardShares[i]!, resource, limit)) continue;
       for (const slot of eachSlot(slots)) {
         const share = shares[resource][slot]!;
-        if (share > most) hot.push({ slot, shard: id, resource, share });
+        if (share > maxShare) hot.push({ slot, shard: id, resource, share });
       }
     }
   });
   return hot.sort((a, b) => b.share - a.share);
 }
 
-/** At most one a pair of shards, ascending by (from, to). */
 function movesBetween(before: Int32Array, after: Int32Array): SlotMove[] {
   const slots = new Map<string, { readonly from: GroupId; readonly to: GroupId; readonly slots: number[] }>();
   before.forEach((from, slot) => {

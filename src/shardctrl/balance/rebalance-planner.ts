@@ -1,30 +1,29 @@
 /**
- * Takes slots off overloaded shards, as few as will do. Only shards that are not overloaded take any, and each only up to where
- * it is neither overloaded itself nor near it. So an overloaded shard only ever gives, any other only takes, and when no
- * slot can go any more that stays so.
+ * Chooses a small set of slots to move off overloaded shards. A destination never becomes overloaded in either
+ * resource, so the same load never triggers a second plan.
  */
 import type { GroupId } from '../../raft/index.js';
-import { isOverloaded, RESOURCES, type Resource, ROUNDING, type Scale, type SlotShares } from './overload.js';
+import { EPSILON, isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
 
-/** Of the limit: up to there a shard is relieved, and up to there another takes. */
-const AIM = 1 / 3;
-/** Of its fair share: what does not help a shard by as much is not worth the moves, where it is overloaded all the same. */
+/** Sources are relieved, and destinations filled, to this fraction of the limit. The margin prevents flapping. */
+const TARGET_FRACTION = 1 / 3;
+/** If a shard stays overloaded, its moves must shed at least this fraction of its fair share. */
 const GAIN_MIN = 0.05;
 
-/** Changes `shards` and `owner`. */
-export function relieve(shards: readonly Scale[], shares: SlotShares, owner: Int32Array, limit: number): void {
-  const relief = new Relief(shares, owner, limit);
-  // A shard that has been relieved may have room for what others could not get rid of.
-  while (relief.round(shards));
+/** Reassigns slots, updating `shards` and `owner` in place. */
+export function rebalance(shards: readonly ShardShares[], shares: SlotShares, owner: Int32Array, limit: number): void {
+  const planner = new RebalancePlanner(shares, owner, limit);
+  // A relieved shard may have capacity for slots that fitted nowhere in the previous round.
+  while (planner.round(shards));
 }
 
 const otherThan = (resource: Resource): Resource => (resource === 'load' ? 'bytes' : 'load');
 
-class Relief {
+class RebalancePlanner {
   readonly #shares: SlotShares;
   readonly #owner: Int32Array;
   readonly #limit: number;
-  /** By owner: there may be a thousand shards, and to look through all slots for each takes too long. */
+  /** Slots by owner, to avoid scanning all slots for each of up to 1,024 shards. */
   readonly #owned = new Map<GroupId, Set<number>>();
 
   constructor(shares: SlotShares, owner: Int32Array, limit: number) {
@@ -40,83 +39,89 @@ class Relief {
     return slots;
   }
 
-  /** Each overloaded shard gives what it can. False: none could. */
-  round(shards: readonly Scale[]): boolean {
-    const takers = shards.filter((shard) => !RESOURCES.some((resource) => isOverloaded(shard, resource, this.#limit)));
-    let gave = false;
+  /** Relieves each overloaded shard as far as possible. Returns false if nothing moved. */
+  round(shards: readonly ShardShares[]): boolean {
+    const destinations = shards.filter(
+      (shard) => !RESOURCES.some((resource) => isOverloaded(shard, resource, this.#limit)),
+    );
+    let progressed = false;
     for (const resource of RESOURCES) {
-      const givers = shards.filter((shard) => isOverloaded(shard, resource, this.#limit));
-      givers.sort((a, b) => b[resource] / b.fair - a[resource] / a.fair || a.id - b.id);
-      for (const giver of givers) if (this.#give(giver, resource, takers)) gave = true;
+      const sources = shards.filter((shard) => isOverloaded(shard, resource, this.#limit));
+      sources.sort((a, b) => b[resource] / b.fair - a[resource] / a.fair || a.id - b.id);
+      for (const source of sources) if (this.#relieve(source, resource, destinations)) progressed = true;
     }
-    return gave;
+    return progressed;
   }
 
-  /** False: nothing, or not enough to be worth it. */
-  #give(giver: Scale, resource: Resource, takers: readonly Scale[]): boolean {
-    const before = giver[resource];
-    const given = this.#giveLargestFirst(giver, resource, takers);
-    if (given.length === 0) return false;
-    const helps = before - giver[resource] >= GAIN_MIN * giver.fair;
-    if (helps || !isOverloaded(giver, resource, this.#limit)) return true;
-    for (const { slot, taker } of given) this.#move(slot, taker, giver);
+  /** Returns false, leaving the shard unchanged, if the gain would be too small. */
+  #relieve(source: ShardShares, resource: Resource, destinations: readonly ShardShares[]): boolean {
+    const before = source[resource];
+    const moved = this.#moveLargestFirst(source, resource, destinations);
+    if (moved.length === 0) return false;
+    const helps = before - source[resource] >= GAIN_MIN * source.fair;
+    if (helps || !isOverloaded(source, resource, this.#limit)) return true;
+    for (const { slot, destination } of moved) this.#move(slot, destination, source);
     return false;
   }
 
-  /** The largest slots that are no more than what has to go; then, for the rest, the smallest that is more. */
-  #giveLargestFirst(giver: Scale, resource: Resource, takers: readonly Scale[]): { slot: number; taker: Scale }[] {
-    const given: { slot: number; taker: Scale }[] = [];
-    const owned = this.#ownedBy(giver.id).size;
-    const give = (slot: number): boolean => {
-      // A shard without slots would take no part any more.
-      if (owned - given.length < 2) return false;
-      const taker = this.#takerOf(slot, resource, takers);
-      if (taker === null) return false;
-      this.#move(slot, giver, taker);
-      given.push({ slot, taker });
+  /** Moves the largest slots that fit within the surplus, then the smallest one that exceeds the remainder. */
+  #moveLargestFirst(
+    source: ShardShares,
+    resource: Resource,
+    destinations: readonly ShardShares[],
+  ): { slot: number; destination: ShardShares }[] {
+    const moved: { slot: number; destination: ShardShares }[] = [];
+    const owned = this.#ownedBy(source.id).size;
+    const tryMove = (slot: number): boolean => {
+      // Keep one slot: a shard without slots is excluded from balancing.
+      if (owned - moved.length < 2) return false;
+      const destination = this.#destinationFor(slot, resource, destinations);
+      if (destination === null) return false;
+      this.#move(slot, source, destination);
+      moved.push({ slot, destination });
       return true;
     };
     const larger: number[] = [];
-    for (const slot of this.#slotsOf(giver, resource)) {
-      const surplus = giver[resource] - this.#aim(giver);
-      if (surplus <= ROUNDING) return given;
+    for (const slot of this.#slotsOf(source, resource)) {
+      const surplus = source[resource] - this.#targetShare(source);
+      if (surplus <= EPSILON) return moved;
       if (this.#shares[resource][slot]! > surplus) larger.push(slot);
-      else give(slot);
+      else tryMove(slot);
     }
-    if (giver[resource] - this.#aim(giver) > ROUNDING) larger.reverse().some(give);
-    return given;
+    if (source[resource] - this.#targetShare(source) > EPSILON) larger.reverse().some(tryMove);
+    return moved;
   }
 
-  #aim(shard: Scale): number {
-    return shard.fair * (1 + this.#limit * AIM);
+  #targetShare(shard: ShardShares): number {
+    return shard.fair * (1 + this.#limit * TARGET_FRACTION);
   }
 
-  /** Those that carry anything of it, the largest first; of equals those that carry less of the other come first. */
-  #slotsOf(shard: Scale, resource: Resource): number[] {
+  /** The shard's slots that use `resource`, largest first. Ties prefer slots that use less of the other resource. */
+  #slotsOf(shard: ShardShares, resource: Resource): number[] {
     const amounts = this.#shares[resource];
     const others = this.#shares[otherThan(resource)];
     const slots = [...this.#ownedBy(shard.id)].filter((slot) => amounts[slot]! > 0);
     return slots.sort((a, b) => amounts[b]! - amounts[a]! || others[a]! - others[b]! || a - b);
   }
 
-  /** Who has most room; null: nobody has enough. */
-  #takerOf(slot: number, resource: Resource, takers: readonly Scale[]): Scale | null {
+  /** The destination with the most headroom, or null if the slot fits nowhere. */
+  #destinationFor(slot: number, resource: Resource, destinations: readonly ShardShares[]): ShardShares | null {
     const other = otherThan(resource);
     const share = this.#shares[resource][slot]!;
     const otherShare = this.#shares[other][slot]!;
-    let best: Scale | null = null;
-    let most = share - ROUNDING;
-    for (const taker of takers) {
-      const room = this.#aim(taker) - taker[resource];
-      if (room < most || (best !== null && room === most)) continue;
-      if (taker[other] + otherShare > taker.fair * (1 + this.#limit)) continue;
-      best = taker;
-      most = room;
+    let best: ShardShares | null = null;
+    let maxHeadroom = share - EPSILON;
+    for (const destination of destinations) {
+      const headroom = this.#targetShare(destination) - destination[resource];
+      if (headroom < maxHeadroom || (best !== null && headroom === maxHeadroom)) continue;
+      if (destination[other] + otherShare > destination.fair * (1 + this.#limit)) continue;
+      best = destination;
+      maxHeadroom = headroom;
     }
     return best;
   }
 
-  #move(slot: number, from: Scale, to: Scale): void {
+  #move(slot: number, from: ShardShares, to: ShardShares): void {
     for (const resource of RESOURCES) {
       from[resource] -= this.#shares[resource][slot]!;
       to[resource] += this.#shares[resource][slot]!;

@@ -1,64 +1,63 @@
 /**
- * Whether a newcomer gets anywhere, from what its group's leader says of it now and then. Not time counts but progress: a large
- * snapshot over a slow link takes as long as it takes. Only time in which somebody looked counts: a group that had no leader
- * for a while has told nothing.
+ * Detects a learner that is stuck or lagging, from its leader's periodic progress reports. There is no limit on total
+ * time, because a large snapshot over a slow link may take arbitrarily long.
  */
 import type { LearnerProgress } from '../model/member-change.js';
 
-/** The most that one look adds. */
-const BETWEEN_LOOKS_MAX_MS = 2_000;
-/** Snapshots that began and came to nothing, one after the other: the next one will not come further. */
-const ATTEMPTS_MAX = 5;
+/** Longer gaps between reports, for example while the group has no leader, do not count against the learner. */
+const REPORT_GAP_MAX_MS = 2_000;
+/** After this many consecutive snapshot restarts, snapshot frames no longer count as progress. */
+const SNAPSHOT_RESTARTS_MAX = 5;
 
-export class CatchUp {
-  #seen: LearnerProgress | null = null;
+export class CatchUpTracker {
+  #previous: LearnerProgress | null = null;
   #term = 0;
-  #lookedMs: number | null = null;
-  /** Counts what passed between looks. */
-  #nowMs = 0;
-  #movedMs = 0;
+  #reportedMs: number | null = null;
+  /** Observed time: the sum of the capped gaps between reports. The times below use this clock. */
+  #observedMs = 0;
+  #receivedMs = 0;
   #matchedMs = 0;
-  #closerMs = 0;
-  #leastBehind = Number.POSITIVE_INFINITY;
-  #mostFrames = 0;
-  #attempts = 0;
+  #gainedMs = 0;
+  #minBehind = Number.POSITIVE_INFINITY;
+  #maxFrames = 0;
+  #restarts = 0;
 
-  note(seen: LearnerProgress, term: number, nowMs: number): void {
-    this.#nowMs += Math.min(BETWEEN_LOOKS_MAX_MS, nowMs - (this.#lookedMs ?? nowMs));
-    this.#lookedMs = nowMs;
-    const before = this.#seen;
-    this.#seen = seen;
-    // Another leader begins anew with what it knows, and with its snapshot.
-    if (before === null || term !== this.#term) this.#begin(term);
+  record(progress: LearnerProgress, term: number, nowMs: number): void {
+    this.#observedMs += Math.min(REPORT_GAP_MAX_MS, nowMs - (this.#reportedMs ?? nowMs));
+    this.#reportedMs = nowMs;
+    const before = this.#previous;
+    this.#previous = progress;
+    // A new leader restarts progress tracking and the snapshot.
+    if (before === null || term !== this.#term) this.#reset(term);
     else {
-      if (seen.match > before.match) {
-        this.#movedMs = this.#matchedMs = this.#nowMs;
-        this.#attempts = 0;
-      } else if (seen.frames < before.frames) this.#attempts++;
-      if (seen.frames > before.frames) this.#movedMs = this.#nowMs;
+      if (progress.match > before.match) {
+        this.#receivedMs = this.#matchedMs = this.#observedMs;
+        this.#restarts = 0;
+      } else if (progress.frames < before.frames) this.#restarts++;
+      if (progress.frames > before.frames) this.#receivedMs = this.#observedMs;
     }
-    // It has all there is: whatever the change still waits for, it is not this one.
-    if (seen.behind === 0) this.#movedMs = this.#matchedMs = this.#closerMs = this.#nowMs;
-    if (seen.behind < this.#leastBehind || seen.frames > this.#mostFrames) this.#closerMs = this.#nowMs;
-    this.#leastBehind = Math.min(this.#leastBehind, seen.behind);
-    this.#mostFrames = Math.max(this.#mostFrames, seen.frames);
+    // The learner has caught up, so it is not what delays the change.
+    if (progress.behind === 0) this.#receivedMs = this.#matchedMs = this.#gainedMs = this.#observedMs;
+    if (progress.behind < this.#minBehind || progress.frames > this.#maxFrames) this.#gainedMs = this.#observedMs;
+    this.#minBehind = Math.min(this.#minBehind, progress.behind);
+    this.#maxFrames = Math.max(this.#maxFrames, progress.frames);
   }
 
-  #begin(term: number): void {
+  #reset(term: number): void {
     this.#term = term;
-    this.#movedMs = this.#matchedMs = this.#closerMs = this.#nowMs;
-    this.#leastBehind = Number.POSITIVE_INFINITY;
-    this.#mostFrames = this.#attempts = 0;
+    this.#receivedMs = this.#matchedMs = this.#gainedMs = this.#observedMs;
+    this.#minBehind = Number.POSITIVE_INFINITY;
+    this.#maxFrames = this.#restarts = 0;
   }
 
-  /** Nothing has arrived for so long, or nothing but the beginnings of snapshots. */
-  isStuck(patienceMs: number): boolean {
-    if (this.#nowMs - this.#movedMs >= patienceMs) return true;
-    return this.#attempts >= ATTEMPTS_MAX && this.#nowMs - this.#matchedMs >= patienceMs;
+  /** True if the learner received nothing, or only snapshots that kept restarting, for `timeoutMs`. */
+  isStuck(timeoutMs: number): boolean {
+    if (this.#observedMs - this.#receivedMs >= timeoutMs) return true;
+    return this.#restarts >= SNAPSHOT_RESTARTS_MAX && this.#observedMs - this.#matchedMs >= timeoutMs;
   }
 
-  /** It may get something, but the others write as fast. */
-  isLagging(patienceMs: number): boolean {
-    return this.#nowMs - this.#closerMs >= patienceMs;
+  /** True if the learner's lag has not reached a new low for `timeoutMs`. */
+  isLagging(timeoutMs: number): boolean {
+    return this.#observedMs - this.#gainedMs >= timeoutMs;
   }
 }

@@ -9,7 +9,7 @@
  * works is left alone for a while, or it would be chosen again, as the one that carries the least.
  */
 import type { Clock, GroupId, NodeId, ReplicaId } from '../../raft/index.js';
-import { type Asker, FOREVER, LeaderScope, TenureOver, type TenureParts } from '../leader-scope.js';
+import { type DriverOptions, FOREVER, LeaderScope, ScopeEnded, type StallListener } from '../leader-scope.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from '../model/driver-settings.js';
 import {
   addedMembers,
@@ -21,17 +21,17 @@ import {
 import { CONTROLLER_GROUP, groupOf, groupsOf, type ShardMap, type ShardMember, shardName } from '../model/shard-map.js';
 import type { MemberStepResponse, ShardPort } from '../model/shard-port.js';
 import {
-  emptied,
+  drainedNodes,
   hasMajority,
-  type MemberWish,
-  nextLeaderWish,
-  nextMemberWish,
+  type MemberProposal,
+  nextLeaderChange,
+  nextRepair,
   nodesOf,
   type RepairView,
 } from '../planner/member-repair.js';
 import type { ControllerPort, DriverEvents } from '../state/driver-ports.js';
-import { CatchUp } from './catch-up.js';
-import { SpotChecks } from './membership-poller.js';
+import { CatchUpTracker } from './catch-up.js';
+import { MembershipPoller } from './membership-poller.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 
 export interface MemberDriverOptions {
@@ -50,7 +50,7 @@ export interface MemberDriverOptions {
   readonly settings?: Partial<DriverSettings>;
 }
 
-const NOBODY_WAITS: Asker = { stalled: () => {} };
+const NOBODY_WAITS: StallListener = { setStalled: () => {} };
 /** So often a leader is asked to hand over to the same one, before somebody else is. */
 const TRANSFERS_MAX = 3;
 /** Between two attempts to have a shard led by the same member, however often it has lost it. */
@@ -62,7 +62,7 @@ const LED_WELL_MS = 5 * 60_000;
 interface Course {
   awaySinceMs: number | null;
   /** How newcomers get on, by replica. */
-  readonly catchUps: Map<ReplicaId, CatchUp>;
+  readonly catchUps: Map<ReplicaId, CatchUpTracker>;
   /** Transfers asked for, by node. */
   readonly transfers: Map<NodeId, number>;
 }
@@ -116,17 +116,17 @@ class Office {
   readonly #shunnedUntilMs = new Map<NodeId, number>();
   /** Groups that lack members whose nodes are there: nothing but rebuilding begins there by itself before. */
   readonly #putOffUntilMs = new Map<GroupId, number>();
-  readonly #spotChecks: SpotChecks;
+  readonly #spotChecks: MembershipPoller;
   readonly #unsubscribe: () => void;
   #lookDue = false;
   #nextSpreadMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: MemberDriverOptions) {
     const { clock, shards, controller, event, settings } = options;
-    const parts: TenureParts = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...settings } };
+    const parts: DriverOptions = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...settings } };
     this.#options = options;
     this.#tenure = new LeaderScope(parts);
-    this.#spotChecks = new SpotChecks(options.steady);
+    this.#spotChecks = new MembershipPoller(options.steady);
     this.#unsubscribe = controller.onChange(() => this.#wake());
     this.#wake();
     void this.#guard('what is due by itself', () => this.#repairForEver());
@@ -139,11 +139,11 @@ class Office {
 
   /** Not within the round in which the controller applies. */
   #wake(): void {
-    if (this.#lookDue || this.#tenure.over) return;
+    if (this.#lookDue || this.#tenure.ended) return;
     this.#lookDue = true;
     this.#tenure.clock.soon(() => {
       this.#lookDue = false;
-      if (!this.#tenure.over) this.#look();
+      if (!this.#tenure.ended) this.#look();
     });
   }
 
@@ -165,7 +165,7 @@ class Office {
       try {
         return await task();
       } catch (error) {
-        if (error instanceof TenureOver || this.#tenure.over) return;
+        if (error instanceof ScopeEnded || this.#tenure.ended) return;
         this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
         await this.#tenure.sleep(this.#tenure.settings.backoffMaxMs);
       }
@@ -186,8 +186,8 @@ class Office {
 
   async #carryOut(group: GroupId): Promise<void> {
     const course: Course = { awaySinceMs: null, catchUps: new Map(), transfers: new Map() };
-    const asker: Asker = {
-      stalled: (stalled) => void (stalled ? this.#stalled.add(group) : this.#stalled.delete(group)),
+    const asker: StallListener = {
+      setStalled: (stalled) => void (stalled ? this.#stalled.add(group) : this.#stalled.delete(group)),
     };
     try {
       while (await this.#advance(group, course, asker)) await this.#tenure.sleep(this.#tenure.settings.memberPollMs);
@@ -198,10 +198,10 @@ class Office {
   }
 
   /** One look and at most one step. False: the change is over. */
-  async #advance(group: GroupId, course: Course, asker: Asker): Promise<boolean> {
+  async #advance(group: GroupId, course: Course, asker: StallListener): Promise<boolean> {
     const { shards } = this.#tenure;
     const patience = { ...FOREVER, enough: () => this.#changeOf(group) === null };
-    const seen = await this.#tenure.ask(asker, (timeoutMs) => shards.membership(group, timeoutMs), patience);
+    const seen = await this.#tenure.retry(asker, (timeoutMs) => shards.membership(group, timeoutMs), patience);
     const change = this.#changeOf(group);
     if (seen === null || change === null) return false;
     this.#watchNewcomers(change, seen, course);
@@ -234,7 +234,7 @@ class Office {
   /** null: no answer in time. */
   #ask(group: GroupId, { confIndex }: Membership, step: MemberStep): Promise<MemberStepResponse | null> {
     const order = (timeoutMs: number) => this.#tenure.shards.memberStep(group, confIndex, step, timeoutMs);
-    return this.#tenure.ask(NOBODY_WAITS, order, { untilMs: this.#soonMs(), enough: () => false });
+    return this.#tenure.retry(NOBODY_WAITS, order, { deadlineMs: this.#soonMs(), cancelled: () => false });
   }
 
   #soonMs(): number {
@@ -258,9 +258,9 @@ class Office {
     for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
       const progress = newcomers.find(({ id }) => id === replica);
       if (progress === undefined) continue;
-      const catchUp = catchUps.get(replica) ?? new CatchUp();
+      const catchUp = catchUps.get(replica) ?? new CatchUpTracker();
       catchUps.set(replica, catchUp);
-      catchUp.note(progress, term, clock.monotonicMs());
+      catchUp.record(progress, term, clock.monotonicMs());
       if (catchUp.isLagging(settings.learnerTimeoutMs)) late.push(node);
     }
     if (late.length > 0) this.#lagging.set(change.group, late);
@@ -282,7 +282,7 @@ class Office {
       return there && (await shards.isReplicaHealthy(change.group, member, settings.callTimeoutMs)) === true;
     });
     const sound = await Promise.all(asked);
-    this.#tenure.check();
+    this.#tenure.throwIfEnded();
     const failed = newcomers.filter((_, i) => !sound[i]);
     // A node whose replica is damaged says hello as ever.
     const isAway = ({ node, replica }: ShardMember): boolean =>
@@ -341,7 +341,7 @@ class Office {
   async #repair(): Promise<void> {
     const map = this.#tenure.controller.state().map();
     if (map === null) return;
-    for (const node of emptied(map)) await this.#letGo(map, node);
+    for (const node of drainedNodes(map)) await this.#letGo(map, node);
     const view = this.#view();
     const underWay = view.changes.filter(({ group }) => !this.#stalled.has(group) && !this.#lagging.has(group));
     const wish = this.#wish(view, underWay);
@@ -353,12 +353,12 @@ class Office {
    * One at a time: each is a copy of a shard, and the next is judged better when this one has ended. Of what is lost a few at
    * once: as long as it is, the next failure may be one too many.
    */
-  #wish(view: RebuildView, underWay: readonly MemberChange[]): MemberWish | null {
+  #wish(view: RebuildView, underWay: readonly MemberChange[]): MemberProposal | null {
     const { rebuildsMax } = this.#tenure.settings;
     const mayRebuild = underWay.length < rebuildsMax && underWay.every(({ rebuild }) => rebuild === true);
     const lost = mayRebuild ? nextRebuild(view) : null;
     if (lost !== null || underWay.length > 0) return lost;
-    return nextMemberWish({ ...view, busy: new Set([...view.busy, ...this.#putOff()]) });
+    return nextRepair({ ...view, busy: new Set([...view.busy, ...this.#putOff()]) });
   }
 
   #putOff(): readonly GroupId[] {
@@ -367,7 +367,7 @@ class Office {
   }
 
   /** Only among the members that it was found due for: a proposal may be late, or be carried out twice. */
-  async #begin(map: ShardMap, wish: MemberWish): Promise<void> {
+  async #begin(map: ShardMap, wish: MemberProposal): Promise<void> {
     const seen = groupOf(map, wish.group)!.members.map(({ replica }) => replica);
     const result = await this.#tenure.propose({ kind: 'change_members', ...wish, seen });
     if (result.kind !== 'change_started') return;
@@ -380,13 +380,13 @@ class Office {
     const nowMs = this.#tenure.clock.monotonicMs();
     if (nowMs < this.#nextSpreadMs) return;
     this.#nextSpreadMs = nowMs + this.#tenure.settings.groupCheckIntervalMs;
-    const wish = nextLeaderWish(view);
+    const wish = nextLeaderChange(view);
     if (wish !== null) await this.#tenure.propose({ kind: 'prefer_leader', ...wish, pinned: false });
-    for (const [group, entry] of this.#spotChecks.due(this.#tenure.controller.state().map() ?? view.map)) {
+    for (const [group, entry] of this.#spotChecks.startRound(this.#tenure.controller.state().map() ?? view.map)) {
       // Without a majority there is no leader to answer: what is due elsewhere would wait for each of them in turn.
       const asks = !view.busy.has(group) && hasMajority(nodesOf(entry), view.healthy);
       const seen = asks ? await this.#lookOnce(group) : null;
-      this.#spotChecks.found(group, entry, seen);
+      this.#spotChecks.record(group, entry, seen);
       if (seen === null) continue;
       if ((await this.#sweep(group, seen)) || (await this.#replaceLeft(view.map, group, seen))) return;
       if (await this.#handOver(group, entry.members[0]!, seen)) return;
@@ -395,9 +395,9 @@ class Office {
 
   #lookOnce(group: GroupId): Promise<Membership | null> {
     const { shards, settings } = this.#tenure;
-    const once = { untilMs: this.#soonMs(), enough: () => false };
+    const once = { deadlineMs: this.#soonMs(), cancelled: () => false };
     const ask = (timeoutMs: number) => shards.membership(group, timeoutMs);
-    return this.#tenure.ask(NOBODY_WAITS, ask, once, settings.callTimeoutMs);
+    return this.#tenure.retry(NOBODY_WAITS, ask, once, settings.callTimeoutMs);
   }
 
   /**
@@ -455,7 +455,7 @@ class Office {
       shards.leftoverReplicas(group, [{ node, replica: 0 }], settings.callTimeoutMs),
     );
     const remains = await Promise.all(asked);
-    this.#tenure.check();
+    this.#tenure.throwIfEnded();
     if (remains.some(({ hosting, silent }) => hosting.length > 0 || (silent.length > 0 && this.#options.healthy(node))))
       return;
     const result = await this.#tenure.propose({ kind: 'remove_node', node });
@@ -471,7 +471,7 @@ class Office {
     if (map === null) throw new Error('invariant: a map that was there is gone');
     const { healthy, downForMs } = this.#options;
     const [changes, plan, settings] = [state.changes(), state.runningPlan(), state.settings()];
-    return rebuildView({ map, changes, plan, settings, healthy, downForMs, shunned: this.#shunned() });
+    return rebuildView({ map, changes, plan, settings, healthy, downForMs, backedOff: this.#shunned() });
   }
 }
 

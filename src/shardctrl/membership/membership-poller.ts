@@ -1,53 +1,53 @@
 /**
- * Which groups the driver of members asks in a round who leads them and who is in them. Each answer is confirmed by a quorum: to ask 64 idle
- * shards every time was a seventh of all that their nodes did. So those that were found in order are asked in turns, as long as nothing
- * suggests a change: a new map, a node that has been away, or another group that has got out of order.
+ * Selects the groups whose leader and members are checked in a round. Each check costs a quorum round trip, which adds
+ * up over many idle shards, so groups that match the map are polled round-robin. A new epoch, an unstable node or an
+ * unexpected mismatch makes them due at once.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { Membership } from '../model/member-change.js';
 import { CONTROLLER_GROUP, type GroupMembers, groupsOf, type ShardMap } from '../model/shard-map.js';
 import { nodesOf } from '../planner/member-repair.js';
 
-/** Of those in order so many are asked in a round, and more where their turn would not come within `ROUNDS_MAX`. */
-const ASKED_LEAST = 6;
+/** Matching groups polled per round; raised if needed so that each is polled within `ROUNDS_MAX` rounds. */
+const POLLS_MIN = 6;
 const ROUNDS_MAX = 12;
 
-export class SpotChecks {
+export class MembershipPoller {
   readonly #steady: (node: NodeId) => boolean;
-  /** Whose turn is next comes first. */
-  readonly #inOrder = new Set<GroupId>();
+  /** Groups that matched the map, least recently polled first. */
+  readonly #matching = new Set<GroupId>();
   #epoch = 0;
-  /** Of the last round. One ends early where something is mended, and then nobody behind that has its turn. */
-  #unasked = 0;
+  /** Groups not reached in the last round. A round ends early when it starts a repair. */
+  #unpolled = 0;
 
-  /** `steady`: the node has been healthy for longer than a round. */
+  /** `steady` returns true if the node has been healthy for longer than a round. */
   constructor(steady: (node: NodeId) => boolean) {
     this.#steady = steady;
   }
 
-  /** Begins a round. In the order of the map. */
-  due(map: ShardMap): ReturnType<typeof groupsOf> {
+  /** Starts a round and returns the groups to poll, in map order. */
+  startRound(map: ShardMap): ReturnType<typeof groupsOf> {
     const groups = groupsOf(map);
-    if (map.epoch !== this.#epoch || this.#unasked > 0) this.#inOrder.clear();
+    if (map.epoch !== this.#epoch || this.#unpolled > 0) this.#matching.clear();
     this.#epoch = map.epoch;
-    for (const [group, entry] of groups) if (!nodesOf(entry).every(this.#steady)) this.#inOrder.delete(group);
-    const turn = new Set([...this.#inOrder].slice(0, Math.max(ASKED_LEAST, Math.ceil(groups.length / ROUNDS_MAX))));
-    const due = groups.filter(([group]) => turn.has(group) || !this.#inOrder.has(group));
-    this.#unasked = due.length;
+    for (const [group, entry] of groups) if (!nodesOf(entry).every(this.#steady)) this.#matching.delete(group);
+    const next = new Set([...this.#matching].slice(0, Math.max(POLLS_MIN, Math.ceil(groups.length / ROUNDS_MAX))));
+    const due = groups.filter(([group]) => next.has(group) || !this.#matching.has(group));
+    this.#unpolled = due.length;
     return due;
   }
 
-  /** `seen` null: it did not answer, or could not be asked. */
-  found(group: GroupId, entry: GroupMembers, seen: Membership | null): void {
-    this.#unasked--;
-    const wasInOrder = this.#inOrder.delete(group);
-    if (seen !== null && isInOrder(group, entry, seen)) this.#inOrder.add(group);
-    // What befell this one, a restart too quick to be noticed, say, has hardly spared all others.
-    else if (wasInOrder) this.#inOrder.clear();
+  /** `membership` is null if the group did not respond or was skipped. */
+  record(group: GroupId, entry: GroupMembers, membership: Membership | null): void {
+    this.#unpolled--;
+    const matchedBefore = this.#matching.delete(group);
+    if (membership !== null && matchesMap(group, entry, membership)) this.#matching.add(group);
+    // The cause, such as a restart too quick to detect, probably affected other groups too.
+    else if (matchedBefore) this.#matching.clear();
   }
 }
 
-function isInOrder(group: GroupId, { members }: GroupMembers, { conf, leader }: Membership): boolean {
+function matchesMap(group: GroupId, { members }: GroupMembers, { conf, leader }: Membership): boolean {
   if (conf.learners.length > 0 || conf.outgoing.length > 0) return false;
   if (!members.every(({ replica }) => conf.voters.some(({ id }) => id === replica))) return false;
   return group === CONTROLLER_GROUP || leader === members[0]?.replica;

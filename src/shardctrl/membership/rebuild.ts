@@ -1,10 +1,9 @@
 /**
- * Replicas on nodes that stay away: which of them are made anew elsewhere, and of each that is not, why. Pure, and one answer
- * for both who acts and who asks: the driver begins what is due here, and operators are shown the same.
+ * Decides which replicas on down nodes to rebuild elsewhere, and why the others are not rebuilt. The member driver and
+ * the status API share these pure functions.
  *
- * Operators have to allow it, and say how long a node must have been down. The lost replica stays a member until its
- * successor has caught up, and goes in the one joint change that lets the successor in: a node that comes back before that
- * is counted as ever. Groups whose majority is away are left alone: nobody could agree on a change of them.
+ * The lost replica stays a member until its replacement has caught up, so a node that returns earlier still counts
+ * towards the quorum.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { addedMembers, type MemberChange } from '../model/member-change.js';
@@ -12,38 +11,38 @@ import type { PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import { type GroupMembers, groupOf, groupsOf, type ShardMap } from '../model/shard-map.js';
 import {
-  eachOnce,
   hasMajority,
-  type MemberWish,
+  type MemberProposal,
+  memoizeByNode,
   nodesOf,
-  placeFor,
+  placeReplica,
   type RepairView,
 } from '../planner/member-repair.js';
 
 export interface RebuildView extends RepairView {
-  /** Of members, at most one a group. */
+  /** Membership changes in flight. */
   readonly changes: readonly MemberChange[];
-  /** Shards that are about to go: they have given away all of their slots. */
+  /** Retiring shards that no longer own slots. */
   readonly retiring: readonly GroupId[];
-  /** How long the node has been down; null: it is not. */
+  /** How long the node has been down, or null if it is not. */
   readonly downForMs: (node: NodeId) => number | null;
-  /** null: not allowed. */
-  readonly rebuildAfter_ms: number | null;
+  /** Null if rebuilding is disabled. */
+  readonly rebuildAfterMs: number | null;
 }
 
-/** What the controller's log says and what a node sees of the others, put together. */
-export function rebuildView(seen: {
+/** Combines the controller state with the local view of node liveness. */
+export function rebuildView(input: {
   readonly map: ShardMap;
   readonly changes: readonly MemberChange[];
-  /** The one that runs; null: none. */
+  /** The running plan, if any. */
   readonly plan: Pick<PlanState, 'retiring' | 'status'> | null;
   readonly settings: Pick<ClusterSettings, 'rebuildAfter_ms'>;
   readonly healthy: (node: NodeId) => boolean;
   readonly downForMs: (node: NodeId) => number | null;
-  readonly shunned?: ReadonlySet<NodeId>;
+  readonly backedOff?: ReadonlySet<NodeId>;
 }): RebuildView {
-  const { map, changes, plan, settings, healthy, downForMs, shunned = new Set() } = seen;
-  // A plan may take days: whoever still has slots to lose is like others, and so are all as long as it is paused.
+  const { map, changes, plan, settings, healthy, downForMs, backedOff = new Set() } = input;
+  // A plan may take days, so a retiring shard is still repaired while it owns slots or the plan is paused.
   const hasSlots = (group: GroupId): boolean => map.shards.some(({ id, slots }) => id === group && slots.length > 0);
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
   const retiring = leaving.filter((group) => !hasSlots(group));
@@ -54,25 +53,25 @@ export function rebuildView(seen: {
     changes,
     retiring,
     busy,
-    calm: plan === null,
+    noPlanRunning: plan === null,
     healthy,
     downForMs,
-    shunned,
-    rebuildAfter_ms: rebuildAfterMs,
+    backedOff,
+    rebuildAfterMs,
   };
 }
 
-/** What becomes of a replica whose node is down. */
+/** What is being done about a replica whose node is down. */
 export type RebuildStatus =
-  /** It leaves the group as soon as those have caught up who come for it. */
+  /** It is removed once the replacements on `to` have caught up. */
   | { readonly kind: 'rebuilding'; readonly to: readonly NodeId[] }
-  /** Next, or as soon as others have been rebuilt. */
+  /** It will be rebuilt as soon as the concurrency limit allows. */
   | { readonly kind: 'due'; readonly to: NodeId }
-  /** Not down for long enough yet. */
-  | { readonly kind: 'waiting'; readonly rebuildAfter_ms: number }
+  /** The node has not been down long enough. */
+  | { readonly kind: 'waiting'; readonly rebuildAfterMs: number }
   | { readonly kind: 'not_allowed' }
-  /** Of the group's members so many are there, and so many would have to be. */
-  | { readonly kind: 'no_majority'; readonly there: number; readonly needed: number }
+  /** The group has no quorum, so its members cannot be changed. */
+  | { readonly kind: 'no_majority'; readonly healthy: number; readonly needed: number }
   | { readonly kind: 'no_place' }
   | { readonly kind: 'busy'; readonly cause: string }
   | { readonly kind: 'draining' }
@@ -84,34 +83,34 @@ export interface LostReplica {
   readonly status: RebuildStatus;
 }
 
-/** Members on nodes that are down, the controller's first. */
-export function lostReplicas(seen: RebuildView): LostReplica[] {
-  const view = atOneMoment(seen);
+/** Lists the members on down nodes, the controller's first. */
+export function lostReplicas(input: RebuildView): LostReplica[] {
+  const view = withCachedLiveness(input);
   return groupsOf(view.map).flatMap(([group, members]) =>
     nodesOf(members).flatMap((node) => {
       const downForMs = view.downForMs(node);
-      return downForMs === null ? [] : [{ group, node, status: outlookOf(view, group, members, node, downForMs) }];
+      return downForMs === null ? [] : [{ group, node, status: statusOf(view, group, members, node, downForMs) }];
     }),
   );
 }
 
-const atOneMoment = (view: RebuildView): RebuildView => ({
+const withCachedLiveness = (view: RebuildView): RebuildView => ({
   ...view,
-  healthy: eachOnce(view.healthy),
-  downForMs: eachOnce(view.downForMs),
+  healthy: memoizeByNode(view.healthy),
+  downForMs: memoizeByNode(view.downForMs),
 });
 
-function outlookOf(
+function statusOf(
   view: RebuildView,
   group: GroupId,
   members: GroupMembers,
   node: NodeId,
   downForMs: number,
 ): RebuildStatus {
-  const { map, healthy, rebuildAfter_ms: rebuildAfterMs } = view;
+  const { map, healthy, rebuildAfterMs } = view;
   const all = nodesOf(members);
   if (!hasMajority(all, healthy)) {
-    return { kind: 'no_majority', there: all.filter(healthy).length, needed: Math.floor(all.length / 2) + 1 };
+    return { kind: 'no_majority', healthy: all.filter(healthy).length, needed: Math.floor(all.length / 2) + 1 };
   }
   const change = view.changes.find((one) => one.group === group);
   if (change?.target.every((member) => member.node !== node) === true) {
@@ -121,27 +120,27 @@ function outlookOf(
   if (rebuildAfterMs === null) return { kind: 'not_allowed' };
   if (view.retiring.includes(group)) return { kind: 'retiring' };
   if (change !== undefined) return { kind: 'busy', cause: change.cause };
-  const to = placeFor(view, members, node);
+  const to = placeReplica(view, members, node);
   if (to === null) return { kind: 'no_place' };
-  return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfter_ms: rebuildAfterMs } : { kind: 'due', to };
+  return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfterMs } : { kind: 'due', to };
 }
 
-/** What should be rebuilt next; null: nothing. First the groups that would lose their majority first. */
-export function nextRebuild(seen: RebuildView): MemberWish | null {
-  const view = atOneMoment(seen);
-  let best: { readonly wish: MemberWish; readonly spare: number } | null = null;
-  for (const { group, node, status: outlook } of lostReplicas(view)) {
-    if (outlook.kind !== 'due') continue;
-    const spare = spareOf(view, group);
-    if (best !== null && best.spare <= spare) continue;
-    const cause = `${outlook.to} takes the place of ${node}, which is down`;
-    best = { wish: { group, add: [outlook.to], remove: [node], rebuild: true, cause }, spare };
+/** The next rebuild to start, or null. Prefers the group closest to losing its quorum. */
+export function nextRebuild(input: RebuildView): MemberProposal | null {
+  const view = withCachedLiveness(input);
+  let best: { readonly change: MemberProposal; readonly margin: number } | null = null;
+  for (const { group, node, status } of lostReplicas(view)) {
+    if (status.kind !== 'due') continue;
+    const margin = quorumMargin(view, group);
+    if (best !== null && best.margin <= margin) continue;
+    const cause = `${status.to} replaces ${node}, which is down`;
+    best = { change: { group, add: [status.to], remove: [node], rebuild: true, cause }, margin };
   }
-  return best?.wish ?? null;
+  return best?.change ?? null;
 }
 
-/** How many members more than those away the group has. */
-function spareOf({ map, healthy }: RebuildView, group: GroupId): number {
+/** Healthy members minus unhealthy members. */
+function quorumMargin({ map, healthy }: RebuildView, group: GroupId): number {
   const all = nodesOf(groupOf(map, group)!);
   return 2 * all.filter(healthy).length - all.length;
 }

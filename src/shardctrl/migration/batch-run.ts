@@ -1,18 +1,17 @@
 /**
- * Carries out one batch: the driver's half of a move in the guards table of resharding.md (and of `Move` in the model).
+ * Drives one batch of slots from its current phase to completion. The shards' side of each step is in the guards table
+ * of docs/design/migration.md.
  *
- *   running     BeginExport, copy while serving, then in rounds: catch up, cut over (Freeze, last changes and Install) → publish;
- *               what takes longer than a pause may last is thawed (Bar, Thaw) and tried again in the next round
- *   cancelling  AbortImport until `aborted` (`installed`: publish after all) → Unfreeze → batch_aborted; Unfreeze comes first, too,
- *               where nothing can be frozen
- *   published   Delete, wait for the purge → batch_done
+ *   running     BeginExport → bulk copy → rounds of catch-up and cutover (Freeze, last changes, Install) → publish.
+ *               A cutover that exceeds the pause limit is fenced (Bar), resumed (Thaw) and retried in the next round.
+ *   cancelling  AbortImport → Unfreeze → batch_aborted, or publish if the destination has already installed.
+ *   published   Delete → wait for the purge → batch_done.
  *
- * It starts from what the controller's log says and repeats every step from there: a shard that has carried out a step
- * already says so. A batch that an earlier driver has begun and not published is undone, for nobody knows in which round it
- * was; unless it turns out to be installed.
+ * Every step is idempotent. A running batch inherited from an earlier driver is cancelled, because its round is
+ * unknown.
  */
 
-import { type Asker, FOREVER, type LeaderScope, type Patience } from '../leader-scope.js';
+import { FOREVER, type LeaderScope, type RetryLimit, type StallListener } from '../leader-scope.js';
 import type { Batch, BatchReceipt, PlanState } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type {
@@ -28,309 +27,311 @@ import type {
   SlotTotals,
 } from '../model/shard-port.js';
 import { formatSlots } from '../model/slot-ranges.js';
-import type { FrozenGate } from './cutover-lock.js';
+import type { CutoverLock } from './cutover-lock.js';
 
-type Forward =
+type BatchOutcome =
   | { readonly kind: 'published' }
-  /** Another driver has ended the batch. */
+  /** Another driver has finished the batch. */
   | { readonly kind: 'ended' }
   | { readonly kind: 'give_up'; readonly reason: string };
 
-/** How a round ended. */
-type Round =
-  | Forward
-  /** The source serves again. `mark` null: everything has to be copied anew. */
-  | { readonly kind: 'thawed'; readonly mark: ChangeCursor | null }
-  /** It was not frozen: one of the shards did not answer in time. */
-  | { readonly kind: 'not_frozen'; readonly mark: ChangeCursor }
-  /** Nor then: what it takes to install would not have fitted into the pause just now. */
-  | { readonly kind: 'deferred'; readonly mark: ChangeCursor };
+type RoundOutcome =
+  | BatchOutcome
+  /** The source is serving again. A null `cursor` requires a full copy. */
+  | { readonly kind: 'thawed'; readonly cursor: ChangeCursor | null }
+  /** Not frozen, because a shard did not respond in time. */
+  | { readonly kind: 'not_frozen'; readonly cursor: ChangeCursor }
+  /** Not frozen, because the cutover would probably exceed the pause limit. */
+  | { readonly kind: 'deferred'; readonly cursor: ChangeCursor };
 
-/** What is to be thawed, once others may freeze. */
-interface ToThaw {
+/** A failed cutover, to be thawed after the cutover lock is released. */
+interface NeedsThaw {
   readonly kind: 'to_thaw';
   readonly receipt: FreezeReceipt;
-  readonly mark: ChangeCursor | null;
+  readonly cursor: ChangeCursor | null;
 }
 
-type GiveUp = Extract<Forward, { kind: 'give_up' }>;
+type Abort = Extract<BatchOutcome, { kind: 'give_up' }>;
 
-/** What a copy came to: done up to the mark, or why the batch is given up, or out of time. */
-type CopyStep = Extract<CopyResponse, { kind: 'copied' }> | GiveUp | null;
+/** Null if the deadline passed or the plan is ending. */
+type CopyOutcome = Extract<CopyResponse, { kind: 'copied' }> | Abort | null;
 
-const giveUp = (reason: string): GiveUp => ({ kind: 'give_up', reason });
+const abort = (reason: string): Abort => ({ kind: 'give_up', reason });
 
-export class BatchRun implements Asker {
-  readonly #tenure: LeaderScope;
-  readonly #gate: FrozenGate;
+export class BatchRun implements StallListener {
+  readonly #scope: LeaderScope;
+  readonly #lock: CutoverLock;
   readonly #batch: Batch;
-  /** Why it is undone: somebody was at it before, and may have frozen it, so that nobody knows since when. null: nobody was. */
+  /** The reason to abort, if an earlier run may have frozen this batch. Otherwise null. */
   readonly #inherited: string | null;
   readonly #onStalled: () => void;
   #stalled = false;
-  /** Monotonic time of asking for the cut-over, while that round is frozen, or may be. */
-  #frozeMs: number | null = null;
-  /** Of rounds that are over. */
+  /** Monotonic time of the cutover request, while the slots may be frozen. */
+  #frozenSinceMs: number | null = null;
+  /** Covers completed rounds only. */
   #longestPauseMs = 0;
-  #copies = 0;
+  #mismatches = 0;
   #deferrals = 0;
 
-  constructor(tenure: LeaderScope, gate: FrozenGate, batch: Batch, inherited: string | null, onStalled: () => void) {
-    this.#tenure = tenure;
-    this.#gate = gate;
+  constructor(scope: LeaderScope, lock: CutoverLock, batch: Batch, inherited: string | null, onStalled: () => void) {
+    this.#scope = scope;
+    this.#lock = lock;
     this.#batch = batch;
     this.#inherited = inherited;
     this.#onStalled = onStalled;
   }
 
-  /** A shard does not answer: another batch may take its place. */
+  /** True while waiting for a shard. A stalled batch does not count towards the concurrency limits. */
   get isStalled(): boolean {
     return this.#stalled;
   }
 
-  stalled(stalled: boolean): void {
+  setStalled(stalled: boolean): void {
     if (stalled === this.#stalled) return;
     this.#stalled = stalled;
     this.#onStalled();
   }
 
-  /** Resolves when the batch is no longer in flight, or another driver has taken it further. */
+  /** Resolves when the batch is no longer in flight or another driver has advanced it. */
   async run(): Promise<void> {
     const { phase } = this.#batch;
     if (phase === 'published') return this.#cleanUp();
-    const forward = await this.#forward(phase);
-    if (forward.kind === 'ended') return;
-    if (forward.kind === 'published') return this.#cleanUp();
-    if ((await this.#undo(forward.reason)) === 'published') await this.#cleanUp();
+    const outcome = await this.#migrateOrAbort(phase);
+    if (outcome.kind === 'ended') return;
+    if (outcome.kind === 'published') return this.#cleanUp();
+    if ((await this.#rollBack(outcome.reason)) === 'published') await this.#cleanUp();
   }
 
-  // ----------------------------------------------------------------------------------------------------------- forward
+  // Copy and cutover
 
-  #forward(phase: Batch['phase']): Promise<Forward> | Forward {
-    if (phase !== 'running') return giveUp(this.#batch.reason ?? 'cancelled');
-    if (this.#inherited !== null) return giveUp(this.#inherited);
-    return this.#goForward();
+  #migrateOrAbort(phase: Batch['phase']): Promise<BatchOutcome> | BatchOutcome {
+    if (phase !== 'running') return abort(this.#batch.reason ?? 'cancelled');
+    if (this.#inherited !== null) return abort(this.#inherited);
+    return this.#migrate();
   }
 
-  get #untilWoundUp(): Patience {
-    return { untilMs: null, enough: () => this.#tenure.windingUp(this.#batch.plan) };
+  get #untilPlanEnds(): RetryLimit {
+    return { deadlineMs: null, cancelled: () => this.#scope.isPlanEnding(this.#batch.plan) };
   }
 
-  async #goForward(): Promise<Forward> {
+  async #migrate(): Promise<BatchOutcome> {
     const { from } = this.#batch;
-    const wanted = ['ok', 'undone', 'ended', 'stale'] as const;
-    const begun = await this.#settle(this.#command('begin_export'), from, wanted, this.#untilWoundUp);
-    if (begun === null) return PLAN_ENDS;
-    if (begun.kind !== 'ok') return giveUp(`${shardName(from)} answered ${begun.kind} to BeginExport`);
-    let mark: ChangeCursor | null = null;
-    const { freezesMax, notReadyMax: turnsMax } = this.#tenure.settings;
-    let turns = 0;
+    const expected = ['ok', 'undone', 'ended', 'stale'] as const;
+    const begun = await this.#sendUntil(this.#command('begin_export'), from, expected, this.#untilPlanEnds);
+    if (begun === null) return PLAN_ENDING;
+    if (begun.kind !== 'ok') return abort(`${shardName(from)} rejected BeginExport: ${begun.kind}`);
+    let cursor: ChangeCursor | null = null;
+    const { freezesMax, notReadyMax } = this.#scope.settings;
+    let notReady = 0;
     for (let round = 1; round <= freezesMax; ) {
-      const ended = await this.#round(round, mark);
-      if (ended.kind !== 'thawed' && ended.kind !== 'not_frozen' && ended.kind !== 'deferred') return ended;
-      mark = ended.mark;
-      if (ended.kind === 'thawed') round++;
-      else if (ended.kind === 'not_frozen' && ++turns >= turnsMax) return this.#neverFrozen(turns);
-      const tries = { thawed: round, not_frozen: turns, deferred: this.#deferrals }[ended.kind];
-      await this.#tenure.sleep(this.#tenure.backOffMs(tries));
+      const outcome = await this.#round(round, cursor);
+      if (outcome.kind !== 'thawed' && outcome.kind !== 'not_frozen' && outcome.kind !== 'deferred') return outcome;
+      cursor = outcome.cursor;
+      if (outcome.kind === 'thawed') round++;
+      else if (outcome.kind === 'not_frozen' && ++notReady >= notReadyMax) return this.#abortNotReady(notReady);
+      const tries = { thawed: round, not_frozen: notReady, deferred: this.#deferrals }[outcome.kind];
+      await this.#scope.sleep(this.#scope.backoffMs(tries));
     }
-    const { max_pause_ms: maxPauseMs } = this.#tenure.planOf(this.#batch.plan) ?? {};
-    return giveUp(
-      `in ${freezesMax} rounds the last changes were never installed within the pause of ${maxPauseMs} ms (max_pause_ms)`,
-    );
+    const { max_pause_ms: maxPauseMs } = this.#scope.runningPlan(this.#batch.plan) ?? {};
+    return abort(`cutover exceeded max_pause_ms (${maxPauseMs} ms) in all ${freezesMax} rounds`);
   }
 
-  #neverFrozen(turns: number): GiveUp {
+  #abortNotReady(notReady: number): Abort {
     const { from, to } = this.#batch;
-    const { callTimeoutMs } = this.#tenure.settings;
-    return giveUp(
-      `${turns} times ${shardName(from)} and ${shardName(to)} were not ready for a freeze within ${callTimeoutMs} ms`,
+    const { callTimeoutMs } = this.#scope.settings;
+    return abort(
+      `${shardName(from)} and ${shardName(to)} were not ready to freeze within ${callTimeoutMs} ms in ${notReady} attempts`,
     );
   }
 
-  /** Everything that can be copied while the source serves; then, when it is this batch's turn, the rest. */
-  async #round(round: number, since: ChangeCursor | null): Promise<Round> {
-    const copied = await this.#catchUp(since, this.#untilWoundUp, this.#tenure.settings.catchUpPassesMax);
-    if (copied === null) return PLAN_ENDS;
+  /** Copies what it can while the source is serving, then attempts a cutover. */
+  async #round(round: number, since: ChangeCursor | null): Promise<RoundOutcome> {
+    const copied = await this.#catchUp(since, this.#untilPlanEnds, this.#scope.settings.catchUpPassesMax);
+    if (copied === null) return PLAN_ENDING;
     if (copied.kind === 'give_up') return copied;
-    // A copy of nothing asks nothing of the destination: as long as it is away, others of this source have their turn.
-    const away = await this.#untilThere();
-    if (away !== null) return away;
-    const ended = await this.#whenItsTurn(round, copied.mark);
-    // Others may freeze meanwhile: the destination, which has to say its word, may be away for long.
-    return ended.kind === 'to_thaw' ? this.#thaw(round, ended.receipt, ended.mark) : ended;
+    // An empty copy never contacts the destination, so probe it before taking the source's lock.
+    const aborted = await this.#waitForDestination();
+    if (aborted !== null) return aborted;
+    const outcome = await this.#cutOverUnderLock(round, copied.mark);
+    // Thaw outside the lock: it needs the destination, which may be unreachable for a long time.
+    return outcome.kind === 'to_thaw' ? this.#thaw(round, outcome.receipt, outcome.cursor) : outcome;
   }
 
-  async #whenItsTurn(round: number, since: ChangeCursor): Promise<Round | ToThaw> {
-    const leave = await this.#gate.enter(this.#batch.from);
+  async #cutOverUnderLock(round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
+    const release = await this.#lock.acquire(this.#batch.from);
     try {
-      // Nobody waits long for his turn because of a shard that does not answer; and nothing is frozen for one that is away.
-      const patience = soonerOf(this.#untilWoundUp, this.#in(this.#tenure.settings.callTimeoutMs));
-      // It was served while it waited for its turn. Once: what is busy is never drained, and what is left may follow while frozen.
-      const beganMs = this.#nowMs;
-      const caughtUp = await this.#catchUp(since, patience, 1);
-      const tookMs = this.#nowMs - beganMs;
+      // The deadline keeps an unresponsive shard from blocking other batches on the lock.
+      const limit = withDeadline(this.#untilPlanEnds, this.#deadlineIn(this.#scope.settings.callTimeoutMs));
+      // Copy what changed while waiting for the lock. One pass only, since a busy slot never runs out of changes.
+      const startedMs = this.#nowMs;
+      const caughtUp = await this.#catchUp(since, limit, 1);
+      const tookMs = this.#nowMs - startedMs;
       if (caughtUp?.kind === 'give_up') return caughtUp;
-      const plan = this.#tenure.planOf(this.#batch.plan);
-      if (plan === null || plan.ending !== null) return PLAN_ENDS;
-      const ready = caughtUp !== null && (await this.#destinationReady(patience));
-      if (!ready || this.#gate.owes(this.#batch.to)) return { kind: 'not_frozen', mark: since };
-      if (this.#defers(caughtUp, tookMs, plan.max_pause_ms)) return { kind: 'deferred', mark: caughtUp.mark };
+      const plan = this.#scope.runningPlan(this.#batch.plan);
+      if (plan === null || plan.ending !== null) return PLAN_ENDING;
+      const ready = caughtUp !== null && (await this.#destinationReady(limit));
+      if (!ready || this.#lock.hasPendingFence(this.#batch.to)) return { kind: 'not_frozen', cursor: since };
+      if (this.#tryDefer(caughtUp, tookMs, plan.max_pause_ms)) return { kind: 'deferred', cursor: caughtUp.mark };
       return await this.#cutOver(plan, round, caughtUp.mark);
     } finally {
-      leave();
+      release();
     }
   }
 
-  /** A few changes took about as long as Freeze will, and Install behind the next ones. Some times it is worth a wait. */
-  #defers({ records }: { readonly records: number }, tookMs: number, pauseMs: number): boolean {
-    const { deferralsMax, cutoverThreshold: drainedAt } = this.#tenure.settings;
-    const slow = records > 0 && records <= drainedAt && 2 * tookMs > pauseMs;
+  /** Predicts an overlong pause: Freeze and Install each take about as long as the small copy just made. */
+  #tryDefer({ records }: { readonly records: number }, tookMs: number, pauseMs: number): boolean {
+    const { deferralsMax, cutoverThreshold } = this.#scope.settings;
+    const slow = records > 0 && records <= cutoverThreshold && 2 * tookMs > pauseMs;
     if (!slow || this.#deferrals >= deferralsMax) return false;
     this.#deferrals++;
     return true;
   }
 
-  #destinationReady(patience: Patience): Promise<boolean> {
-    return this.#isReady(this.#batch.to, patience);
+  #destinationReady(limit: RetryLimit): Promise<boolean> {
+    return this.#isReady(this.#batch.to, limit);
   }
 
-  async #isReady(shard: number, patience: Patience): Promise<boolean> {
-    const { shards } = this.#tenure;
-    return (await this.#tenure.ask(this, (timeoutMs) => shards.ready(shard, timeoutMs), patience)) !== null;
+  async #isReady(shard: number, limit: RetryLimit): Promise<boolean> {
+    const { shards } = this.#scope;
+    return (await this.#scope.retry(this, (timeoutMs) => shards.ready(shard, timeoutMs), limit)) !== null;
   }
 
   /**
-   * The source notes what changes, in memory too: it does not do so for ever for a destination that is away, or has full disks. And what
-   * is frozen for such a one stays so. null: it is there.
+   * Waits until the destination accepts data and returns null. Aborts after a timeout, because the source accumulates
+   * dirty keys in memory meanwhile.
    */
-  async #untilThere(): Promise<GiveUp | null> {
+  async #waitForDestination(): Promise<Abort | null> {
     const { to, plan } = this.#batch;
-    const { settings, shards } = this.#tenure;
-    const { destinationTimeoutMs: destinationPatienceMs } = settings;
-    const patience = soonerOf(this.#untilWoundUp, this.#in(destinationPatienceMs));
-    if ((await this.#tenure.ask(this, (timeoutMs) => shards.probeWritable(to, timeoutMs), patience)) !== null)
+    const { settings, shards } = this.#scope;
+    const { destinationTimeoutMs } = settings;
+    const limit = withDeadline(this.#untilPlanEnds, this.#deadlineIn(destinationTimeoutMs));
+    if ((await this.#scope.retry(this, (timeoutMs) => shards.probeWritable(to, timeoutMs), limit)) !== null)
       return null;
-    if (this.#tenure.windingUp(plan)) return PLAN_ENDS;
-    const silent = `${shardName(to)} took nothing in for ${destinationPatienceMs / 1000} s`;
-    return giveUp(`${silent}: it has no leader, or its disks are full`);
+    if (this.#scope.isPlanEnding(plan)) return PLAN_ENDING;
+    const symptom = `${shardName(to)} accepted no data for ${destinationTimeoutMs / 1000} s`;
+    return abort(`${symptom}: it has no leader, or its disks are full`);
   }
 
-  /** Drains until little is left, or it does not get less: then a frozen slot, which changes no more, has to do. */
-  async #catchUp(since: ChangeCursor | null, patience: Patience, drainsMax: number): Promise<CopyStep> {
-    const { cutoverThreshold: drainedAt, dirtyKeysMax: notesMax } = this.#tenure.settings;
-    let mark = since;
-    for (let drains = 1; ; drains++) {
-      const copied = await this.#copy(mark, patience);
+  /** Copies changes until few enough remain for a cutover, or the passes are used up. */
+  async #catchUp(since: ChangeCursor | null, limit: RetryLimit, passesMax: number): Promise<CopyOutcome> {
+    const { cutoverThreshold, dirtyKeysMax } = this.#scope.settings;
+    let cursor = since;
+    for (let pass = 1; ; pass++) {
+      const copied = await this.#copy(cursor, limit);
       if (copied === null || copied.kind === 'give_up') return copied;
-      if (copied.left > notesMax)
-        return giveUp(`${copied.left} keys changed while they were copied, more than the ${notesMax} that may wait`);
-      if (copied.left <= drainedAt || drains >= drainsMax) return copied;
-      mark = copied.mark;
+      if (copied.left > dirtyKeysMax)
+        return abort(`${copied.left} keys changed during the copy; the limit is ${dirtyKeysMax}`);
+      if (copied.left <= cutoverThreshold || pass >= passesMax) return copied;
+      cursor = copied.mark;
     }
   }
 
-  /** null: patience has run out. All records of a huge slot take as long as they take: the time for it doubles. */
-  async #copy(since: ChangeCursor | null, patience: Patience): Promise<CopyStep> {
+  /** Runs one copy pass. The timeout doubles on each retry, so that even a huge slot eventually completes. */
+  async #copy(since: ChangeCursor | null, limit: RetryLimit): Promise<CopyOutcome> {
     const { from, to, move, slots } = this.#batch;
-    // What clients change has to be kept up with, whatever the rate.
-    const { dirtyKeysMax: notesMax } = this.#tenure.settings;
-    const limits = since === null ? { maxRate: this.#maxRate, notesMax } : { maxRate: null, notesMax: null };
-    const order: CopyRequest = { from, to, move, slots, since, ...limits };
-    let timeoutMs = since === null ? this.#bulkMs : this.#tenure.settings.callTimeoutMs;
+    // Only the bulk copy is rate-limited; catch-up passes must keep up with clients.
+    const { dirtyKeysMax } = this.#scope.settings;
+    const limits =
+      since === null ? { maxRate: this.#maxRate, notesMax: dirtyKeysMax } : { maxRate: null, notesMax: null };
+    const request: CopyRequest = { from, to, move, slots, since, ...limits };
+    let timeoutMs = since === null ? this.#bulkTimeoutMs : this.#scope.settings.callTimeoutMs;
     for (let attempt = 1; ; attempt++) {
-      const call = (limitMs: number): Promise<CopyResponse> => this.#tenure.shards.copy(order, limitMs);
-      // A plan's rate is for all of its copies together.
-      const leave = order.maxRate === null ? null : await this.#gate.enter(ALL_COPIES);
-      const endMs = this.#in(timeoutMs);
-      // Who has used up its time may only have much to copy, and goes on at the plan's rate: others take its place if a shard is away.
-      const asker: Asker = { stalled: (stalled) => this.stalled(stalled && (this.#stalled || this.#nowMs < endMs)) };
-      const copied = await this.#tenure.ask(asker, call, soonerOf(patience, endMs), timeoutMs).finally(() => leave?.());
+      const call = (limitMs: number): Promise<CopyResponse> => this.#scope.shards.copy(request, limitMs);
+      // The rate limit applies to the whole plan, so rate-limited copies run one at a time.
+      const release = request.maxRate === null ? null : await this.#lock.acquire(RATE_LIMITED_COPIES);
+      const endMs = this.#deadlineIn(timeoutMs);
+      // A copy that uses its full timeout may just be large. The probes below decide whether it is stalled.
+      const listener: StallListener = {
+        setStalled: (stalled) => this.setStalled(stalled && (this.#stalled || this.#nowMs < endMs)),
+      };
+      const copied = await this.#scope
+        .retry(listener, call, withDeadline(limit, endMs), timeoutMs)
+        .finally(() => release?.());
       if (copied?.kind === 'copied') return copied;
       if (copied !== null && copied.answer.kind !== 'busy')
-        return giveUp(`${shardName(to)} answered ${copied.answer.kind} to a page`);
-      if (patience.enough() || (patience.untilMs !== null && this.#nowMs >= patience.untilMs)) return null;
+        return abort(`${shardName(to)} rejected a page: ${copied.answer.kind}`);
+      if (limit.cancelled() || (limit.deadlineMs !== null && this.#nowMs >= limit.deadlineMs)) return null;
       if (copied === null) {
         timeoutMs *= 2;
-        await this.#isReady(from, soonerOf(patience, this.#in(this.#tenure.settings.callTimeoutMs)));
-        const away = await this.#untilThere();
-        if (away !== null) return away;
-      } else await this.#tenure.sleep(this.#tenure.backOffMs(attempt));
+        await this.#isReady(from, withDeadline(limit, this.#deadlineIn(this.#scope.settings.callTimeoutMs)));
+        const aborted = await this.#waitForDestination();
+        if (aborted !== null) return aborted;
+      } else await this.#scope.sleep(this.#scope.backoffMs(attempt));
     }
   }
 
   get #maxRate(): number | null {
-    return this.#tenure.planOf(this.#batch.plan)?.maxRate ?? null;
+    return this.#scope.runningPlan(this.#batch.plan)?.maxRate ?? null;
   }
 
-  /** The bulk is not in a hurry, and rests between its pages. */
-  get #bulkMs(): number {
-    const { callTimeoutMs, batchBytes } = this.#tenure.settings;
+  /** The bulk copy is throttled, so it needs a longer timeout than other calls. */
+  get #bulkTimeoutMs(): number {
+    const { callTimeoutMs, batchBytes } = this.#scope.settings;
     const pacedMs = this.#maxRate === null ? 0 : (batchBytes * 1000) / this.#maxRate;
-    return BULK * callTimeoutMs + pacedMs;
+    return BULK_TIMEOUT_FACTOR * callTimeoutMs + pacedMs;
   }
 
   get #nowMs(): number {
-    return this.#tenure.clock.monotonicMs();
+    return this.#scope.clock.monotonicMs();
   }
 
-  #in(delayMs: number): number {
+  #deadlineIn(delayMs: number): number {
     return this.#nowMs + delayMs;
   }
 
-  async #cutOver(plan: PlanState, round: number, since: ChangeCursor): Promise<Round | ToThaw> {
+  async #cutOver(plan: PlanState, round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
     const { from, to, move, slots } = this.#batch;
     const { max_pause_ms: maxPauseMs } = plan;
-    const order: CutoverRequest = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
-    const call = (limitMs: number): Promise<CutoverResponse> => this.#tenure.shards.cutOver(order, limitMs);
-    this.#frozeMs = this.#nowMs;
-    // Without an answer it is asked again: only what is known to be frozen can be thawed, and to go on is the shorter way.
-    const timeoutMs = Math.min(CUT_OVER_PAUSES * maxPauseMs, this.#tenure.settings.callTimeoutMs);
-    const answer = await this.#tenure.ask(this, call, this.#untilWoundUp, timeoutMs);
-    // What is cancelled before it is installed is rolled back, also from here.
-    if (answer === null) return PLAN_ENDS;
-    switch (answer.kind) {
+    const request: CutoverRequest = { from, to, move, round, slots, since, max_pause_ms: maxPauseMs };
+    const call = (limitMs: number): Promise<CutoverResponse> => this.#scope.shards.cutOver(request, limitMs);
+    this.#frozenSinceMs = this.#nowMs;
+    // Retry until there is a response: only a round known to be frozen can be thawed.
+    const timeoutMs = Math.min(CUTOVER_TIMEOUT_FACTOR * maxPauseMs, this.#scope.settings.callTimeoutMs);
+    const response = await this.#scope.retry(this, call, this.#untilPlanEnds, timeoutMs);
+    // Cancelling the plan rolls back even a frozen batch, unless it is already installed.
+    if (response === null) return PLAN_ENDING;
+    switch (response.kind) {
       case 'installed':
-        this.#servedAfter(answer.pause_ms ?? this.#pauseNowMs());
-        return this.#publish(answer.frozen, answer.installed);
+        this.#endPause(response.pause_ms ?? this.#pauseNowMs());
+        return this.#publish(response.frozen, response.installed);
       case 'late':
-        return { kind: 'to_thaw', receipt: answer.frozen, mark: answer.mark };
+        return { kind: 'to_thaw', receipt: response.frozen, cursor: response.mark };
       case 'mismatch':
-        return this.#mismatched(answer.frozen, answer.sums);
+        return this.#handleMismatch(response.frozen, response.sums);
       case 'refused': {
-        const step = answer.shard === from ? 'Freeze' : 'Install';
-        return giveUp(`${shardName(answer.shard)} answered ${answer.answer.kind} to ${step}`);
+        const step = response.shard === from ? 'Freeze' : 'Install';
+        return abort(`${shardName(response.shard)} rejected ${step}: ${response.answer.kind}`);
       }
     }
   }
 
-  #mismatched(frozen: FreezeReceipt, { digest }: SlotTotals): ToThaw | GiveUp {
+  #handleMismatch(frozen: FreezeReceipt, { digest }: SlotTotals): NeedsThaw | Abort {
     const { from, to } = this.#batch;
-    if (++this.#copies >= this.#tenure.settings.copiesMax)
-      return giveUp(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
+    if (++this.#mismatches >= this.#scope.settings.copiesMax)
+      return abort(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
     const digests = { source: frozen.digest, destination: digest };
-    this.#event('error', 'digests differ after a copy; copying again', digests);
-    return { kind: 'to_thaw', receipt: frozen, mark: null };
+    this.#event('error', 'digest mismatch after copy; copying again', digests);
+    return { kind: 'to_thaw', receipt: frozen, cursor: null };
   }
 
-  /** Only after the destination has barred the round may the source serve again: an Install may be on its way yet. */
-  async #thaw(round: number, receipt: FreezeReceipt, mark: ChangeCursor | null): Promise<Round> {
+  /** Fences the round at the destination before the source resumes serving, since an Install may be in flight. */
+  async #thaw(round: number, receipt: FreezeReceipt, cursor: ChangeCursor | null): Promise<RoundOutcome> {
     const { from, to } = this.#batch;
-    const barred = await this.#gate.owed(to, this.#settle({ ...this.#command('bar'), round }, to, null));
+    const barred = await this.#lock.trackFence(to, this.#sendUntil({ ...this.#command('bar'), round }, to, null));
     if (barred?.kind === 'installed') return this.#publish(receipt, barred);
-    if (barred?.kind !== 'ok') return giveUp(`${shardName(to)} answered ${barred?.kind} to Bar`);
-    const thawed = await this.#settle({ ...this.#command('thaw'), round }, from, null);
-    if (thawed?.kind !== 'thawed') return giveUp(`${shardName(from)} answered ${thawed?.kind} to Thaw`);
+    if (barred?.kind !== 'ok') return abort(`${shardName(to)} rejected Bar: ${barred?.kind}`);
+    const thawed = await this.#sendUntil({ ...this.#command('thaw'), round }, from, null);
+    if (thawed?.kind !== 'thawed') return abort(`${shardName(from)} rejected Thaw: ${thawed?.kind}`);
     const pauseMs = this.#pauseNowMs();
-    this.#servedAfter(pauseMs);
-    this.#event('info', 'frozen slots are thawed and served again; another round will follow', {
+    this.#endPause(pauseMs);
+    this.#event('info', 'cutover incomplete; slots thawed, will retry', {
       round,
       pause_ms: pauseMs,
     });
-    return { kind: 'thawed', mark };
+    return { kind: 'thawed', cursor };
   }
 
-  async #publish(frozen: FreezeReceipt, installed: Installed): Promise<Forward> {
+  async #publish(frozen: FreezeReceipt, installed: Installed): Promise<BatchOutcome> {
     const receipt: BatchReceipt = {
       keys: frozen.keys,
       bytes: frozen.bytes,
@@ -343,139 +344,143 @@ export class BatchRun implements Asker {
       freeze_clock_ms: frozen.clock_ms,
       pause_ms: this.#pauseMs(),
     };
-    const result = await this.#tenure.propose({ kind: 'publish', move: this.#batch.move, receipt });
+    const result = await this.#scope.propose({ kind: 'publish', move: this.#batch.move, receipt });
     return { kind: result.kind === 'published' ? 'published' : 'ended' };
   }
 
   #pauseNowMs(): number {
-    return this.#frozeMs === null ? 0 : this.#nowMs - this.#frozeMs;
+    return this.#frozenSinceMs === null ? 0 : this.#nowMs - this.#frozenSinceMs;
   }
 
-  /** By whichever shard. */
-  #servedAfter(pauseMs: number): void {
+  /** Records that the slots are served again, by either shard. */
+  #endPause(pauseMs: number): void {
     this.#longestPauseMs = Math.max(this.#longestPauseMs, pauseMs);
-    this.#frozeMs = null;
+    this.#frozenSinceMs = null;
   }
 
-  /** The longest of all rounds; null: not known, or nothing was frozen. */
+  /** The longest pause of any round, or null if it is unknown or nothing was frozen. */
   #pauseMs(): number | null {
     const longestMs = Math.max(this.#longestPauseMs, this.#pauseNowMs());
     return this.#inherited !== null || longestMs === 0 ? null : longestMs;
   }
 
-  // -------------------------------------------------------------------------------------------------------------- undo
+  // Rollback
 
-  /** The destination's word decides; only after its `aborted` may the source serve again. */
-  async #undo(reason: string): Promise<'published' | 'ended'> {
+  /** Frozen slots return to the source only after the destination has responded `aborted`. */
+  async #rollBack(reason: string): Promise<'published' | 'ended'> {
     const { from, to, move } = this.#batch;
-    const cancelled = await this.#tenure.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
+    const cancelled = await this.#scope.propose({ kind: 'cancel_batch', move, reason: reason.slice(0, 1_000) });
     if (cancelled.kind !== 'ok') return 'ended';
-    this.#event('warn', 'a batch is undone', { reason });
-    // What nobody has frozen cannot be installed, whatever the destination will say. It may be away for long, and the source notes every change.
-    if (this.#isServed) await this.#settle(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
-    const answer = await this.#settle(this.#command('abort_import'), to, ['aborted', 'installed']);
-    if (answer?.kind === 'installed') return this.#publishAfterAll(answer);
-    await this.#settle(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
-    await this.#tenure.propose({ kind: 'batch_aborted', move, pause_ms: this.#pauseMs() });
+    this.#event('warn', 'rolling back batch', { reason });
+    // Slots that are not frozen cannot be installed, so the source can stop tracking dirty keys without waiting for a
+    // destination that may be unreachable.
+    if (this.#isSourceServing) await this.#sendUntil(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
+    const response = await this.#sendUntil(this.#command('abort_import'), to, ['aborted', 'installed']);
+    if (response?.kind === 'installed') return this.#rollForward(response);
+    await this.#sendUntil(this.#command('unfreeze'), from, ['ok', 'undone', 'ended']);
+    await this.#scope.propose({ kind: 'batch_aborted', move, pause_ms: this.#pauseMs() });
     return 'ended';
   }
 
-  /** The source serves it, for sure: no round of it was ever frozen, or each was thawed again. */
-  get #isServed(): boolean {
-    return this.#inherited === null && this.#frozeMs === null;
+  /** True if the source is known to be serving: every round that was frozen has been thawed. */
+  get #isSourceServing(): boolean {
+    return this.#inherited === null && this.#frozenSinceMs === null;
   }
 
-  /** It had installed, and cannot be aborted any more. The source is frozen then, and tells its receipt again. */
-  async #publishAfterAll(installed: Installed): Promise<'published' | 'ended'> {
-    const forward = await this.#publish(await this.#receiptOfFreeze(), installed);
-    return forward.kind === 'published' ? 'published' : 'ended';
+  /** Install is final. The source is still frozen and returns its receipt again on a repeated Freeze. */
+  async #rollForward(installed: Installed): Promise<'published' | 'ended'> {
+    const outcome = await this.#publish(await this.#fetchFreezeReceipt(), installed);
+    return outcome.kind === 'published' ? 'published' : 'ended';
   }
 
-  /** Of the round that is frozen: those before it are `round_over`. */
-  async #receiptOfFreeze(): Promise<FreezeReceipt> {
+  /** Searches for the frozen round; earlier rounds respond `round_over`. */
+  async #fetchFreezeReceipt(): Promise<FreezeReceipt> {
     for (let round = 1; ; round++) {
       const command: SlotCommand = { ...this.#command('freeze'), round };
-      const answer = await this.#settle(command, this.#batch.from, ['frozen', 'round_over']);
-      if (answer?.kind === 'frozen') return answer.receipt;
+      const response = await this.#sendUntil(command, this.#batch.from, ['frozen', 'round_over']);
+      if (response?.kind === 'frozen') return response.receipt;
     }
   }
 
-  // ---------------------------------------------------------------------------------------------------------- clean up
+  // Cleanup
 
   async #cleanUp(): Promise<void> {
     const { from, move } = this.#batch;
     const pauseMs = this.#pauseMs();
-    await this.#settle(this.#command('delete'), from, ['ok', 'ended']);
-    await this.#untilPurged();
-    await this.#tenure.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
+    await this.#sendUntil(this.#command('delete'), from, ['ok', 'ended']);
+    await this.#waitForPurge();
+    await this.#scope.propose({ kind: 'batch_done', move, pause_ms: pauseMs });
   }
 
-  /** The longer it takes, the less often it is asked: a purge is slow where clients keep the source busy, and a quorum confirms each answer. */
-  async #untilPurged(): Promise<void> {
+  /** Polls at growing intervals: a purge is slow when the source is busy, and each poll costs a quorum round trip. */
+  async #waitForPurge(): Promise<void> {
     const { from, slots } = this.#batch;
-    const { shards, settings } = this.#tenure;
-    const beganMs = this.#nowMs;
-    while ((await this.#tenure.ask(this, (timeoutMs) => shards.purged(from, slots, timeoutMs))) !== true) {
-      const waitMs = Math.max(settings.purgePollMinMs, (this.#nowMs - beganMs) * PURGE_POLL_SHARE);
-      await this.#tenure.sleep(Math.min(waitMs, settings.purgePollMaxMs));
+    const { shards, settings } = this.#scope;
+    const startedMs = this.#nowMs;
+    while ((await this.#scope.retry(this, (timeoutMs) => shards.purged(from, slots, timeoutMs))) !== true) {
+      const waitMs = Math.max(settings.purgePollMinMs, (this.#nowMs - startedMs) * PURGE_POLL_FRACTION);
+      await this.#scope.sleep(Math.min(waitMs, settings.purgePollMaxMs));
     }
   }
 
-  // -------------------------------------------------------------------------------------------------------------- asks
+  // Slot commands
 
   #command<K extends SlotCommand['kind']>(kind: K): { kind: K; move: number; slots: Batch['slots'] } {
     return { kind, move: this.#batch.move, slots: this.#batch.slots };
   }
 
-  #ask(command: SlotCommand, shard: number, patience: Patience): Promise<SlotResponse | null> {
-    return this.#tenure.ask(this, (timeoutMs) => this.#tenure.shards.slotCommand(shard, command, timeoutMs), patience);
+  #send(command: SlotCommand, shard: number, limit: RetryLimit): Promise<SlotResponse | null> {
+    return this.#scope.retry(this, (timeoutMs) => this.#scope.shards.slotCommand(shard, command, timeoutMs), limit);
   }
 
   /**
-   * Asks until the answer is one of `wanted` (null: anything but `busy`); null when patience has run out. Others are
-   * `busy`, which passes, or what the guards table does not allow for a batch in flight: said aloud, and asked again,
-   * since going on without the right answer is what makes two owners.
+   * Sends a command until the response is one of `expected` (null: anything but `busy`). Returns null if `limit` ends
+   * the retries. An unexpected response is logged and retried, because proceeding could give a slot two owners.
    */
-  async #settle(
+  async #sendUntil(
     command: SlotCommand,
     shard: number,
-    wanted: readonly SlotResponse['kind'][] | null,
-    patience: Patience = FOREVER,
+    expected: readonly SlotResponse['kind'][] | null,
+    limit: RetryLimit = FOREVER,
   ): Promise<SlotResponse | null> {
     for (let attempt = 1; ; attempt++) {
-      const answer = await this.#ask(command, shard, patience);
-      if (answer === null) return null;
-      if (wanted === null ? answer.kind !== 'busy' : wanted.includes(answer.kind)) return answer;
-      if (answer.kind !== 'busy') {
-        this.#event('error', `${shardName(shard)} answered ${answer.kind} to ${command.kind}; asking again`, {});
+      const response = await this.#send(command, shard, limit);
+      if (response === null) return null;
+      if (expected === null ? response.kind !== 'busy' : expected.includes(response.kind)) return response;
+      if (response.kind !== 'busy') {
+        this.#event(
+          'error',
+          `unexpected response ${response.kind} to ${command.kind} from ${shardName(shard)}; will retry`,
+          {},
+        );
       }
-      this.stalled(true);
-      await this.#tenure.sleep(this.#tenure.backOffMs(attempt));
+      this.setStalled(true);
+      await this.#scope.sleep(this.#scope.backoffMs(attempt));
     }
   }
 
   #event(level: 'info' | 'warn' | 'error', text: string, fields: Readonly<Record<string, unknown>>): void {
     const { plan, move, from, to, slots } = this.#batch;
     const where = { plan, move, from: shardName(from), to: shardName(to), slots: formatSlots(slots) };
-    this.#tenure.event(level, text, { ...where, ...fields });
+    this.#scope.event(level, text, { ...where, ...fields });
   }
 }
 
-const PLAN_ENDS = giveUp('the plan ends');
+const PLAN_ENDING = abort('the plan is ending');
 
-/** Within so many times the pause of the plan a cut-over has mostly come to an end, one way or the other. */
-const CUT_OVER_PAUSES = 8;
+/** The first cutover timeout, as a multiple of the plan's pause limit. */
+const CUTOVER_TIMEOUT_FACTOR = 8;
 
-/** In place of a source: no shard has this number. */
-const ALL_COPIES = 0;
+/** Lock key that serializes rate-limited copies. No shard has id 0. */
+const RATE_LIMITED_COPIES = 0;
 
-/** A copy of all records may take so many times as long as a call. */
-const BULK = 5;
+/** The bulk copy timeout, as a multiple of the call timeout. */
+const BULK_TIMEOUT_FACTOR = 5;
 
-/** The end of a purge may be noticed later by this part of what it took. */
-const PURGE_POLL_SHARE = 1 / 4;
+/** The purge poll interval, as a fraction of the time already waited. */
+const PURGE_POLL_FRACTION = 1 / 4;
 
-const soonerOf = (patience: Patience, untilMs: number): Patience => ({
-  untilMs: Math.min(patience.untilMs ?? Number.POSITIVE_INFINITY, untilMs),
-  enough: patience.enough,
+const withDeadline = (limit: RetryLimit, deadlineMs: number): RetryLimit => ({
+  deadlineMs: Math.min(limit.deadlineMs ?? Number.POSITIVE_INFINITY, deadlineMs),
+  cancelled: limit.cancelled,
 });

@@ -1,39 +1,38 @@
 /**
- * How many batches may be busy at once: so many in all, and so many that any one node takes part in. All members of source
- * and destination take part: each writes what arrives, and deletes what has left.
+ * Limits the number of active batches, in total and per node. A batch counts against every member of its source and
+ * destination, since each of them writes or deletes the data.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMap } from '../model/shard-map.js';
 
-export interface PlaceLimits {
-  readonly inAll: number;
+export interface ConcurrencyLimits {
+  readonly total: number;
   readonly perNode: number;
 }
 
-/** Between two shards. */
 export interface Route {
   readonly from: GroupId;
   readonly to: GroupId;
 }
 
-export class Places {
+export class ConcurrencyLimiter {
   readonly #members: ReadonlyMap<GroupId, readonly NodeId[]>;
-  readonly #limits: PlaceLimits;
+  readonly #limits: ConcurrencyLimits;
   readonly #byNode = new Map<NodeId, number>();
-  #taken = 0;
+  #total = 0;
 
-  constructor(map: ShardMap, limits: PlaceLimits) {
+  constructor(map: ShardMap, limits: ConcurrencyLimits) {
     this.#members = new Map(map.shards.map(({ id, members }) => [id, members.map(({ node }) => node)]));
     this.#limits = limits;
   }
 
-  hasFor(route: Route): boolean {
-    if (this.#taken >= this.#limits.inAll) return false;
+  hasCapacity(route: Route): boolean {
+    if (this.#total >= this.#limits.total) return false;
     return this.#nodesOf(route).every((node) => (this.#byNode.get(node) ?? 0) < this.#limits.perNode);
   }
 
-  take(route: Route): void {
-    this.#taken++;
+  add(route: Route): void {
+    this.#total++;
     for (const node of this.#nodesOf(route)) this.#byNode.set(node, (this.#byNode.get(node) ?? 0) + 1);
   }
 

@@ -1,46 +1,46 @@
 /**
- * One batch of a source is frozen at a time: those that wait are still served, so that the sum of pauses stays short
- * and the copy of one does not slow down the other's.
+ * Allows one cutover per source shard at a time, so that concurrent cutovers do not lengthen each other's pause. Also
+ * tracks the destinations that frozen batches are waiting for.
  */
 import type { GroupId } from '../../raft/index.js';
 
-export class FrozenGate {
+export class CutoverLock {
   readonly #queues = new Map<GroupId, (() => void)[]>();
-  /** How many frozen batches wait for the word of each destination. */
-  readonly #owing = new Map<GroupId, number>();
+  /** Outstanding Bar commands per destination. */
+  readonly #pendingFences = new Map<GroupId, number>();
 
-  /** Resolves, in order of calls, to what must be called once when the source may freeze the next batch. */
-  enter(source: GroupId): Promise<() => void> {
+  /** Acquires the source's lock in FIFO order. Resolves to the release function. */
+  acquire(source: GroupId): Promise<() => void> {
     const queue = this.#queues.get(source);
     if (queue === undefined) {
       this.#queues.set(source, []);
-      return Promise.resolve(this.#exitOf(source));
+      return Promise.resolve(this.#releaser(source));
     }
-    return new Promise((resolve) => queue.push(() => resolve(this.#exitOf(source))));
+    return new Promise((resolve) => queue.push(() => resolve(this.#releaser(source))));
   }
 
-  /** Slots stay frozen until `destination` has written something down: resolves as `word` does. */
-  async owed<T>(destination: GroupId, word: Promise<T>): Promise<T> {
-    this.#owing.set(destination, (this.#owing.get(destination) ?? 0) + 1);
+  /** Counts `response` as an outstanding Bar command at `destination` until it settles. */
+  async trackFence<T>(destination: GroupId, response: Promise<T>): Promise<T> {
+    this.#pendingFences.set(destination, (this.#pendingFences.get(destination) ?? 0) + 1);
     try {
-      return await word;
+      return await response;
     } finally {
-      const left = this.#owing.get(destination)! - 1;
-      if (left === 0) this.#owing.delete(destination);
-      else this.#owing.set(destination, left);
+      const left = this.#pendingFences.get(destination)! - 1;
+      if (left === 0) this.#pendingFences.delete(destination);
+      else this.#pendingFences.set(destination, left);
     }
   }
 
-  /** Whatever is frozen for it now might stay so as well: its disks may have become full. */
-  owes(destination: GroupId): boolean {
-    return this.#owing.has(destination);
+  /** If true, the destination may be unable to commit, and further slots frozen for it would stay frozen too. */
+  hasPendingFence(destination: GroupId): boolean {
+    return this.#pendingFences.has(destination);
   }
 
-  #exitOf(source: GroupId): () => void {
-    let left = false;
+  #releaser(source: GroupId): () => void {
+    let released = false;
     return () => {
-      if (left) return;
-      left = true;
+      if (released) return;
+      released = true;
       const next = this.#queues.get(source)?.shift();
       if (next === undefined) this.#queues.delete(source);
       else next();

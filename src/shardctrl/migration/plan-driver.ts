@@ -1,11 +1,17 @@
 /**
- * The driver of the plan: runs on the controller's leader and turns what the controller's log wants into commands to
- * shards. It decides nothing that it could not decide again: after every change it looks at the state (`#look`) and sees
- * to it that somebody carries out each batch in flight, that free places are filled with further batches, and that a
- * plan with nothing left is wound up. What it keeps in memory is only who is busy with what.
+ * Executes the running plan on the controller leader. After each state change, a reconcile loop makes sure that every
+ * batch in flight has a task, starts new batches within the concurrency limits, and finalizes a plan with no work left.
+ * All progress is in the controller log, so a new leader can take over at any point.
  */
 import type { Clock } from '../../raft/index.js';
-import { type Asker, FOREVER, LeaderScope, type Patience, TenureOver, type TenureParts } from '../leader-scope.js';
+import {
+  type DriverOptions,
+  FOREVER,
+  LeaderScope,
+  type RetryLimit,
+  ScopeEnded,
+  type StallListener,
+} from '../leader-scope.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from '../model/driver-settings.js';
 import { type Batch, DRIVER_ENDED, isMoved, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
@@ -14,208 +20,207 @@ import { firstSlots, formatSlots } from '../model/slot-ranges.js';
 import { packBatch } from '../planner/batch-packing.js';
 import type { ControllerPort, DriverEvents } from '../state/driver-ports.js';
 import { BatchRun } from './batch-run.js';
-import { Places } from './concurrency-limiter.js';
-import { FrozenGate } from './cutover-lock.js';
-import { windUp } from './plan-finalizer.js';
-import { SpaceReturn } from './space-reclamation.js';
+import { ConcurrencyLimiter } from './concurrency-limiter.js';
+import { CutoverLock } from './cutover-lock.js';
+import { finalizePlan } from './plan-finalizer.js';
+import { SpaceReclaimer } from './space-reclamation.js';
 
 export interface PlanDriverOptions {
   readonly clock: Clock;
   readonly shards: ShardPort;
-  /** Of this node, which leads it and has applied an entry of its own term. */
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
   readonly settings?: Partial<DriverSettings>;
 }
 
 export class PlanDriver {
-  readonly #parts: TenureParts;
-  #office: Office | null = null;
+  readonly #options: DriverOptions;
+  #reconciler: PlanReconciler | null = null;
 
   constructor(options: PlanDriverOptions) {
     const { clock, shards, controller, event } = options;
-    this.#parts = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...options.settings } };
+    this.#options = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...options.settings } };
   }
 
-  /** Takes over whatever is in flight. Does nothing while it runs already. */
+  /** Takes over the batches in flight. Does nothing if already started. */
   start(): void {
-    if (this.#office === null) this.#office = new Office(new LeaderScope(this.#parts));
+    if (this.#reconciler === null) this.#reconciler = new PlanReconciler(new LeaderScope(this.#options));
   }
 
-  /** At once: nothing is sent or proposed any more, and answers that still come change nothing. */
+  /** Stops sending and proposing immediately. Late responses are ignored. */
   stop(): void {
-    this.#office?.close();
-    this.#office = null;
+    this.#reconciler?.close();
+    this.#reconciler = null;
   }
 }
 
-/** A move that is being prepared: its next batch is measured, but not in the log yet. */
-interface Start extends Asker {
+/** A batch that is being sized and is not in the log yet. */
+interface PendingBatch extends StallListener {
   readonly move: PlanMove;
   isStalled: boolean;
 }
 
-class Office {
-  readonly #tenure: LeaderScope;
-  readonly #gate = new FrozenGate();
-  readonly #space: SpaceReturn;
+class PlanReconciler {
+  readonly #scope: LeaderScope;
+  readonly #lock = new CutoverLock();
+  readonly #reclaimer: SpaceReclaimer;
   readonly #runs = new Map<MoveId, BatchRun>();
-  /** By plan and move: one at a time, so that no slot is offered twice. */
-  readonly #starts = new Map<string, Start>();
-  /** Batches that somebody else may have frozen: in flight when this office began, or carried out before and stumbled. */
+  /** At most one per plan move, so that no slot is put into two batches. */
+  readonly #pending = new Map<string, PendingBatch>();
+  /** The abort reason for each batch that an earlier run, of this driver or a previous one, may have frozen. */
   readonly #inherited: Map<MoveId, string>;
   readonly #unsubscribe: () => void;
-  #windingUp = false;
+  #finalizing = false;
   #lookDue = false;
 
-  constructor(tenure: LeaderScope) {
-    this.#space = new SpaceReturn(tenure);
-    this.#tenure = tenure;
-    const inFlight = tenure.controller.state().batches();
+  constructor(scope: LeaderScope) {
+    this.#reclaimer = new SpaceReclaimer(scope);
+    this.#scope = scope;
+    const inFlight = scope.controller.state().batches();
     this.#inherited = new Map(inFlight.map((batch) => [batch.move, DRIVER_ENDED]));
-    this.#unsubscribe = tenure.controller.onChange(() => this.#wake());
+    this.#unsubscribe = scope.controller.onChange(() => this.#wake());
     this.#wake();
   }
 
   close(): void {
     this.#unsubscribe();
-    this.#tenure.end();
+    this.#scope.end();
   }
 
   readonly #wake = (): void => {
-    if (this.#lookDue || this.#tenure.over) return;
+    if (this.#lookDue || this.#scope.ended) return;
     this.#lookDue = true;
-    this.#tenure.clock.soon(() => {
+    this.#scope.clock.soon(() => {
       this.#lookDue = false;
-      if (!this.#tenure.over) this.#look();
+      if (!this.#scope.ended) this.#reconcile();
     });
   };
 
-  #look(): void {
-    const state = this.#tenure.controller.state();
+  #reconcile(): void {
+    const state = this.#scope.controller.state();
     const batches = state.batches();
-    for (const batch of batches) this.#carryOut(batch);
+    for (const batch of batches) this.#runBatch(batch);
     const plan = state.runningPlan();
     if (plan === null || plan.status === 'paused') return;
     const nothingLeft = plan.ending !== null || plan.moves.every(isMoved);
-    if (!nothingLeft) this.#fillPlaces(plan, batches);
-    else if (batches.length === 0 && this.#runs.size === 0 && this.#starts.size === 0) this.#windUp(plan);
+    if (!nothingLeft) this.#startBatches(plan, batches);
+    else if (batches.length === 0 && this.#runs.size === 0 && this.#pending.size === 0) this.#finalize(plan);
   }
 
-  #carryOut(batch: Batch): void {
+  #runBatch(batch: Batch): void {
     if (this.#runs.has(batch.move)) return;
-    const run = new BatchRun(this.#tenure, this.#gate, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
+    const run = new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
     this.#runs.set(batch.move, run);
-    if (!this.#inherited.has(batch.move)) this.#inherited.set(batch.move, 'the driver stumbled over it');
-    void this.#guard(`batch ${batch.move}`, run.run(), () => {
+    if (!this.#inherited.has(batch.move)) this.#inherited.set(batch.move, 'internal driver error');
+    void this.#supervise(`batch ${batch.move}`, run.run(), () => {
       this.#runs.delete(batch.move);
-      const inFlight = this.#tenure.controller.state().batches();
+      const inFlight = this.#scope.controller.state().batches();
       if (!inFlight.some((other) => other.move === batch.move)) this.#inherited.delete(batch.move);
     });
   }
 
-  #windUp(plan: PlanState): void {
-    if (this.#windingUp) return;
-    this.#windingUp = true;
-    void this.#guard('winding up', windUp(this.#tenure, plan), () => {
-      this.#windingUp = false;
+  #finalize(plan: PlanState): void {
+    if (this.#finalizing) return;
+    this.#finalizing = true;
+    void this.#supervise('plan finalization', finalizePlan(this.#scope, plan), () => {
+      this.#finalizing = false;
     });
   }
 
-  /** A task must not take the node down: what it was at is tried again from the state. */
-  async #guard(what: string, task: Promise<void>, ended: () => void): Promise<void> {
+  /** Logs a failed task instead of crashing the node. The next reconcile pass restarts it. */
+  async #supervise(what: string, task: Promise<void>, onEnd: () => void): Promise<void> {
     try {
       await task;
     } catch (error) {
-      if (error instanceof TenureOver || this.#tenure.over) return;
-      this.#tenure.event('error', `the driver stumbled over ${what}; it tries again`, { error });
-      await this.#tenure.sleep(this.#tenure.settings.backoffMaxMs);
+      if (error instanceof ScopeEnded || this.#scope.ended) return;
+      this.#scope.event('error', `${what} failed; will retry`, { error });
+      await this.#scope.sleep(this.#scope.settings.backoffMaxMs);
     }
-    ended();
+    onEnd();
     this.#wake();
   }
 
-  // ------------------------------------------------------------------------------------------------- further batches
-
-  /** Moves with the fewest batches under way come first: a move whose shard is away does not hold up the others (F63). */
-  #fillPlaces(plan: PlanState, batches: readonly Batch[]): void {
-    const underWay = batches.filter((batch) => batch.phase !== 'published');
-    const of = (move: PlanMove): number => underWay.filter((batch) => batch.planMove === move.id).length;
-    const places = this.#placesLeft(plan, underWay);
-    // Where all places are taken, thousands of moves need not be looked at after each step of a batch.
-    const moves = plan.moves.filter((move) => places.hasFor(move) && this.#mayStart(plan, move, of(move), batches));
-    moves.sort((a, b) => of(a) - of(b));
+  /** Moves with the fewest active batches go first, so that an unreachable shard does not delay other moves. */
+  #startBatches(plan: PlanState, batches: readonly Batch[]): void {
+    const active = batches.filter((batch) => batch.phase !== 'published');
+    const activeOf = (move: PlanMove): number => active.filter((batch) => batch.planMove === move.id).length;
+    const limiter = this.#limiterFor(plan, active);
+    // Check capacity first: it is cheap, and a plan may have thousands of moves.
+    const moves = plan.moves.filter(
+      (move) => limiter.hasCapacity(move) && this.#mayStart(plan, move, activeOf(move), batches),
+    );
+    moves.sort((a, b) => activeOf(a) - activeOf(b));
     for (const move of moves) {
-      if (!places.hasFor(move)) continue;
-      places.take(move);
-      this.#start(plan, move);
+      if (!limiter.hasCapacity(move)) continue;
+      limiter.add(move);
+      this.#startBatch(plan, move);
     }
   }
 
-  /** Whoever waits for a shard that does not answer takes no place. */
-  #placesLeft(plan: PlanState, underWay: readonly Batch[]): Places {
-    const map = this.#tenure.controller.state().map();
-    if (map === null) throw new Error('invariant: where a plan runs there is a map');
-    const { batchesMax, batchesPerNodeMax } = this.#tenure.settings;
-    // Where the rate is limited, one at a time has all of it.
-    const inAll = plan.maxRate === undefined ? batchesMax : 1;
-    const places = new Places(map, { inAll, perNode: batchesPerNodeMax });
-    for (const batch of underWay) if (this.#runs.get(batch.move)?.isStalled === false) places.take(batch);
-    for (const start of this.#starts.values()) if (!start.isStalled) places.take(start.move);
-    return places;
+  /** Returns a limiter that counts all active work that is not stalled. */
+  #limiterFor(plan: PlanState, active: readonly Batch[]): ConcurrencyLimiter {
+    const map = this.#scope.controller.state().map();
+    if (map === null) throw new Error('invariant: a plan is running without a shard map');
+    const { batchesMax, batchesPerNodeMax } = this.#scope.settings;
+    // A rate-limited plan runs one batch at a time, at the full rate.
+    const total = plan.maxRate === undefined ? batchesMax : 1;
+    const limiter = new ConcurrencyLimiter(map, { total, perNode: batchesPerNodeMax });
+    for (const batch of active) if (this.#runs.get(batch.move)?.isStalled === false) limiter.add(batch);
+    for (const start of this.#pending.values()) if (!start.isStalled) limiter.add(start.move);
+    return limiter;
   }
 
-  #mayStart(plan: PlanState, move: PlanMove, underWay: number, batches: readonly Batch[]): boolean {
-    const { batchesPerMoveMax, purgesPerSourceMax } = this.#tenure.settings;
-    // After a failure one at a time, so that it is clear what fails.
-    if (underWay >= (move.failures > 0 ? 1 : batchesPerMoveMax)) return false;
-    if (this.#starts.has(`${plan.id}/${move.id}`)) return false;
+  #mayStart(plan: PlanState, move: PlanMove, active: number, batches: readonly Batch[]): boolean {
+    const { batchesPerMoveMax, purgesPerSourceMax } = this.#scope.settings;
+    // After a failure, run one batch at a time to isolate the cause.
+    if (active >= (move.failures > 0 ? 1 : batchesPerMoveMax)) return false;
+    if (this.#pending.has(`${plan.id}/${move.id}`)) return false;
     const purging = batches.filter((batch) => batch.phase === 'published' && batch.from === move.from).length;
     return purging < purgesPerSourceMax && slotsToStart(move, plan.id, batches).length > 0;
   }
 
-  #start(plan: PlanState, move: PlanMove): void {
+  #startBatch(plan: PlanState, move: PlanMove): void {
     const key = `${plan.id}/${move.id}`;
-    const start: Start = {
+    const start: PendingBatch = {
       move,
       isStalled: false,
-      stalled: (stalled) => {
+      setStalled: (stalled) => {
         if (start.isStalled === stalled) return;
         start.isStalled = stalled;
         this.#wake();
       },
     };
-    this.#starts.set(key, start);
-    const what = `the start of a batch of ${move.id}`;
-    void this.#guard(what, this.#startBatch(plan, move, start), () => this.#starts.delete(key));
+    this.#pending.set(key, start);
+    const what = `starting a batch of ${move.id}`;
+    void this.#supervise(what, this.#proposeBatch(plan, move, start), () => this.#pending.delete(key));
   }
 
-  async #startBatch(plan: PlanState, move: PlanMove, start: Start): Promise<void> {
-    const { settings, shards, controller } = this.#tenure;
+  async #proposeBatch(plan: PlanState, move: PlanMove, start: PendingBatch): Promise<void> {
+    const { settings, shards, controller } = this.#scope;
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
     if (move.failures > 0) {
-      start.stalled(true);
-      await this.#tenure.sleep(this.#tenure.backOffMs(move.failures));
+      start.setStalled(true);
+      await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
-    const patience: Patience = { ...FOREVER, enough: () => this.#tenure.windingUp(plan.id) };
-    await this.#space.whereDue(plan.id, move.from, start, patience);
-    const takesIn = (timeoutMs: number) => shards.probeWritable(move.to, timeoutMs);
-    if ((await this.#tenure.ask(start, takesIn, patience)) === null) return;
+    const limit: RetryLimit = { ...FOREVER, cancelled: () => this.#scope.isPlanEnding(plan.id) };
+    await this.#reclaimer.reclaimIfDue(plan.id, move.from, start, limit);
+    const probe = (timeoutMs: number) => shards.probeWritable(move.to, timeoutMs);
+    if ((await this.#scope.retry(start, probe, limit)) === null) return;
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
-    const stats = await this.#tenure.ask(start, measure, patience);
+    const stats = await this.#scope.retry(start, measure, limit);
     if (stats === null || window.length === 0) return;
     const limits = { keys: settings.batchKeys, bytes: settings.batchBytes, slots: settings.batchSlots };
     const slots = packBatch(window, stats, limits, move.failures);
-    const result = await this.#tenure.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
-    // Refused: paused, ended, or taken meanwhile. The state tells; look again, but not at once.
-    if (result.kind !== 'batch_started') await this.#tenure.sleep(settings.backoffMinMs);
+    const result = await this.#scope.propose({ kind: 'start_batch', plan: plan.id, planMove: move.id, slots });
+    // The plan was paused or ended, or the slots were taken. Back off before reconciling again.
+    if (result.kind !== 'batch_started') await this.#scope.sleep(settings.backoffMinMs);
   }
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {
     const where = `${formatSlots(firstSlots(slotsToStart(move, plan.id, []), 1))} and following`;
     const reason = `move ${move.id} (${shardName(move.from)} to ${shardName(move.to)}, slot ${where}) failed ${move.failures} times in a row, last: ${move.lastFailure ?? 'unknown'}`;
-    this.#tenure.event('error', 'a plan fails', { plan: plan.id, reason });
-    await this.#tenure.propose({ kind: 'plan_failed', plan: plan.id, reason: reason.slice(0, 2_000) });
+    this.#scope.event('error', 'plan failed', { plan: plan.id, reason });
+    await this.#scope.propose({ kind: 'plan_failed', plan: plan.id, reason: reason.slice(0, 2_000) });
   }
 }

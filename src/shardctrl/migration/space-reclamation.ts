@@ -1,72 +1,71 @@
 /**
- * Slots that have left a shard take space on its disks until the tables are merged in which they lie. Were that left to the end of a
- * plan, it would need as much free space as it moves: on disks with less no shard could write any more, nor the plan end, nor be
- * cancelled. So space is given back on the way, too. That costs as much as the shard still holds: hence not before what has left is a
- * good part of it.
+ * Compacts source shards during a large plan. Migrated slots occupy disk space until compaction, so a plan that
+ * compacted only at its end would need as much free space as it moves. The cost grows with the data that remains, so
+ * compaction waits until the moved bytes are a sizeable fraction of it.
  */
 import type { GroupId } from '../../raft/index.js';
-import type { Asker, LeaderScope, Patience } from '../leader-scope.js';
+import type { LeaderScope, RetryLimit, StallListener } from '../leader-scope.js';
 import type { PlanId } from '../model/plan.js';
 
-interface Returned {
+interface ReclaimProgress {
   readonly plan: PlanId;
-  /** What had left the source by this plan when its space was given back last. */
-  readonly leftBytes: number;
-  /** When it is due again; null: it has not been asked yet what the source holds. */
+  /** Bytes the plan had moved off the source at the last compaction. */
+  readonly movedBytes: number;
+  /** The moved bytes at which the next compaction is due; null until the source's size has been fetched. */
   readonly dueBytes: number | null;
 }
 
-export class SpaceReturn {
-  readonly #tenure: LeaderScope;
-  readonly #last = new Map<GroupId, Returned>();
-  readonly #underWay = new Map<GroupId, Promise<void>>();
+export class SpaceReclaimer {
+  readonly #scope: LeaderScope;
+  readonly #last = new Map<GroupId, ReclaimProgress>();
+  readonly #inFlight = new Map<GroupId, Promise<void>>();
 
-  constructor(tenure: LeaderScope) {
-    this.#tenure = tenure;
+  constructor(scope: LeaderScope) {
+    this.#scope = scope;
   }
 
-  /** Resolves when more may leave `source`, or patience has run out. */
-  async whereDue(plan: PlanId, source: GroupId, asker: Asker, patience: Patience): Promise<void> {
-    const busy = this.#underWay.get(source);
+  /** Compacts `source` if due. Concurrent callers wait for the same run. */
+  async reclaimIfDue(plan: PlanId, source: GroupId, listener: StallListener, limit: RetryLimit): Promise<void> {
+    const busy = this.#inFlight.get(source);
     if (busy !== undefined) return busy;
-    const work = this.#returnIfDue(plan, source, asker, patience);
-    this.#underWay.set(source, work);
+    const work = this.#run(plan, source, listener, limit);
+    this.#inFlight.set(source, work);
     try {
       await work;
     } finally {
-      this.#underWay.delete(source);
+      this.#inFlight.delete(source);
     }
   }
 
-  async #returnIfDue(plan: PlanId, source: GroupId, asker: Asker, patience: Patience): Promise<void> {
-    const { settings, shards } = this.#tenure;
-    const leftBytes = this.#leftBy(plan, source);
+  async #run(plan: PlanId, source: GroupId, listener: StallListener, limit: RetryLimit): Promise<void> {
+    const { settings, shards } = this.#scope;
+    const movedBytes = this.#movedBytes(plan, source);
     const before = this.#last.get(source);
-    const last = before?.plan === plan ? before : { plan, leftBytes: 0, dueBytes: null };
-    if (leftBytes - last.leftBytes < settings.reclaimMinBytes) return;
+    const last = before?.plan === plan ? before : { plan, movedBytes: 0, dueBytes: null };
+    if (movedBytes - last.movedBytes < settings.reclaimMinBytes) return;
     const dueBytes =
-      last.dueBytes ?? last.leftBytes + (await this.#heldBy(source, asker, patience)) * settings.reclaimFraction;
+      last.dueBytes ?? last.movedBytes + (await this.#storedBytes(source, listener, limit)) * settings.reclaimFraction;
     this.#last.set(source, { ...last, dueBytes });
-    if (leftBytes < dueBytes) return;
+    if (movedBytes < dueBytes) return;
     const call = (timeoutMs: number): Promise<true> =>
-      shards.reclaim(source, `${plan}/${leftBytes}`, timeoutMs).then(() => true);
-    await this.#tenure.ask(asker, call, patience, settings.reclaimTimeoutMs);
-    this.#last.set(source, { plan, leftBytes, dueBytes: null });
+      shards.reclaim(source, `${plan}/${movedBytes}`, timeoutMs).then(() => true);
+    await this.#scope.retry(listener, call, limit, settings.reclaimTimeoutMs);
+    this.#last.set(source, { plan, movedBytes, dueBytes: null });
   }
 
-  #leftBy(plan: PlanId, source: GroupId): number {
-    const moves = this.#tenure.planOf(plan)?.moves ?? [];
+  #movedBytes(plan: PlanId, source: GroupId): number {
+    const moves = this.#scope.runningPlan(plan)?.moves ?? [];
     return moves.reduce((sum, { from, bytes }) => (from === source ? sum + bytes : sum), 0);
   }
 
-  async #heldBy(source: GroupId, asker: Asker, patience: Patience): Promise<number> {
+  async #storedBytes(source: GroupId, listener: StallListener, limit: RetryLimit): Promise<number> {
     const slots =
-      this.#tenure.controller
+      this.#scope.controller
         .state()
         .map()
         ?.shards.find(({ id }) => id === source)?.slots ?? [];
-    const ask = (timeoutMs: number) => this.#tenure.shards.slotStats(source, slots, timeoutMs);
-    const stats = (await this.#tenure.ask(asker, ask, patience)) ?? [];
+    const call = (timeoutMs: number) => this.#scope.shards.slotStats(source, slots, timeoutMs);
+    const stats = (await this.#scope.retry(listener, call, limit)) ?? [];
     return stats.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 }

@@ -1,19 +1,19 @@
-/** When shards count as unbalanced, and whether anything is done about it by itself. Kept in the controller's log. */
+/** Thresholds for load balancing. */
 export interface BalanceSettings {
-  /** The controller's leader carries its proposals out. */
+  /** Start balance plans automatically. */
   readonly auto: boolean;
-  /** A shard is overloaded when it carries so much more than its fair share. */
+  /** A shard is overloaded when it exceeds its fair share by more than this. */
   readonly limit_percent: number;
-  /** It counts only once it has been so for as long. */
+  /** How long an overload must last before it counts. */
   readonly hold_s: number;
 }
 
 export const BALANCE_DEFAULTS: BalanceSettings = { auto: false, limit_percent: 30, hold_s: 120 };
 
-/** Closer than that the shards would be moved about for what chance brings. */
+/** A lower limit would move slots in response to noise. */
 export const LIMIT_PERCENT_MIN = 10;
 export const LIMIT_PERCENT_MAX = 1_000;
 export const HOLD_S_MAX = 86_400;
 
-/** The controller starts no plan by itself sooner after it, or an operator, has last balanced. */
-export const AUTO_PAUSE_MS = 600_000;
+/** Minimum time between any balance plan and the next automatic one. */
+export const AUTO_BALANCE_COOLDOWN_MS = 600_000;

@@ -1,64 +1,64 @@
-/** How much the driver does at once, and how patient it is. */
+/** Concurrency limits, retry budgets and timeouts of the plan and member drivers. */
 export interface DriverSettings {
-  /** Batches on their way at once, not counting those whose shards do not answer and those that are only purged. */
+  /** Active batches in total. Stalled and published batches do not count. */
   readonly batchesMax: number;
-  /** The same for any one node that hosts a replica of a batch's source or destination. */
+  /** Active batches per node that hosts a replica of the source or destination. */
   readonly batchesPerNodeMax: number;
-  /** Of one move: the next is exported while one is frozen. */
+  /** Batches per plan move. Two let one copy while the other cuts over. */
   readonly batchesPerMoveMax: number;
-  /** Published batches of one source whose purge is not finished: above it no further batch leaves that source. */
+  /** A source with this many batches awaiting their purge starts no more. */
   readonly purgesPerSourceMax: number;
-  /** A batch is closed at whichever comes first; a slot that is larger by itself goes alone. */
+  /** Batch size limits. A single slot that exceeds them forms its own batch. */
   readonly batchKeys: number;
   readonly batchBytes: number;
   readonly batchSlots: number;
-  /** Attempts that may fail in a row before the plan fails. */
+  /** Consecutive failed batches of one move that fail the plan. */
   readonly attemptsMax: number;
-  /** How often a batch is copied because digests differ. */
+  /** Digest mismatches that abort a batch. */
   readonly copiesMax: number;
-  /** How often a batch is frozen before it is given up because its last changes did not fit into the pause. */
+  /** Failed cutover rounds that abort a batch. */
   readonly freezesMax: number;
-  /** How often a batch has its turn and is not frozen, since a shard does not answer in time, before it is given up. */
+  /** Times the shards may be found not ready to freeze before the batch is aborted. */
   readonly notReadyMax: number;
-  /** How often a freeze of a batch is put off because it would take too long just then. */
+  /** Times a cutover may be deferred because it is predicted to exceed the pause limit. */
   readonly deferralsMax: number;
-  /** So few changes left to copy are worth a freeze; and how often they are copied before it is tried all the same. */
+  /** A cutover starts once at most this many dirty keys remain, or after `catchUpPassesMax` passes. */
   readonly cutoverThreshold: number;
   readonly catchUpPassesMax: number;
-  /** So many changes waiting to be copied are too many: the source keeps a note of each. */
+  /** More dirty keys than this abort the batch, since the source keeps them in memory. */
   readonly dirtyKeysMax: number;
-  /** How long a destination may be without a leader before what is being copied to it is undone. */
+  /** How long a destination may be unable to accept data before its batches are aborted. */
   readonly destinationTimeoutMs: number;
   readonly callTimeoutMs: number;
   readonly reclaimTimeoutMs: number;
-  /** What has left a source gives its space back before the plan ends once it is at least so much, and such a part of what is left there. */
+  /** A source is compacted mid-plan once the bytes moved reach this minimum and `reclaimFraction` of its size. */
   readonly reclaimMinBytes: number;
   readonly reclaimFraction: number;
-  /** Waiting time after a failure: doubles from the first to the last. */
+  /** The retry delay doubles from the minimum to the maximum. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
-  /** Between two questions whether a purge has ended: at first, and at most. */
+  /** Bounds of the interval for polling a purge. */
   readonly purgePollMinMs: number;
   readonly purgePollMaxMs: number;
-  /** How long a plan waits for nodes that answer to remove the data of its retired shards. */
+  /** How long a plan waits for reachable nodes to delete the replicas of retired shards. */
   readonly removalTimeoutMs: number;
-  /** Between two looks at a change of members that waits for something. */
+  /** Interval between the steps of a membership change. */
   readonly memberPollMs: number;
-  /** How long a newcomer may be away before its change is given up. */
+  /** How long a learner may be unhealthy, or the target members lack a quorum, before the change is aborted. */
   readonly learnerTimeoutMs: number;
-  /** How many replicas of nodes that stay away are made anew at once, groups that do not answer not counted. */
+  /** Concurrent rebuilds of lost replicas. Stalled groups do not count. */
   readonly rebuildsMax: number;
-  /** How often the driver looks whether a change of members is due by itself. */
+  /** Interval for finding automatic membership changes. */
   readonly repairIntervalMs: number;
-  /** How often it looks whether shards are led by whom they should be. */
+  /** Interval for checking the leaders and members of groups against the map. */
   readonly groupCheckIntervalMs: number;
-  /** Between two attempts to have a shard led by whom it should be. */
+  /** Initial delay between transfers of a shard's leadership to its preferred leader. */
   readonly transferBackoffMs: number;
-  /** The same for nodes that do not answer: they do it when they come back. */
+  /** Like `removalTimeoutMs`, when only unreachable nodes remain. */
   readonly unreachableRemovalTimeoutMs: number;
-  /** How long nothing is placed on a node that answered and made no replica that works. */
+  /** How long automatic placement avoids a node or group that caused a membership change to abort. */
   readonly placementBackoffMs: number;
-  /** How long a newcomer may get nothing, or nothing but beginnings, before its change is given up. */
+  /** How long a learner may make no progress before the change is aborted. */
   readonly catchUpTimeoutMs: number;
 }
 

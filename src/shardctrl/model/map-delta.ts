@@ -1,7 +1,4 @@
-/**
- * How one epoch comes out of the one before. History is kept as these small changes, with a whole map now and then, so
- * that any old epoch can be told without keeping every map.
- */
+/** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { compareNodeIds, controllerMembers, type PlacedShard } from '../planner/placement.js';
 import { type ShardWeight, WEIGHT_DEFAULT } from '../planner/reshard-spec.js';
@@ -16,61 +13,56 @@ import {
 } from './shard-map.js';
 import { includesSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from './slot-ranges.js';
 
-/** Every so many epochs the history holds a whole map: an old epoch costs at most that many small rows to rebuild. */
+/** A full map is stored at this interval, which bounds the deltas replayed to reconstruct an old epoch. */
 export const FULL_MAP_EVERY = 64;
 
 export type MapDelta =
   | { readonly kind: 'owner'; readonly slots: SlotRanges; readonly from: GroupId; readonly to: GroupId }
-  /** New, or with other addresses or labels. */
+  /** Adds a node, or updates its addresses and labels. */
   | { readonly kind: 'node'; readonly node: NodeEntry }
   | { readonly kind: 'shards'; readonly shards: readonly PlacedShard[] }
-  /** Replicas that are to be made and filled, or none any more. */
+  /** Replaces the group's list of joining replicas. */
   | { readonly kind: 'joining'; readonly group: GroupId; readonly joining: readonly ShardMember[] }
-  /** The group's Raft configuration is this by now. */
+  /** Records a completed membership change. */
   | { readonly kind: 'members'; readonly group: GroupId; readonly members: readonly ShardMember[] }
-  /** The member that should lead. */
+  /** Sets the preferred leader. */
   | { readonly kind: 'first'; readonly group: GroupId; readonly node: NodeId; readonly pinned: boolean }
   | { readonly kind: 'replicas'; readonly group: GroupId; readonly replicas: number }
-  /** Of these shards; others keep theirs. */
+  /** Unlisted shards keep their weight. */
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
   | { readonly kind: 'draining'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
   | { readonly kind: 'retired'; readonly shard: GroupId };
 
-/** What stands in the row of an epoch. */
 export type EpochRow =
   | { readonly kind: 'full'; readonly map: ShardMap }
   | { readonly kind: 'delta'; readonly delta: MapDelta };
 
-/** Members as they were written before nodes could come and go, and before shards could keep away from nodes. */
-type EarlierMembers = Pick<GroupMembers, 'members'> & Partial<GroupMembers>;
+type LegacyMembers = Pick<GroupMembers, 'members'> & Partial<GroupMembers>;
 
-/** A map as it was written before nodes could come and go (its members are those it was made with), or shards had weights. */
-type EarlierMap = Omit<ShardMap, 'controller' | 'draining' | 'gone' | 'shards'> &
+type LegacyMap = Omit<ShardMap, 'controller' | 'draining' | 'gone' | 'shards'> &
   Partial<Pick<ShardMap, 'draining' | 'gone'>> & {
-    readonly controller?: EarlierMembers;
+    readonly controller?: LegacyMembers;
     readonly shards: readonly (Pick<ShardEntry, 'id' | 'slots'> &
       Partial<Pick<ShardEntry, 'weight'>> &
-      EarlierMembers)[];
+      LegacyMembers)[];
   };
 
-/** The map with all that an earlier version left out. */
-export function withMapDefaults(map: EarlierMap): ShardMap {
-  const founders = controllerMembers(map.nodes.map((node) => node.id));
+export function withMapDefaults(map: LegacyMap): ShardMap {
+  const initialMembers = controllerMembers(map.nodes.map((node) => node.id));
   return {
     ...map,
     shards: map.shards.map((shard) => ({
-      ...completedMembers(shard),
+      ...withMemberDefaults(shard),
       weight: shard.weight ?? WEIGHT_DEFAULT,
     })),
-    controller: completedMembers(map.controller ?? { members: founders }),
+    controller: withMemberDefaults(map.controller ?? { members: initialMembers }),
     draining: map.draining ?? [],
     gone: map.gone ?? [],
   };
 }
 
-/** What is missing comes last, so that a row that lacks nothing stays as it is (F30). */
-const completedMembers = <T extends EarlierMembers>(group: T): T & GroupMembers => ({
+const withMemberDefaults = <T extends LegacyMembers>(group: T): T & GroupMembers => ({
   ...group,
   joining: group.joining ?? [],
   replicas: group.replicas ?? group.members.length,
@@ -81,7 +73,7 @@ const completedMembers = <T extends EarlierMembers>(group: T): T & GroupMembers 
 
 export type OwnerChange = Extract<MapDelta, { readonly kind: 'owner' }>;
 
-/** Which slots changed their owner from one epoch to the next; null: none. One change of owners at a time. */
+/** The slots that changed owner between two consecutive epochs, or null. An epoch has at most one such change. */
 export function ownerChange(before: ShardMap, after: ShardMap): OwnerChange | null {
   const slotsBefore = (id: GroupId): SlotRanges => before.shards.find((shard) => shard.id === id)?.slots ?? NO_SLOTS;
   for (const { id, slots } of after.shards) {
@@ -93,12 +85,12 @@ export function ownerChange(before: ShardMap, after: ShardMap): OwnerChange | nu
   return null;
 }
 
-/** The map of the next epoch. */
+/** Returns the map of the next epoch. */
 export function nextMap(map: ShardMap, delta: MapDelta): ShardMap {
-  return { ...map, epoch: map.epoch + 1, ...changed(map, delta) };
+  return { ...map, epoch: map.epoch + 1, ...changedFields(map, delta) };
 }
 
-function changed(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
+function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
   switch (delta.kind) {
     case 'owner':
       return {
@@ -132,13 +124,13 @@ function changed(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return withGroup(map, delta.group, { joining: delta.joining });
     case 'members': {
       const { members, pinned, avoids } = groupOf(map, delta.group)!;
-      const keeps = pinned && delta.members[0]?.replica === members[0]?.replica;
+      const staysPinned = pinned && delta.members[0]?.replica === members[0]?.replica;
       return withGroup(map, delta.group, {
         members: delta.members,
         joining: [],
         asFounded: false,
-        pinned: keeps,
-        // Whoever made it a member means it.
+        pinned: staysPinned,
+        // Adding a member overrides an earlier exclusion of its node.
         avoids: avoids.filter((node) => !delta.members.some((member) => member.node === node)),
       });
     }

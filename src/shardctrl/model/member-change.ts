@@ -1,10 +1,11 @@
 /**
- * A change of a group's members, and the next step towards it: pure functions, so that whoever drives it keeps nothing in
- * memory. The controller's log says what is wanted, the group's Raft configuration what is; each step goes from one closer
- * to the other, and may be found again after a crash anywhere in between.
+ * Membership changes and the function that computes their next step. The step depends only on the target in the
+ * controller log and the group's Raft configuration, so any controller leader can resume a change.
  *
- * New replicas are learners until they have what is committed (Raft, section 4.2.1); then one joint change (section 4.3)
- * makes them voters and lets those go that are to leave, so that the group never has fewer voters than before or after.
+ * New replicas catch up as learners (Raft dissertation, section 4.2.1). One joint change (section 4.3) then promotes
+ * them and removes the outgoing voters, so redundancy never drops in between.
+ *
+ * `MemberChange` is stored as JSON; `Membership` and `MemberStep` are sent between nodes.
  */
 import type {
   ConfChange,
@@ -19,58 +20,58 @@ import type {
 import type { ShardMember } from './shard-map.js';
 
 export interface MemberChange {
-  /** Index of the controller's entry that began it. */
+  /** Index of the controller log entry that started the change. */
   readonly id: number;
   readonly group: GroupId;
-  /** The voters when it is done. */
+  /** The voters after the change. */
   readonly target: readonly ShardMember[];
-  /** What is given up goes back to these. */
+  /** The voters before the change, restored if it is aborted. */
   readonly before: readonly ShardMember[];
-  /** How many members the group should have once it is done. */
+  /** The group's desired size after the change. */
   readonly replicas: number;
-  /** Who goes has been down for too long. Left out where it is not so, as in rows of before there was such a thing. */
+  /** Present if the change replaces a replica on a down node. */
   readonly rebuild?: true;
-  /** For whoever looks: `n4 joins`, `n2 is drained`. */
+  /** Human-readable reason, such as `n2 is being drained`. */
   readonly cause: string;
   readonly started_ms: number;
-  /** Why it was given up; `target` is `before` then. null: it was not. */
+  /** Why the change was aborted, or null. Aborting resets `target` to `before`. */
   readonly givenUp: string | null;
-  /** Of one that was given up: what `target` was. The group may have got there before anybody knew. */
+  /** The original target of an aborted change, which the group may have reached anyway. */
   readonly abandoned?: readonly ShardMember[];
 }
 
-/** What the group's leader says. */
+/** A group's configuration, as reported by its leader. */
 export interface Membership {
   readonly conf: ConfState;
   readonly confIndex: Index;
-  /** A majority of the members knows of it, whatever becomes of them: who has left is needed no more. */
+  /** True once the configuration survives any restart, so removed members are no longer needed for elections. */
   readonly settled: boolean;
   readonly leader: ReplicaId;
   readonly term: Term;
-  /** How far learners are. Left out by earlier builds. */
+  /** Progress of the learners. Omitted by older versions. */
   readonly newcomers?: readonly LearnerProgress[];
-  /** Voters that the leader does not hear, whatever their nodes say to others. Left out by earlier builds. */
+  /** Voters that do not respond to the leader, even if their nodes are up. Omitted by older versions. */
   readonly silent?: readonly ReplicaId[];
 }
 
 export interface LearnerProgress {
   readonly id: ReplicaId;
-  /** Up to where it has the log. */
+  /** Highest log index replicated to the learner. */
   readonly match: number;
-  /** How many committed entries it lacks. */
+  /** Number of committed entries it lacks. */
   readonly behind: number;
-  /** Of the snapshot that is being streamed to it: how much has arrived; 0: none is. */
+  /** Frames received of the snapshot in transfer; 0 if there is none. */
   readonly frames: number;
 }
 
 export type MemberStep =
   | { readonly kind: 'done' }
-  /** It was given up, but the group had taken it: that stands. */
+  /** The change was aborted, but the group had already applied it, so it stands. */
   | { readonly kind: 'taken' }
-  /** A step is under way in the group's own log, or not everybody who must know of the last one does. */
+  /** The previous step is in flight or has not settled. */
   | { readonly kind: 'wait' }
   | { readonly kind: 'change'; readonly change: ConfChange }
-  /** The leader is to go: somebody who stays takes over first, so that nobody waits for an election. */
+  /** The leader is being removed. Transferring leadership first avoids an election timeout. */
   | { readonly kind: 'transfer'; readonly to: NodeId };
 
 const has = (list: readonly { readonly id: ReplicaId }[], { replica }: ShardMember): boolean =>
@@ -81,22 +82,22 @@ const change = (steps: readonly ConfChangeStep[]): MemberStep => ({
   change: { steps, transition: 'auto' },
 });
 
-const isMadeOf = ({ voters }: ConfState, members: readonly ShardMember[]): boolean =>
+const votersEqual = ({ voters }: ConfState, members: readonly ShardMember[]): boolean =>
   voters.length === members.length && members.every((member) => has(voters, member));
 
 const WAIT: MemberStep = { kind: 'wait' };
 
-/** `avoid`: nodes that should not be given a leadership now. */
+/** `avoid` lists nodes that must not receive the leadership. */
 export function nextMemberStep(
   { target, abandoned }: Pick<MemberChange, 'target' | 'abandoned'>,
   { conf, leader, settled }: Membership,
   avoid: ReadonlySet<NodeId>,
 ): MemberStep {
   if (conf.outgoing.length > 0) return WAIT;
-  // Going back would bring replicas in again whose time in the group is over, on nodes that may be gone for good.
-  if (abandoned !== undefined && isMadeOf(conf, abandoned)) return settled ? { kind: 'taken' } : WAIT;
+  // Reverting would re-add removed replica ids, possibly on nodes that no longer exist.
+  if (abandoned !== undefined && votersEqual(conf, abandoned)) return settled ? { kind: 'taken' } : WAIT;
   const wanted = (id: ReplicaId): boolean => target.some((member) => member.replica === id);
-  // Left over from a change that was given up: they may well be dead, and count for nothing.
+  // Learners left over from an aborted change.
   const strays = conf.learners.filter(({ id }) => !wanted(id));
   if (strays[0] !== undefined) return change([{ op: 'remove', id: strays[0].id }]);
   const missing = target.filter((member) => !has(conf.voters, member));
@@ -105,8 +106,8 @@ export function nextMemberStep(
   const leaving = conf.voters.filter(({ id }) => !wanted(id));
   if (missing.length === 0 && leaving.length === 0) return settled ? { kind: 'done' } : WAIT;
   if (leaving.some(({ id }) => id === leader)) {
-    const heir = conf.voters.find(({ id, node }) => wanted(id) && !avoid.has(node));
-    if (heir !== undefined) return { kind: 'transfer', to: heir.node };
+    const successor = conf.voters.find(({ id, node }) => wanted(id) && !avoid.has(node));
+    if (successor !== undefined) return { kind: 'transfer', to: successor.node };
   }
   return change([
     ...missing.map((member): ConfChangeStep => ({ op: 'add_voter', member: asMember(member) })),
@@ -116,6 +117,5 @@ export function nextMemberStep(
 
 const asMember = ({ node, replica }: ShardMember) => ({ node, id: replica });
 
-/** Who is to be a member and was not. */
 export const addedMembers = ({ before, target }: Pick<MemberChange, 'before' | 'target'>): readonly ShardMember[] =>
   target.filter(({ replica }) => !before.some((member) => member.replica === replica));

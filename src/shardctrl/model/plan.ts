@@ -1,9 +1,9 @@
 /**
- * What the controller remembers of a plan, its moves and the batches in which they are carried out. Plain, immutable
- * JSON data: it stands in rows, in snapshots and in answers between nodes.
+ * Plans, moves, batches and receipts. These immutable values are stored and sent between nodes as they are, so their
+ * property names are part of the format. Timestamps are Unix times in milliseconds.
  *
- * A move of a plan is carried out in batches of few slots, so that each is frozen for a short time only. One attempt at
- * one batch is what the guards table of resharding.md calls a move: its id is the index of the log entry that started it.
+ * A plan has at most one move per pair of shards. A move runs in small batches to keep each freeze short. Shards
+ * identify one attempt at one batch by its `MoveId`.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMember } from './shard-map.js';
@@ -18,7 +18,7 @@ export type PlanMoveId = string;
 
 export type PlanStatus = 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 
-/** Additive 128-bit digest of nothing. */
+/** The digest of no records. */
 export const ZERO_DIGEST = '0'.repeat(32);
 
 export interface PlanMove {
@@ -28,35 +28,32 @@ export interface PlanMove {
   readonly slots: SlotRanges;
   /** Slots whose new owner is published. */
   readonly moved: SlotRanges;
-  /** Sums over the receipts so far. */
+  /** Totals over the receipts so far. */
   readonly keys: number;
   readonly bytes: number;
-  /** Additive digest over everything that was moved, 32 hexadecimal digits. */
+  /** Additive digest of all moved records, 32 hexadecimal digits. */
   readonly digest: string;
-  /** The longest time that any of its slots was frozen; null: none yet. */
+  /** The longest freeze of any batch; null before the first. */
   readonly pause_ms: number | null;
-  /** Attempts undone since the last batch that succeeded. */
+  /** Failed batches since the last successful one. */
   readonly failures: number;
   readonly lastFailure: string | null;
-  /** Start of the first batch and newest publication, milliseconds since 1970; null: not yet. */
+  /** Start of the first batch and time of the latest publication; null until they happen. */
   readonly started_ms: number | null;
   readonly published_ms: number | null;
-  /** Of `moved`: published although the plan was being ended, since the destination had installed them. */
+  /** The subset of `moved` that was rolled forward while the plan was ending, because it was already installed. */
   readonly forward: SlotRanges;
-  /** Slots whose batch was undone because the plan was being ended. */
+  /** Slots rolled back while the plan was ending. */
   readonly undone: SlotRanges;
 }
 
-/** The plan is being wound up: no batch is started any more, and when none is in flight it ends so. */
+/** Set when a plan fails or is cancelled. No new batches start, and the plan finishes once none is in flight. */
 export interface PlanEnding {
   readonly outcome: 'failed' | 'cancelled';
   readonly reason: string;
 }
 
-/**
- * What a shard has before and after a plan. Keys and bytes are those that its slots held when the plan was made; null: not
- * known.
- */
+/** A shard's size before and after a plan. Keys and bytes are as of planning time, or null if unknown. */
 export interface ShardBalance {
   readonly shard: GroupId;
   readonly weight: number;
@@ -65,10 +62,10 @@ export interface ShardBalance {
   readonly bytes: readonly [before: number, after: number] | null;
 }
 
-/** What an operator holds a plan to. */
+/** Limits set by the operator. */
 export interface PlanLimits {
   readonly max_pause_ms: number | null;
-  /** Bytes a second that its copies may send. */
+  /** Copy rate limit in bytes per second. */
   readonly maxRate: number | null;
 }
 
@@ -77,43 +74,40 @@ export interface PlanState {
   readonly kind: 'reshard' | 'move' | 'balance';
   readonly status: PlanStatus;
   readonly ending: PlanEnding | null;
-  /** Why it failed or was cancelled. */
+  /** Why the plan failed or was cancelled. */
   readonly reason: string | null;
-  /** What it is for, where nobody asked for it in these words. */
+  /** The overload that a balance plan addresses. */
   readonly cause?: string;
   readonly created_ms: number;
   readonly ended_ms: number | null;
-  /** No slot may be frozen longer than this. */
+  /** A cutover that freezes slots for longer is abandoned and retried. */
   readonly max_pause_ms: number;
-  /** Bytes a second that its copies may send; not there: as much as goes. */
+  /** Copy rate limit in bytes per second; absent if unlimited. */
   readonly maxRate?: number;
   readonly moves: readonly PlanMove[];
   readonly newShards: readonly { readonly id: GroupId; readonly members: readonly ShardMember[] }[];
   readonly retiring: readonly GroupId[];
-  /** Slots that each shard is to own in the end. */
+  /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
   readonly warnings: readonly string[];
-  /** How many receipts it has written: they are numbered from 1. */
+  /** Number of receipts written. They are numbered from 1. */
   readonly receipts: number;
-  /** True: too old, moves and receipts are no longer kept. */
+  /** True once the plan's moves and receipts have been pruned. */
   readonly forgotten: boolean;
-  /** So many receipts of a forgotten plan are still to be deleted; not there: none. */
+  /** Receipts of a pruned plan that remain to be deleted; absent if none. */
   readonly unswept?: number;
-  /** What is evened out. */
   readonly by: ShareBy;
   readonly excludedShards: readonly GroupId[];
   readonly excludedNodes: readonly NodeId[];
   readonly balance: readonly ShardBalance[];
 }
 
-type Lacking<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
+type Optional<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
 
-/** As rows of earlier builds are. */
-export type EarlierPlan = Lacking<PlanState, 'by' | 'excludedShards' | 'excludedNodes' | 'balance'>;
-export type EarlierMove = Lacking<PlanMove, 'forward' | 'undone'>;
+export type LegacyPlan = Optional<PlanState, 'by' | 'excludedShards' | 'excludedNodes' | 'balance'>;
+export type LegacyMove = Optional<PlanMove, 'forward' | 'undone'>;
 
-/** What is missing comes last: a row that lacks nothing is written again as it was read, on every replica (F30). */
-export const completedPlan = (plan: EarlierPlan): PlanState => ({
+export const withPlanDefaults = (plan: LegacyPlan): PlanState => ({
   ...plan,
   by: plan.by ?? 'slots',
   excludedShards: plan.excludedShards ?? [],
@@ -121,22 +115,21 @@ export const completedPlan = (plan: EarlierPlan): PlanState => ({
   balance: plan.balance ?? [],
 });
 
-export const completedMove = (move: EarlierMove): PlanMove => ({
+export const withMoveDefaults = (move: LegacyMove): PlanMove => ({
   ...move,
   forward: move.forward ?? [],
   undone: move.undone ?? [],
 });
 
 export type BatchPhase =
-  /** Started; the destination may or may not have installed. */
+  /** The destination may or may not have installed the slots. */
   | 'running'
-  /** Intent: it is to be undone, unless the destination turns out to have installed. */
+  /** To be rolled back, unless the destination has already installed the slots. */
   | 'cancelling'
-  /** The destination owns the slots; the source has to delete and purge. */
+  /** The destination owns the slots; the source still has to delete and purge them. */
   | 'published';
 
 export interface Batch {
-  /** Index of the entry that started it: the fence. */
   readonly move: MoveId;
   readonly plan: PlanId;
   readonly planMove: PlanMoveId;
@@ -144,31 +137,30 @@ export interface Batch {
   readonly to: GroupId;
   readonly slots: SlotRanges;
   readonly phase: BatchPhase;
-  /** Why it is being cancelled. */
+  /** Why the batch is being cancelled. */
   readonly reason: string | null;
   readonly started_ms: number;
-  /** Number of its receipt within the plan, and the epoch of its publication; 0: not published. */
+  /** Receipt number and epoch of the publication; both 0 until published. */
   readonly receipt: number;
   readonly epoch: number;
 }
 
-/** Why a batch is undone whose driver has gone; the only reason that is no failure of the move. */
+/** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
 export const DRIVER_ENDED = 'its driver has ended';
 
-/** What a finished batch proves: invariant 8 of resharding.md. */
+/** Evidence that the source and destination held the same records at cutover. */
 export interface BatchReceipt {
   readonly keys: number;
   readonly bytes: number;
   readonly idempotencyRecords: number;
   readonly sourceDigest: string;
-  /** Of the destination at Install. */
   readonly destinationDigest: string;
   readonly freezeIndex: number;
   readonly installIndex: number;
   readonly revision: number;
-  /** The source's replicated clock at the freeze, milliseconds since 1970. */
+  /** The source's replicated clock at the freeze. */
   readonly freeze_clock_ms: number;
-  /** From sending Freeze; null: the driver that froze has died, the pause is estimated from stamps. */
+  /** How long the slots were frozen. Null if the driver changed; the pause is then estimated from timestamps. */
   readonly pause_ms: number | null;
 }
 
@@ -177,7 +169,7 @@ export interface StoredReceipt extends BatchReceipt {
   readonly planMove: PlanMoveId;
   readonly slots: SlotRanges;
   readonly epoch: number;
-  /** Start and publication of the batch, milliseconds since 1970; not there: written by an earlier build. */
+  /** Start and publication of the batch. Absent in rows written by older versions. */
   readonly started_ms?: number;
   readonly published_ms?: number;
 }
@@ -188,7 +180,7 @@ export interface PlanSummary {
   readonly created_ms: number;
 }
 
-/** A shard that is gone: its id is never used again; nodes remove its replicas. */
+/** Marks a retired shard. Nodes delete its replicas, and its id is never reused. */
 export interface Tombstone {
   readonly shard: GroupId;
   readonly members: readonly ShardMember[];
@@ -199,11 +191,11 @@ export interface Tombstone {
 export const isFinished = ({ status }: Pick<PlanState, 'status'>): boolean =>
   status !== 'running' && status !== 'paused';
 
-/** There is nothing to change, or was none. */
+/** True if the plan moves no slots and neither creates nor retires a shard. */
 export const isNoop = (plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] }): boolean =>
   plan.moves.length + plan.newShards.length + plan.retiring.length === 0;
 
-/** Slots of the move that no batch has taken up yet. */
+/** The slots of a move that are neither moved nor in a batch. */
 export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Batch>): SlotRanges {
   let left = subtractSlots(move.slots, move.moved);
   for (const batch of batches) {

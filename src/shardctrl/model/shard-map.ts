@@ -1,5 +1,6 @@
 /**
- * The shard map: which shard owns which slots, who its members are, which nodes there are. One value per epoch, immutable.
+ * The shard map: slot ownership, group members and nodes. Each epoch has one immutable map, which is stored and sent
+ * between nodes as is.
  */
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import type { SlotRanges } from './slot-ranges.js';
@@ -9,61 +10,59 @@ export interface ShardMember {
   readonly replica: ReplicaId;
 }
 
-/** Who takes part in one Raft group. Replica ids are never used again within a group (F24). */
+/** The members of one Raft group. Replica ids are never reused within a group. */
 export interface GroupMembers {
-  /** The voters. The first one campaigns at once when the group is created, and is the one that should lead. */
+  /** The voters. The first is the preferred leader and campaigns immediately when the group is created. */
   readonly members: readonly ShardMember[];
-  /** Replicas that are being filled: their nodes make them, and they become members once they have caught up. */
+  /** Learners that become members once they have caught up. */
   readonly joining: readonly ShardMember[];
-  /** How many members there should be, where the nodes allow it. */
+  /** Desired number of members, given enough nodes. */
   readonly replicas: number;
-  /** `members` are still those that the group was made with, and so its configuration before the first entry. */
+  /** True while `members` is still the group's bootstrap configuration. */
   readonly asFounded: boolean;
-  /** An operator has said who should lead: the first member stays the first as long as it is one. */
+  /** True if an operator chose the preferred leader, which exempts it from leader balancing. */
   readonly pinned: boolean;
-  /** Nodes that get no replica by themselves: an operator said so when the shard was made. By hand they may. */
+  /** Nodes excluded from automatic placement when the shard was created. */
   readonly avoids: readonly NodeId[];
 }
 
 export interface ShardEntry extends GroupMembers {
   readonly id: GroupId;
   readonly slots: SlotRanges;
-  /** Its share is in proportion, from the next reshard on. */
+  /** Relative share of slots and load. Slots follow it at the next reshard. */
   readonly weight: number;
 }
 
 export interface NodeEntry {
   readonly id: NodeId;
-  /** `host:port` as clients reach it. */
+  /** Client address, `host:port`. */
   readonly http: string;
-  /** `host:port` as peers reach it. */
+  /** Peer address, `host:port`. */
   readonly peer: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Drawn by the node at its first start; another incarnation under the same id is refused (F24, F25). */
+  /** Random id chosen at the node's first start. Detects a wiped disk or a reused node id. */
   readonly incarnation: string;
 }
 
 export interface ShardMap {
   readonly clusterId: string;
   readonly epoch: number;
-  /** Ascending by id; a shard that owns nothing yet (or no more, until it is retired) is listed with empty slots. */
+  /** Ascending by id. New and retiring shards may own no slots. */
   readonly shards: readonly ShardEntry[];
   readonly nodes: readonly NodeEntry[];
   readonly controller: GroupMembers;
-  /** Nodes whose replicas are being moved off; then they leave. */
+  /** Nodes whose replicas are being moved off before removal. */
   readonly draining: readonly NodeId[];
-  /** Nodes that have left for good: their names are never used again (F24). */
+  /** Removed nodes. Their ids are never reused. */
   readonly gone: readonly NodeId[];
 }
 
-/** The controller's own group. */
 export const CONTROLLER_GROUP: GroupId = 0;
 
-/** undefined: there is no such group. */
 export const groupOf = (map: ShardMap, group: GroupId): GroupMembers | undefined =>
   group === CONTROLLER_GROUP ? map.controller : map.shards.find((shard) => shard.id === group);
 
-/** Of all groups, the controller's first. */
+/** All groups, the controller first. */
 export const groupsOf = (map: ShardMap): readonly (readonly [group: GroupId, members: GroupMembers])[] => [
   [CONTROLLER_GROUP, map.controller],
   ...map.shards.map((shard) => [shard.id, shard] as const),
@@ -71,7 +70,7 @@ export const groupsOf = (map: ShardMap): readonly (readonly [group: GroupId, mem
 
 export const shardName = (id: GroupId): string => `s${id}`;
 
-/** null for anything that is not the name of a shard. */
+/** Parses a name such as `s3`. Returns null if it is invalid. */
 export function parseShardName(name: string): GroupId | null {
   const match = /^s([1-9][0-9]{0,8})$/.exec(name);
   return match === null ? null : Number(match[1]);

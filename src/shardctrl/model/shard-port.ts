@@ -1,8 +1,8 @@
 /**
- * What the controller's driver asks of shards. Implemented by kv (by a message to the shard's leader); the answers are
- * those of the guards table in the design's resharding.md, decided by the shard's replicated state machine.
+ * The interface through which the controller's drivers call shard leaders; `kv` implements it. The guards table in
+ * docs/design/migration.md specifies the response to each slot command.
  *
- * Every command carries its move id `move`: the index of the controller's log entry that started the attempt. It is the fence.
+ * Requests and responses are sent between nodes as they are, so property names and tags are part of the protocol.
  */
 import type { GroupId, Index, NodeId } from '../../raft/index.js';
 import type { MemberStep, Membership } from './member-change.js';
@@ -11,19 +11,19 @@ import type { SlotRanges } from './slot-ranges.js';
 
 export type MoveId = number;
 
-/** State of one slot in one shard (replicated there). */
+/** Replicated state of one slot in one shard. */
 export const SlotState = { None: 0, Own: 1, Exporting: 2, Frozen: 3, Purging: 4, Importing: 5 } as const;
 export type SlotState = (typeof SlotState)[keyof typeof SlotState];
 
-/** How the newest move that a slot has seen ended here. */
+/** How the slot's latest move ended in this shard. */
 export const MoveOutcome = { Open: 0, Installed: 1, Aborted: 2, Undone: 3, Given: 4 } as const;
 export type MoveOutcome = (typeof MoveOutcome)[keyof typeof MoveOutcome];
 
-/** Sums over all records of a set of slots, idempotency records included in `digest` and `bytes`. */
+/** Totals over a set of slots. `bytes` and `digest` include idempotency records. */
 export interface SlotTotals {
   readonly keys: number;
   readonly bytes: number;
-  /** 128-bit additive digest, 32 hexadecimal digits. Sums of disjoint slot sets add up. */
+  /** 128-bit additive digest, 32 hexadecimal digits. Digests of disjoint slot sets add up. */
   readonly digest: string;
   readonly idempotencyRecords: number;
 }
@@ -31,7 +31,7 @@ export interface SlotTotals {
 export interface FreezeReceipt extends SlotTotals {
   /** The source's revision counter at the freeze. */
   readonly revision: number;
-  /** The source's replicated clock at the freeze, milliseconds since 1970. */
+  /** The source's replicated clock at the freeze (Unix time). */
   readonly clock_ms: number;
   /** Index of the Freeze entry in the source's log. */
   readonly index: number;
@@ -57,27 +57,27 @@ export type SlotCommand =
   | { readonly kind: 'unfreeze'; readonly move: MoveId; readonly slots: SlotRanges }
   | { readonly kind: 'delete'; readonly move: MoveId; readonly slots: SlotRanges };
 
-/** Refusals are final for this command unless the comment says otherwise. */
+/** Rejections are final unless noted. */
 export type SlotResponse =
   | { readonly kind: 'ok' }
   | { readonly kind: 'frozen'; readonly receipt: FreezeReceipt }
-  /** `sums` of the destination at Install; `index` of the Install entry. */
+  /** Carries the index of the Install entry and the destination's totals at that point. */
   | { readonly kind: 'installed'; readonly index: number; readonly sums: SlotTotals }
   | { readonly kind: 'aborted' }
   | { readonly kind: 'undone' }
   | { readonly kind: 'thawed' }
-  /** Below the floor: that move is over here. */
+  /** The move is over: the shard has seen a higher fencing token. */
   | { readonly kind: 'ended' }
   | { readonly kind: 'stale' }
   | { readonly kind: 'round_over' }
-  /** Digests differ: drain again, then Install again. */
+  /** The digests differ. Copy again before the next Install. */
   | { readonly kind: 'mismatch'; readonly sums: SlotTotals }
-  /** Another move has these slots, or earlier data is not purged yet: retry later. */
+  /** Another move holds these slots, or earlier data is not purged yet. Retry later. */
   | { readonly kind: 'busy' };
 
 export type Installed = Extract<SlotResponse, { kind: 'installed' }>;
 
-/** Not an answer of the state machine: the command may or may not have been carried out. Every command may be repeated. */
+/** The shard gave no definite response. The command may or may not have been applied, and is safe to retry. */
 export class ShardUnavailable extends Error {
   override readonly name = 'ShardUnavailable';
 }
@@ -88,13 +88,13 @@ export interface SlotStats {
   readonly bytes: number;
 }
 
-/** Of a retired shard: the members whose data is not gone, or not known to be. */
+/** Nodes that still host a replica, and nodes that did not respond. */
 export interface LeftoverReplicas {
   readonly hosting: readonly NodeId[];
   readonly silent: readonly NodeId[];
 }
 
-/** Up to where a copy has told what changed; means something only to the leader that made it. */
+/** A position (`note`) in the source's sequence of dirty keys, valid only on the instance (`by`) that issued it. */
 export interface ChangeCursor {
   readonly by: string;
   readonly note: number;
@@ -105,32 +105,32 @@ export type CopyResponse =
       readonly kind: 'copied';
       readonly records: number;
       readonly bytes: number;
-      /** Where the next copy goes on. */
+      /** Where the next copy resumes. */
       readonly mark: ChangeCursor;
-      /** How many keys and idempotency records have changed since. */
+      /** Dirty keys and idempotency records that remain to be copied. */
       readonly left: number;
     }
   | { readonly kind: 'refused'; readonly answer: SlotResponse };
 
 export type MemberStepResponse = { readonly kind: 'begun' } | { readonly kind: 'refused'; readonly detail: string };
 
-/** Records that the source's leader is to send to another shard. */
+/** Tells the source leader to send records to the destination. */
 export interface CopyRequest {
   readonly from: GroupId;
   readonly to: GroupId;
   readonly move: MoveId;
   readonly slots: SlotRanges;
-  /** null: all records. Else what has changed since an earlier copy. */
+  /** Copy the changes after this cursor, or all records if null. */
   readonly since: ChangeCursor | null;
-  /** At most so many bytes a second; null: as fast as it goes beside what the shards serve. */
+  /** Rate limit in bytes per second, or null. */
   readonly maxRate: number | null;
-  /** It ends early once more keys have changed, since it would be given up anyhow; null: it goes on to its end. */
+  /** Stop early above this many dirty keys, since the batch will be aborted anyway. Null means no limit. */
   readonly notesMax: number | null;
 }
 
 /**
- * What clients wait for, done by the source's leader in one breath: Freeze, what has changed since the last copy, and Install behind it. Asked again
- * it is the same work; and another leader goes on from where the shards are.
+ * Tells the source leader to run Freeze, copy the last changes and send Install, with no round trip to the controller
+ * while clients wait. Idempotent, even across leader changes.
  */
 export interface CutoverRequest {
   readonly from: GroupId;
@@ -139,55 +139,55 @@ export interface CutoverRequest {
   readonly round: number;
   readonly slots: SlotRanges;
   readonly since: ChangeCursor;
-  /** Where the last changes take longer, Install does not follow them. */
+  /** Install is not sent if the last changes take longer than this. */
   readonly max_pause_ms: number;
 }
 
 export type CutoverResponse =
-  /** `pause_ms`: from before Freeze until the destination was known to serve; null: an earlier leader has frozen them. */
+  /** `pause_ms` runs from Freeze to the Install response. It is null if an earlier leader froze the slots. */
   | {
       readonly kind: 'installed';
       readonly frozen: FreezeReceipt;
       readonly installed: Installed;
       readonly pause_ms: number | null;
     }
-  /** It took too long: the slots are frozen, and the destination has not said that it has installed them. */
+  /** The pause limit was exceeded. The slots are frozen and Install is unconfirmed. */
   | { readonly kind: 'late'; readonly frozen: FreezeReceipt; readonly mark: ChangeCursor }
-  /** The slots are frozen, and what the destination has of them is something else. */
+  /** The slots are frozen and the destination's digest differs. */
   | { readonly kind: 'mismatch'; readonly frozen: FreezeReceipt; readonly sums: SlotTotals }
-  /** Freeze by the source, or what follows by the destination. */
+  /** The source rejected Freeze, or the destination rejected a page or Install. */
   | { readonly kind: 'refused'; readonly shard: GroupId; readonly answer: SlotResponse };
 
-/** All calls but `remains` and `sound` reject with `ShardUnavailable` after `timeout_ms` without a definite answer. */
+/** Unless noted, calls reject with `ShardUnavailable` if there is no definite response within `timeoutMs`. */
 export interface ShardPort {
   slotCommand(shard: GroupId, command: SlotCommand, timeoutMs: number): Promise<SlotResponse>;
-  /** Resolves when the destination has confirmed all; `refused` where it took a page otherwise. */
-  copy(order: CopyRequest, timeoutMs: number): Promise<CopyResponse>;
-  cutOver(order: CutoverRequest, timeoutMs: number): Promise<CutoverResponse>;
-  /** Keys and bytes by slot, as of the leader's applied state; slots without data are left out. */
+  /** Resolves once the destination has confirmed every page, or has rejected one. */
+  copy(request: CopyRequest, timeoutMs: number): Promise<CopyResponse>;
+  cutOver(request: CutoverRequest, timeoutMs: number): Promise<CutoverResponse>;
+  /** Keys and bytes per non-empty slot, from the leader's applied state. */
   slotStats(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<readonly SlotStats[]>;
-  /** True once nothing of these slots is left at the shard: state NONE, no records. */
+  /** True once the slots are in state `None` and have no records in the shard. */
   purged(shard: GroupId, slots: SlotRanges, timeoutMs: number): Promise<boolean>;
   /** Resolves once the shard has a leader that has committed in its term. */
   ready(shard: GroupId, timeoutMs: number): Promise<void>;
-  /** Resolves once the shard has committed an entry that is made for this. One whose disks are full to the last byte is ready, and does not. */
+  /** Resolves once the shard has committed a probe entry. A shard with full disks is `ready` but fails this. */
   probeCommit(shard: GroupId, timeoutMs: number): Promise<void>;
-  /** The same of one that also has room for more data. */
+  /** Like `probeCommit`, but also requires disk space for new data. */
   probeWritable(shard: GroupId, timeoutMs: number): Promise<void>;
   /**
-   * Gives the space of slots that left `shard` back to the disks of all members that are there. It may take longer than
-   * `timeout_ms`: asked again under the same `run`, by whomever, it is the same work, and what is done is not done again.
+   * Compacts migrated slots on all reachable members. The work may outlast `timeoutMs`; calls with the same `run` wait
+   * for it instead of repeating it.
    */
   reclaim(shard: GroupId, run: string, timeoutMs: number): Promise<void>;
-  /** The configuration of a group, the controller's included, as its leader has it. */
+  /** The configuration of a shard or the controller, from its leader. */
   membership(group: GroupId, timeoutMs: number): Promise<Membership>;
   /**
-   * Asks a group's leader for one step. `begun`: it is in its log, or on its way; that says nothing of its end. `refused`: not
-   * possible now, in words: something has changed since `seenAt` (its `confIndex`), a newcomer has not caught up.
+   * Requests one step of a membership change. `begun` means proposed, not completed. The leader rejects the step if the
+   * configuration has changed since `confIndex`, or if it is unsafe, as when a learner has not caught up.
    */
-  memberStep(group: GroupId, seenAt: Index, step: MemberStep, timeoutMs: number): Promise<MemberStepResponse>;
-  /** Whether this replica is there, and sound; null: its node does not say. Never rejects. */
+  memberStep(group: GroupId, confIndex: Index, step: MemberStep, timeoutMs: number): Promise<MemberStepResponse>;
+  /** Whether the replica exists and is not corrupt; null if its node does not respond. Never rejects. */
   isReplicaHealthy(group: GroupId, member: ShardMember, timeoutMs: number): Promise<boolean | null>;
-  /** Who of `members` still has data of this retired shard, as far as they answer within `timeout_ms`. Never rejects. */
+  /** Finds which of `members` still hold data of the group. Never rejects. */
   leftoverReplicas(shard: GroupId, members: readonly ShardMember[], timeoutMs: number): Promise<LeftoverReplicas>;
 }

@@ -1,7 +1,6 @@
 /**
- * Sets of slots as sorted, disjoint, non-adjacent inclusive ranges: the form in logs, messages and the API
- * (`"0-99,200"`). All functions but `normalizeSlots` and `isNormalized` want that form and give it back; none changes
- * its arguments.
+ * Sets of slots, represented as sorted, disjoint, non-adjacent inclusive ranges. All functions except `normalizeSlots`
+ * and `isNormalized` require that form. The client imports this file, so it must have no dependencies.
  */
 export const SLOT_COUNT = 16_384;
 
@@ -13,10 +12,9 @@ export const ALL_SLOTS: SlotRanges = Object.freeze([Object.freeze([0, SLOT_COUNT
 
 export type ParsedSlots =
   | { readonly ok: true; readonly slots: SlotRanges }
-  /** What is wrong, in words for whoever typed it. */
   | { readonly ok: false; readonly detail: string };
 
-/** Reads `"0-99,200"`: numbers and ranges in any order, separated by commas; the empty string is the empty set. */
+/** Parses comma-separated slots and ranges in any order, such as `0-99,200`. The empty string is the empty set. */
 export function parseSlots(text: string): ParsedSlots {
   if (text.trim() === '') return { ok: true, slots: NO_SLOTS };
   const ranges: SlotRange[] = [];
@@ -35,11 +33,11 @@ export function parseSlots(text: string): ParsedSlots {
   return { ok: true, slots: normalizeSlots(ranges) };
 }
 
-/** `"0-99,200"`; the empty set is the empty string. */
+/** The inverse of `parseSlots`. */
 export const formatSlots = (slots: SlotRanges): string =>
   slots.map(([first, last]) => (first === last ? `${first}` : `${first}-${last}`)).join(',');
 
-/** Sorts, joins overlapping and adjacent ranges. Slots must be whole numbers within 0 to 16,383. */
+/** Sorts ranges and merges those that overlap or touch. Slots must be integers from 0 to 16,383. */
 export function normalizeSlots(ranges: readonly SlotRange[]): SlotRanges {
   if (ranges.length === 0) return NO_SLOTS;
   const sorted = [...ranges].sort((a, b) => a[0] - b[0]);
@@ -52,7 +50,7 @@ export function normalizeSlots(ranges: readonly SlotRange[]): SlotRanges {
   return joined;
 }
 
-/** True for sorted, disjoint, non-adjacent ranges of whole numbers within 0 to 16,383: what peers must send. */
+/** Validates ranges from an untrusted source. */
 export function isNormalized(ranges: readonly (readonly number[])[]): ranges is SlotRanges {
   let before = -2;
   for (const range of ranges) {
@@ -64,7 +62,7 @@ export function isNormalized(ranges: readonly (readonly number[])[]): ranges is 
   return true;
 }
 
-/** From single slots in any order; repeats count once. */
+/** Builds a set from individual slots, in any order and possibly repeated. */
 export const slotsOf = (slots: Iterable<number>): SlotRanges =>
   normalizeSlots(Array.from(slots, (slot): SlotRange => [slot, slot]));
 
@@ -101,7 +99,7 @@ export function intersectSlots(a: SlotRanges, b: SlotRanges): SlotRanges {
   return common;
 }
 
-/** What is in `a` and not in `b`. */
+/** The slots in `a` but not in `b`. */
 export function subtractSlots(a: SlotRanges, b: SlotRanges): SlotRanges {
   const rest: SlotRange[] = [];
   let j = 0;

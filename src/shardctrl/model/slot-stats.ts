@@ -1,23 +1,23 @@
 /**
- * What each slot holds, as the leaders of the shards said when a plan was made. The figures stand in the command that
- * starts the plan: it stays a function of the controller's log, whatever clients write meanwhile.
+ * Per-slot key and byte counts, collected from shard leaders before planning. The snapshot is embedded in the `reshard`
+ * command (as `figures`), so that every controller replica computes the same plan.
  */
 import type { SlotStats } from './shard-port.js';
 import { eachSlot, intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.js';
 
-/** What shares are evened out by. */
+/** The quantities a reshard can equalize. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
 export type ShareBy = (typeof SHARE_BY)[number];
 
 export interface SlotStatsSnapshot {
-  /** Of the map by which leaders were asked. */
+  /** Epoch of the map used to query the leaders. */
   readonly epoch: number;
-  /** Slots that hold anything. */
+  /** The non-empty slots. */
   readonly slots: SlotRanges;
-  /** How much: one number for each of them, in their order. */
+  /** One number per slot in `slots`, in order. */
   readonly keys: readonly number[];
   readonly bytes: readonly number[];
-  /** Slots of shards that did not tell. */
+  /** Slots of shards that did not report. */
   readonly unknown: SlotRanges;
 }
 
@@ -26,7 +26,7 @@ export interface DataSize {
   readonly bytes: number;
 }
 
-/** `stats`: each slot once, in any order; slots without are empty, unless they are `unknown`. */
+/** `stats` lists each slot at most once, in any order. Other slots are empty unless they are `unknown`. */
 export function snapshotSlotStats(epoch: number, stats: readonly SlotStats[], unknown: SlotRanges): SlotStatsSnapshot {
   const sorted = [...stats].sort((a, b) => a.slot - b.slot);
   return {
@@ -38,7 +38,7 @@ export function snapshotSlotStats(epoch: number, stats: readonly SlotStats[], un
   };
 }
 
-/** Figures, looked up by slot. */
+/** Indexes a snapshot by slot. */
 export class SlotSizes {
   readonly unknown: SlotRanges;
   readonly #keys = new Float64Array(SLOT_COUNT);
@@ -59,7 +59,7 @@ export class SlotSizes {
     return (slot) => sizes[slot]!;
   }
 
-  /** null: part of it is not known. */
+  /** Returns null if any of the slots is unknown. */
   sum(slots: SlotRanges): DataSize | null {
     if (intersectSlots(slots, this.unknown).length > 0) return null;
     let [keys, bytes] = [0, 0];

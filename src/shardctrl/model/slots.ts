@@ -1,10 +1,9 @@
 /**
- * Which slot a key is in: CRC16/XMODEM of the key's hash tag (or of the whole key) mod 16,384, as in the Redis Cluster
- * specification ("Key distribution model", "Hash tags"), so that cluster-aware clients can route to us.
+ * Maps a key to its slot: CRC16/XMODEM of the hash tag or the whole key, mod 16,384, as in the Redis Cluster
+ * specification ("Key distribution model", "Hash tags").
  *
- * Own table instead of the package `cluster-key-slot`: that one takes `{}a{b}` for tagged (the specification looks only
- * at the first `{` and the first `}` after it: an empty tag is none). Every request comes through here: bytes in, no
- * copy, no allocation.
+ * The `cluster-key-slot` package is not used because it treats `{}a{b}` as tagged, contrary to the specification. This
+ * code runs on every request and in the client, so it allocates nothing and has no dependencies.
  */
 
 const TABLE = crcTable();
@@ -29,7 +28,7 @@ export function crc16(bytes: Uint8Array, start = 0, end = bytes.length): number 
   return crc;
 }
 
-/** The slot of a key, 0 to 16,383. If the key holds `{…}` with at least one byte in it, only that part is hashed. */
+/** Returns the key's slot, 0 to 16,383. If the key's first `{…}` is not empty, only its content is hashed. */
 export function slotOfKey(key: Uint8Array): number {
   const open = key.indexOf(OPEN_BRACE);
   if (open !== -1) {

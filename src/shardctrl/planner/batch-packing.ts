@@ -1,4 +1,4 @@
-/** How many slots make a batch: few enough to be frozen for a short time, enough to be worth the round trips. */
+/** Splits a move into batches that are small enough for a short freeze and large enough to amortize round trips. */
 import type { SlotStats } from '../model/shard-port.js';
 import { eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
 import type { DataSize } from '../model/slot-stats.js';
@@ -10,8 +10,8 @@ export interface BatchLimits {
 }
 
 /**
- * The lowest of `slots`, until the next would exceed a limit; at least one. Slots without stats are empty. After a
- * failure the limits are halved each time: what could not be copied within the pause may be in pieces.
+ * Takes the lowest slots that fit within the limits, and at least one. Slots without stats are empty. Each failure
+ * halves the limits, since a smaller batch may fit within the pause limit.
  */
 export function packBatch(
   slots: SlotRanges,
@@ -20,8 +20,8 @@ export function packBatch(
   failures: number,
 ): SlotRanges {
   const sizes = new Map(stats.map((stat) => [stat.slot, stat]));
-  const part = 2 ** Math.min(failures, 30);
-  const left = { keys: limits.keys / part, bytes: limits.bytes / part, slots: limits.slots / part };
+  const divisor = 2 ** Math.min(failures, 30);
+  const left = { keys: limits.keys / divisor, bytes: limits.bytes / divisor, slots: limits.slots / divisor };
   const packed: number[] = [];
   for (const slot of eachSlot(slots)) {
     const size = sizes.get(slot);
@@ -34,7 +34,7 @@ export function packBatch(
   return slotsOf(packed);
 }
 
-/** How many batches `packBatch` would make of all these slots, one after the other, where none fails. */
+/** The number of batches `packBatch` would produce if none failed. */
 export function countBatches(slots: SlotRanges, sizeOf: (slot: number) => DataSize, limits: BatchLimits): number {
   let count = 0;
   let left = { keys: -1, bytes: -1, slots: -1 };

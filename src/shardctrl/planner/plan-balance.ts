@@ -1,4 +1,4 @@
-/** What each shard has before and after a plan: slots, and keys and bytes where it is known what slots hold. Pure. */
+/** Computes each shard's slots, keys and bytes before and after a plan. */
 import type { GroupId } from '../../raft/index.js';
 import type { ShardBalance } from '../model/plan.js';
 import type { ShardMap } from '../model/shard-map.js';
@@ -7,29 +7,29 @@ import type { DataSize, SlotSizes } from '../model/slot-stats.js';
 import type { SlotMove } from './planner.js';
 import { WEIGHT_DEFAULT } from './reshard-spec.js';
 
-/** Of all shards that are there before or after, ascending. `weights`: of those that have another one then. */
+/** Covers existing and new shards, ascending by id. `weights` overrides the weights in the map. */
 export function balanceOf(
   map: ShardMap,
-  made: readonly GroupId[],
+  created: readonly GroupId[],
   moves: readonly SlotMove[],
   sizes: SlotSizes | null,
   weights: ReadonlyMap<GroupId, number>,
 ): ShardBalance[] {
   const shards = [
     ...map.shards.map(({ id, slots, weight }) => ({ id, slots, weight })),
-    ...made.map((id) => ({ id, slots: NO_SLOTS, weight: WEIGHT_DEFAULT })),
+    ...created.map((id) => ({ id, slots: NO_SLOTS, weight: WEIGHT_DEFAULT })),
   ];
   return shards
     .sort((a, b) => a.id - b.id)
     .map(({ id, slots, weight }) => {
       const after = slotsAfter(id, slots, moves);
-      const [held, then] = [sizes?.sum(slots) ?? null, sizes?.sum(after) ?? null];
+      const [sizeBefore, sizeAfter] = [sizes?.sum(slots) ?? null, sizes?.sum(after) ?? null];
       return {
         shard: id,
         weight: weights.get(id) ?? weight,
         slots: [countSlots(slots), countSlots(after)],
-        keys: pairOf(held, then, 'keys'),
-        bytes: pairOf(held, then, 'bytes'),
+        keys: pairOf(sizeBefore, sizeAfter, 'keys'),
+        bytes: pairOf(sizeBefore, sizeAfter, 'bytes'),
       };
     });
 }

@@ -1,6 +1,6 @@
 /**
- * From what an operator asks for to a plan that is not started yet: the same pure functions for a dry run and for the
- * controller's state machine, so that a dry run shows exactly what would happen.
+ * Turns a reshard, move or balance request into a draft plan. Dry runs and the state machine share these pure
+ * functions, so a dry run shows exactly what would happen.
  */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardBalance } from '../model/plan.js';
@@ -9,25 +9,30 @@ import { countSlots, intersectSlots, type SlotRanges } from '../model/slot-range
 import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 import { type PlacedShard, type Placement, placeShards } from './placement.js';
 import { balanceOf } from './plan-balance.js';
-import { planShares, type SlotMove } from './planner.js';
-import { completedWish, findParties, type Parties, type ReshardSpec, type ShardWeight } from './reshard-spec.js';
-import { awayWarnings, sizeWarnings, wishWarnings } from './reshard-warnings.js';
-import { planSizes } from './size-planner.js';
+import { planByCount, type SlotMove } from './planner.js';
+import {
+  findParticipants,
+  type Participants,
+  type ReshardSpec,
+  type ShardWeight,
+  withSpecDefaults,
+} from './reshard-spec.js';
+import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
+import { planBySize } from './size-planner.js';
 
-/** More groups than that on one cluster cost more than they bring; also bounds the size of a plan. */
+/** Bounds the per-group overhead of a cluster and the size of a plan. */
 export const SHARDS_MAX = 1024;
 
 export interface PlanDraft {
   readonly newShards: readonly PlacedShard[];
-  /** Shards that own nothing once the plan is carried out, and are removed then. */
+  /** Shards that the plan empties and then removes. */
   readonly retiring: readonly GroupId[];
   readonly moves: readonly SlotMove[];
-  /** Slots that each shard owns in the end. */
+  /** Number of slots per shard after the plan. */
   readonly shares: readonly (readonly [shard: GroupId, slots: number])[];
   readonly warnings: readonly string[];
-  /** What is evened out. */
   readonly by: ShareBy;
-  /** Weights that differ from those of now. */
+  /** Only the weights that change. */
   readonly weights: readonly ShardWeight[];
   readonly excludedShards: readonly GroupId[];
   readonly excludedNodes: readonly NodeId[];
@@ -36,88 +41,88 @@ export interface PlanDraft {
 
 export type DraftResult =
   | { readonly ok: true; readonly draft: PlanDraft }
-  /** What is missing, in words for whoever asked. */
+  /** `missing` tells the operator why the plan is impossible. */
   | { readonly ok: false; readonly missing: string };
 
-/** `nextShard`: the lowest id that was never used. */
-export function draftReshard(map: ShardMap, nextShard: GroupId, asked: ReshardSpec): DraftResult {
-  const wish = completedWish(asked);
-  if (wish.shards < 1) return { ok: false, missing: 'at least one shard must be left to own the slots' };
-  if (wish.shards > SHARDS_MAX) {
-    return { ok: false, missing: `${wish.shards} shards are more than the ${SHARDS_MAX} that are supported` };
+/** `nextShard` is the lowest shard id never used. */
+export function draftReshard(map: ShardMap, nextShard: GroupId, request: ReshardSpec): DraftResult {
+  const spec = withSpecDefaults(request);
+  if (spec.shards < 1) return { ok: false, missing: 'at least one shard must be left to own the slots' };
+  if (spec.shards > SHARDS_MAX) {
+    return { ok: false, missing: `a cluster can have at most ${SHARDS_MAX} shards, requested ${spec.shards}` };
   }
-  const growth = Math.max(0, wish.shards - map.shards.length);
-  const made = Array.from({ length: growth }, (_, i) => nextShard + i);
-  const placed = placeNew(map, made, wish);
-  // Shrinking needs no nodes: only what is to be placed can lack them.
-  if (!placed.ok && (growth > 0 || wish.replicas !== null)) return placed;
-  const found = findParties(map, made, wish);
+  const growth = Math.max(0, spec.shards - map.shards.length);
+  const created = Array.from({ length: growth }, (_, i) => nextShard + i);
+  const placed = placeNew(map, created, spec);
+  // Shrinking places nothing, so a shortage of nodes does not matter.
+  if (!placed.ok && (growth > 0 || spec.replicas !== null)) return placed;
+  const found = findParticipants(map, created, spec);
   if (!found.ok) return found;
-  const { parties, sizes } = found;
-  const { moves, evened } = movesFor(parties, made, wish.by, sizes);
-  const shares = sharesAfter(map, made, parties.retiring, moves);
-  const weights = new Map([...parties.targets.map(({ id, weight }) => [id, weight] as const), ...wish.weights]);
+  const { participants, sizes } = found;
+  const { moves, equalized } = movesFor(participants, created, spec.by, sizes);
+  const shares = sharesAfter(map, created, participants.retiring, moves);
+  const weights = new Map([...participants.targets.map(({ id, weight }) => [id, weight] as const), ...spec.weights]);
   const draft: PlanDraft = {
     newShards: placed.ok ? placed.shards : [],
-    retiring: parties.retiring,
+    retiring: participants.retiring,
     moves,
     shares,
     warnings: [
       ...(placed.ok ? placed.warnings : []),
-      ...wishWarnings(map, made, wish),
-      ...awayWarnings(map, moves, parties.retiring, wish.downNodes),
-      ...(sizes === null || wish.by === 'slots'
+      ...specWarnings(map, created, spec),
+      ...quorumWarnings(map, moves, participants.retiring, spec.downNodes),
+      ...(sizes === null || spec.by === 'slots'
         ? []
-        : sizeWarnings({ parties, shares, made, by: wish.by, evened, sizes })),
+        : sizeWarnings({ participants, shares, created, by: spec.by, equalized, sizes })),
     ],
-    by: wish.by,
-    weights: wish.weights.filter(([id, weight]) => map.shards.find((shard) => shard.id === id)?.weight !== weight),
-    excludedShards: wish.excludeShards,
-    excludedNodes: wish.excludeNodes,
-    balance: balanceOf(map, made, moves, sizes, weights),
+    by: spec.by,
+    weights: spec.weights.filter(([id, weight]) => map.shards.find((shard) => shard.id === id)?.weight !== weight),
+    excludedShards: spec.excludeShards,
+    excludedNodes: spec.excludeNodes,
+    balance: balanceOf(map, created, moves, sizes, weights),
   };
   return { ok: true, draft };
 }
 
-function placeNew(map: ShardMap, made: readonly GroupId[], wish: Required<ReshardSpec>): Placement {
-  const { excludeNodes, downNodes: down } = wish;
+function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): Placement {
+  const { excludeNodes, downNodes: down } = spec;
   const nodes = map.nodes.filter((node) => !map.draining.includes(node.id) && !excludeNodes.includes(node.id));
-  const wished = wish.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
-  const replicas = wish.replicas ?? Math.max(...map.shards.map((shard) => shard.members.length));
-  const placed = placeShards({ nodes, existing: map.shards, newShards: made, replicas, wished, down });
+  const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
+  const replicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.members.length));
+  const placed = placeShards({ nodes, existing: map.shards, newShards: created, replicas, desiredReplicas, down });
   if (excludeNodes.length === 0) return placed;
   return placed.ok
     ? { ...placed, shards: placed.shards.map((shard) => ({ ...shard, avoids: excludeNodes })) }
     : { ...placed, missing: `${placed.missing}; excluded nodes are not counted: ${excludeNodes.join(', ')}` };
 }
 
-interface FoundMoves {
+interface PlannedMoves {
   readonly moves: readonly SlotMove[];
-  /** What was evened out in fact. */
-  readonly evened: ShareBy;
+  /** The quantity actually equalized: `slots` if there is no data yet. */
+  readonly equalized: ShareBy;
 }
 
 function movesFor(
-  { free, retiring, targets }: Parties,
-  made: readonly GroupId[],
+  { included, retiring, targets }: Participants,
+  created: readonly GroupId[],
   by: ShareBy,
   sizes: SlotSizes | null,
-): FoundMoves {
-  if (by === 'slots' || sizes === null) return { moves: planShares(free, targets), evened: 'slots' };
-  const total = free.reduce((sum, { slots }) => sum + (sizes.sum(slots)?.[by] ?? 0), 0);
-  if (total > 0) return { moves: planSizes(free, targets, sizes.by(by)), evened: by };
-  // Nothing to go by. Still shards that are made must get slots, and those that go must lose them.
-  const changes = made.length > 0 || retiring.length > 0;
-  return { moves: changes ? planShares(free, targets) : [], evened: 'slots' };
+): PlannedMoves {
+  if (by === 'slots' || sizes === null) return { moves: planByCount(included, targets), equalized: 'slots' };
+  const total = included.reduce((sum, { slots }) => sum + (sizes.sum(slots)?.[by] ?? 0), 0);
+  if (total > 0) return { moves: planBySize(included, targets, sizes.by(by)), equalized: by };
+  // There is no data to go by, but new shards must still gain slots and retiring shards lose theirs.
+  const changes = created.length > 0 || retiring.length > 0;
+  return { moves: changes ? planByCount(included, targets) : [], equalized: 'slots' };
 }
 
-/** An explicit move: like any plan, but it balances nothing. Slots that `to` owns already stay. */
+/** Drafts a move of the given slots to one shard, skipping those it already owns. */
 export function draftMove(
   map: ShardMap,
   slots: SlotRanges,
   to: GroupId,
   down: readonly NodeId[],
-  figures: SlotStatsSnapshot | null = null,
+  stats: SlotStatsSnapshot | null = null,
 ): DraftResult {
   if (!map.shards.some((shard) => shard.id === to)) {
     const known = map.shards.map((shard) => shardName(shard.id)).join(', ');
@@ -128,23 +133,23 @@ export function draftMove(
     const leaving = shard.id === to ? [] : intersectSlots(shard.slots, slots);
     if (leaving.length > 0) moves.push({ from: shard.id, to, slots: leaving });
   }
-  return { ok: true, draft: draftOfMoves(map, moves, down, figures) };
+  return { ok: true, draft: draftOfMoves(map, moves, down, stats) };
 }
 
-/** Of moves as they are given: no shard comes or goes, and nothing is evened out. */
+/** Wraps explicit moves in a draft that creates and retires no shards. */
 export function draftOfMoves(
   map: ShardMap,
   moves: readonly SlotMove[],
   down: readonly NodeId[],
-  figures: SlotStatsSnapshot | null,
+  stats: SlotStatsSnapshot | null,
 ): PlanDraft {
-  const sizes = figures === null ? null : new SlotSizes(figures);
+  const sizes = stats === null ? null : new SlotSizes(stats);
   return {
     newShards: [],
     retiring: [],
     moves,
     shares: sharesAfter(map, [], [], moves),
-    warnings: awayWarnings(map, moves, [], down),
+    warnings: quorumWarnings(map, moves, [], down),
     by: 'slots',
     weights: [],
     excludedShards: [],

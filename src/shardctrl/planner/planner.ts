@@ -1,10 +1,9 @@
 /**
- * Which slots have to change hands so that every shard has its share: a pure function, the same in a dry run and on every
- * replica of the controller.
+ * Plans the moves that give every shard its weighted share of the slot count.
  *
- * Balanced: every share is its ideal (all slots × weight ÷ weights) rounded down or up. Minimal: only the surplus of
- * shards above their share moves, only to shards below theirs; which shards are rounded up is chosen so that the least
- * moves. Within that, ranges are kept in one piece where they can be: a map of few ranges is short in logs and messages.
+ * Each share is its ideal (slots × weight / total weight) rounded down or up, with the rounding chosen to move the
+ * fewest slots. Slots move only from shards above their share to shards below it. Ranges stay contiguous where
+ * possible, to keep the map small.
  */
 import type { GroupId } from '../../raft/index.js';
 import {
@@ -24,7 +23,7 @@ export interface Holding {
 
 export interface Target {
   readonly id: GroupId;
-  /** Above 0; shares are in proportion. */
+  /** Positive; shares are proportional to it. */
   readonly weight: number;
 }
 
@@ -34,10 +33,7 @@ export interface SlotMove {
   readonly slots: SlotRanges;
 }
 
-/**
- * The shares that the targets should have, in slots: each within one slot of its ideal, their sum `total`, and as close
- * to what the shards hold now as that allows.
- */
+/** Slots per target: within one of the ideal, adding up to `total`, and as close as possible to current holdings. */
 export function fairShares(
   total: number,
   holdings: readonly Holding[],
@@ -48,14 +44,14 @@ export function fairShares(
   const parts = targets.map((target) => {
     const ideal = (total * target.weight) / weights;
     const floor = Math.floor(ideal);
-    return { id: target.id, floor, fraction: ideal - floor, saves: (held.get(target.id) ?? 0) > floor };
+    return { id: target.id, floor, fraction: ideal - floor, holdsExtra: (held.get(target.id) ?? 0) > floor };
   });
   let extra = total - parts.reduce((sum, part) => sum + part.floor, 0);
-  // A slot more where one more is held already: that slot need not move.
+  // Round up first the shards that already hold the extra slot, so that it need not move.
   const order = [...parts].sort(
     (a, b) =>
       Number(a.fraction === 0) - Number(b.fraction === 0) ||
-      Number(b.saves) - Number(a.saves) ||
+      Number(b.holdsExtra) - Number(a.holdsExtra) ||
       b.fraction - a.fraction ||
       a.id - b.id,
   );
@@ -67,11 +63,8 @@ export function fairShares(
   return shares;
 }
 
-/**
- * The moves that turn `holdings` into fair shares of `targets`. Shards that are no target give all they have. At most one
- * move a pair of shards, ascending by (from, to). Slots of all holdings together stay the same set.
- */
-export function planShares(holdings: readonly Holding[], targets: readonly Target[]): SlotMove[] {
+/** Returns at most one move per pair of shards, sorted by (from, to). Shards not in `targets` lose all their slots. */
+export function planByCount(holdings: readonly Holding[], targets: readonly Target[]): SlotMove[] {
   if (targets.length === 0) throw new Error('invariant: a plan needs a shard to move slots to');
   const total = holdings.reduce((sum, holding) => sum + countSlots(holding.slots), 0);
   const shares = fairShares(total, holdings, targets);
@@ -79,12 +72,12 @@ export function planShares(holdings: readonly Holding[], targets: readonly Targe
   for (const holding of holdings) slots.set(holding.id, holding.slots);
   const ids = [...slots.keys()].sort((a, b) => a - b);
   const surplus = (id: GroupId): number => countSlots(slots.get(id)!) - (shares.get(id) ?? 0);
-  const givers = ids.filter((id) => surplus(id) > 0);
-  const takers = ids.filter((id) => surplus(id) < 0);
+  const sources = ids.filter((id) => surplus(id) > 0);
+  const destinations = ids.filter((id) => surplus(id) < 0);
   const moves: SlotMove[] = [];
-  for (let g = 0, t = 0; g < givers.length && t < takers.length; ) {
-    const from = givers[g]!;
-    const to = takers[t]!;
+  for (let g = 0, t = 0; g < sources.length && t < destinations.length; ) {
+    const from = sources[g]!;
+    const to = destinations[t]!;
     const moved = pickSlots(slots.get(from)!, Math.min(surplus(from), -surplus(to)), slots.get(to)!);
     slots.set(from, subtractSlots(slots.get(from)!, moved));
     slots.set(to, unionSlots(slots.get(to)!, moved));
@@ -96,14 +89,14 @@ export function planShares(holdings: readonly Holding[], targets: readonly Targe
 }
 
 /**
- * `count` slots of `from` that leave the fewest ranges behind and at the taker. Every replica of the controller does this as it
- * applies, and after months of moves a shard may have hundreds of ranges: so what the taker has is looked up by slot.
+ * Picks `count` slots of `from`, minimizing fragmentation on both sides. The destination's slots are kept in a bitmap
+ * because this runs during apply and a shard may have hundreds of ranges.
  */
-function pickSlots(from: SlotRanges, count: number, taker: SlotRanges): SlotRanges {
+function pickSlots(from: SlotRanges, count: number, destination: SlotRanges): SlotRanges {
   const rest = [...from];
   const picked: SlotRange[] = [];
   const taken = new Uint8Array(SLOT_COUNT);
-  for (const [first, last] of taker) taken.fill(1, first, last + 1);
+  for (const [first, last] of destination) taken.fill(1, first, last + 1);
   for (let left = count; left > 0; ) {
     const { at, piece } = nextPiece(rest, left, taken);
     rest.splice(at, 1, ...subtractSlots([rest[at]!], [piece]));
@@ -115,12 +108,14 @@ function pickSlots(from: SlotRanges, count: number, taker: SlotRanges): SlotRang
 }
 
 interface Piece {
-  /** Of which range it is a part. */
+  /** Index of the range that contains the piece. */
   readonly at: number;
   readonly piece: SlotRange;
 }
 
-/** First a piece that touches what the taker has, then the largest whole range that fits, else the end of the largest. */
+/**
+ * Prefers a piece adjacent to the destination's slots, then the largest range that fits, then the end of the largest.
+ */
 function nextPiece(rest: readonly SlotRange[], left: number, taken: Uint8Array): Piece {
   let [whole, wholeLength] = [-1, 0];
   let [largest, largestLength] = [0, 0];

@@ -1,7 +1,6 @@
 /**
- * What the receipts of a plan prove, looked at again at any later time: pure. Each by itself (both sides had the same), all of
- * them against the plan (nothing twice, nothing left out, sums add up), against the history of epochs (each slot changed its
- * owner exactly so), and against what came later (who owns the slots now, and why).
+ * Audits the receipts of a finished plan. It checks that each receipt is consistent, that together they match the
+ * plan's moves and the epoch history, and that later plans account for the slots' current owners.
  */
 import type { GroupId } from '../../raft/index.js';
 import type { OwnerChange } from '../model/map-delta.js';
@@ -29,16 +28,16 @@ import {
   unionSlots,
 } from '../model/slot-ranges.js';
 
-/** A receipt, and what the epoch of its publication changed; null: no owners. */
+/** A receipt and the ownership change of its epoch, if there was one. */
 export interface AuditedReceipt {
   readonly receipt: StoredReceipt;
   readonly change: OwnerChange | null;
 }
 
-/** Moves of a plan that began later: its slots may have gone on. */
+/** A later plan, which may have moved the same slots again. */
 export interface LaterPlan {
   readonly id: PlanId;
-  /** Too old, or damaged: it does not say any more which slots it moved. */
+  /** True if its moves are no longer available. */
   readonly forgotten: boolean;
   readonly moves: readonly Pick<PlanMove, 'from' | 'to' | 'moved'>[];
 }
@@ -50,19 +49,19 @@ export interface AuditFault {
 
 export interface AuditResult {
   readonly faults: readonly AuditFault[];
-  /** What cannot be said any more, in sentences. */
+  /** Descriptions of the checks that could not be made. */
   readonly unchecked: readonly string[];
-  /** Slots that each source has given away and not got back: nothing of them may be left there. */
+  /** Per source, the slots it gave up and has not regained. It must hold no data for them. */
   readonly vacatedSlots: ReadonlyMap<GroupId, SlotRanges>;
-  /** The highest index that receipts name in the log of each shard: it must have got there. */
+  /** Per shard, the highest log index in any receipt. The shard must have reached it. */
   readonly highestIndexes: ReadonlyMap<GroupId, number>;
 }
 
-interface Step {
+interface FreezePoint {
   readonly number: number;
   readonly index: number;
   readonly revision: number;
-  readonly clock_ms: number;
+  readonly clockMs: number;
 }
 
 const FAULTS_MAX = 200;
@@ -70,12 +69,12 @@ const FAULTS_MAX = 200;
 export class ReceiptAudit {
   readonly #plan: PlanState;
   readonly #faults: AuditFault[] = [];
-  /** By move of the plan. */
-  readonly #sums = new Map<string, { slots: SlotRanges; keys: number; bytes: number; digest: string }>();
-  readonly #freezes = new Map<GroupId, Step[]>();
+  /** Totals by plan move id. */
+  readonly #totals = new Map<string, { slots: SlotRanges; keys: number; bytes: number; digest: string }>();
+  readonly #freezes = new Map<GroupId, FreezePoint[]>();
   readonly #installs = new Map<GroupId, Set<number>>();
-  readonly #reached = new Map<GroupId, number>();
-  /** Who owns a slot after this plan; 0: it did not move it. */
+  readonly #highestIndexes = new Map<GroupId, number>();
+  /** Expected owner by slot; 0 if this plan did not move the slot. */
   readonly #owner = new Int32Array(SLOT_COUNT);
   #epoch = 0;
   checked = 0;
@@ -94,30 +93,30 @@ export class ReceiptAudit {
     if (this.#faults.length < FAULTS_MAX) this.#faults.push({ slots, detail });
   }
 
-  /** In the order of their numbers. */
+  /** Receipts must be added in order. */
   add({ receipt, change }: AuditedReceipt): void {
     const number = ++this.checked;
     const { slots, planMove } = receipt;
-    const say = (detail: string): void => this.#fault(slots, `receipt ${number} of ${planMove}: ${detail}`);
+    const report = (detail: string): void => this.#fault(slots, `receipt ${number} of ${planMove}: ${detail}`);
     this.keys += receipt.keys;
     this.bytes += receipt.bytes;
-    judgeAlone(receipt, say);
-    if (receipt.epoch <= this.#epoch) say(`its epoch ${receipt.epoch} is not after that of the receipt before it`);
+    checkReceipt(receipt, report);
+    if (receipt.epoch <= this.#epoch) report(`epoch ${receipt.epoch} is not after the previous receipt's epoch`);
     this.#epoch = Math.max(this.#epoch, receipt.epoch);
     const move = this.#plan.moves.find(({ id }) => id === planMove);
-    if (move === undefined) return say(`plan ${this.#plan.id} has no such move`);
-    judgeChange(move, receipt, change, say);
-    this.#count(move, receipt, say);
-    this.#order(number, move, receipt, say);
+    if (move === undefined) return report(`plan ${this.#plan.id} has no such move`);
+    checkOwnerChange(move, receipt, change, report);
+    this.#addToTotals(move, receipt, report);
+    this.#recordIndexes(number, move, receipt, report);
   }
 
-  #count(move: PlanMove, receipt: StoredReceipt, say: (detail: string) => void): void {
+  #addToTotals(move: PlanMove, receipt: StoredReceipt, report: (detail: string) => void): void {
     const { slots, keys, bytes, sourceDigest } = receipt;
-    if (!includesSlots(move.slots, slots)) say('it has slots that are not in its move');
-    const before = this.#sums.get(move.id) ?? { slots: NO_SLOTS, keys: 0, bytes: 0, digest: ZERO_DIGEST };
-    const twice = intersectSlots(before.slots, slots);
-    if (twice.length > 0) say(`slots ${formatSlots(twice)} have a receipt already`);
-    this.#sums.set(move.id, {
+    if (!includesSlots(move.slots, slots)) report('it has slots that are not in its move');
+    const before = this.#totals.get(move.id) ?? { slots: NO_SLOTS, keys: 0, bytes: 0, digest: ZERO_DIGEST };
+    const duplicates = intersectSlots(before.slots, slots);
+    if (duplicates.length > 0) report(`slots ${formatSlots(duplicates)} already have a receipt`);
+    this.#totals.set(move.id, {
       slots: unionSlots(before.slots, slots),
       keys: before.keys + keys,
       bytes: before.bytes + bytes,
@@ -126,143 +125,156 @@ export class ReceiptAudit {
     for (const slot of eachSlot(slots)) this.#owner[slot] = move.to;
   }
 
-  #order(number: number, { from, to }: PlanMove, receipt: StoredReceipt, say: (detail: string) => void): void {
+  #recordIndexes(
+    number: number,
+    { from, to }: PlanMove,
+    receipt: StoredReceipt,
+    report: (detail: string) => void,
+  ): void {
     const { freezeIndex, installIndex, revision, freeze_clock_ms: freezeClockMs } = receipt;
     const freezes = this.#freezes.get(from) ?? [];
-    freezes.push({ number, index: freezeIndex, revision, clock_ms: freezeClockMs });
+    freezes.push({ number, index: freezeIndex, revision, clockMs: freezeClockMs });
     this.#freezes.set(from, freezes);
     const installs = this.#installs.get(to) ?? new Set();
-    if (installs.has(installIndex)) say(`another one was installed at index ${installIndex} of ${shardName(to)}, too`);
+    if (installs.has(installIndex)) report(`duplicate install index ${installIndex} in ${shardName(to)}`);
     installs.add(installIndex);
     this.#installs.set(to, installs);
-    this.#reached.set(from, Math.max(this.#reached.get(from) ?? 0, freezeIndex));
-    this.#reached.set(to, Math.max(this.#reached.get(to) ?? 0, installIndex));
+    this.#highestIndexes.set(from, Math.max(this.#highestIndexes.get(from) ?? 0, freezeIndex));
+    this.#highestIndexes.set(to, Math.max(this.#highestIndexes.get(to) ?? 0, installIndex));
   }
 
-  /** `map` and `later`: as they are now. No plan may be under way. */
+  /** Runs the checks that span receipts. `map` and `later` must be current, and no plan may be running. */
   finish(map: ShardMap, later: readonly LaterPlan[]): AuditResult {
     if (this.checked !== this.#plan.receipts)
-      this.#fault(NO_SLOTS, `${this.#plan.receipts} receipts were written, ${this.checked} are there`);
-    for (const move of this.#plan.moves) this.#judgeMove(move);
-    for (const [source, steps] of this.#freezes) this.#judgeSteps(source, steps);
-    this.#judgeMap(map);
+      this.#fault(NO_SLOTS, `expected ${this.#plan.receipts} receipts, found ${this.checked}`);
+    for (const move of this.#plan.moves) this.#checkMove(move);
+    for (const [source, points] of this.#freezes) this.#checkFreezeOrder(source, points);
+    this.#checkMap(map);
     const moved = this.#movedSlots();
-    const unchecked = this.#followSlots(map, later);
-    return { faults: this.#faults, unchecked, vacatedSlots: this.#gone(map, moved), highestIndexes: this.#reached };
+    const unchecked = this.#checkOwners(map, later);
+    return {
+      faults: this.#faults,
+      unchecked,
+      vacatedSlots: this.#vacatedSlots(map, moved),
+      highestIndexes: this.#highestIndexes,
+    };
   }
 
   #movedSlots(): ReadonlyMap<GroupId, SlotRanges> {
     const moved = new Map<GroupId, SlotRanges>();
     for (const { id, from } of this.#plan.moves) {
-      const slots = this.#sums.get(id)?.slots ?? NO_SLOTS;
+      const slots = this.#totals.get(id)?.slots ?? NO_SLOTS;
       if (slots.length > 0) moved.set(from, unionSlots(moved.get(from) ?? NO_SLOTS, slots));
     }
     return moved;
   }
 
-  #judgeMove(move: PlanMove): void {
-    const { slots, keys, bytes, digest } = this.#sums.get(move.id) ?? EMPTY;
-    const say = (detail: string): void => this.#fault(move.slots, `move ${move.id}: ${detail}`);
+  #checkMove(move: PlanMove): void {
+    const { slots, keys, bytes, digest } = this.#totals.get(move.id) ?? EMPTY;
+    const report = (detail: string): void => this.#fault(move.slots, `move ${move.id}: ${detail}`);
     if (!equalSlots(slots, move.moved)) {
-      const odd = unionSlots(subtractSlots(slots, move.moved), subtractSlots(move.moved, slots));
-      say(`receipts and move do not name the same slots: ${formatSlots(odd)}`);
+      const mismatched = unionSlots(subtractSlots(slots, move.moved), subtractSlots(move.moved, slots));
+      report(`receipts and move disagree on slots ${formatSlots(mismatched)}`);
     }
     if (keys !== move.keys || bytes !== move.bytes)
-      say(`receipts add up to ${keys} keys, ${bytes} bytes, the move says ${move.keys} and ${move.bytes}`);
-    if (digest !== move.digest) say(`receipts add up to digest ${digest}, the move says ${move.digest}`);
-    const unfounded = unionSlots(subtractSlots(move.forward, slots), intersectSlots(move.undone, slots));
-    if (unfounded.length > 0)
-      say(`what it says of how its batches ended is not so for slots ${formatSlots(unfounded)}`);
+      report(`receipts add up to ${keys} keys, ${bytes} bytes, the move says ${move.keys} and ${move.bytes}`);
+    if (digest !== move.digest) report(`receipts add up to digest ${digest}, the move says ${move.digest}`);
+    const contradicted = unionSlots(subtractSlots(move.forward, slots), intersectSlots(move.undone, slots));
+    if (contradicted.length > 0)
+      report(`recorded batch outcomes contradict the receipts for slots ${formatSlots(contradicted)}`);
   }
 
-  /** A log goes on, and with it the revision and the clock that a freeze finds. */
-  #judgeSteps(source: GroupId, steps: Step[]): void {
-    steps.sort((a, b) => a.index - b.index);
-    for (let i = 1; i < steps.length; i++) {
-      const [before, now] = [steps[i - 1]!, steps[i]!];
+  /** Revision and clock must not decrease along a source's log. */
+  #checkFreezeOrder(source: GroupId, points: FreezePoint[]): void {
+    points.sort((a, b) => a.index - b.index);
+    for (let i = 1; i < points.length; i++) {
+      const [before, now] = [points[i - 1]!, points[i]!];
       const which = `receipts ${before.number} and ${now.number}: in the log of ${shardName(source)}`;
       if (before.index === now.index) this.#fault(NO_SLOTS, `${which} both were frozen at index ${now.index}`);
-      else if (now.revision < before.revision || now.clock_ms < before.clock_ms)
+      else if (now.revision < before.revision || now.clockMs < before.clockMs)
         this.#fault(NO_SLOTS, `${which} revision or clock went back between ${before.index} and ${now.index}`);
     }
   }
 
-  /** Slot by slot: a thousand shards may have a dozen ranges each. */
-  #judgeMap(map: ShardMap): void {
+  /** Checks that every slot has one owner. Goes slot by slot, because range unions are slow with many shards. */
+  #checkMap(map: ShardMap): void {
     const owned = new Set<number>();
     for (const { id, slots } of map.shards) {
       const own = [...eachSlot(slots)];
-      const twice = own.filter((slot) => owned.has(slot));
-      if (twice.length > 0)
-        this.#fault(slotsOf(twice), `${shardName(id)} and another shard own them in epoch ${map.epoch}`);
+      const duplicates = own.filter((slot) => owned.has(slot));
+      if (duplicates.length > 0)
+        this.#fault(
+          slotsOf(duplicates),
+          `slots owned by both ${shardName(id)} and another shard in epoch ${map.epoch}`,
+        );
       for (const slot of own) owned.add(slot);
     }
     if (owned.size === SLOT_COUNT) return;
-    this.#fault(subtractSlots(ALL_SLOTS, slotsOf(owned)), `nobody owns them in epoch ${map.epoch}`);
+    this.#fault(subtractSlots(ALL_SLOTS, slotsOf(owned)), `slots have no owner in epoch ${map.epoch}`);
   }
 
-  /** From shard to shard through the plans that came later, to who owns them now. */
-  #followSlots(map: ShardMap, later: readonly LaterPlan[]): readonly string[] {
+  /** Replays later plans and compares the result with the current owners. Returns the checks it had to skip. */
+  #checkOwners(map: ShardMap, later: readonly LaterPlan[]): readonly string[] {
     const forgotten = later.filter((plan) => plan.forgotten).map(({ id }) => id);
     if (forgotten.length > 0) {
-      return [`who owns the slots now, and why: what ${forgotten.join(', ')} moved later is no longer kept`];
+      return [`current slot owners: the moves of ${forgotten.join(', ')} are no longer kept`];
     }
     for (const { id, moves } of later) {
       for (const { from, to, moved } of moves) {
-        const odd: number[] = [];
+        const mismatched: number[] = [];
         for (const slot of eachSlot(moved)) {
           if (this.#owner[slot] === 0) continue;
-          if (this.#owner[slot] !== from) odd.push(slot);
+          if (this.#owner[slot] !== from) mismatched.push(slot);
           this.#owner[slot] = to;
         }
-        if (odd.length > 0)
-          this.#fault(slotsOf(odd), `${id} took them from ${shardName(from)}, which did not have them`);
+        if (mismatched.length > 0)
+          this.#fault(slotsOf(mismatched), `${id} moved slots from ${shardName(from)}, which did not own them`);
       }
     }
     for (const { id, slots } of map.shards) {
-      const odd = [...eachSlot(slots)].filter((slot) => this.#owner[slot] !== 0 && this.#owner[slot] !== id);
-      if (odd.length > 0)
-        this.#fault(slotsOf(odd), `${shardName(id)} owns them, though no plan has brought them there`);
+      const mismatched = [...eachSlot(slots)].filter((slot) => this.#owner[slot] !== 0 && this.#owner[slot] !== id);
+      if (mismatched.length > 0)
+        this.#fault(slotsOf(mismatched), `${shardName(id)} owns slots that no plan moved there`);
     }
     return [];
   }
 
-  /** Of sources that are there still. */
-  #gone(map: ShardMap, moved: ReadonlyMap<GroupId, SlotRanges>): ReadonlyMap<GroupId, SlotRanges> {
-    const gone = new Map<GroupId, SlotRanges>();
+  /** Skips retired sources. */
+  #vacatedSlots(map: ShardMap, moved: ReadonlyMap<GroupId, SlotRanges>): ReadonlyMap<GroupId, SlotRanges> {
+    const vacated = new Map<GroupId, SlotRanges>();
     for (const [source, slots] of moved) {
       const shard = map.shards.find(({ id }) => id === source);
-      if (shard !== undefined) gone.set(source, subtractSlots(slots, shard.slots));
+      if (shard !== undefined) vacated.set(source, subtractSlots(slots, shard.slots));
     }
-    return gone;
+    return vacated;
   }
 }
 
 const EMPTY = { slots: NO_SLOTS, keys: 0, bytes: 0, digest: ZERO_DIGEST };
 
-/** What one receipt says, whatever the others say. */
-function judgeAlone(receipt: StoredReceipt, say: (detail: string) => void): void {
+/** Checks one receipt in isolation. */
+function checkReceipt(receipt: StoredReceipt, report: (detail: string) => void): void {
   const { sourceDigest, destinationDigest, freezeIndex, installIndex, slots } = receipt;
   if (sourceDigest !== destinationDigest)
-    say(`the source had digest ${sourceDigest}, the destination ${destinationDigest}`);
-  if (freezeIndex < 1 || installIndex < 1) say(`frozen at index ${freezeIndex}, installed at ${installIndex}`);
-  if (slots.length === 0) say('it has no slots');
+    report(`the source had digest ${sourceDigest}, the destination ${destinationDigest}`);
+  if (freezeIndex < 1 || installIndex < 1) report(`frozen at index ${freezeIndex}, installed at ${installIndex}`);
+  if (slots.length === 0) report('it has no slots');
   const records = receipt.keys + receipt.idempotencyRecords;
-  const nothing = records === 0;
-  if (nothing !== (receipt.bytes === 0) || nothing !== (sourceDigest === ZERO_DIGEST))
-    say(`${records} records of ${receipt.bytes} bytes with digest ${sourceDigest} cannot be`);
+  const empty = records === 0;
+  if (empty !== (receipt.bytes === 0) || empty !== (sourceDigest === ZERO_DIGEST))
+    report(`inconsistent totals: ${records} records, ${receipt.bytes} bytes, digest ${sourceDigest}`);
 }
 
-function judgeChange(
+function checkOwnerChange(
   { from, to }: PlanMove,
   { epoch, slots }: StoredReceipt,
   change: OwnerChange | null,
-  say: (detail: string) => void,
+  report: (detail: string) => void,
 ): void {
-  const way = `${shardName(from)} to ${shardName(to)}`;
-  if (change === null) return say(`epoch ${epoch} gave no slots from ${way}`);
+  const route = `${shardName(from)} to ${shardName(to)}`;
+  if (change === null) return report(`epoch ${epoch} moved no slots from ${route}`);
   if (change.from !== from || change.to !== to || !equalSlots(change.slots, slots))
-    say(
-      `epoch ${epoch} gave slots ${formatSlots(change.slots)} from ${shardName(change.from)} to ${shardName(change.to)}`,
+    report(
+      `epoch ${epoch} moved slots ${formatSlots(change.slots)} from ${shardName(change.from)} to ${shardName(change.to)}`,
     );
 }

@@ -1,14 +1,11 @@
-/**
- * What an operator can ask of a reshard beside a number of shards, and why it cannot be had: which shards take part, and with
- * which weights. Pure, in words for whoever asked.
- */
+/** Validates a reshard request and determines which shards take part, which are retired, and their weights. */
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
 import { countSlots, intersectSlots } from '../model/slot-ranges.js';
 import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 
 export const WEIGHT_DEFAULT = 1;
-/** Beyond these a shard gets nothing, or everything. */
+/** Beyond these bounds a shard would get nearly nothing or nearly everything. */
 export const WEIGHT_MIN = 0.01;
 export const WEIGHT_MAX = 100;
 
@@ -16,127 +13,135 @@ export type ShardWeight = readonly [shard: GroupId, weight: number];
 
 export interface ReshardSpec {
   readonly shards: number;
-  /** Of shards that have to be made; null: as many as the existing shards have. */
+  /** Replicas per new shard; null means as many as the existing shards have. */
   readonly replicas: number | null;
   /** Default: slots. */
   readonly by?: ShareBy;
-  /** Of these shards from now on; others keep theirs. Shards that the plan makes may be named. */
+  /** New weights, for existing or new shards. Unlisted shards keep theirs. */
   readonly weights?: readonly ShardWeight[];
-  /** Shards that neither give nor take. */
+  /** Shards that neither lose nor gain slots. */
   readonly excludeShards?: readonly GroupId[];
-  /** Nodes that no replica of a new shard is placed on. */
+  /** Nodes that get no replicas of new shards. */
   readonly excludeNodes?: readonly NodeId[];
-  /** Nodes that are down, as whoever proposes sees it: replicas of new shards are placed there last. */
+  /** Nodes that the proposer sees as down. Placement uses them last. */
   readonly downNodes?: readonly NodeId[];
-  /** What slots hold: needed unless `by` is slots. */
+  /** Required unless `by` is `slots`. */
   readonly figures?: SlotStatsSnapshot | null;
 }
 
-export const completedWish = (wish: ReshardSpec): Required<ReshardSpec> => ({
+export const withSpecDefaults = (spec: ReshardSpec): Required<ReshardSpec> => ({
   by: 'slots',
   weights: [],
   excludeShards: [],
   excludeNodes: [],
   downNodes: [],
   figures: null,
-  ...wish,
+  ...spec,
 });
 
-/** Who gives and takes. */
-export interface Parties {
-  /** Shards of now that are not excluded. */
-  readonly free: readonly ShardEntry[];
-  /** Of these: those that go. */
+export interface Participants {
+  /** Existing shards that are not excluded. */
+  readonly included: readonly ShardEntry[];
   readonly retiring: readonly GroupId[];
-  /** Those that stay, and those that are made. */
+  /** The included shards that remain, and the new shards. */
   readonly targets: readonly { readonly id: GroupId; readonly weight: number }[];
 }
 
-export type FoundParties =
-  | { readonly ok: true; readonly parties: Parties; readonly sizes: SlotSizes | null }
+export type ParticipantsResult =
+  | { readonly ok: true; readonly participants: Participants; readonly sizes: SlotSizes | null }
   | { readonly ok: false; readonly missing: string };
 
-const refused = (missing: string): { readonly ok: false; readonly missing: string } => ({ ok: false, missing });
+const rejected = (missing: string): { readonly ok: false; readonly missing: string } => ({ ok: false, missing });
 
-/** `made`: ids of the shards that the plan makes. */
-export function findParties(map: ShardMap, made: readonly GroupId[], wish: Required<ReshardSpec>): FoundParties {
-  const unknown = unknownName(map, made, wish);
-  if (unknown !== null) return refused(unknown);
-  const free = map.shards.filter((shard) => !wish.excludeShards.includes(shard.id));
-  const leaving = Math.max(0, map.shards.length - wish.shards);
-  if (leaving > free.length) {
-    const left = free.length === 0 ? 'all of them are excluded' : `only ${namesOf(free)} not excluded`;
-    return refused(`${leaving} of ${map.shards.length} shards are to go, and ${left}: exclude fewer of them`);
+/** `created` holds the ids of the new shards. */
+export function findParticipants(
+  map: ShardMap,
+  created: readonly GroupId[],
+  spec: Required<ReshardSpec>,
+): ParticipantsResult {
+  const unknown = checkNames(map, created, spec);
+  if (unknown !== null) return rejected(unknown);
+  const included = map.shards.filter((shard) => !spec.excludeShards.includes(shard.id));
+  const leaving = Math.max(0, map.shards.length - spec.shards);
+  if (leaving > included.length) {
+    const left = included.length === 0 ? 'all of them are excluded' : `only ${namesOf(included)} not excluded`;
+    return rejected(`${leaving} of ${map.shards.length} shards must be retired, but ${left}: exclude fewer shards`);
   }
-  const unmeasured = whatIsUnmeasured(free, wish);
-  if (unmeasured !== null) return refused(unmeasured);
-  const sizes = wish.figures === null ? null : new SlotSizes(wish.figures);
-  const retiring = shardsToRetire(free, leaving, wish.by, sizes);
-  const stay = [...free.filter(({ id }) => !retiring.includes(id)).map(({ id }) => id), ...made];
-  const unfit = whatIsUnfit(free, retiring, stay, made, wish);
-  if (unfit !== null) return refused(unfit);
-  const weights = new Map([...map.shards.map(({ id, weight }) => [id, weight] as const), ...wish.weights]);
-  const targets = stay.map((id) => ({ id, weight: weights.get(id) ?? WEIGHT_DEFAULT }));
-  return { ok: true, parties: { free, retiring, targets }, sizes };
+  const unmeasured = checkStats(included, spec);
+  if (unmeasured !== null) return rejected(unmeasured);
+  const sizes = spec.figures === null ? null : new SlotSizes(spec.figures);
+  const retiring = shardsToRetire(included, leaving, spec.by, sizes);
+  const remaining = [...included.filter(({ id }) => !retiring.includes(id)).map(({ id }) => id), ...created];
+  const invalid = checkTargets(included, retiring, remaining, created, spec);
+  if (invalid !== null) return rejected(invalid);
+  const weights = new Map([...map.shards.map(({ id, weight }) => [id, weight] as const), ...spec.weights]);
+  const targets = remaining.map((id) => ({ id, weight: weights.get(id) ?? WEIGHT_DEFAULT }));
+  return { ok: true, participants: { included, retiring, targets }, sizes };
 }
 
 const namesOf = (shards: readonly { readonly id: GroupId }[]): string =>
   `${shards.map(({ id }) => shardName(id)).join(', ')} ${shards.length === 1 ? 'is' : 'are'}`;
 
-function unknownName(map: ShardMap, made: readonly GroupId[], wish: Required<ReshardSpec>): string | null {
+function checkNames(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): string | null {
   const shards = map.shards.map(({ id }) => id);
   const known = shards.map(shardName).join(', ');
-  const stranger = wish.excludeShards.find((id) => !shards.includes(id));
-  if (stranger !== undefined) {
-    return `${shardName(stranger)} cannot be excluded: there is no such shard; there are ${known}`;
+  const unknownShard = spec.excludeShards.find((id) => !shards.includes(id));
+  if (unknownShard !== undefined) {
+    return `${shardName(unknownShard)} cannot be excluded: there is no such shard; there are ${known}`;
   }
-  const node = wish.excludeNodes.find((id) => !map.nodes.some((entry) => entry.id === id));
+  const node = spec.excludeNodes.find((id) => !map.nodes.some((entry) => entry.id === id));
   if (node !== undefined) {
     const nodes = map.nodes.map(({ id }) => id).join(', ');
     return `${node} cannot be excluded: there is no such node; there are ${nodes}`;
   }
-  const weighed = wish.weights.find(([id]) => !shards.includes(id) && !made.includes(id));
-  if (weighed === undefined) return null;
-  const new_ = made.length === 0 ? 'none is made' : `${made.map(shardName).join(', ')} would be made`;
-  return `${shardName(weighed[0])} cannot be given a weight: there is no such shard; there are ${known}, and ${new_}`;
+  const weighted = spec.weights.find(([id]) => !shards.includes(id) && !created.includes(id));
+  if (weighted === undefined) return null;
+  const additions =
+    created.length === 0 ? 'none would be created' : `${created.map(shardName).join(', ')} would be created`;
+  return `${shardName(weighted[0])} cannot be given a weight: there is no such shard; there are ${known}, and ${additions}`;
 }
 
-function whatIsUnmeasured(free: readonly ShardEntry[], { by, figures }: Required<ReshardSpec>): string | null {
+function checkStats(included: readonly ShardEntry[], { by, figures }: Required<ReshardSpec>): string | null {
   if (by === 'slots') return null;
-  if (figures === null) return `to share out ${by}, it has to be known how many each slot holds, and nobody has asked`;
-  const silent = free.filter(({ slots }) => intersectSlots(slots, figures.unknown).length > 0);
+  if (figures === null) return `resharding by ${by} requires slot statistics`;
+  const silent = included.filter(({ slots }) => intersectSlots(slots, figures.unknown).length > 0);
   if (silent.length === 0) return null;
   const names = silent.map(({ id }) => shardName(id)).join(', ');
-  return `${names} did not tell how many ${by} each slot holds: exclude ${silent.length === 1 ? 'it' : 'them'}, or share out slots`;
+  return `${names} did not report ${by} per slot: exclude ${silent.length === 1 ? 'it' : 'them'}, or reshard by slots`;
 }
 
-/** Those that hold the least, for then the least moves; among equals the newest. */
-function shardsToRetire(free: readonly ShardEntry[], count: number, by: ShareBy, sizes: SlotSizes | null): GroupId[] {
-  const held = ({ slots }: ShardEntry): number =>
+/** Picks the smallest shards, to move the least data. Ties go to the newest. */
+function shardsToRetire(
+  included: readonly ShardEntry[],
+  count: number,
+  by: ShareBy,
+  sizes: SlotSizes | null,
+): GroupId[] {
+  const sizeOf = ({ slots }: ShardEntry): number =>
     by === 'slots' || sizes === null ? 0 : (sizes.sum(slots)?.[by] ?? 0);
-  return [...free]
-    .sort((a, b) => held(a) - held(b) || countSlots(a.slots) - countSlots(b.slots) || b.id - a.id)
+  return [...included]
+    .sort((a, b) => sizeOf(a) - sizeOf(b) || countSlots(a.slots) - countSlots(b.slots) || b.id - a.id)
     .slice(0, count)
     .map(({ id }) => id)
     .sort((a, b) => a - b);
 }
 
-function whatIsUnfit(
-  free: readonly ShardEntry[],
+function checkTargets(
+  included: readonly ShardEntry[],
   retiring: readonly GroupId[],
-  stay: readonly GroupId[],
-  made: readonly GroupId[],
+  remaining: readonly GroupId[],
+  created: readonly GroupId[],
   { weights }: Required<ReshardSpec>,
 ): string | null {
-  if (made.length > 0 && free.length === 0) {
-    return `every shard is excluded: none is left that gives slots to ${made.map(shardName).join(', ')}`;
+  if (created.length > 0 && included.length === 0) {
+    return `every shard is excluded, so no slots can move to ${created.map(shardName).join(', ')}`;
   }
-  if (stay.length === 0) {
+  if (remaining.length === 0) {
     return retiring.length === 0
-      ? 'every shard is excluded: none is left that gives or takes slots'
-      : `the slots of ${retiring.map(shardName).join(', ')} need a shard to go to, and every one that stays is excluded`;
+      ? 'every shard is excluded, so no slots can move'
+      : `the slots of ${retiring.map(shardName).join(', ')} have no destination: every remaining shard is excluded`;
   }
-  const weighed = weights.find(([id]) => retiring.includes(id));
-  if (weighed === undefined) return null;
-  return `${shardName(weighed[0])} cannot be given a weight: it holds the least, and so it would be retired`;
+  const weighted = weights.find(([id]) => retiring.includes(id));
+  if (weighted === undefined) return null;
+  return `${shardName(weighted[0])} cannot be given a weight: it is among the smallest shards and would be retired`;
 }

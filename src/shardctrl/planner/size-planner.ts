@@ -1,14 +1,12 @@
 /**
- * Which slots have to change hands so that every shard has its share of what slots hold, keys or bytes: like `planShares`
- * a pure function, but its slots differ in size and cannot be cut.
+ * Plans the moves that give every shard its weighted share of keys or bytes. Slots differ in size and cannot be split.
  *
- * Balanced: every share is within the largest slot of its ideal (all × weight ÷ weights), and within a slot of middling
- * size where the slots allow it. Minimal: who has more than its share gives and does not take, who has less takes and does
- * not give, empty slots stay, and giving any one slot back would make the two shards less even. Shards that are no
- * target give all they have.
+ * Every share ends within the largest slot of its ideal, and within an average slot where possible. No shard both loses
+ * and gains slots, empty slots leave only retiring shards, and returning any moved slot would make its two shards less
+ * even.
  *
- * Why the largest slot is a bound: a slot overshoots a share only where the fullest giver meets the neediest taker. While
- * somebody is off by more than the largest slot no such slot overshoots, and some slot can still go; so none stays off.
+ * The bound holds because a slot overshoots a share only when it goes from the largest surplus to the largest deficit.
+ * While a shard is off by more than the largest slot, no slot overshoots it and some slot can still move.
  */
 import type { GroupId } from '../../raft/index.js';
 import { eachSlot, slotsOf } from '../model/slot-ranges.js';
@@ -16,56 +14,56 @@ import type { Holding, SlotMove, Target } from './planner.js';
 
 export type SizeOf = (slot: number) => number;
 
-/** At most one move a pair of shards, ascending by (from, to). Something has to be held by somebody. */
-export function planSizes(holdings: readonly Holding[], targets: readonly Target[], sizeOf: SizeOf): SlotMove[] {
+/** Returns at most one move per pair of shards, sorted by (from, to). The total size must be positive. */
+export function planBySize(holdings: readonly Holding[], targets: readonly Target[], sizeOf: SizeOf): SlotMove[] {
   if (targets.length === 0) throw new Error('invariant: a plan needs a shard to move slots to');
   const plan = new SizePlan(holdings, targets, sizeOf);
-  plan.emptyThoseWhoLeave();
-  plan.fill();
-  plan.settle();
-  plan.giveBack();
+  plan.emptyRetiringShards();
+  plan.moveRuns();
+  plan.moveSingleSlots();
+  plan.revertNeedlessMoves();
   return plan.moves();
 }
 
-/** A slot that holds so much of what the neediest lacks is placed before smaller ones fill the gaps that it would fit into … */
-const LARGE_PART = 1 / 16;
-/** … unless it is like others: slots of one size fill gaps as well in runs. */
-const LARGE_GRAINS = 2;
+/** A slot above this fraction of the largest deficit is placed before smaller slots fill the gaps it would fit in. */
+const LARGE_DEFICIT_FRACTION = 1 / 16;
+/** It must also exceed this multiple of the average size, since slots of similar size pack just as well in runs. */
+const LARGE_AVERAGE_MULTIPLE = 2;
 
-interface Party {
+interface Shard {
   readonly id: GroupId;
-  /** What it holds beyond its share. */
-  over: number;
-  /** Its own slots that it still has, ascending. What it was given is not given on. */
+  /** Size above the ideal share; negative for a deficit. */
+  surplus: number;
+  /** Its remaining original slots, ascending. Received slots never move again. */
   slots: number[];
 }
 
-/** How many at the beginning of the list are so; none after them is. */
-function countWhile(list: readonly number[], isSo: (slot: number) => boolean): number {
+/** Binary search for the length of the prefix that satisfies `predicate`. */
+function countWhile(list: readonly number[], predicate: (slot: number) => boolean): number {
   let [low, high] = [0, list.length];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (isSo(list[middle]!)) low = middle + 1;
+    if (predicate(list[middle]!)) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
-interface Given {
-  readonly from: Party;
-  readonly to: Party;
+interface Transfer {
+  readonly from: Shard;
+  readonly to: Shard;
 }
 
 class SizePlan {
   readonly #sizeOf: SizeOf;
-  /** Of a slot in the middle: what is less than it is even enough. */
-  readonly #grain: number;
-  readonly #leavers: readonly Party[];
-  readonly #stayers: readonly Party[];
-  readonly #givers: readonly Party[];
-  readonly #takers: readonly Party[];
+  /** Mean size of a non-empty slot. Smaller imbalances are tolerated. */
+  readonly #averageSize: number;
+  readonly #retiring: readonly Shard[];
+  readonly #remaining: readonly Shard[];
+  readonly #sources: readonly Shard[];
+  readonly #destinations: readonly Shard[];
   readonly #owner = new Map<number, GroupId>();
-  readonly #given = new Map<number, Given>();
+  readonly #transfers = new Map<number, Transfer>();
 
   constructor(holdings: readonly Holding[], targets: readonly Target[], sizeOf: SizeOf) {
     this.#sizeOf = sizeOf;
@@ -76,14 +74,14 @@ class SizePlan {
     const total = this.#sum(all);
     const weights = targets.reduce((sum, { weight }) => sum + weight, 0);
     const ideals = new Map(targets.map(({ id, weight }) => [id, (total * weight) / weights]));
-    const parties = [...held]
+    const shards = [...held]
       .sort(([a], [b]) => a - b)
-      .map(([id, slots]): Party => ({ id, slots, over: this.#sum(slots) - (ideals.get(id) ?? 0) }));
-    this.#grain = total / Math.max(1, all.filter((slot) => sizeOf(slot) > 0).length);
-    this.#leavers = parties.filter(({ id }) => !ideals.has(id));
-    this.#stayers = parties.filter(({ id }) => ideals.has(id));
-    this.#givers = this.#stayers.filter(({ over }) => over > 0);
-    this.#takers = this.#stayers.filter(({ over }) => over < 0);
+      .map(([id, slots]): Shard => ({ id, slots, surplus: this.#sum(slots) - (ideals.get(id) ?? 0) }));
+    this.#averageSize = total / Math.max(1, all.filter((slot) => sizeOf(slot) > 0).length);
+    this.#retiring = shards.filter(({ id }) => !ideals.has(id));
+    this.#remaining = shards.filter(({ id }) => ideals.has(id));
+    this.#sources = this.#remaining.filter(({ surplus }) => surplus > 0);
+    this.#destinations = this.#remaining.filter(({ surplus }) => surplus < 0);
   }
 
   #sum(slots: readonly number[]): number {
@@ -92,153 +90,158 @@ class SizePlan {
     return sum;
   }
 
-  #give(from: Party, to: Party, slots: readonly number[]): void {
+  #move(from: Shard, to: Shard, slots: readonly number[]): void {
     const [first] = slots;
     if (first === undefined) return;
     for (const slot of slots) {
       this.#owner.set(slot, to.id);
-      this.#given.set(slot, { from, to });
+      this.#transfers.set(slot, { from, to });
     }
     const size = this.#sum(slots);
-    from.over -= size;
-    to.over += size;
+    from.surplus -= size;
+    to.surplus += size;
     if (slots.length > 1) from.slots = from.slots.filter((slot) => this.#owner.get(slot) === from.id);
     else {
-      // Thousands may go one by one: not all others are looked through for each.
+      // Thousands of slots may move one by one, so avoid a linear search.
       const at = countWhile(from.slots, (slot) => slot < first);
       from.slots.splice(at, 1);
     }
   }
 
-  // ------------------------------------------------------------------------------------------------ shards that leave
-
-  /** Large slots first, then runs of slots as far as they fit, then whatever fits nowhere to whoever needs it most. */
-  emptyThoseWhoLeave(): void {
-    for (const leaver of this.#leavers) {
-      const large = Math.max(-this.#neediest().over * LARGE_PART, this.#grain * LARGE_GRAINS);
-      this.#placeEach(leaver, (size) => size > large);
-      const needy = this.#takers.filter(({ over }) => over < 0).sort((a, b) => a.over - b.over || a.id - b.id);
-      for (const taker of needy) {
-        if (leaver.slots.length === 0) break;
-        this.#giveRun(leaver, taker, -taker.over, true);
+  /** Places large slots first, then contiguous runs that fit, then the rest on the shard with the largest deficit. */
+  emptyRetiringShards(): void {
+    for (const source of this.#retiring) {
+      const large = Math.max(
+        -this.#largestDeficit().surplus * LARGE_DEFICIT_FRACTION,
+        this.#averageSize * LARGE_AVERAGE_MULTIPLE,
+      );
+      this.#placeEach(source, (size) => size > large);
+      const belowShare = this.#destinations
+        .filter(({ surplus }) => surplus < 0)
+        .sort((a, b) => a.surplus - b.surplus || a.id - b.id);
+      for (const destination of belowShare) {
+        if (source.slots.length === 0) break;
+        this.#moveRun(source, destination, -destination.surplus, true);
       }
-      this.#placeEach(leaver, (size) => size > 0);
-      this.#placeEmpty(leaver);
+      this.#placeEach(source, (size) => size > 0);
+      this.#placeEmpty(source);
     }
   }
 
-  #placeEach(leaver: Party, which: (size: number) => boolean): void {
-    const slots = leaver.slots.filter((slot) => which(this.#sizeOf(slot)));
+  #placeEach(source: Shard, which: (size: number) => boolean): void {
+    const slots = source.slots.filter((slot) => which(this.#sizeOf(slot)));
     slots.sort((a, b) => this.#sizeOf(b) - this.#sizeOf(a) || a - b);
-    for (const slot of slots) this.#give(leaver, this.#neediest(), [slot]);
+    for (const slot of slots) this.#move(source, this.#largestDeficit(), [slot]);
   }
 
-  /** Beside slots of the same shard where there are some, for the sake of few ranges; else to whoever has the fewest. */
-  #placeEmpty(leaver: Party): void {
-    if (leaver.slots.length === 0) return;
-    const counts = new Map(this.#stayers.map((party) => [party, 0]));
-    const byId = new Map(this.#stayers.map((party) => [party.id, party]));
-    const count = (party: Party | undefined, by: number): void => {
-      if (party !== undefined) counts.set(party, counts.get(party)! + by);
+  /** Gives empty slots to the owner of an adjacent slot, or else to the shard with the fewest slots. */
+  #placeEmpty(source: Shard): void {
+    if (source.slots.length === 0) return;
+    const counts = new Map(this.#remaining.map((shard) => [shard, 0]));
+    const byId = new Map(this.#remaining.map((shard) => [shard.id, shard]));
+    const count = (shard: Shard | undefined, by: number): void => {
+      if (shard !== undefined) counts.set(shard, counts.get(shard)! + by);
     };
     for (const owner of this.#owner.values()) count(byId.get(owner), 1);
-    const beside = (slot: number): Party | undefined => byId.get(this.#owner.get(slot) ?? 0);
-    const least = (): Party => this.#stayers.reduce((a, b) => (counts.get(b)! < counts.get(a)! ? b : a));
-    for (const [first, last] of slotsOf(leaver.slots)) {
-      const to = beside(first - 1) ?? beside(last + 1) ?? least();
-      const run = leaver.slots.filter((slot) => slot >= first && slot <= last);
-      this.#give(leaver, to, run);
+    const ownerOf = (slot: number): Shard | undefined => byId.get(this.#owner.get(slot) ?? 0);
+    const fewestSlots = (): Shard => this.#remaining.reduce((a, b) => (counts.get(b)! < counts.get(a)! ? b : a));
+    for (const [first, last] of slotsOf(source.slots)) {
+      const to = ownerOf(first - 1) ?? ownerOf(last + 1) ?? fewestSlots();
+      const run = source.slots.filter((slot) => slot >= first && slot <= last);
+      this.#move(source, to, run);
       count(to, run.length);
     }
   }
 
-  #neediest(): Party {
-    return this.#stayers.reduce((a, b) => (b.over < a.over ? b : a));
+  #largestDeficit(): Shard {
+    return this.#remaining.reduce((a, b) => (b.surplus < a.surplus ? b : a));
   }
 
-  // ------------------------------------------------------------------------------------------------- shards that stay
-
-  /** What fits, in runs of slots: nobody gives below its share here, and nobody takes above it. */
-  fill(): void {
-    const givers = this.#givers.filter(({ over }) => over > this.#grain);
-    const takers = this.#takers.filter(({ over }) => -over > this.#grain);
-    for (let g = 0, t = 0; g < givers.length && t < takers.length; ) {
-      const from = givers[g]!;
-      const to = takers[t]!;
-      this.#giveRun(from, to, Math.min(from.over, -to.over), false);
-      // Of whoever has less left to give or to take, nothing more fits.
-      if (from.over <= -to.over) g++;
+  /** Moves contiguous runs of slots without overshooting any share. */
+  moveRuns(): void {
+    const sources = this.#sources.filter(({ surplus }) => surplus > this.#averageSize);
+    const destinations = this.#destinations.filter(({ surplus }) => -surplus > this.#averageSize);
+    for (let g = 0, t = 0; g < sources.length && t < destinations.length; ) {
+      const from = sources[g]!;
+      const to = destinations[t]!;
+      this.#moveRun(from, to, Math.min(from.surplus, -to.surplus), false);
+      // Advance the side with the smaller remainder, for which nothing more fits.
+      if (from.surplus <= -to.surplus) g++;
       else t++;
     }
   }
 
-  #giveRun(from: Party, to: Party, limit: number, emptyToo: boolean): void {
+  #moveRun(from: Shard, to: Shard, limit: number, includeEmpty: boolean): void {
     const run: number[] = [];
     let left = limit;
-    for (const slot of this.#walk(from.slots, to.id)) {
+    for (const slot of this.#orderFor(from.slots, to.id)) {
       const size = this.#sizeOf(slot);
-      if (size === 0 && !emptyToo) continue;
+      if (size === 0 && !includeEmpty) continue;
       if (size <= left) {
         run.push(slot);
         left -= size;
-      } else if (left < this.#grain) break;
+      } else if (left < this.#averageSize) break;
     }
-    this.#give(from, to, run);
+    this.#move(from, to, run);
   }
 
-  /** From where the taker's slots are, so that its ranges grow; else from the end. */
-  #walk(slots: readonly number[], taker: GroupId): readonly number[] {
+  /** Orders slots starting next to a range of the destination, or else from the end. */
+  #orderFor(slots: readonly number[], destination: GroupId): readonly number[] {
     for (let i = 0; i < slots.length; i++) {
       const slot = slots[i]!;
-      if (this.#owner.get(slot - 1) === taker) return [...slots.slice(i), ...slots.slice(0, i).reverse()];
-      if (this.#owner.get(slot + 1) === taker) return [...slots.slice(0, i + 1).reverse(), ...slots.slice(i + 1)];
+      if (this.#owner.get(slot - 1) === destination) return [...slots.slice(i), ...slots.slice(0, i).reverse()];
+      if (this.#owner.get(slot + 1) === destination) return [...slots.slice(0, i + 1).reverse(), ...slots.slice(i + 1)];
     }
     return [...slots].reverse();
   }
 
-  /** Slot by slot between the fullest and the neediest, while that makes them more even and they are not even enough. */
-  settle(): void {
-    const givers = new Map(this.#givers.map((giver) => [giver, this.#bySize(giver.slots)]));
-    while (givers.size > 0 && this.#takers.length > 0) {
-      const from = [...givers.keys()].reduce((a, b) => (b.over > a.over ? b : a));
-      const to = this.#takers.reduce((a, b) => (b.over < a.over ? b : a));
-      const even = from.over <= this.#grain && -to.over <= this.#grain;
-      if (even || from.over <= 0 || to.over >= 0) return;
-      const slot = this.#takeBestFit(givers.get(from)!, Math.min(from.over, -to.over), from.over - to.over);
-      // Nobody will need more than the neediest does now.
-      if (slot === null) givers.delete(from);
-      else this.#give(from, to, [slot]);
+  /** Moves single slots from the largest surplus to the largest deficit while that improves the balance. */
+  moveSingleSlots(): void {
+    const sources = new Map(this.#sources.map((source) => [source, this.#bySize(source.slots)]));
+    while (sources.size > 0 && this.#destinations.length > 0) {
+      const from = [...sources.keys()].reduce((a, b) => (b.surplus > a.surplus ? b : a));
+      const to = this.#destinations.reduce((a, b) => (b.surplus < a.surplus ? b : a));
+      const even = from.surplus <= this.#averageSize && -to.surplus <= this.#averageSize;
+      if (even || from.surplus <= 0 || to.surplus >= 0) return;
+      const slot = this.#takeBestFit(
+        sources.get(from)!,
+        Math.min(from.surplus, -to.surplus),
+        from.surplus - to.surplus,
+      );
+      // Deficits only shrink, so none of this source's slots will fit later either.
+      if (slot === null) sources.delete(from);
+      else this.#move(from, to, [slot]);
     }
   }
 
-  /** Those that hold anything, the smallest first, among equals the lowest. */
+  /** Non-empty slots, sorted by size and then by number. */
   #bySize(slots: readonly number[]): number[] {
     const sizeOf = this.#sizeOf;
     return slots.filter((slot) => sizeOf(slot) > 0).sort((a, b) => sizeOf(a) - sizeOf(b) || a - b);
   }
 
-  /** The largest that fits, else the smallest that overshoots by less than what it mends; null: there is none. */
-  #takeBestFit(bySize: number[], fits: number, mends: number): number | null {
+  /** Removes and returns the largest slot up to `fits`, or else the smallest below `gap`, or null. */
+  #takeBestFit(bySize: number[], fits: number, gap: number): number | null {
     const sizeOf = this.#sizeOf;
     const fitting = countWhile(bySize, (slot) => sizeOf(slot) <= fits);
     const best = bySize[Math.max(0, fitting - 1)];
-    if (best === undefined || sizeOf(best) >= mends) return null;
+    if (best === undefined || sizeOf(best) >= gap) return null;
     const at = countWhile(bySize, (slot) => sizeOf(slot) < sizeOf(best));
     return bySize.splice(at, 1)[0]!;
   }
 
-  /** A small slot may have gone before a large one that made it needless. */
-  giveBack(): void {
-    const leavers = new Set(this.#leavers);
-    const given = [...this.#given].filter(([, { from }]) => !leavers.has(from)).sort(([a], [b]) => a - b);
+  /** Reverts small moves that a later, larger one made unnecessary. */
+  revertNeedlessMoves(): void {
+    const retiring = new Set(this.#retiring);
+    const transfers = [...this.#transfers].filter(([, { from }]) => !retiring.has(from)).sort(([a], [b]) => a - b);
     for (let changed = true; changed; ) {
       changed = false;
-      for (const [slot, { from, to }] of given) {
+      for (const [slot, { from, to }] of transfers) {
         const size = this.#sizeOf(slot);
-        if (!this.#given.has(slot) || size >= to.over - from.over) continue;
-        this.#given.delete(slot);
-        from.over += size;
-        to.over -= size;
+        if (!this.#transfers.has(slot) || size >= to.surplus - from.surplus) continue;
+        this.#transfers.delete(slot);
+        from.surplus += size;
+        to.surplus -= size;
         changed = true;
       }
     }
@@ -246,7 +249,7 @@ class SizePlan {
 
   moves(): SlotMove[] {
     const pairs = new Map<string, { readonly from: GroupId; readonly to: GroupId; readonly slots: number[] }>();
-    for (const [slot, { from, to }] of this.#given) {
+    for (const [slot, { from, to }] of this.#transfers) {
       const key = `${from.id} ${to.id}`;
       const pair = pairs.get(key) ?? { from: from.id, to: to.id, slots: [] };
       pairs.set(key, pair);

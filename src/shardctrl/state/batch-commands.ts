@@ -1,6 +1,6 @@
 /**
- * Commands on one batch: the controller's half of a move (`pm` and `canc` of the model). Each names its move id, so that
- * whatever a stale driver still says of a batch that has ended changes nothing (F57).
+ * Commands that record the progress of a batch. They identify it by move id, so a late command from a deposed driver
+ * cannot affect a later attempt.
  */
 
 import { addDigests, type Batch, DRIVER_ENDED, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
@@ -12,7 +12,7 @@ import { runningPlan } from './plan-commands.js';
 
 const ENDED: ControllerResult = { kind: 'nothing', detail: 'that batch has ended' };
 
-/** `index`: of the entry; becomes the batch's move id. */
+/** The entry's index becomes the batch's move id. */
 export function applyStartBatch(
   state: ControllerState,
   command: CommandOf<'start_batch'>,
@@ -20,16 +20,16 @@ export function applyStartBatch(
   stampMs: number,
 ): ControllerResult {
   const plan = runningPlan(state);
-  if (plan === null || plan.id !== command.plan) return { kind: 'nothing', detail: 'no such plan runs' };
+  if (plan === null || plan.id !== command.plan) return { kind: 'nothing', detail: 'the plan is not running' };
   if (plan.status === 'paused' || plan.ending !== null)
-    return { kind: 'nothing', detail: 'the plan starts no batches now' };
+    return { kind: 'nothing', detail: 'the plan is paused or ending' };
   const move = plan.moves.find((other) => other.id === command.planMove);
   if (move === undefined) return { kind: 'nothing', detail: `plan ${plan.id} has no move ${command.planMove}` };
   if (
     countSlots(command.slots) === 0 ||
     !includesSlots(slotsToStart(move, plan.id, state.batches.values()), command.slots)
   ) {
-    return { kind: 'nothing', detail: 'these slots are not, or no longer, to be moved' };
+    return { kind: 'nothing', detail: 'these slots are not waiting to be moved' };
   }
   const owner = state.map?.shards.find((shard) => shard.id === move.from);
   if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
@@ -53,8 +53,8 @@ export function applyStartBatch(
 }
 
 /**
- * New owner, next epoch. Also accepted for a batch that was being cancelled: the driver publishes only what the
- * destination has confirmed as installed, and installed is final.
+ * Transfers the slots to the destination in a new epoch. Also accepted for a batch being cancelled, because the driver
+ * publishes only installed batches and Install is final.
  */
 export function applyPublish(state: ControllerState, command: CommandOf<'publish'>, stampMs: number): ControllerResult {
   const batch = state.batches.get(command.move);
@@ -93,7 +93,7 @@ export function applyPublish(state: ControllerState, command: CommandOf<'publish
   return { kind: 'published', epoch };
 }
 
-/** The intent to undo, in the log: the next driver knows it. */
+/** Records the intent to roll back, so that the next driver continues the rollback. */
 export function applyCancelBatch(state: ControllerState, command: CommandOf<'cancel_batch'>): ControllerResult {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
@@ -102,7 +102,7 @@ export function applyCancelBatch(state: ControllerState, command: CommandOf<'can
   return { kind: 'ok' };
 }
 
-/** The import is aborted and the export undone, at both shards. The slots wait for another attempt. */
+/** Both shards have rolled back. The slots become available for another attempt. */
 export function applyBatchAborted(state: ControllerState, command: CommandOf<'batch_aborted'>): ControllerResult {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
@@ -111,7 +111,7 @@ export function applyBatchAborted(state: ControllerState, command: CommandOf<'ba
   state.dropBatch(batch.move);
   state.putMove(plan.id, {
     ...move,
-    // Whoever drove it is gone: that says nothing of whether it can be done.
+    // A leader change is no evidence that the move cannot succeed.
     failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
     lastFailure: batch.reason,
     pause_ms: longer(move.pause_ms, command.pause_ms),
@@ -120,7 +120,7 @@ export function applyBatchAborted(state: ControllerState, command: CommandOf<'ba
   return { kind: 'ok' };
 }
 
-/** The source has deleted and purged. `pause_ms` null: what was known at the publication holds. */
+/** The source has purged the slots. A null `pause_ms` keeps the value recorded at publication. */
 export function applyBatchDone(state: ControllerState, command: CommandOf<'batch_done'>): ControllerResult {
   const batch = state.batches.get(command.move);
   if (batch === undefined) return ENDED;
@@ -137,12 +137,12 @@ export function applyBatchDone(state: ControllerState, command: CommandOf<'batch
 
 const longer = (a: number | null, b: number | null): number | null => (b === null ? a : Math.max(a ?? 0, b));
 
-/** Batches never outlive their plan, so it is there. */
+/** A batch never outlives its plan. */
 function planOf(state: ControllerState, batch: Batch): { plan: PlanState; move: PlanMove } {
   const plan = state.plan(batch.plan);
   const move = plan?.moves.find((other) => other.id === batch.planMove);
   if (plan === null || plan === undefined || move === undefined) {
-    throw new Error(`invariant: batch ${batch.move} belongs to ${batch.planMove} of ${batch.plan}, which is not there`);
+    throw new Error(`invariant: batch ${batch.move} belongs to unknown move ${batch.planMove} of ${batch.plan}`);
   }
   return { plan, move };
 }

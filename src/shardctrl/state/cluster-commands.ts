@@ -1,4 +1,4 @@
-/** Commands on the cluster itself: its making, who its nodes are, and what is set for all of it. */
+/** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import type { GroupMembers, NodeEntry, ShardMap } from '../model/shard-map.js';
 import { SLOT_COUNT, type SlotRanges } from '../model/slot-ranges.js';
@@ -8,14 +8,14 @@ import { WEIGHT_DEFAULT } from '../planner/reshard-spec.js';
 import type { CommandOf, ControllerResult } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 
-/** The first entry: cluster id, the first nodes with their incarnations, shards that own all slots evenly. Epoch 1. */
+/** Creates epoch 1, with the slots divided evenly among the shards. */
 export function applyInit(state: ControllerState, command: CommandOf<'init'>, stampMs: number): ControllerResult {
   if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
   const { clusterId, nodes, shards, replicas } = command;
-  const twins = twinOf(nodes);
-  if (twins !== null) return { kind: 'refused', reason: twins };
+  const duplicate = checkDuplicates(nodes);
+  if (duplicate !== null) return { kind: 'refused', reason: duplicate };
   if (shards < 1 || shards > SHARDS_MAX) {
-    return { kind: 'plan_impossible', missing: `a cluster has 1 to ${SHARDS_MAX} shards, asked for ${shards}` };
+    return { kind: 'plan_impossible', missing: `a cluster has 1 to ${SHARDS_MAX} shards, requested ${shards}` };
   }
   const ids = Array.from({ length: shards }, (_, i) => i + 1);
   const placed = placeShards({ nodes, existing: [], newShards: ids, replicas });
@@ -24,12 +24,12 @@ export function applyInit(state: ControllerState, command: CommandOf<'init'>, st
   const map: ShardMap = {
     clusterId,
     epoch: 1,
-    shards: placed.shards.map(({ id, members, replicas: wished }) => ({
+    shards: placed.shards.map(({ id, members, replicas: desired }) => ({
       id,
       slots: slots.get(id)!,
       members,
       joining: [],
-      replicas: wished ?? members.length,
+      replicas: desired ?? members.length,
       asFounded: true,
       pinned: false,
       avoids: [],
@@ -44,13 +44,13 @@ export function applyInit(state: ControllerState, command: CommandOf<'init'>, st
   return { kind: 'initialised', epoch: 1 };
 }
 
-function twinOf(nodes: readonly NodeEntry[]): string | null {
+function checkDuplicates(nodes: readonly NodeEntry[]): string | null {
   for (let i = 0; i < nodes.length; i++) {
     const node = nodes[i]!;
     const earlier = nodes.slice(0, i);
-    if (earlier.some((other) => other.id === node.id)) return `two nodes are called ${node.id}`;
-    const twin = earlier.find((other) => other.incarnation === node.incarnation);
-    if (twin !== undefined) return `${twin.id} and ${node.id} show the same incarnation: one is a copy of the other`;
+    if (earlier.some((other) => other.id === node.id)) return `duplicate node id ${node.id}`;
+    const clone = earlier.find((other) => other.incarnation === node.incarnation);
+    if (clone !== undefined) return `${clone.id} and ${node.id} have the same incarnation: one is a copy of the other`;
   }
   return null;
 }
@@ -60,40 +60,40 @@ function controllerOf(nodes: readonly NodeEntry[]): GroupMembers {
   return { members, joining: [], replicas: members.length, asFounded: true, pinned: false, avoids: [] };
 }
 
-/** One range a shard, in order. */
+/** Gives each shard one contiguous range. */
 function evenSlots(ids: readonly number[]): Map<number, SlotRanges> {
   const bound = (i: number): number => Math.floor((i * SLOT_COUNT) / ids.length);
   return new Map(ids.map((id, i): [number, SlotRanges] => [id, [[bound(i), bound(i + 1) - 1]]]));
 }
 
 /**
- * A node's addresses or labels, or a node that joins. A known id with another incarnation is a wiped disk or a second
- * node under a used name: refused (F24, F25).
+ * Adds a node or updates its addresses and labels. A known id with a different incarnation is rejected: it means a
+ * wiped disk or a reused id, and such a node must not vote.
  */
 export function applyRegisterNode(state: ControllerState, command: CommandOf<'register_node'>): ControllerResult {
   const map = state.map;
   if (map === null) return { kind: 'not_initialised' };
   const { node } = command;
   if (map.gone.includes(node.id)) {
-    return { kind: 'refused', reason: `${node.id} has left this cluster for good: let it join under a new name` };
+    return { kind: 'refused', reason: `${node.id} was permanently removed from this cluster; join under a new name` };
   }
   const known = map.nodes.find((other) => other.id === node.id);
   if (known !== undefined && known.incarnation !== node.incarnation) {
-    const reason = `${node.id} is known with incarnation ${known.incarnation}, not ${node.incarnation}: its disk was lost or its name is used twice; let it join under a new name`;
+    const reason = `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk was lost or its name is used twice; join under a new name`;
     return { kind: 'refused', reason };
   }
-  const twin = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
-  if (twin !== undefined) {
+  const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
+  if (clone !== undefined) {
     return {
       kind: 'refused',
-      reason: `${node.id} shows the incarnation of ${twin.id}: its disk is a copy of that node's`,
+      reason: `${node.id} has the incarnation of ${clone.id}: its data directory is a copy of that node's`,
     };
   }
   if (known !== undefined && sameNode(known, node)) return { kind: 'registered', epoch: map.epoch, changed: false };
   return { kind: 'registered', epoch: state.changeMap({ kind: 'node', node }), changed: true };
 }
 
-/** What operators have set: those named are so from now on. What has begun under the earlier ones goes on. */
+/** Sets the rebuild delay. Rebuilds already in flight continue. */
 export function applyChangeSettings(state: ControllerState, command: CommandOf<'change_settings'>): ControllerResult {
   const { rebuildAfter_ms: rebuildAfterMs } = command;
   if (state.settings.rebuildAfter_ms !== rebuildAfterMs)

@@ -1,15 +1,15 @@
 /**
- * Commands as bytes of a log entry:
+ * Encodes controller commands as log entries. The log sees only a few entries per second, so it uses readable JSON.
  *
  *   entry := version:u8 json
  *   json  := { "stamp_ms": number, "rules": number, "command": ControllerCommand }     UTF-8
  *
- * `rules` says how the build that wrote it keeps plans, so that replicas make the same of an entry whatever their own build is.
- * Not there: 1, each plan is one for itself, and all receipts of an old one go at once. 2: a plan with nothing to do takes the place of
- * one before it that had nothing to do either, and receipts go a few with each command. 3: no drain is begun that leaves another one no
- * place. 4: the time of a pause does not count for how long moves have been under way.
+ * `rules` versions the apply logic, so that a newer replica applies an old entry exactly as its writer did:
  *
- * JSON, since the controller's log sees a few entries a second, and a person may have to read them one day.
+ *   1  The default if absent.
+ *   2  A no-op plan replaces a preceding no-op plan. Receipts of pruned plans are deleted incrementally.
+ *   3  A drain is rejected if it would leave another drain without a destination.
+ *   4  Time spent paused is excluded from a move's duration.
  */
 import * as z from 'zod';
 import { type ControllerCommand, controllerCommandSchema } from './commands.js';
@@ -27,22 +27,22 @@ export type DecodedCommand =
   | ({ readonly ok: true } & z.output<typeof envelope>)
   | { readonly ok: false; readonly detail: string };
 
-/** `stamp_ms`: the leader's word for now, milliseconds since 1970. */
+/** `stampMs` is the proposal timestamp (Unix time). */
 export function encodeControllerCommand(command: ControllerCommand, stampMs: number): Buffer {
   return Buffer.concat([Buffer.of(VERSION), Buffer.from(JSON.stringify({ stamp_ms: stampMs, rules: RULES, command }))]);
 }
 
-/** Never throws, whatever the bytes. */
+/** Decodes and validates an entry. Never throws. */
 export function decodeControllerCommand(data: Uint8Array): DecodedCommand {
-  if (data.length === 0) return { ok: false, detail: 'an empty command' };
+  if (data.length === 0) return { ok: false, detail: 'empty command' };
   if (data[0] !== VERSION) {
-    return { ok: false, detail: `the command has format ${data[0]}, this build knows ${VERSION}` };
+    return { ok: false, detail: `unsupported command format ${data[0]} (expected ${VERSION})` };
   }
   let json: unknown;
   try {
     json = JSON.parse(Buffer.from(data.buffer, data.byteOffset + 1, data.byteLength - 1).toString('utf8'));
   } catch {
-    return { ok: false, detail: 'the command is no JSON' };
+    return { ok: false, detail: 'command is not valid JSON' };
   }
   const parsed = envelope.safeParse(json);
   if (!parsed.success) return { ok: false, detail: z.prettifyError(parsed.error) };

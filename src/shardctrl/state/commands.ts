@@ -208,26 +208,24 @@ export type ControllerResult =
   | { readonly kind: 'already_initialised'; readonly clusterId: string }
   | { readonly kind: 'not_initialised' }
   | { readonly kind: 'registered'; readonly epoch: number; readonly changed: boolean }
-  /** The node is not who the cluster knows under this name (F24, F25). */
+  /** The node's identity conflicts with a registered or removed node. */
   | { readonly kind: 'refused'; readonly reason: string }
-  /** `done`: there was nothing to change. */
+  /** `done` is true if there was nothing to change. */
   | { readonly kind: 'plan_started'; readonly plan: PlanId; readonly done: boolean }
-  /** Another plan runs (F58). */
+  /** The request conflicts with the state of `plan`, usually because that plan is still running. */
   | { readonly kind: 'conflict'; readonly plan: PlanId; readonly detail: string }
   | { readonly kind: 'plan_impossible'; readonly missing: string }
   | { readonly kind: 'unknown_plan'; readonly plan: PlanId }
-  /** As they are from now on. */
   | { readonly kind: 'balance_settings'; readonly settings: BalanceSettings }
-  /** `change`: its id. */
   | { readonly kind: 'change_started'; readonly change: number; readonly epoch: number }
-  /** The members of that group are being changed already. */
+  /** The group already has a membership change in flight. */
   | { readonly kind: 'change_conflict'; readonly detail: string }
   | { readonly kind: 'unknown_group'; readonly group: number }
   | { readonly kind: 'unknown_node'; readonly node: string }
   | { readonly kind: 'batch_started'; readonly move: number }
   | { readonly kind: 'published'; readonly epoch: number }
   | { readonly kind: 'ok' }
-  /** Came too late, or was never due: changed nothing. */
+  /** The command was stale or premature and had no effect. */
   | { readonly kind: 'nothing'; readonly detail: string }
-  /** The entry's bytes are of a version, kind or shape that this build does not know. Same on every replica. */
+  /** The entry has an unknown version, kind or shape. */
   | { readonly kind: 'malformed'; readonly detail: string };

@@ -1,26 +1,27 @@
 /**
- * The controller's state as rows, and a digest over them.
+ * Row format of the controller state.
  *
- *   key   := 'M'                          what there is one of: cluster id, epoch, next ids, clock
- *          | 'E' epoch:u48                how this epoch came about, or its whole map
+ *   key   := 'M'                          metadata: cluster id, epoch, next ids, clock
+ *          | 'E' epoch:u48                a map delta or a full map
  *          | 'P' plan:u48                 a plan without its moves
- *          | 'V' plan:u48 move:u48        one move of a plan
- *          | 'R' plan:u48 number:u48      one receipt
- *          | 'F' plan:u48                 what slots held when the plan was made, where it goes by that
+ *          | 'V' plan:u48 move:u48        a move
+ *          | 'R' plan:u48 number:u48      a receipt
+ *          | 'F' plan:u48                 the slot statistics a plan was based on, if any
  *          | 'B' move:u48                 a batch in flight
  *          | 'T' shard:u48                a tombstone
- *          | 'C' group:u48                a change of a group's members that is under way
- *          | 'S'                          what operators have set; not there: nothing yet
- *   value := version:u8 crc32c:u32 json   numbers big endian; the checksum is over the JSON
+ *          | 'C' group:u48                a membership change in flight
+ *          | 'S'                          cluster settings, if ever changed
+ *   value := version:u8 crc32c:u32 json   integers are big-endian; the checksum covers the JSON
  *
- * The digest is the sum of a hash of every row, so that it needs no order and is kept up row by row (F30).
+ * The state digest is the sum of all row hashes, so it can be updated incrementally. It covers the JSON text: property
+ * order and stored messages must be identical on all replicas.
  */
 import { createHash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import { ReplicaCorruptError, type StateRows } from '../../raft/index.js';
 
 const VERSION = 1;
-const HEAD_BYTES = 5;
+const HEADER_BYTES = 5;
 const MASK = (1n << 128n) - 1n;
 
 export const RowKind = {
@@ -33,7 +34,7 @@ export const RowKind = {
   Tombstone: 0x54,
   Change: 0x43,
   Settings: 0x53,
-  Figures: 0x46,
+  SlotStats: 0x46,
 } as const;
 export type RowKind = (typeof RowKind)[keyof typeof RowKind];
 
@@ -46,32 +47,32 @@ export function rowKey(kind: RowKind, ...numbers: readonly number[]): Buffer {
 
 function encodeRow(value: unknown): Buffer {
   const json = Buffer.from(JSON.stringify(value));
-  const row = Buffer.allocUnsafe(HEAD_BYTES + json.length);
+  const row = Buffer.allocUnsafe(HEADER_BYTES + json.length);
   row[0] = VERSION;
   row.writeUInt32BE(crc32c(json), 1);
-  json.copy(row, HEAD_BYTES);
+  json.copy(row, HEADER_BYTES);
   return row;
 }
 
-/** Why the row is not what `put` wrote, or null (F38). */
+/** Describes why a row is unreadable, or returns null if it is intact. */
 export function rowFault(key: Uint8Array, row: Buffer): string | null {
-  const name = `row ${Buffer.from(key).toString('hex')} of the controller's state`;
-  if (row[0] !== VERSION) return `${name} has format ${row[0]}, this build knows ${VERSION}`;
-  const sound = row.length > HEAD_BYTES && row.readUInt32BE(1) === crc32c(row.subarray(HEAD_BYTES));
-  return sound ? null : `${name} is corrupt`;
+  const name = `controller row ${Buffer.from(key).toString('hex')}`;
+  if (row[0] !== VERSION) return `${name} has unsupported format ${row[0]} (expected ${VERSION})`;
+  const intact = row.length > HEADER_BYTES && row.readUInt32BE(1) === crc32c(row.subarray(HEADER_BYTES));
+  return intact ? null : `${name} is corrupt`;
 }
 
-/** Throws `ReplicaDamaged` if it has a fault. Returns its JSON. */
+/** Returns the row's JSON bytes. Throws if it is corrupt. */
 function checkRow(key: Uint8Array, row: Buffer): Buffer {
   const fault = rowFault(key, row);
   if (fault !== null) throw new ReplicaCorruptError(fault);
-  return row.subarray(HEAD_BYTES);
+  return row.subarray(HEADER_BYTES);
 }
 
-/** Throws as `checkRow` does. */
+/** Throws if the row is corrupt. */
 export const decodeRow = (key: Uint8Array, row: Buffer): unknown => JSON.parse(checkRow(key, row).toString('utf8'));
 
-/** Rows as JSON values, with the digest kept up. */
+/** Reads and writes rows as JSON values and maintains their digest. */
 export class DigestedRows {
   readonly #rows: StateRows;
   #sum = 0n;
@@ -80,8 +81,8 @@ export class DigestedRows {
     this.#rows = rows;
   }
 
-  /** Counts a row that was there when the state was opened. */
-  count(key: Uint8Array, row: Uint8Array): void {
+  /** Also called for each existing row when the state is opened. */
+  addToDigest(key: Uint8Array, row: Uint8Array): void {
     this.#sum = (this.#sum + hashOf(key, row)) & MASK;
   }
 
@@ -91,21 +92,21 @@ export class DigestedRows {
   }
 
   put(key: Uint8Array, value: unknown): void {
-    this.#uncount(key);
+    this.#removeFromDigest(key);
     const row = encodeRow(value);
-    this.count(key, row);
+    this.addToDigest(key, row);
     this.#rows.put(key, row);
   }
 
   delete(key: Uint8Array): void {
-    this.#uncount(key);
+    this.#removeFromDigest(key);
     this.#rows.delete(key);
   }
 
-  #uncount(key: Uint8Array): void {
+  #removeFromDigest(key: Uint8Array): void {
     const old = this.#rows.get(key);
     if (old === undefined) return;
-    // Else what rotted would be taken off the digest in place of what was counted.
+    // Subtracting the hash of a corrupt row would silently corrupt the digest.
     checkRow(key, old);
     this.#sum = (this.#sum - hashOf(key, old)) & MASK;
   }

@@ -1,7 +1,6 @@
 /**
- * The controller's replicated state machine: the shard map with all its epochs, the nodes, the plan and its batches.
- * Deterministic: entries in, rows and results out; time is the stamp in an entry. Everybody on the node who wants to
- * know the map asks its local replica here.
+ * The controller's replicated state machine: applies commands and serves queries about the shard map, plans and
+ * membership changes. Queries read the local replica, so callers that need current data use a read barrier first.
  */
 import {
   type Entry,
@@ -54,10 +53,10 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   #state: ControllerState | null = null;
   readonly #listeners = new Set<() => void>();
   #changed = false;
-  /** A plan that changes is another object. One that has moved large slots has thousands of receipts: read once. */
-  readonly #paces = new WeakMap<PlanState, PlanThroughput | null>();
+  /** Cached because a plan may have thousands of receipts. Plan objects are immutable. */
+  readonly #throughputs = new WeakMap<PlanState, PlanThroughput | null>();
 
-  /** Rejects with a reason if rows are corrupt or of an unknown format. */
+  /** Rejects if a row is corrupt or has an unknown format. */
   async open(engine: StateEngine, rows: StateRows): Promise<void> {
     this.#state = await ControllerState.open(engine, rows);
   }
@@ -67,14 +66,14 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#state;
   }
 
-  /** null for entries that are no commands. */
+  /** Returns null for entries that are not commands. */
   apply(entry: Entry): ControllerResult | null {
     if (entry.kind !== EntryKind.Command) return null;
     const decoded = decodeControllerCommand(entry.data);
     if (!decoded.ok) return { kind: 'malformed', detail: decoded.detail };
     const state = this.#opened;
     state.rules = decoded.rules;
-    const stampMs = Math.max(decoded.stamp_ms, state.clock_ms);
+    const stampMs = Math.max(decoded.stamp_ms, state.clockMs);
     const result = carryOut(state, decoded.command, entry.index, stampMs);
     state.advanceClock(stampMs);
     state.sweep();
@@ -96,28 +95,26 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.digest();
   }
 
-  // ----------------------------------------------------------------------------------------------------------- queries
-
   /**
-   * Runs after each round in which a command was applied, on this instance only: after a snapshot there is a new one.
-   * Returns how to stop it.
+   * Calls `listener` after each round that applied a command. Returns the unsubscribe function. Installing a snapshot
+   * creates a new instance, which needs a new subscription.
    */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** The replicated clock: the largest stamp applied, milliseconds since 1970. */
+  /** The replicated clock: the highest proposal timestamp applied (Unix time). */
   get clockMs(): number {
-    return this.#opened.clock_ms;
+    return this.#opened.clockMs;
   }
 
-  /** null: the cluster is not made yet. */
+  /** Null until the cluster is initialised. */
   map(): ShardMap | null {
     return this.#opened.map;
   }
 
-  /** null: there is no such epoch (yet). */
+  /** Returns null for an unknown epoch. */
   mapAt(epoch: number): ShardMap | null {
     return this.#opened.mapAt(epoch);
   }
@@ -130,55 +127,52 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.latestPlan();
   }
 
-  /** The plan that runs, is paused or is being wound up. */
+  /** The unfinished plan, which may be paused or ending. */
   runningPlan(): PlanState | null {
     return runningPlan(this.#opened);
   }
 
-  /** When shards were last balanced, milliseconds since 1970; null: never. */
+  /** Unix time of the last balance plan, or null if there was none. */
   lastBalanceMs(): number | null {
     return this.#opened.lastPlanMs('balance');
   }
 
-  /** All plans ever, newest first. */
+  /** All plans, newest first. */
   history(): PlanSummary[] {
     return this.#opened.summaries();
   }
 
-  /**
-   * What batches of a plan have proved, oldest first: those that follow the first `after`, so many at most. Empty for unknown and
-   * forgotten plans.
-   */
+  /** Up to `limit` receipts, oldest first, skipping the first `after`. Empty for unknown and pruned plans. */
   receipts(id: PlanId, after = 0, limit: number = Number.POSITIVE_INFINITY): StoredReceipt[] {
     const count = Math.max(0, (this.#opened.plan(id)?.receipts ?? 0) - after);
     return Array.from({ length: Math.min(count, limit) }, (_, i) => this.#opened.receipt(id, after + i + 1));
   }
 
-  /** What slots held when the plan was made; null: it did not go by that, or is too old. */
+  /** The statistics the plan was based on, or null if it used none or was pruned. */
   slotStats(id: PlanId): SlotStatsSnapshot | null {
-    return this.#opened.plan(id) === null ? null : this.#opened.figures(id);
+    return this.#opened.plan(id) === null ? null : this.#opened.slotStats(id);
   }
 
-  /** How fast the newest plan went that has moved enough to tell, and was not held back; null: none has. */
+  /** The throughput of the newest plan that moved enough keys and had no rate limit, or null. */
   throughput(): PlanThroughput | null {
     for (const { id } of this.history()) {
       const plan = this.plan(id);
-      const tells = plan !== null && plan.maxRate === undefined && keysOf(plan) >= KEYS_TELLING;
-      const pace = tells ? this.#paceOf(plan) : null;
-      if (pace !== null) return pace;
+      const representative = plan !== null && plan.maxRate === undefined && keysOf(plan) >= THROUGHPUT_MIN_KEYS;
+      const throughput = representative ? this.#throughputOf(plan) : null;
+      if (throughput !== null) return throughput;
     }
     return null;
   }
 
-  #paceOf(plan: PlanState): PlanThroughput | null {
-    const known = this.#paces.get(plan);
+  #throughputOf(plan: PlanState): PlanThroughput | null {
+    const known = this.#throughputs.get(plan);
     if (known !== undefined) return known;
-    const pace = throughputOf(plan, this.receipts(plan.id));
-    this.#paces.set(plan, pace);
-    return pace;
+    const throughput = throughputOf(plan, this.receipts(plan.id));
+    this.#throughputs.set(plan, throughput);
+    return throughput;
   }
 
-  /** Of receipts from number `first` on (from 1), at most so many, with what their epochs changed. */
+  /** Up to `limit` receipts starting at number `first` (1-based), each with its epoch's ownership change. */
   auditedReceipts(id: PlanId, first: number, limit: number): AuditedReceipt[] {
     const count = this.#opened.plan(id)?.receipts ?? 0;
     const last = Math.min(count, first + limit - 1);
@@ -188,7 +182,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     });
   }
 
-  /** What plans that began after this one have moved, in order. */
+  /** The moves of all plans after `id`, oldest first. */
   laterPlans(id: PlanId): LaterPlan[] {
     return this.#opened.plansAfter(id).map((plan) => ({
       id: plan.id,
@@ -197,7 +191,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     }));
   }
 
-  /** Ids of shards that are gone for good, ascending. */
+  /** Ids of retired shards, ascending. */
   retired(): number[] {
     return [...this.#opened.tombstones.keys()].sort((a, b) => a - b);
   }
@@ -206,7 +200,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     return this.#opened.tombstones;
   }
 
-  /** Changes of members that are under way, at most one a group. */
+  /** Membership changes in flight, at most one per group. */
   changes(): MemberChange[] {
     return [...this.#opened.changes.values()];
   }
@@ -221,8 +215,8 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 }
 
-/** Of fewer keys what a plan waited for would be taken for what keys cost. */
-const KEYS_TELLING = 1_000;
+/** Smaller plans are dominated by fixed delays and would overstate the cost per key. */
+const THROUGHPUT_MIN_KEYS = 1_000;
 const keysOf = ({ moves }: PlanState): number => moves.reduce((sum, { keys }) => sum + keys, 0);
 
 function carryOut(state: ControllerState, command: CheckedCommand, index: number, stampMs: number): ControllerResult {

@@ -1,7 +1,4 @@
-/**
- * The controller's state: what is kept in memory of it, and every change of it as rows. The only writer of rows; it knows
- * no commands and judges nothing.
- */
+/** Holds the controller state in memory and writes every change through to rows. Validation is left to the commands. */
 import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
 import {
   type EpochRow,
@@ -15,16 +12,16 @@ import {
 import type { MemberChange } from '../model/member-change.js';
 import {
   type Batch,
-  completedMove,
-  completedPlan,
-  type EarlierMove,
-  type EarlierPlan,
+  type LegacyMove,
+  type LegacyPlan,
   type PlanId,
   type PlanMove,
   type PlanState,
   type PlanSummary,
   type StoredReceipt,
   type Tombstone,
+  withMoveDefaults,
+  withPlanDefaults,
 } from '../model/plan.js';
 import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
@@ -32,12 +29,12 @@ import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 
-/** Older ones keep their summary; their moves and receipts are forgotten. */
+/** Older plans are pruned to a summary. */
 export const PLANS_KEPT = 100;
-/** Receipts of forgotten plans that go with each command: each is read once more, and nothing else goes on meanwhile. */
-const SWEPT_AT_ONCE = 256;
+/** Receipts of pruned plans deleted per command, to bound the time one apply blocks the event loop. */
+const SWEEP_BATCH = 256;
 
-/** Rows read at once when it opens: one in 64 holds a whole map, and nothing else goes on meanwhile. */
+/** Rows read per page when opening. Small, because some rows hold a full map. */
 const PAGE_ROWS = 128;
 
 interface Meta {
@@ -45,35 +42,34 @@ interface Meta {
   readonly epoch: number;
   readonly nextShard: GroupId;
   readonly nextPlan: number;
-  /** The largest stamp applied, milliseconds since 1970. */
+  /** The highest proposal timestamp applied (Unix time). */
   readonly clock_ms: number;
 }
 
 const planNumber = (plan: PlanId): number => Number(plan.slice(1));
 const moveNumber = (move: PlanMove): number => Number(move.id.slice(1));
-/** Epochs whose row is a whole map. */
-const isFull = (epoch: number): boolean => epoch === 1 || epoch % FULL_MAP_EVERY === 0;
+const storesFullMap = (epoch: number): boolean => epoch === 1 || epoch % FULL_MAP_EVERY === 0;
 
 export class ControllerState {
   readonly #rows: DigestedRows;
   #meta: Meta | null = null;
   #map: ShardMap | null = null;
-  /** Ascending by number; the moves of a plan are in it. */
+  /** Plans including their moves, ascending by number. */
   readonly #plans = new Map<number, PlanState>();
-  /** Forgotten plans that still have receipts, in the same order. */
+  /** Pruned plans that still have receipts, ascending. */
   readonly #unswept = new Set<number>();
   readonly #batches = new Map<MoveId, Batch>();
   readonly #tombstones = new Map<GroupId, Tombstone>();
   readonly #changes = new Map<GroupId, MemberChange>();
   #settings: ClusterSettings = SETTINGS_DEFAULT;
-  /** Those of the entry at hand (`command-codec.ts`). */
+  /** Rules version of the entry being applied; see `command-codec.ts`. */
   rules = 1;
 
   private constructor(rows: StateRows) {
     this.#rows = new DigestedRows(rows);
   }
 
-  /** Rejects with `ReplicaDamaged` if rows are corrupt or of an unknown format. */
+  /** Rejects if a row is corrupt or has an unknown format. */
   static async open(engine: StateEngine, rows: StateRows): Promise<ControllerState> {
     const state = new ControllerState(rows);
     const moves = new Map<number, PlanMove[]>();
@@ -88,12 +84,12 @@ export class ControllerState {
       const plan = state.#plans.get(number);
       if (plan !== undefined) state.#plans.set(number, { ...plan, moves: list });
     }
-    if (state.#meta !== null) state.#map = state.#rebuild(state.#meta.epoch);
+    if (state.#meta !== null) state.#map = state.#reconstructMap(state.#meta.epoch);
     return state;
   }
 
   #load(key: Buffer, row: Buffer, moves: Map<number, PlanMove[]>): void {
-    this.#rows.count(key, row);
+    this.#rows.addToDigest(key, row);
     const value = decodeRow(key, row);
     switch (key[0]) {
       case RowKind.Meta:
@@ -101,14 +97,14 @@ export class ControllerState {
         break;
       case RowKind.Plan: {
         const number = key.readUIntBE(1, 6);
-        this.#plans.set(number, completedPlan(value as EarlierPlan));
-        if ((value as EarlierPlan).unswept !== undefined) this.#unswept.add(number);
+        this.#plans.set(number, withPlanDefaults(value as LegacyPlan));
+        if ((value as LegacyPlan).unswept !== undefined) this.#unswept.add(number);
         break;
       }
       case RowKind.Move: {
         const plan = key.readUIntBE(1, 6);
         const list = moves.get(plan) ?? [];
-        list.push(completedMove(value as EarlierMove));
+        list.push(withMoveDefaults(value as LegacyMove));
         moves.set(plan, list);
         break;
       }
@@ -126,10 +122,10 @@ export class ControllerState {
         break;
       case RowKind.Epoch:
       case RowKind.Receipt:
-      case RowKind.Figures:
+      case RowKind.SlotStats:
         break;
       default:
-        throw new ReplicaCorruptError(`the controller's state has a row of unknown kind ${key[0]}`);
+        throw new ReplicaCorruptError(`controller state has a row of unknown kind ${key[0]}`);
     }
   }
 
@@ -137,27 +133,27 @@ export class ControllerState {
     return this.#rows.digest();
   }
 
-  // ----------------------------------------------------------------------------------------------------------- cluster
+  // Map, membership and settings
 
   get map(): ShardMap | null {
     return this.#map;
   }
 
-  get clock_ms(): number {
+  get clockMs(): number {
     return this.#meta?.clock_ms ?? 0;
   }
 
   get nextShard(): GroupId {
-    return this.#known().nextShard;
+    return this.#requireMeta().nextShard;
   }
 
-  #known(): Meta {
+  #requireMeta(): Meta {
     if (this.#meta === null) throw new Error('invariant: the controller is not initialised');
     return this.#meta;
   }
 
   #putMeta(change: Partial<Meta>): void {
-    this.#meta = { ...this.#known(), ...change };
+    this.#meta = { ...this.#requireMeta(), ...change };
     this.#rows.put(rowKey(RowKind.Meta), this.#meta);
   }
 
@@ -169,46 +165,46 @@ export class ControllerState {
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), { kind: 'full', map } satisfies EpochRow);
   }
 
-  /** The clock never goes back, whatever a leader stamps. */
+  /** The clock never goes backwards. */
   advanceClock(stampMs: number): void {
     if (this.#meta !== null && stampMs > this.#meta.clock_ms) this.#putMeta({ clock_ms: stampMs });
   }
 
-  /** Makes the next epoch and gives its number. */
+  /** Applies a delta and returns the new epoch. */
   changeMap(delta: MapDelta): number {
-    if (this.#map === null) throw new Error('invariant: a map is changed that is not there');
+    if (this.#map === null) throw new Error('invariant: map changed before initialisation');
     const map = nextMap(this.#map, delta);
     this.#map = map;
-    const row: EpochRow = isFull(map.epoch) ? { kind: 'full', map } : { kind: 'delta', delta };
+    const row: EpochRow = storesFullMap(map.epoch) ? { kind: 'full', map } : { kind: 'delta', delta };
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), row);
     const highest = Math.max(0, ...map.shards.map((shard) => shard.id));
-    this.#putMeta({ epoch: map.epoch, nextShard: Math.max(this.#known().nextShard, highest + 1) });
+    this.#putMeta({ epoch: map.epoch, nextShard: Math.max(this.#requireMeta().nextShard, highest + 1) });
     return map.epoch;
   }
 
-  /** The map as it was; null: there is no such epoch. */
+  /** Returns null for an unknown epoch. */
   mapAt(epoch: number): ShardMap | null {
     if (this.#map === null || !Number.isInteger(epoch) || epoch < 1 || epoch > this.#map.epoch) return null;
-    return epoch === this.#map.epoch ? this.#map : this.#rebuild(epoch);
+    return epoch === this.#map.epoch ? this.#map : this.#reconstructMap(epoch);
   }
 
-  /** How slots changed their owner in this epoch; null: they did not, or there is no such epoch. */
+  /** Returns null if the epoch is unknown or changed no slot's owner. */
   ownerChangeAt(epoch: number): OwnerChange | null {
     if (epoch <= 1) return null;
     const row = this.#rows.get(rowKey(RowKind.Epoch, epoch)) as EpochRow | undefined;
     if (row === undefined) return null;
     if (row.kind === 'delta') return row.delta.kind === 'owner' ? row.delta : null;
-    return ownerChange(this.#rebuild(epoch - 1), this.#rebuild(epoch));
+    return ownerChange(this.#reconstructMap(epoch - 1), this.#reconstructMap(epoch));
   }
 
-  #rebuild(epoch: number): ShardMap {
+  #reconstructMap(epoch: number): ShardMap {
     let map: ShardMap | null = null;
     const base = Math.max(1, epoch - (epoch % FULL_MAP_EVERY));
     for (let at = base; at <= epoch; at++) {
       const row = this.#rows.get(rowKey(RowKind.Epoch, at)) as EpochRow | undefined;
       if (row?.kind === 'full') map = withMapDefaults(row.map);
       else if (row !== undefined && map !== null) map = nextMap(map, row.delta);
-      else throw new ReplicaCorruptError(`the controller's state lacks epoch ${at}`);
+      else throw new ReplicaCorruptError(`controller state is missing epoch ${at}`);
     }
     if (map === null) throw new Error(`invariant: epoch ${epoch} was not rebuilt`);
     return map;
@@ -223,7 +219,7 @@ export class ControllerState {
     this.#rows.put(rowKey(RowKind.Tombstone, tombstone.shard), tombstone);
   }
 
-  /** Changes of members that are under way, at most one a group. */
+  /** Membership changes in flight. */
   get changes(): ReadonlyMap<GroupId, MemberChange> {
     return this.#changes;
   }
@@ -246,14 +242,14 @@ export class ControllerState {
     this.#rows.put(rowKey(RowKind.Settings), settings);
   }
 
-  // ------------------------------------------------------------------------------------------------------------- plans
+  // Plans and batches
 
   plan(id: PlanId): PlanState | null {
     const plan = this.#plans.get(planNumber(id));
     return plan !== undefined && plan.id === id ? plan : null;
   }
 
-  /** Those that began after it, in order. */
+  /** Oldest first. */
   plansAfter(id: PlanId): PlanState[] {
     return [...this.#plans].filter(([number]) => number > planNumber(id)).map(([, plan]) => plan);
   }
@@ -272,7 +268,7 @@ export class ControllerState {
     return all.map((plan) => ({ id: plan.id, state: plan.status, created_ms: plan.created_ms }));
   }
 
-  /** When the newest plan of this kind was made, milliseconds since 1970; null: there has been none. */
+  /** Creation time of the newest plan of this kind, or null. */
   lastPlanMs(kind: PlanState['kind']): number | null {
     let last: number | null = null;
     for (const plan of this.#plans.values()) if (plan.kind === kind) last = plan.created_ms;
@@ -280,27 +276,27 @@ export class ControllerState {
   }
 
   /**
-   * Writes a new plan under the next id, with the figures that it goes by, and lets go of the oldest one's details. `again`: in place of
-   * the last one, which has no moves.
+   * Stores a plan under the next id and prunes the oldest one. With `replaceLast` it overwrites the latest plan, which
+   * must have no moves.
    */
-  addPlan(plan: Omit<PlanState, 'id'>, figures: SlotStatsSnapshot | null, again: boolean): PlanState {
-    const number = this.#lastPlan() + (again ? 0 : 1);
+  addPlan(plan: Omit<PlanState, 'id'>, slotStats: SlotStatsSnapshot | null, replaceLast: boolean): PlanState {
+    const number = this.#lastPlan() + (replaceLast ? 0 : 1);
     this.#putMeta({ nextPlan: number + 1 });
     const added: PlanState = { ...plan, id: `p${number}` };
     this.putPlan(added);
     for (const move of added.moves) this.#rows.put(rowKey(RowKind.Move, number, moveNumber(move)), move);
-    if (figures !== null) this.#rows.put(rowKey(RowKind.Figures, number), figures);
-    else if (again) this.#rows.delete(rowKey(RowKind.Figures, number));
-    this.#forget(number - PLANS_KEPT);
+    if (slotStats !== null) this.#rows.put(rowKey(RowKind.SlotStats, number), slotStats);
+    else if (replaceLast) this.#rows.delete(rowKey(RowKind.SlotStats, number));
+    this.#prune(number - PLANS_KEPT);
     return added;
   }
 
-  #forget(number: number): void {
+  #prune(number: number): void {
     const old = this.#plans.get(number);
     if (old === undefined || old.forgotten) return;
     for (const move of old.moves) this.#rows.delete(rowKey(RowKind.Move, number, moveNumber(move)));
-    if (this.figures(old.id) !== null) this.#rows.delete(rowKey(RowKind.Figures, number));
-    // A summary is kept for ever: nothing in it may grow with the number of shards.
+    if (this.slotStats(old.id) !== null) this.#rows.delete(rowKey(RowKind.SlotStats, number));
+    // Summaries are kept forever, so drop everything that grows with the number of shards.
     const details = {
       moves: [],
       newShards: [],
@@ -312,12 +308,12 @@ export class ControllerState {
     };
     this.putPlan({ ...old, ...details, receipts: 0, forgotten: true, unswept: old.receipts });
     this.#unswept.add(number);
-    // As the build did that wrote the entry.
+    // Rules version 1 deleted all receipts at once.
     if (this.rules === 1) this.sweep(old.receipts);
   }
 
-  /** Deletes some receipts of the oldest forgotten plan that still has any. */
-  sweep(count = SWEPT_AT_ONCE): void {
+  /** Deletes up to `count` receipts of the oldest pruned plan that has any. */
+  sweep(count = SWEEP_BATCH): void {
     const [number] = this.#unswept;
     if (number === undefined) return;
     const { unswept = 0, ...plan } = this.#plans.get(number)!;
@@ -327,12 +323,12 @@ export class ControllerState {
     this.putPlan(left === 0 ? plan : { ...plan, unswept: left });
   }
 
-  /** What slots held when the plan was made; null: it did not go by that. */
-  figures(plan: PlanId): SlotStatsSnapshot | null {
-    return (this.#rows.get(rowKey(RowKind.Figures, planNumber(plan))) as SlotStatsSnapshot | undefined) ?? null;
+  /** The statistics the plan was based on, or null. */
+  slotStats(plan: PlanId): SlotStatsSnapshot | null {
+    return (this.#rows.get(rowKey(RowKind.SlotStats, planNumber(plan))) as SlotStatsSnapshot | undefined) ?? null;
   }
 
-  /** All but its moves: those have rows of their own, so that a batch rewrites one of them only. */
+  /** Does not write the moves. They have their own rows, so that a batch rewrites only one of them. */
   putPlan(plan: PlanState): void {
     const number = planNumber(plan.id);
     this.#plans.set(number, plan);
@@ -342,7 +338,7 @@ export class ControllerState {
   putMove(id: PlanId, move: PlanMove): void {
     const number = planNumber(id);
     const plan = this.#plans.get(number);
-    if (plan === undefined) throw new Error(`invariant: a move of ${id}, which is not there`);
+    if (plan === undefined) throw new Error(`invariant: move of unknown plan ${id}`);
     const moves = plan.moves.map((other) => (other.id === move.id ? move : other));
     this.#plans.set(number, { ...plan, moves });
     this.#rows.put(rowKey(RowKind.Move, number, moveNumber(move)), move);
@@ -369,7 +365,7 @@ export class ControllerState {
   receipt(plan: PlanId, number: number): StoredReceipt {
     const row = this.#rows.get(rowKey(RowKind.Receipt, planNumber(plan), number));
     if (row === undefined)
-      throw new ReplicaCorruptError(`the controller's state lacks receipt ${number} of plan ${plan}`);
+      throw new ReplicaCorruptError(`controller state is missing receipt ${number} of plan ${plan}`);
     return row as StoredReceipt;
   }
 }

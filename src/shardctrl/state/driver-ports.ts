@@ -1,4 +1,4 @@
-/** What the driver of the plan needs besides shards and a clock: its own controller, and somebody to tell. */
+/** The interfaces through which drivers read the controller state, propose commands and log. */
 import type { GroupId } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanState, Tombstone } from '../model/plan.js';
@@ -6,39 +6,38 @@ import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { ControllerCommand, ControllerResult } from './commands.js';
 
-/** The local replica's state; `ControllerStateMachine` is one. */
+/** The local replica's state, implemented by `ControllerStateMachine`. */
 export interface ControllerView {
-  /** null: the cluster is not made yet. */
+  /** Null until the cluster is initialised. */
   map(): ShardMap | null;
-  /** The plan that runs, is paused or is being wound up. */
+  /** The unfinished plan, which may be paused or ending. */
   runningPlan(): PlanState | null;
   /** Batches in flight. */
   batches(): readonly Batch[];
-  /** Changes of members that are under way, at most one a group. */
+  /** Membership changes in flight, at most one per group. */
   changes(): readonly MemberChange[];
   tombstones(): ReadonlyMap<GroupId, Tombstone>;
-  /** What operators have set. */
   settings(): ClusterSettings;
 }
 
-/** Only `applied` is an answer; after the others the driver repeats the command or reads the state: all are idempotent. */
+/** Driver commands are idempotent, so any outcome other than `applied` can be retried. */
 export type ControllerProposalOutcome =
-  /** Applied here: `state()` shows it. */
+  /** Applied locally and visible in `state()`. */
   | { readonly kind: 'applied'; readonly result: ControllerResult; readonly index: number }
-  /** Certainly not in the log (no longer leader, too much uncommitted). */
+  /** Not in the log: this node is not the leader, or too much is uncommitted. */
   | { readonly kind: 'refused' }
   /** May or may not be in the log. */
   | { readonly kind: 'unknown' };
 
 export interface ControllerPort {
-  /** Used only between `start` and `stop` of the driver: while it leads and has applied an entry of its own term. */
+  /** Called only while this node is the leader and has applied an entry of its term. */
   state(): ControllerView;
   propose(command: ControllerCommand): Promise<ControllerProposalOutcome>;
-  /** Runs when `state()` may have changed. Returns how to stop it. */
+  /** Calls `listener` when `state()` may have changed. Returns the unsubscribe function. */
   onChange(listener: () => void): () => void;
 }
 
-/** For the node's log. `fields` name the plan and, where it is about one, the batch's move id. */
+/** Writes a line to the node's log. */
 export type DriverEvents = (
   level: 'info' | 'warn' | 'error',
   text: string,

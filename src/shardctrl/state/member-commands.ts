@@ -1,4 +1,4 @@
-/** Commands on the members of groups and on nodes that leave. One change a group at a time. */
+/** Commands that change group members, choose preferred leaders, and drain and remove nodes. */
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import {
   CONTROLLER_GROUP,
@@ -9,23 +9,23 @@ import {
   type ShardMember,
   shardName,
 } from '../model/shard-map.js';
-import { drainProblem, firstsOf } from '../planner/member-repair.js';
+import { checkDrain, preferredLeaderCounts } from '../planner/member-repair.js';
 import { REPLICAS_MAX, REPLICAS_MIN } from '../planner/placement.js';
 import type { CommandOf, ControllerResult } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 
-const NOTHING: ControllerResult = { kind: 'nothing', detail: 'that change of members is over' };
-const OUTDATED: ControllerResult = { kind: 'nothing', detail: 'the members have changed meanwhile: look again' };
-const PINNED: ControllerResult = { kind: 'nothing', detail: 'an operator has said who should lead' };
-const NOT_ALLOWED: ControllerResult = { kind: 'nothing', detail: 'replicas may not be rebuilt elsewhere' };
+const ENDED: ControllerResult = { kind: 'nothing', detail: 'that membership change has ended' };
+const OUTDATED: ControllerResult = { kind: 'nothing', detail: 'the members changed concurrently; retry' };
+const PINNED: ControllerResult = { kind: 'nothing', detail: 'the preferred leader is pinned by an operator' };
+const NOT_ALLOWED: ControllerResult = { kind: 'nothing', detail: 'replica rebuilding is disabled' };
 
 const nameOf = (group: GroupId): string => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group));
 
 /**
- * Replica ids come from the entry's index: they only grow, so none is ever used twice in a group (F24). The first members
- * of a group have the numbers from one on, which no entry's index times sixteen is.
+ * New replica ids are derived from the entry index times this stride, so they are never reused and never collide with
+ * the initial ids 1 to 7.
  */
-const REPLICAS_PER_ENTRY = 16;
+const REPLICA_ID_STRIDE = 16;
 
 export function applyChangeMembers(
   state: ControllerState,
@@ -36,30 +36,30 @@ export function applyChangeMembers(
   const map = state.map;
   if (map === null) return { kind: 'not_initialised' };
   const { group, add, remove, cause } = command;
-  const now = groupOf(map, group);
-  if (now === undefined) return { kind: 'unknown_group', group };
-  // What a driver wanted that has ended since may have been done by its successor, or be wanted no more.
-  if (command.seen !== null && !isMadeOf(now, command.seen)) return OUTDATED;
+  const current = groupOf(map, group);
+  if (current === undefined) return { kind: 'unknown_group', group };
+  // Fences late and duplicate proposals from a driver.
+  if (command.seen !== null && !membersEqual(current, command.seen)) return OUTDATED;
   if (command.rebuild && state.settings.rebuildAfter_ms === null) return NOT_ALLOWED;
   const running = state.changes.get(group);
   if (running !== undefined) {
     return {
       kind: 'change_conflict',
-      detail: `the members of ${nameOf(group)} are being changed already: ${running.cause}`,
+      detail: `${nameOf(group)} already has a membership change in progress: ${running.cause}`,
     };
   }
-  const missing = whatIsWrong(map, group, now, add, remove);
+  const missing = checkChange(map, group, current, add, remove);
   if (missing !== null) return { kind: 'plan_impossible', missing };
-  const joining = add.map((node, i): ShardMember => ({ node, replica: index * REPLICAS_PER_ENTRY + i + 1 }));
-  const stay = now.members.filter((member) => !remove.includes(member.node));
-  const target = withLeastLeadingFirst(map, stay[0] === now.members[0], [...stay, ...joining]);
+  const joining = add.map((node, i): ShardMember => ({ node, replica: index * REPLICA_ID_STRIDE + i + 1 }));
+  const stay = current.members.filter((member) => !remove.includes(member.node));
+  const target = withPreferredLeader(map, stay[0] === current.members[0], [...stay, ...joining]);
   const epoch = joining.length === 0 ? map.epoch : state.changeMap({ kind: 'joining', group, joining });
-  const replicas = command.replicas ?? now.replicas;
+  const replicas = command.replicas ?? current.replicas;
   state.putChange({
     id: index,
     group,
     target,
-    before: now.members,
+    before: current.members,
     replicas,
     ...(command.rebuild ? { rebuild: true as const } : {}),
     cause,
@@ -69,19 +69,19 @@ export function applyChangeMembers(
   return { kind: 'change_started', change: index, epoch };
 }
 
-const isMadeOf = ({ members }: GroupMembers, replicas: readonly ReplicaId[]): boolean =>
+const membersEqual = ({ members }: GroupMembers, replicas: readonly ReplicaId[]): boolean =>
   members.length === replicas.length && members.every(({ replica }) => replicas.includes(replica));
 
-/** Where the one that should lead goes, another one should who is to lead less than the others. */
-function withLeastLeadingFirst(map: ShardMap, firstStays: boolean, members: readonly ShardMember[]): ShardMember[] {
-  if (firstStays) return [...members];
-  const firsts = firstsOf(map);
-  const least = [...members].sort((a, b) => (firsts.get(a.node) ?? 0) - (firsts.get(b.node) ?? 0))[0]!;
-  return [least, ...members.filter((member) => member !== least)];
+/** If the preferred leader is removed, the member with the fewest preferred leaderships replaces it. */
+function withPreferredLeader(map: ShardMap, leaderStays: boolean, members: readonly ShardMember[]): ShardMember[] {
+  if (leaderStays) return [...members];
+  const counts = preferredLeaderCounts(map);
+  const leader = [...members].sort((a, b) => (counts.get(a.node) ?? 0) - (counts.get(b.node) ?? 0))[0]!;
+  return [leader, ...members.filter((member) => member !== leader)];
 }
 
-/** In words for whoever asked; null: it can be done. */
-function whatIsWrong(
+/** Returns why the change is invalid, or null. */
+function checkChange(
   map: ShardMap,
   group: GroupId,
   { members }: GroupMembers,
@@ -92,59 +92,59 @@ function whatIsWrong(
   const isMember = (node: NodeId): boolean => members.some((member) => member.node === node);
   for (const node of add) {
     if (!known(node)) return `there is no node ${node} in the cluster: let it join first`;
-    if (isMember(node)) return `${node} is a member of ${nameOf(group)} already`;
+    if (isMember(node)) return `${node} is already a member of ${nameOf(group)}`;
     if (map.draining.includes(node)) return `${node} is being drained and takes no replicas`;
   }
   for (const node of remove) if (!isMember(node)) return `${node} is not a member of ${nameOf(group)}`;
-  const twice = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
-  if (twice !== undefined) return `${twice} is named twice`;
+  const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
+  if (duplicate !== undefined) return `${duplicate} is named twice`;
   const size = members.length + add.length - remove.length;
-  if (size > REPLICAS_MAX) return `${size} replicas are more than the ${REPLICAS_MAX} that are supported`;
-  const least = group === CONTROLLER_GROUP ? 1 : REPLICAS_MIN;
-  if (size < least) return `${nameOf(group)} would be left with ${size} of at least ${least} replicas`;
+  if (size > REPLICAS_MAX) return `a group can have at most ${REPLICAS_MAX} replicas, requested ${size}`;
+  const minimum = group === CONTROLLER_GROUP ? 1 : REPLICAS_MIN;
+  if (size < minimum) return `${nameOf(group)} needs at least ${minimum} replicas and would be left with ${size}`;
   return null;
 }
 
-/** Whoever leads it now: the driver asks for the transfer. No new epoch where nothing changes. */
+/** Sets the preferred leader. The member driver performs the transfer. */
 export function applyPreferLeader(state: ControllerState, command: CommandOf<'prefer_leader'>): ControllerResult {
   const { group, node, pinned } = command;
-  const now = state.map === null ? undefined : groupOf(state.map, group);
-  if (now === undefined) return { kind: 'unknown_group', group };
-  const { members } = now;
+  const current = state.map === null ? undefined : groupOf(state.map, group);
+  if (current === undefined) return { kind: 'unknown_group', group };
+  const { members } = current;
   if (!members.some((member) => member.node === node)) {
     return { kind: 'plan_impossible', missing: `${node} is not a member of ${nameOf(group)}` };
   }
-  if (now.pinned && !pinned) return PINNED;
-  if (members[0]?.node !== node || now.pinned !== pinned) state.changeMap({ kind: 'first', group, node, pinned });
+  if (current.pinned && !pinned) return PINNED;
+  if (members[0]?.node !== node || current.pinned !== pinned) state.changeMap({ kind: 'first', group, node, pinned });
   return { kind: 'ok' };
 }
 
-/** The group's configuration is the target by now. */
+/** Records that the group has reached the change's target. `taken` means it applied an aborted change anyway. */
 export function applyMembersChanged(state: ControllerState, command: CommandOf<'members_changed'>): ControllerResult {
   const change = changeOf(state, command.change);
-  if (change === null) return NOTHING;
+  if (change === null) return ENDED;
   state.dropChange(change.group);
-  const now = groupOf(state.map!, change.group);
-  if (now === undefined) return NOTHING;
+  const current = groupOf(state.map!, change.group);
+  if (current === undefined) return ENDED;
   const { group, replicas } = change;
   const target = change.givenUp === null ? change.target : command.taken ? change.abandoned : undefined;
   if (target !== undefined) {
-    // Who should lead may have been said meanwhile.
-    const first = target.filter((member) => member.replica === now.members[0]?.replica);
+    // The preferred leader may have changed since the change started.
+    const first = target.filter((member) => member.replica === current.members[0]?.replica);
     state.changeMap({
       kind: 'members',
       group,
       members: [...first, ...target.filter((member) => !first.includes(member))],
     });
-    if (replicas !== now.replicas) state.changeMap({ kind: 'replicas', group, replicas });
-  } else if (now.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
+    if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
+  } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
   return { kind: 'ok' };
 }
 
-/** What it was to bring about is given up: the group goes back to its members of before. */
+/** Aborts a change by resetting its target to the previous members. */
 export function applyGiveUpMembers(state: ControllerState, command: CommandOf<'give_up_members'>): ControllerResult {
   const change = changeOf(state, command.change);
-  if (change === null) return NOTHING;
+  if (change === null) return ENDED;
   if (change.givenUp !== null) return { kind: 'ok' };
   state.putChange({ ...change, target: change.before, givenUp: command.reason, abandoned: change.target });
   return { kind: 'ok' };
@@ -155,31 +155,32 @@ function changeOf(state: ControllerState, id: number) {
   return null;
 }
 
-/** Nothing more is placed on the node; the driver moves its replicas off. */
+/** Stops placement on the node. The member driver then moves its replicas off. */
 export function applyDrainNode(state: ControllerState, command: CommandOf<'drain_node'>): ControllerResult {
   const map = state.map;
   if (map === null) return { kind: 'not_initialised' };
   const { node } = command;
   if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
   if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
-  const missing = drainProblem(map, node, state.rules);
+  const missing = checkDrain(map, node, state.rules);
   if (missing !== null) return { kind: 'plan_impossible', missing };
   state.changeMap({ kind: 'draining', node });
   return { kind: 'ok' };
 }
 
-/** The last step of draining: only of a node that hosts nothing and is to host nothing. */
+/** Completes a drain, once no group or membership change refers to the node. */
 export function applyRemoveNode(state: ControllerState, command: CommandOf<'remove_node'>): ControllerResult {
   const map = state.map;
   if (map === null) return { kind: 'not_initialised' };
   const { node } = command;
   if (!map.draining.includes(node)) return { kind: 'nothing', detail: `${node} is not being drained` };
   const host = groupsOf(map).find(([, { members, joining }]) =>
-    [...members, ...joining].some((at) => at.node === node),
+    [...members, ...joining].some((member) => member.node === node),
   );
   if (host !== undefined) return { kind: 'nothing', detail: `${node} still has a replica of ${nameOf(host[0])}` };
   for (const change of state.changes.values()) {
-    if (change.before.some((at) => at.node === node)) return { kind: 'nothing', detail: `${node} may be needed again` };
+    if (change.before.some((member) => member.node === node))
+      return { kind: 'nothing', detail: `${node} is part of a membership change` };
   }
   state.changeMap({ kind: 'gone', node });
   return { kind: 'ok' };

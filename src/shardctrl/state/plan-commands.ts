@@ -1,4 +1,4 @@
-/** Commands on a plan as a whole: started by an operator, wound up by the driver. One plan at a time (F58). */
+/** Commands that start, pause, cancel and finish plans. Only one plan runs at a time. */
 import type { GroupId } from '../../raft/index.js';
 import {
   isFinished,
@@ -17,27 +17,27 @@ import { type DraftResult, draftMove, draftReshard, type PlanDraft } from '../pl
 import type { CommandOf, ControllerResult } from './commands.js';
 import type { ControllerState } from './controller-state.js';
 
-/** How long a slot may be frozen where nobody says otherwise: less than a person notices. Whoever proposes a plan says so in it. */
+/** The default pause limit. Proposers put it into the command explicitly. */
 export const MAX_PAUSE_DEFAULT_MS = 50;
 
-/** What null means in entries of builds that had this default: replicas must make the same of an entry, whatever their build. */
-const MAX_PAUSE_UNSAID_MS = 5_000;
+/** What a null `max_pause_ms` means in the log. Changing it would alter how old entries are applied. */
+const LEGACY_MAX_PAUSE_MS = 5_000;
 
-const NOTHING_RUNS: ControllerResult = { kind: 'nothing', detail: 'no such plan runs' };
+const NOT_RUNNING: ControllerResult = { kind: 'nothing', detail: 'the plan is not running' };
 
 export function applyReshard(state: ControllerState, command: CommandOf<'reshard'>, stampMs: number): ControllerResult {
-  const outdated = runningPlan(state) === null ? whatIsOutdated(state, command.figures) : null;
+  const outdated = runningPlan(state) === null ? checkStatsCurrent(state, command.figures) : null;
   if (outdated !== null) return outdated;
   const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
   return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
 }
 
-/** What slots hold was asked of who owned them then: if somebody else does now, some were counted twice, or not at all. */
-function whatIsOutdated(state: ControllerState, figures: SlotStatsSnapshot | null): ControllerResult | null {
-  if (figures === null || state.map === null) return null;
-  const asked = state.mapAt(figures.epoch);
-  if (asked !== null && sameOwners(asked, state.map)) return null;
-  const detail = 'slots have changed hands since it was asked what they hold: ask for the plan again';
+/** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
+function checkStatsCurrent(state: ControllerState, stats: SlotStatsSnapshot | null): ControllerResult | null {
+  if (stats === null || state.map === null) return null;
+  const measuredMap = state.mapAt(stats.epoch);
+  if (measuredMap !== null && sameOwners(measuredMap, state.map)) return null;
+  const detail = 'slot ownership changed while statistics were being collected; retry';
   return { kind: 'conflict', plan: state.latestPlan()?.id ?? '', detail };
 }
 
@@ -56,7 +56,7 @@ export function startPlan(
   draftFrom: (map: ShardMap) => DraftResult,
   limits: PlanLimits,
   stampMs: number,
-  figures: SlotStatsSnapshot | null = null,
+  stats: SlotStatsSnapshot | null = null,
 ): ControllerResult {
   if (state.map === null) return { kind: 'not_initialised' };
   const running = runningPlan(state);
@@ -70,31 +70,31 @@ export function startPlan(
   const drafted = draftFrom(state.map);
   if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
   const { draft } = drafted;
-  const idle = isNoop(draft);
+  const noop = isNoop(draft);
   if (draft.newShards.length > 0) state.changeMap({ kind: 'shards', shards: draft.newShards });
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
-  // What a script asks for every few minutes must not push out the receipts of plans that moved something.
+  // A script that repeats a no-op request must not push real plans out of the history.
   const last = state.latestPlan();
-  const again = state.rules > 1 && idle && last !== null && last.kind === kind && isNoop(last);
-  const plan = state.addPlan(newPlan(kind, draft, idle, limits, stampMs), figures, again);
-  return { kind: 'plan_started', plan: plan.id, done: idle };
+  const replaceLast = state.rules > 1 && noop && last !== null && last.kind === kind && isNoop(last);
+  const plan = state.addPlan(newPlan(kind, draft, noop, limits, stampMs), stats, replaceLast);
+  return { kind: 'plan_started', plan: plan.id, done: noop };
 }
 
 function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
-  idle: boolean,
+  noop: boolean,
   { max_pause_ms: maxPauseMs, maxRate }: PlanLimits,
   stampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
     kind,
-    status: idle ? 'done' : 'running',
+    status: noop ? 'done' : 'running',
     ending: null,
     reason: null,
     created_ms: stampMs,
-    ended_ms: idle ? stampMs : null,
-    max_pause_ms: maxPauseMs ?? MAX_PAUSE_UNSAID_MS,
+    ended_ms: noop ? stampMs : null,
+    max_pause_ms: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
     ...(maxRate === null ? {} : { maxRate }),
     moves: draft.moves.map(({ from, to, slots }, i) => ({
       id: `m${i + 1}`,
@@ -126,18 +126,17 @@ function newPlan(
   };
 }
 
-/** The plan that runs, is paused or is being wound up. */
 export function runningPlan(state: ControllerState): PlanState | null {
   const latest = state.latestPlan();
   return latest === null || isFinished(latest) ? null : latest;
 }
 
-function runs(state: ControllerState, id: PlanId): PlanState | null {
+function planIfRunning(state: ControllerState, id: PlanId): PlanState | null {
   const plan = runningPlan(state);
   return plan?.id === id ? plan : null;
 }
 
-/** Cancelling lets batches in flight end (undone if they can be); what has moved stays moved. */
+/** Cancelling rolls back the batches in flight where possible. Published slots stay moved. */
 export function applyPlanControl(
   state: ControllerState,
   command: CommandOf<'plan_control'>,
@@ -145,24 +144,28 @@ export function applyPlanControl(
 ): ControllerResult {
   const known = state.plan(command.plan);
   if (known === null) return { kind: 'unknown_plan', plan: command.plan };
-  const plan = runs(state, command.plan);
+  const plan = planIfRunning(state, command.plan);
   if (plan === null) {
-    return { kind: 'conflict', plan: command.plan, detail: `plan ${command.plan} is over: ${known.status}` };
+    return {
+      kind: 'conflict',
+      plan: command.plan,
+      detail: `plan ${command.plan} has already finished: ${known.status}`,
+    };
   }
   if (command.action === 'cancel') {
-    if (plan.ending === null) wind(state, plan, 'cancelled', 'cancelled by request');
+    if (plan.ending === null) markEnding(state, plan, 'cancelled', 'cancelled by request');
   } else if (plan.ending !== null) {
-    return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is being ended: ${plan.ending.reason}` };
+    return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is ending: ${plan.ending.reason}` };
   } else {
     state.putPlan({ ...plan, status: command.action === 'pause' ? 'paused' : 'running' });
-    const goesOn = command.action === 'resume' && plan.status === 'paused';
-    if (goesOn && state.rules > 3) for (const move of plan.moves) leaveOutPause(state, plan.id, move, stampMs);
+    const resumed = command.action === 'resume' && plan.status === 'paused';
+    if (resumed && state.rules > 3) for (const move of plan.moves) excludePause(state, plan.id, move, stampMs);
   }
   return { kind: 'ok' };
 }
 
-/** What a move has moved, and in what time, tells how long the rest will take: so it begins later by the pause. */
-function leaveOutPause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
+/** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
+function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
   const { started_ms: startedMs, published_ms: publishedMs } = move;
   if (startedMs === null || isMoved(move)) return;
   const workedMs = (publishedMs ?? startedMs) - startedMs;
@@ -173,18 +176,18 @@ function leaveOutPause(state: ControllerState, plan: PlanId, move: PlanMove, sta
   });
 }
 
-function wind(state: ControllerState, plan: PlanState, outcome: 'failed' | 'cancelled', reason: string): void {
+function markEnding(state: ControllerState, plan: PlanState, outcome: 'failed' | 'cancelled', reason: string): void {
   state.putPlan({ ...plan, status: 'running', ending: { outcome, reason } });
 }
 
 export function applyPlanFailed(state: ControllerState, command: CommandOf<'plan_failed'>): ControllerResult {
-  const plan = runs(state, command.plan);
-  if (plan === null) return NOTHING_RUNS;
-  if (plan.ending === null) wind(state, plan, 'failed', command.reason);
+  const plan = planIfRunning(state, command.plan);
+  if (plan === null) return NOT_RUNNING;
+  if (plan.ending === null) markEnding(state, plan, 'failed', command.reason);
   return { kind: 'ok' };
 }
 
-/** Accepted for a shard that the running plan retires, owns nothing and is part of no batch any more. */
+/** Removes a retiring shard from the map once it owns no slots and has no batches. */
 export function applyShardRetired(
   state: ControllerState,
   command: CommandOf<'shard_retired'>,
@@ -196,7 +199,7 @@ export function applyShardRetired(
     return { kind: 'nothing', detail: `no running plan retires ${shardName(command.shard)}` };
   }
   const shard = state.map?.shards.find((entry) => entry.id === command.shard);
-  if (shard === undefined) throw new Error(`invariant: ${shardName(command.shard)} retires and is not in the map`);
+  if (shard === undefined) throw new Error(`invariant: retiring shard ${shardName(command.shard)} is not in the map`);
   if (shard.slots.length > 0) return { kind: 'nothing', detail: `${shardName(shard.id)} still owns slots` };
   if (inBatch(state, shard.id)) return { kind: 'nothing', detail: `${shardName(shard.id)} is not purged yet` };
   const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
@@ -211,22 +214,22 @@ function inBatch(state: ControllerState, shard: GroupId): boolean {
   return false;
 }
 
-/** Ends the plan: done if all of it is carried out, else (when it is being wound up) failed or cancelled. */
+/** Finishes the plan: `done` if all of it was executed, even if it was ending; otherwise failed or cancelled. */
 export function applyPlanFinished(
   state: ControllerState,
   command: CommandOf<'plan_finished'>,
   stampMs: number,
 ): ControllerResult {
-  const plan = runs(state, command.plan);
-  if (plan === null) return NOTHING_RUNS;
+  const plan = planIfRunning(state, command.plan);
+  if (plan === null) return NOT_RUNNING;
   if (state.batches.size > 0) return { kind: 'nothing', detail: 'batches are in flight' };
   const complete = plan.moves.every(isMoved) && plan.retiring.every((shard) => state.tombstones.has(shard));
-  if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not carried out yet' };
-  const asked = plan.ending?.reason ?? null;
+  if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not complete' };
+  const endReason = plan.ending?.reason ?? null;
   state.putPlan({
     ...plan,
     status: complete ? 'done' : (plan.ending?.outcome ?? 'failed'),
-    reason: complete && asked !== null ? `${asked}, when all of it had been installed` : asked,
+    reason: complete && endReason !== null ? `${endReason}, when all of it had been installed` : endReason,
     ending: null,
     ended_ms: stampMs,
     warnings: [...plan.warnings, ...command.warnings],
