@@ -2,15 +2,17 @@
  * Cancellation scope for tasks on the controller leader; it ends when leadership is lost. Drivers route their calls,
  * proposals and timers through it, so that a deposed leader sends nothing more and ignores late responses.
  */
+
 import type { Clock, Timer } from '../raft/index.js';
-import type { DriverSettings } from './model/driver-settings.js';
+import { DRIVER_DEFAULTS, type DriverSettings } from './model/driver-settings.js';
 import { isFinished, type PlanId, type PlanState } from './model/plan.js';
 import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
-import type { ControllerCommand, ControllerResult } from './state/commands.js';
+import type { ControllerCommand } from './state/commands/registry.js';
+import type { ControllerResult } from './state/commands/result.js';
 import type { ControllerPort, DriverEvents } from './state/driver-ports.js';
 
 /** Unwinds a task whose scope has ended. */
-export class ScopeEnded extends Error {
+class ScopeEnded extends Error {
   override readonly name = 'TenureOver';
 }
 
@@ -19,6 +21,9 @@ export interface StallListener {
   setStalled(stalled: boolean): void;
 }
 
+export const IGNORE_STALLS: StallListener = { setStalled: () => {} };
+
+/** When to stop retrying a call. */
 export interface RetryLimit {
   /** Monotonic time; null means no deadline. */
   readonly deadlineMs: number | null;
@@ -37,7 +42,7 @@ export interface DriverOptions {
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
   readonly event: DriverEvents;
-  readonly settings: DriverSettings;
+  readonly settings?: Partial<DriverSettings>;
 }
 
 export class LeaderScope {
@@ -47,6 +52,7 @@ export class LeaderScope {
   readonly event: DriverEvents;
   readonly settings: DriverSettings;
   #ended = false;
+  #unsubscribe: (() => void) | null = null;
   readonly #timers = new Set<Timer>();
 
   constructor(options: DriverOptions) {
@@ -54,7 +60,7 @@ export class LeaderScope {
     this.shards = options.shards;
     this.controller = options.controller;
     this.event = options.event;
-    this.settings = options.settings;
+    this.settings = { ...DRIVER_DEFAULTS, ...options.settings };
   }
 
   get ended(): boolean {
@@ -63,12 +69,43 @@ export class LeaderScope {
 
   end(): void {
     this.#ended = true;
+    this.#unsubscribe?.();
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
   }
 
   throwIfEnded(): void {
     if (this.#ended) throw new ScopeEnded();
+  }
+
+  /**
+   * Runs `reconcile` once at the start and after each state change, coalesced and outside the controller's apply round.
+   * Returns a function that requests another run. Call at most once per scope.
+   */
+  reconcileOnChange(reconcile: () => void): () => void {
+    let scheduled = false;
+    const wake = (): void => {
+      if (scheduled || this.#ended) return;
+      scheduled = true;
+      this.clock.soon(() => {
+        scheduled = false;
+        if (!this.#ended) reconcile();
+      });
+    };
+    this.#unsubscribe = this.controller.onChange(wake);
+    wake();
+    return wake;
+  }
+
+  /** Awaits a task. A failure must not crash the node, so it is logged and followed by a backoff. */
+  async supervise(name: string, task: Promise<void>): Promise<void> {
+    try {
+      await task;
+    } catch (error) {
+      if (this.#ended) return;
+      this.event('error', `${name} failed; will retry`, { error });
+      await this.sleep(this.settings.backoffMaxMs);
+    }
   }
 
   /** Never resolves if the scope ends first. */
@@ -118,7 +155,7 @@ export class LeaderScope {
       const limitMs = Math.min(grownMs, remainingMs);
       const response = await this.#attempt(() => call(limitMs), limit.cancelled);
       this.throwIfEnded();
-      if (response === 'enough') return null;
+      if (response === 'cancelled') return null;
       // A very short timeout is no evidence that the shard is stalled.
       if (response !== null || 2 * limitMs >= this.settings.callTimeoutMs) listener.setStalled(response === null);
       if (response !== null) return response.value;
@@ -126,18 +163,24 @@ export class LeaderScope {
     }
   }
 
+  /** Like `retry`, but gives up after one call timeout. */
+  tryCall<T>(call: (timeoutMs: number) => Promise<T>): Promise<T | null> {
+    const deadlineMs = this.clock.monotonicMs() + this.settings.callTimeoutMs;
+    return this.retry(IGNORE_STALLS, call, { deadlineMs, cancelled: NEVER });
+  }
+
   /** Returns null if the shard is unavailable. */
   async #attempt<T>(
     call: () => Promise<T>,
     cancelled: RetryLimit['cancelled'],
-  ): Promise<{ readonly value: T } | 'enough' | null> {
+  ): Promise<{ readonly value: T } | 'cancelled' | null> {
     let unsubscribe = (): void => undefined;
     try {
       const response = call().then((value) => ({ value }));
       if (cancelled === NEVER) return await response;
-      const stop = new Promise<'enough'>((resolve) => {
+      const stop = new Promise<'cancelled'>((resolve) => {
         unsubscribe = this.controller.onChange(() => {
-          if (cancelled()) resolve('enough');
+          if (cancelled()) resolve('cancelled');
         });
       });
       return await Promise.race([response, stop]);
@@ -163,5 +206,9 @@ export class LeaderScope {
   isPlanEnding(id: PlanId): boolean {
     const plan = this.runningPlan(id);
     return plan === null || plan.ending !== null;
+  }
+
+  untilPlanEnds(id: PlanId): RetryLimit {
+    return { deadlineMs: null, cancelled: () => this.isPlanEnding(id) };
   }
 }

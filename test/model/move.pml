@@ -2,7 +2,7 @@
  * One slot that moves between two shards: A -> B, and back, and again, with attempts given up between.
  *
  * A shard is its replicated state machine (src/kv/store): an entry is applied atomically and never lost. The controller
- * is its log (src/shardctrl/state/batch-commands.ts). A leader's crash loses only what was not in a log. The network is a set of
+ * is its log (src/shardctrl/state/commands/batch.ts). A leader's crash loses only what was not in a log. The network is a set of
  * messages that only grows: every message can be delivered late, twice, out of order or never; a crash may also lose all of
  * them for good. An old driver that still acts is the same thing as its messages coming late, since no command waits for
  * the driver's present state, only for an answer it once got (src/shardctrl/migration/batch-run.ts).

@@ -4,7 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import type { EngineRange } from '../../src/raft/index.js';
-import { assessBalance } from '../../src/shardctrl/balance/balance.js';
+import { assessBalance } from '../../src/shardctrl/balance/assessment.js';
 import {
   ControllerStateMachine,
   countSlots,
@@ -17,8 +17,8 @@ import {
 import { nextRebuild } from '../../src/shardctrl/membership/rebuild.js';
 import { PlanDriver, type PlanDriverOptions } from '../../src/shardctrl/migration/plan-driver.js';
 import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
-import { nextRepair } from '../../src/shardctrl/planner/member-repair.js';
-import { planByCount } from '../../src/shardctrl/planner/planner.js';
+import { nextRepair } from '../../src/shardctrl/membership/member-repair.js';
+import { planByCount } from '../../src/shardctrl/planner/count-planner.js';
 import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
 import { planBySize } from '../../src/shardctrl/planner/size-planner.js';
 import { SimRandom } from '../support/random.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
-import { checkDrain, drainedNodes, nextLeaderChange, nextRepair } from '../../src/shardctrl/planner/member-repair.js';
+import { checkDrain, drainedNodes, nextLeaderChange, nextRepair } from '../../src/shardctrl/membership/member-repair.js';
 import { mapOf } from './map-of.js';
 
 const wish = (map: ShardMap, more: { away?: string[]; busy?: number[]; calm?: boolean } = {}) =>

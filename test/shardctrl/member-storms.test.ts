@@ -5,7 +5,7 @@
 import { expect, it } from 'vitest';
 import type { ControllerCommand, ShardEntry } from '../../src/shardctrl/index.js';
 import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
-import { drainedNodes, nextRepair } from '../../src/shardctrl/planner/member-repair.js';
+import { drainedNodes, nextRepair } from '../../src/shardctrl/membership/member-repair.js';
 import { SimRandom } from '../support/random.js';
 import { carryOut, MemoryController, nodeOf } from './memory-controller.js';
 

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { ShardMap } from '../../src/shardctrl/index.js';
 import { nextRebuild, rebuildView } from '../../src/shardctrl/membership/rebuild.js';
-import { nextRepair } from '../../src/shardctrl/planner/member-repair.js';
+import { nextRepair } from '../../src/shardctrl/membership/member-repair.js';
 import { MemoryController, nodeOf } from './memory-controller.js';
 
 /** Carries out what is due by itself, until nothing is. */

@@ -12,11 +12,11 @@
  */
 
 import { type Clock, type Random, type Timer } from '../../raft/index.js';
-import { SLOT_COUNT } from '../../shardctrl/index.js';
+import { SLOT_COUNT, LOAD_HALF_LIFE_MS, type SlotRanges } from '../../shardctrl/index.js';
 import { type RequestCounter } from '../replica/local-executor.js';
 import { SpaceSaving } from './space-saving.js';
 
-export const HALF_LIFE_S = 60;
+export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;
 /** With 1 KiB keys the sketch takes about 300 KiB. */
 const SKETCH_CAPACITY = 256;
 /** On average one request in this many has its key sampled. */
@@ -141,10 +141,7 @@ export class LoadMeter implements RequestCounter {
   }
 
   /** Total requests per second over the given slots. */
-  sum(ranges: readonly (readonly [first: number, last: number])[]): {
-    readonly reads: number;
-    readonly writes: number;
-  } {
+  sum(ranges: SlotRanges): { readonly reads: number; readonly writes: number } {
     let reads = 0;
     let writes = 0;
     for (const [first, last] of ranges) {

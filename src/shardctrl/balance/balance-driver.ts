@@ -5,17 +5,16 @@
  * Balancing is never urgent, so it waits until no plan or membership change is running, every node is healthy, every
  * shard has reported its load, and the shards involved can commit.
  */
+
 import type { Clock, GroupId, NodeId, Timer } from '../../raft/index.js';
-import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/balance-settings.js';
 import type { MemberChange } from '../model/member-change.js';
-import type { PlanState } from '../model/plan.js';
-import type { ClusterSettings } from '../model/settings.js';
+import type { PlanState, SlotMove } from '../model/plan.js';
+import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings, type ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
-import type { SlotMove } from '../planner/planner.js';
-import type { ControllerCommand } from '../state/commands.js';
+import type { ControllerCommand } from '../state/commands/registry.js';
 import type { ControllerProposalOutcome, DriverEvents } from '../state/driver-ports.js';
-import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage, type WeightedShard } from './balance.js';
+import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage } from './assessment.js';
 
 export interface LoadMeasurement extends SlotUsage {
   /** Shards that did not report. */
@@ -68,7 +67,7 @@ const CHECK_INTERVAL_MS = 10_000;
 const CHECK_INTERVAL_DURING_PLAN_MS = 60_000;
 const CALL_TIMEOUT_MS = 2_000;
 /** Half-life of the exponentially weighted request rates that `LoadPort` reports. */
-const LOAD_HALF_LIFE_MS = 60_000;
+export const LOAD_HALF_LIFE_MS = 60_000;
 /** Pause limit of automatic plans. Generous, because no operator is there to raise it on slow disks. */
 const AUTO_MAX_PAUSE_MS = 1_000;
 
@@ -88,9 +87,6 @@ interface OverloadPeriod {
    */
   readonly fixableSinceMs: number | null;
 }
-
-const carriersOf = (map: ShardMap): WeightedShard[] =>
-  map.shards.map(({ id, slots, weight }) => ({ id, slots, weight }));
 
 export class BalanceDriver {
   readonly #options: BalanceDriverOptions;
@@ -207,14 +203,13 @@ export class BalanceDriver {
       map.shards.some((shard) => shard.id === id && shard.slots.length > 0),
     );
     const limit = settings.limit_percent / 100;
-    const carriers = carriersOf(map);
     this.#recentUsage = this.#recordSample(measured);
-    const assessment = silent.length > 0 ? null : assessBalance(carriers, measured, limit);
+    const assessment = silent.length > 0 ? null : assessBalance(map.shards, measured, limit);
     const nowMs = clock.monotonicMs();
     // An overload seen during a migration may be gone when it ends.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
     // Ignore a burst that is over but still shows in the decaying rates.
-    else if (assessment !== null && !isAnyOverloaded(carriers, this.#recentUsage, limit)) this.#overloaded = null;
+    else if (assessment !== null && !isAnyOverloaded(map.shards, this.#recentUsage, limit)) this.#overloaded = null;
     else if (assessment !== null) this.#extendOverload(assessment.moves.length > 0, nowMs);
     this.#checkedMs = nowMs;
     const overloadedMs = this.#overloaded === null ? null : nowMs - this.#overloaded.sinceMs;
@@ -253,7 +248,7 @@ export class BalanceDriver {
   #movesStillHelp({ limit_percent }: BalanceSettings): boolean {
     const map = this.#options.state().map();
     if (map === null || this.#recentUsage === null || this.#overloaded === null) return false;
-    if (assessBalance(carriersOf(map), this.#recentUsage, limit_percent / 100).moves.length > 0) return true;
+    if (assessBalance(map.shards, this.#recentUsage, limit_percent / 100).moves.length > 0) return true;
     this.#overloaded = { ...this.#overloaded, fixableSinceMs: null };
     return false;
   }

@@ -1,4 +1,5 @@
 /** Defines when a shard is overloaded. */
+
 import type { GroupId } from '../../raft/index.js';
 
 /** Requests per second, or bytes stored. */

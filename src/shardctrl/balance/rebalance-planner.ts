@@ -2,6 +2,7 @@
  * Chooses a small set of slots to move off overloaded shards. A destination never becomes overloaded in either
  * resource, so the same load never triggers a second plan.
  */
+
 import type { GroupId } from '../../raft/index.js';
 import { EPSILON, isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
 

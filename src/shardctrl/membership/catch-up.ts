@@ -2,6 +2,7 @@
  * Detects a learner that is stuck or lagging, from its leader's periodic progress reports. There is no limit on total
  * time, because a large snapshot over a slow link may take arbitrarily long.
  */
+
 import type { LearnerProgress } from '../model/member-change.js';
 
 /** Longer gaps between reports, for example while the group has no leader, do not count against the learner. */

@@ -3,10 +3,10 @@
  * up over many idle shards, so groups that match the map are polled round-robin. A new epoch, an unstable node or an
  * unexpected mismatch makes them due at once.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { Membership } from '../model/member-change.js';
-import { CONTROLLER_GROUP, type GroupMembers, groupsOf, type ShardMap } from '../model/shard-map.js';
-import { nodesOf } from '../planner/member-repair.js';
+import { CONTROLLER_GROUP, type GroupMembers, groupsOf, nodesOf, type ShardMap } from '../model/shard-map.js';
 
 /** Matching groups polled per round; raised if needed so that each is polled within `ROUNDS_MAX` rounds. */
 const POLLS_MIN = 6;

@@ -5,19 +5,13 @@
  * The lost replica stays a member until its replacement has caught up, so a node that returns earlier still counts
  * towards the quorum.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { addedMembers, type MemberChange } from '../model/member-change.js';
+import { addedMembers, type MemberChange, type MemberProposal } from '../model/member-change.js';
 import type { PlanState } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
-import { type GroupMembers, groupOf, groupsOf, type ShardMap } from '../model/shard-map.js';
-import {
-  hasMajority,
-  type MemberProposal,
-  memoizeByNode,
-  nodesOf,
-  placeReplica,
-  type RepairView,
-} from '../planner/member-repair.js';
+import { type GroupMembers, groupOf, groupsOf, hasMajority, nodesOf, type ShardMap } from '../model/shard-map.js';
+import { memoizeByNode, placeReplica, type RepairView } from './member-repair.js';
 
 export interface RebuildView extends RepairView {
   /** Membership changes in flight. */
@@ -47,7 +41,6 @@ export function rebuildView(input: {
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
   const retiring = leaving.filter((group) => !hasSlots(group));
   const busy = new Set([...changes.map((change) => change.group), ...retiring]);
-  const { rebuildAfter_ms: rebuildAfterMs } = settings;
   return {
     map,
     changes,
@@ -57,7 +50,7 @@ export function rebuildView(input: {
     healthy,
     downForMs,
     backedOff,
-    rebuildAfterMs,
+    rebuildAfterMs: settings.rebuildAfter_ms,
   };
 }
 

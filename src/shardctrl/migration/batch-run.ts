@@ -33,7 +33,7 @@ type BatchOutcome =
   | { readonly kind: 'published' }
   /** Another driver has finished the batch. */
   | { readonly kind: 'ended' }
-  | { readonly kind: 'give_up'; readonly reason: string };
+  | { readonly kind: 'abort'; readonly reason: string };
 
 type RoundOutcome =
   | BatchOutcome
@@ -46,17 +46,32 @@ type RoundOutcome =
 
 /** A failed cutover, to be thawed after the cutover lock is released. */
 interface NeedsThaw {
-  readonly kind: 'to_thaw';
+  readonly kind: 'needs_thaw';
   readonly receipt: FreezeReceipt;
   readonly cursor: ChangeCursor | null;
 }
 
-type Abort = Extract<BatchOutcome, { kind: 'give_up' }>;
+type Abort = Extract<BatchOutcome, { kind: 'abort' }>;
 
 /** Null if the deadline passed or the plan is ending. */
 type CopyOutcome = Extract<CopyResponse, { kind: 'copied' }> | Abort | null;
 
-const abort = (reason: string): Abort => ({ kind: 'give_up', reason });
+const abort = (reason: string): Abort => ({ kind: 'abort', reason });
+
+const PLAN_ENDING = abort('the plan is ending');
+/** The first cutover timeout, as a multiple of the plan's pause limit. */
+const CUTOVER_TIMEOUT_FACTOR = 8;
+/** The bulk copy timeout, as a multiple of the call timeout. */
+const BULK_TIMEOUT_FACTOR = 5;
+/** The purge poll interval, as a fraction of the time already waited. */
+const PURGE_POLL_FRACTION = 1 / 4;
+/** Lock key that serializes rate-limited copies. No shard has id 0. */
+const RATE_LIMITED_COPIES = 0;
+
+const withDeadline = (limit: RetryLimit, deadlineMs: number): RetryLimit => ({
+  deadlineMs: Math.min(limit.deadlineMs ?? Number.POSITIVE_INFINITY, deadlineMs),
+  cancelled: limit.cancelled,
+});
 
 export class BatchRun implements StallListener {
   readonly #scope: LeaderScope;
@@ -111,7 +126,7 @@ export class BatchRun implements StallListener {
   }
 
   get #untilPlanEnds(): RetryLimit {
-    return { deadlineMs: null, cancelled: () => this.#scope.isPlanEnding(this.#batch.plan) };
+    return this.#scope.untilPlanEnds(this.#batch.plan);
   }
 
   async #migrate(): Promise<BatchOutcome> {
@@ -148,13 +163,13 @@ export class BatchRun implements StallListener {
   async #round(round: number, since: ChangeCursor | null): Promise<RoundOutcome> {
     const copied = await this.#catchUp(since, this.#untilPlanEnds, this.#scope.settings.catchUpPassesMax);
     if (copied === null) return PLAN_ENDING;
-    if (copied.kind === 'give_up') return copied;
+    if (copied.kind === 'abort') return copied;
     // An empty copy never contacts the destination, so probe it before taking the source's lock.
     const aborted = await this.#waitForDestination();
     if (aborted !== null) return aborted;
     const outcome = await this.#cutOverUnderLock(round, copied.mark);
     // Thaw outside the lock: it needs the destination, which may be unreachable for a long time.
-    return outcome.kind === 'to_thaw' ? this.#thaw(round, outcome.receipt, outcome.cursor) : outcome;
+    return outcome.kind === 'needs_thaw' ? this.#thaw(round, outcome.receipt, outcome.cursor) : outcome;
   }
 
   async #cutOverUnderLock(round: number, since: ChangeCursor): Promise<RoundOutcome | NeedsThaw> {
@@ -166,10 +181,10 @@ export class BatchRun implements StallListener {
       const startedMs = this.#nowMs;
       const caughtUp = await this.#catchUp(since, limit, 1);
       const tookMs = this.#nowMs - startedMs;
-      if (caughtUp?.kind === 'give_up') return caughtUp;
+      if (caughtUp?.kind === 'abort') return caughtUp;
       const plan = this.#scope.runningPlan(this.#batch.plan);
       if (plan === null || plan.ending !== null) return PLAN_ENDING;
-      const ready = caughtUp !== null && (await this.#destinationReady(limit));
+      const ready = caughtUp !== null && (await this.#isReady(this.#batch.to, limit));
       if (!ready || this.#lock.hasPendingFence(this.#batch.to)) return { kind: 'not_frozen', cursor: since };
       if (this.#tryDefer(caughtUp, tookMs, plan.max_pause_ms)) return { kind: 'deferred', cursor: caughtUp.mark };
       return await this.#cutOver(plan, round, caughtUp.mark);
@@ -185,10 +200,6 @@ export class BatchRun implements StallListener {
     if (!slow || this.#deferrals >= deferralsMax) return false;
     this.#deferrals++;
     return true;
-  }
-
-  #destinationReady(limit: RetryLimit): Promise<boolean> {
-    return this.#isReady(this.#batch.to, limit);
   }
 
   async #isReady(shard: number, limit: RetryLimit): Promise<boolean> {
@@ -218,7 +229,7 @@ export class BatchRun implements StallListener {
     let cursor = since;
     for (let pass = 1; ; pass++) {
       const copied = await this.#copy(cursor, limit);
-      if (copied === null || copied.kind === 'give_up') return copied;
+      if (copied === null || copied.kind === 'abort') return copied;
       if (copied.left > dirtyKeysMax)
         return abort(`${copied.left} keys changed during the copy; the limit is ${dirtyKeysMax}`);
       if (copied.left <= cutoverThreshold || pass >= passesMax) return copied;
@@ -295,7 +306,7 @@ export class BatchRun implements StallListener {
         this.#endPause(response.pause_ms ?? this.#pauseNowMs());
         return this.#publish(response.frozen, response.installed);
       case 'late':
-        return { kind: 'to_thaw', receipt: response.frozen, cursor: response.mark };
+        return { kind: 'needs_thaw', receipt: response.frozen, cursor: response.mark };
       case 'mismatch':
         return this.#handleMismatch(response.frozen, response.sums);
       case 'refused': {
@@ -311,7 +322,7 @@ export class BatchRun implements StallListener {
       return abort(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
     const digests = { source: frozen.digest, destination: digest };
     this.#event('error', 'digest mismatch after copy; copying again', digests);
-    return { kind: 'to_thaw', receipt: frozen, cursor: null };
+    return { kind: 'needs_thaw', receipt: frozen, cursor: null };
   }
 
   /** Fences the round at the destination before the source resumes serving, since an Install may be in flight. */
@@ -465,22 +476,3 @@ export class BatchRun implements StallListener {
     this.#scope.event(level, text, { ...where, ...fields });
   }
 }
-
-const PLAN_ENDING = abort('the plan is ending');
-
-/** The first cutover timeout, as a multiple of the plan's pause limit. */
-const CUTOVER_TIMEOUT_FACTOR = 8;
-
-/** Lock key that serializes rate-limited copies. No shard has id 0. */
-const RATE_LIMITED_COPIES = 0;
-
-/** The bulk copy timeout, as a multiple of the call timeout. */
-const BULK_TIMEOUT_FACTOR = 5;
-
-/** The purge poll interval, as a fraction of the time already waited. */
-const PURGE_POLL_FRACTION = 1 / 4;
-
-const withDeadline = (limit: RetryLimit, deadlineMs: number): RetryLimit => ({
-  deadlineMs: Math.min(limit.deadlineMs ?? Number.POSITIVE_INFINITY, deadlineMs),
-  cancelled: limit.cancelled,
-});

@@ -2,6 +2,7 @@
  * Limits the number of active batches, in total and per node. A batch counts against every member of its source and
  * destination, since each of them writes or deletes the data.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMap } from '../model/shard-map.js';
 

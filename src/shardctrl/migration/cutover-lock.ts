@@ -2,6 +2,7 @@
  * Allows one cutover per source shard at a time, so that concurrent cutovers do not lengthen each other's pause. Also
  * tracks the destinations that frozen batches are waiting for.
  */
+
 import type { GroupId } from '../../raft/index.js';
 
 export class CutoverLock {

@@ -3,54 +3,38 @@
  * batch in flight has a task, starts new batches within the concurrency limits, and finalizes a plan with no work left.
  * All progress is in the controller log, so a new leader can take over at any point.
  */
-import type { Clock } from '../../raft/index.js';
-import {
-  type DriverOptions,
-  FOREVER,
-  LeaderScope,
-  type RetryLimit,
-  ScopeEnded,
-  type StallListener,
-} from '../leader-scope.js';
-import { DRIVER_DEFAULTS, type DriverSettings } from '../model/driver-settings.js';
+
+import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
 import { type Batch, DRIVER_ENDED, isMoved, type PlanMove, type PlanState, slotsToStart } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
-import type { MoveId, ShardPort } from '../model/shard-port.js';
+import type { MoveId } from '../model/shard-port.js';
 import { firstSlots, formatSlots } from '../model/slot-ranges.js';
 import { packBatch } from '../planner/batch-packing.js';
-import type { ControllerPort, DriverEvents } from '../state/driver-ports.js';
 import { BatchRun } from './batch-run.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
 import { finalizePlan } from './plan-finalizer.js';
 import { SpaceReclaimer } from './space-reclamation.js';
 
-export interface PlanDriverOptions {
-  readonly clock: Clock;
-  readonly shards: ShardPort;
-  readonly controller: ControllerPort;
-  readonly event: DriverEvents;
-  readonly settings?: Partial<DriverSettings>;
-}
-
 export class PlanDriver {
   readonly #options: DriverOptions;
-  #reconciler: PlanReconciler | null = null;
+  #scope: LeaderScope | null = null;
 
-  constructor(options: PlanDriverOptions) {
-    const { clock, shards, controller, event } = options;
-    this.#options = { clock, shards, controller, event, settings: { ...DRIVER_DEFAULTS, ...options.settings } };
+  constructor(options: DriverOptions) {
+    this.#options = options;
   }
 
   /** Takes over the batches in flight. Does nothing if already started. */
   start(): void {
-    if (this.#reconciler === null) this.#reconciler = new PlanReconciler(new LeaderScope(this.#options));
+    if (this.#scope !== null) return;
+    this.#scope = new LeaderScope(this.#options);
+    new PlanReconciler(this.#scope).start();
   }
 
   /** Stops sending and proposing immediately. Late responses are ignored. */
   stop(): void {
-    this.#reconciler?.close();
-    this.#reconciler = null;
+    this.#scope?.end();
+    this.#scope = null;
   }
 }
 
@@ -60,6 +44,7 @@ interface PendingBatch extends StallListener {
   isStalled: boolean;
 }
 
+/** The in-memory state of one leadership: which tasks are running. */
 class PlanReconciler {
   readonly #scope: LeaderScope;
   readonly #lock = new CutoverLock();
@@ -69,32 +54,19 @@ class PlanReconciler {
   readonly #pending = new Map<string, PendingBatch>();
   /** The abort reason for each batch that an earlier run, of this driver or a previous one, may have frozen. */
   readonly #inherited: Map<MoveId, string>;
-  readonly #unsubscribe: () => void;
+  #wake = (): void => {};
   #finalizing = false;
-  #lookDue = false;
 
   constructor(scope: LeaderScope) {
     this.#reclaimer = new SpaceReclaimer(scope);
     this.#scope = scope;
     const inFlight = scope.controller.state().batches();
     this.#inherited = new Map(inFlight.map((batch) => [batch.move, DRIVER_ENDED]));
-    this.#unsubscribe = scope.controller.onChange(() => this.#wake());
-    this.#wake();
   }
 
-  close(): void {
-    this.#unsubscribe();
-    this.#scope.end();
+  start(): void {
+    this.#wake = this.#scope.reconcileOnChange(() => this.#reconcile());
   }
-
-  readonly #wake = (): void => {
-    if (this.#lookDue || this.#scope.ended) return;
-    this.#lookDue = true;
-    this.#scope.clock.soon(() => {
-      this.#lookDue = false;
-      if (!this.#scope.ended) this.#reconcile();
-    });
-  };
 
   #reconcile(): void {
     const state = this.#scope.controller.state();
@@ -127,15 +99,10 @@ class PlanReconciler {
     });
   }
 
-  /** Logs a failed task instead of crashing the node. The next reconcile pass restarts it. */
-  async #supervise(what: string, task: Promise<void>, onEnd: () => void): Promise<void> {
-    try {
-      await task;
-    } catch (error) {
-      if (error instanceof ScopeEnded || this.#scope.ended) return;
-      this.#scope.event('error', `${what} failed; will retry`, { error });
-      await this.#scope.sleep(this.#scope.settings.backoffMaxMs);
-    }
+  /** Reconciles again when the task ends, which restarts it if it failed. */
+  async #supervise(name: string, task: Promise<void>, onEnd: () => void): Promise<void> {
+    await this.#scope.supervise(name, task);
+    if (this.#scope.ended) return;
     onEnd();
     this.#wake();
   }
@@ -166,7 +133,7 @@ class PlanReconciler {
     const total = plan.maxRate === undefined ? batchesMax : 1;
     const limiter = new ConcurrencyLimiter(map, { total, perNode: batchesPerNodeMax });
     for (const batch of active) if (this.#runs.get(batch.move)?.isStalled === false) limiter.add(batch);
-    for (const start of this.#pending.values()) if (!start.isStalled) limiter.add(start.move);
+    for (const pending of this.#pending.values()) if (!pending.isStalled) limiter.add(pending.move);
     return limiter;
   }
 
@@ -181,34 +148,34 @@ class PlanReconciler {
 
   #startBatch(plan: PlanState, move: PlanMove): void {
     const key = `${plan.id}/${move.id}`;
-    const start: PendingBatch = {
+    const pending: PendingBatch = {
       move,
       isStalled: false,
       setStalled: (stalled) => {
-        if (start.isStalled === stalled) return;
-        start.isStalled = stalled;
+        if (pending.isStalled === stalled) return;
+        pending.isStalled = stalled;
         this.#wake();
       },
     };
-    this.#pending.set(key, start);
-    const what = `starting a batch of ${move.id}`;
-    void this.#supervise(what, this.#proposeBatch(plan, move, start), () => this.#pending.delete(key));
+    this.#pending.set(key, pending);
+    const name = `starting a batch of ${move.id}`;
+    void this.#supervise(name, this.#proposeBatch(plan, move, pending), () => this.#pending.delete(key));
   }
 
-  async #proposeBatch(plan: PlanState, move: PlanMove, start: PendingBatch): Promise<void> {
+  async #proposeBatch(plan: PlanState, move: PlanMove, pending: PendingBatch): Promise<void> {
     const { settings, shards, controller } = this.#scope;
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
     if (move.failures > 0) {
-      start.setStalled(true);
+      pending.setStalled(true);
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
-    const limit: RetryLimit = { ...FOREVER, cancelled: () => this.#scope.isPlanEnding(plan.id) };
-    await this.#reclaimer.reclaimIfDue(plan.id, move.from, start, limit);
+    const limit = this.#scope.untilPlanEnds(plan.id);
+    await this.#reclaimer.reclaimIfDue(plan.id, move.from, pending, limit);
     const probe = (timeoutMs: number) => shards.probeWritable(move.to, timeoutMs);
-    if ((await this.#scope.retry(start, probe, limit)) === null) return;
+    if ((await this.#scope.retry(pending, probe, limit)) === null) return;
     const window = firstSlots(slotsToStart(move, plan.id, controller.state().batches()), settings.batchSlots);
     const measure = (timeoutMs: number) => shards.slotStats(move.from, window, timeoutMs);
-    const stats = await this.#scope.retry(start, measure, limit);
+    const stats = await this.#scope.retry(pending, measure, limit);
     if (stats === null || window.length === 0) return;
     const limits = { keys: settings.batchKeys, bytes: settings.batchBytes, slots: settings.batchSlots };
     const slots = packBatch(window, stats, limits, move.failures);

@@ -3,13 +3,10 @@
  * replicas to be deleted, and marks the plan finished. A failed or cancelled plan skips to the last step.
  */
 
-import type { LeaderScope, StallListener } from '../leader-scope.js';
-import type { PlanState, Tombstone } from '../model/plan.js';
+import { IGNORE_STALLS, type LeaderScope } from '../leader-scope.js';
+import { type PlanState, type Tombstone, WARNINGS_MAX } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { LeftoverReplicas } from '../model/shard-port.js';
-import { WARNINGS_MAX } from '../state/commands.js';
-
-const NOBODY_WAITS: StallListener = { setStalled: () => {} };
 
 /** Resolves when the plan has finished, or after a backoff if the controller rejected a step. */
 export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise<void> {
@@ -30,14 +27,11 @@ export async function finalizePlan(scope: LeaderScope, plan: PlanState): Promise
  */
 async function reclaim(scope: LeaderScope, plan: PlanState): Promise<void> {
   const sources = new Set(plan.moves.filter((move) => move.moved.length > 0).map((move) => move.from));
-  const limit = { deadlineMs: null, cancelled: () => scope.isPlanEnding(plan.id) };
+  const limit = scope.untilPlanEnds(plan.id);
   for (const shard of sources) {
     if (plan.retiring.includes(shard)) continue;
-    const call = async (timeoutMs: number): Promise<true> => {
-      await scope.shards.reclaim(shard, plan.id, timeoutMs);
-      return true;
-    };
-    await scope.retry(NOBODY_WAITS, call, limit, scope.settings.reclaimTimeoutMs);
+    const call = (timeoutMs: number) => scope.shards.reclaim(shard, plan.id, timeoutMs);
+    await scope.retry(IGNORE_STALLS, call, limit, scope.settings.reclaimTimeoutMs);
   }
 }
 

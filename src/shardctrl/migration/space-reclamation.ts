@@ -3,6 +3,7 @@
  * compacted only at its end would need as much free space as it moves. The cost grows with the data that remains, so
  * compaction waits until the moved bytes are a sizeable fraction of it.
  */
+
 import type { GroupId } from '../../raft/index.js';
 import type { LeaderScope, RetryLimit, StallListener } from '../leader-scope.js';
 import type { PlanId } from '../model/plan.js';
@@ -47,8 +48,7 @@ export class SpaceReclaimer {
       last.dueBytes ?? last.movedBytes + (await this.#storedBytes(source, listener, limit)) * settings.reclaimFraction;
     this.#last.set(source, { ...last, dueBytes });
     if (movedBytes < dueBytes) return;
-    const call = (timeoutMs: number): Promise<true> =>
-      shards.reclaim(source, `${plan}/${movedBytes}`, timeoutMs).then(() => true);
+    const call = (timeoutMs: number) => shards.reclaim(source, `${plan}/${movedBytes}`, timeoutMs);
     await this.#scope.retry(listener, call, limit, settings.reclaimTimeoutMs);
     this.#last.set(source, { plan, movedBytes, dueBytes: null });
   }

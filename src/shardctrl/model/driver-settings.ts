@@ -1,4 +1,5 @@
 /** Concurrency limits, retry budgets and timeouts of the plan and member drivers. */
+
 export interface DriverSettings {
   /** Active batches in total. Stalled and published batches do not count. */
   readonly batchesMax: number;

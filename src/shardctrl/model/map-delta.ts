@@ -1,15 +1,17 @@
 /** The changes that turn the shard map of one epoch into the next. Deltas are stored as JSON in the epoch history. */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { compareNodeIds, controllerMembers, type PlacedShard } from '../planner/placement.js';
-import { type ShardWeight, WEIGHT_DEFAULT } from '../planner/reshard-spec.js';
 import {
   CONTROLLER_GROUP,
+  compareNodeIds,
   type GroupMembers,
   groupOf,
   type NodeEntry,
-  type ShardEntry,
+  newShardEntry,
+  type PlacedShard,
   type ShardMap,
   type ShardMember,
+  type ShardWeight,
 } from './shard-map.js';
 import { includesSlots, NO_SLOTS, type SlotRanges, subtractSlots, unionSlots } from './slot-ranges.js';
 
@@ -37,39 +39,6 @@ export type MapDelta =
 export type EpochRow =
   | { readonly kind: 'full'; readonly map: ShardMap }
   | { readonly kind: 'delta'; readonly delta: MapDelta };
-
-type LegacyMembers = Pick<GroupMembers, 'members'> & Partial<GroupMembers>;
-
-type LegacyMap = Omit<ShardMap, 'controller' | 'draining' | 'gone' | 'shards'> &
-  Partial<Pick<ShardMap, 'draining' | 'gone'>> & {
-    readonly controller?: LegacyMembers;
-    readonly shards: readonly (Pick<ShardEntry, 'id' | 'slots'> &
-      Partial<Pick<ShardEntry, 'weight'>> &
-      LegacyMembers)[];
-  };
-
-export function withMapDefaults(map: LegacyMap): ShardMap {
-  const initialMembers = controllerMembers(map.nodes.map((node) => node.id));
-  return {
-    ...map,
-    shards: map.shards.map((shard) => ({
-      ...withMemberDefaults(shard),
-      weight: shard.weight ?? WEIGHT_DEFAULT,
-    })),
-    controller: withMemberDefaults(map.controller ?? { members: initialMembers }),
-    draining: map.draining ?? [],
-    gone: map.gone ?? [],
-  };
-}
-
-const withMemberDefaults = <T extends LegacyMembers>(group: T): T & GroupMembers => ({
-  ...group,
-  joining: group.joining ?? [],
-  replicas: group.replicas ?? group.members.length,
-  asFounded: group.asFounded ?? true,
-  pinned: group.pinned ?? false,
-  avoids: group.avoids ?? [],
-});
 
 export type OwnerChange = Extract<MapDelta, { readonly kind: 'owner' }>;
 
@@ -105,17 +74,7 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       return { nodes: [...others, delta.node].sort((a, b) => compareNodeIds(a.id, b.id)) };
     }
     case 'shards': {
-      const added = delta.shards.map(({ id, members, replicas, avoids }) => ({
-        id,
-        slots: NO_SLOTS,
-        members,
-        joining: [],
-        replicas: replicas ?? members.length,
-        asFounded: true,
-        pinned: false,
-        avoids: avoids ?? [],
-        weight: WEIGHT_DEFAULT,
-      }));
+      const added = delta.shards.map((shard) => newShardEntry(shard, NO_SLOTS));
       return { shards: [...map.shards, ...added].sort((a, b) => a.id - b.id) };
     }
     case 'retired':

@@ -7,6 +7,7 @@
  *
  * `MemberChange` is stored as JSON; `Membership` and `MemberStep` are sent between nodes.
  */
+
 import type {
   ConfChange,
   ConfChangeStep,
@@ -38,6 +39,16 @@ export interface MemberChange {
   readonly givenUp: string | null;
   /** The original target of an aborted change, which the group may have reached anyway. */
   readonly abandoned?: readonly ShardMember[];
+}
+
+/** An automatic membership change that has not been proposed yet. */
+export interface MemberProposal {
+  readonly group: GroupId;
+  readonly add: readonly NodeId[];
+  readonly remove: readonly NodeId[];
+  /** Present if the change replaces a replica on a down node. */
+  readonly rebuild?: true;
+  readonly cause: string;
 }
 
 /** A group's configuration, as reported by its leader. */

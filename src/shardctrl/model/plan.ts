@@ -5,10 +5,11 @@
  * A plan has at most one move per pair of shards. A move runs in small batches to keep each freeze short. Shards
  * identify one attempt at one batch by its `MoveId`.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMember } from './shard-map.js';
 import type { MoveId } from './shard-port.js';
-import { countSlots, type SlotRanges, subtractSlots } from './slot-ranges.js';
+import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.js';
 import type { ShareBy } from './slot-stats.js';
 
 /** `p1`, `p2`, … */
@@ -21,11 +22,20 @@ export type PlanStatus = 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 /** The digest of no records. */
 export const ZERO_DIGEST = '0'.repeat(32);
 
-export interface PlanMove {
-  readonly id: PlanMoveId;
+/** The default pause limit. Proposers put it into the command explicitly. */
+export const MAX_PAUSE_DEFAULT_MS = 50;
+
+/** Maximum number of warnings added when a plan finishes. */
+export const WARNINGS_MAX = 100;
+
+export interface SlotMove {
   readonly from: GroupId;
   readonly to: GroupId;
   readonly slots: SlotRanges;
+}
+
+export interface PlanMove extends SlotMove {
+  readonly id: PlanMoveId;
   /** Slots whose new owner is published. */
   readonly moved: SlotRanges;
   /** Totals over the receipts so far. */
@@ -101,25 +111,6 @@ export interface PlanState {
   readonly excludedNodes: readonly NodeId[];
   readonly balance: readonly ShardBalance[];
 }
-
-type Optional<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
-
-export type LegacyPlan = Optional<PlanState, 'by' | 'excludedShards' | 'excludedNodes' | 'balance'>;
-export type LegacyMove = Optional<PlanMove, 'forward' | 'undone'>;
-
-export const withPlanDefaults = (plan: LegacyPlan): PlanState => ({
-  ...plan,
-  by: plan.by ?? 'slots',
-  excludedShards: plan.excludedShards ?? [],
-  excludedNodes: plan.excludedNodes ?? [],
-  balance: plan.balance ?? [],
-});
-
-export const withMoveDefaults = (move: LegacyMove): PlanMove => ({
-  ...move,
-  forward: move.forward ?? [],
-  undone: move.undone ?? [],
-});
 
 export type BatchPhase =
   /** The destination may or may not have installed the slots. */
@@ -210,4 +201,18 @@ export const isMoved = (move: PlanMove): boolean => countSlots(move.moved) === c
 export function addDigests(a: string, b: string): string {
   const sum = (BigInt(`0x${a}`) + BigInt(`0x${b}`)) & ((1n << 128n) - 1n);
   return sum.toString(16).padStart(32, '0');
+}
+
+/** Groups single-slot transfers into one move per pair of shards, sorted by (from, to). */
+export function groupMoves(transfers: Iterable<{ slot: number; from: GroupId; to: GroupId }>): SlotMove[] {
+  const pairs = new Map<string, { from: GroupId; to: GroupId; slots: number[] }>();
+  for (const { slot, from, to } of transfers) {
+    const key = `${from} ${to}`;
+    const pair = pairs.get(key) ?? { from, to, slots: [] };
+    pairs.set(key, pair);
+    pair.slots.push(slot);
+  }
+  return [...pairs.values()]
+    .map(({ from, to, slots }) => ({ from, to, slots: slotsOf(slots) }))
+    .sort((a, b) => a.from - b.from || a.to - b.to);
 }

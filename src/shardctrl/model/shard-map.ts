@@ -2,7 +2,9 @@
  * The shard map: slot ownership, group members and nodes. Each epoch has one immutable map, which is stored and sent
  * between nodes as is.
  */
+
 import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
+import { REPLICAS_DEFAULT, WEIGHT_DEFAULT } from './limits.js';
 import type { SlotRanges } from './slot-ranges.js';
 
 export interface ShardMember {
@@ -32,6 +34,18 @@ export interface ShardEntry extends GroupMembers {
   /** Relative share of slots and load. Slots follow it at the next reshard. */
   readonly weight: number;
 }
+
+/** A shard that is about to be created. */
+export interface PlacedShard {
+  readonly id: GroupId;
+  readonly members: readonly ShardMember[];
+  /** Desired number of members, given enough nodes. Defaults to `members.length`. */
+  readonly replicas?: number;
+  /** Nodes excluded from later automatic placement. */
+  readonly avoids?: readonly NodeId[];
+}
+
+export type ShardWeight = readonly [shard: GroupId, weight: number];
 
 export interface NodeEntry {
   readonly id: NodeId;
@@ -70,8 +84,60 @@ export const groupsOf = (map: ShardMap): readonly (readonly [group: GroupId, mem
 
 export const shardName = (id: GroupId): string => `s${id}`;
 
+export const groupName = (group: GroupId): string => (group === CONTROLLER_GROUP ? 'the controller' : shardName(group));
+
 /** Parses a name such as `s3`. Returns null if it is invalid. */
 export function parseShardName(name: string): GroupId | null {
   const match = /^s([1-9][0-9]{0,8})$/.exec(name);
   return match === null ? null : Number(match[1]);
 }
+
+/** Compares by length first, so that `n2` sorts before `n10`. */
+export const compareNodeIds = (a: NodeId, b: NodeId): number => a.length - b.length || (a < b ? -1 : a > b ? 1 : 0);
+
+export const nodesOf = ({ members }: GroupMembers): readonly NodeId[] => members.map((member) => member.node);
+
+export const isMember = ({ members }: GroupMembers, node: NodeId): boolean =>
+  members.some((member) => member.node === node);
+
+/** Unlike `isMember`, this includes joining replicas. */
+export const hasReplicaOn = ({ members, joining }: GroupMembers, node: NodeId): boolean =>
+  [...members, ...joining].some((member) => member.node === node);
+
+export const hasMajority = (nodes: readonly NodeId[], healthy: (node: NodeId) => boolean): boolean =>
+  nodes.filter(healthy).length * 2 > nodes.length;
+
+/** The nodes that are not draining. */
+export const activeNodes = ({ nodes, draining }: ShardMap): readonly NodeEntry[] =>
+  nodes.filter((node) => !draining.includes(node.id));
+
+/** Counts the shards for which each node is the preferred leader. */
+export function preferredLeaderCounts(map: ShardMap): Map<NodeId, number> {
+  const counts = new Map<NodeId, number>(map.nodes.map((node) => [node.id, 0]));
+  for (const { members } of map.shards) {
+    const first = members[0]?.node;
+    if (first !== undefined) counts.set(first, (counts.get(first) ?? 0) + 1);
+  }
+  return counts;
+}
+
+/** The controller has up to three members, or five in a cluster of at least five nodes. */
+export const controllerSize = (nodes: number): number => (nodes >= 5 ? 5 : Math.min(REPLICAS_DEFAULT, nodes));
+
+/** The controller's initial members, chosen by name so that every node computes the same list. */
+export function controllerMembers(nodes: Iterable<NodeId>): readonly ShardMember[] {
+  const sorted = [...nodes].sort();
+  return sorted.slice(0, controllerSize(sorted.length)).map((node, i) => ({ node, replica: i + 1 }));
+}
+
+export const newShardEntry = ({ id, members, replicas, avoids }: PlacedShard, slots: SlotRanges): ShardEntry => ({
+  id,
+  slots,
+  members,
+  joining: [],
+  replicas: replicas ?? members.length,
+  asFounded: true,
+  pinned: false,
+  avoids: avoids ?? [],
+  weight: WEIGHT_DEFAULT,
+});

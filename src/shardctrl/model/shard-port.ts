@@ -4,11 +4,13 @@
  *
  * Requests and responses are sent between nodes as they are, so property names and tags are part of the protocol.
  */
+
 import type { GroupId, Index, NodeId } from '../../raft/index.js';
 import type { MemberStep, Membership } from './member-change.js';
 import type { ShardMember } from './shard-map.js';
 import type { SlotRanges } from './slot-ranges.js';
 
+/** Index of the controller log entry that started a batch. Shards use it as a fencing token. */
 export type MoveId = number;
 
 /** Replicated state of one slot in one shard. */

@@ -2,6 +2,7 @@
  * Sets of slots, represented as sorted, disjoint, non-adjacent inclusive ranges. All functions except `normalizeSlots`
  * and `isNormalized` require that form. The client imports this file, so it must have no dependencies.
  */
+
 export const SLOT_COUNT = 16_384;
 
 export type SlotRange = readonly [first: number, last: number];

@@ -2,6 +2,7 @@
  * Per-slot key and byte counts, collected from shard leaders before planning. The snapshot is embedded in the `reshard`
  * command (as `figures`), so that every controller replica computes the same plan.
  */
+
 import type { SlotStats } from './shard-port.js';
 import { eachSlot, intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.js';
 

@@ -1,4 +1,5 @@
 /** Splits a move into batches that are small enough for a short freeze and large enough to amortize round trips. */
+
 import type { SlotStats } from '../model/shard-port.js';
 import { eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
 import type { DataSize } from '../model/slot-stats.js';

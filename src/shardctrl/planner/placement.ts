@@ -3,31 +3,22 @@
  * `labels.host` and no `labels.zone` with the shard's other replicas, and that have few replicas. Preferred leaders are
  * spread evenly too.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { NodeEntry, ShardEntry, ShardMember } from '../model/shard-map.js';
-
-export const REPLICAS_MIN = 2;
-export const REPLICAS_DEFAULT = 3;
-/** More voters slow down commits for little gain. */
-export const REPLICAS_MAX = 7;
-
-export interface PlacedShard {
-  readonly id: GroupId;
-  readonly members: readonly ShardMember[];
-  /** Desired number of members, given enough nodes. Defaults to `members.length`. */
-  readonly replicas?: number;
-  /** Nodes excluded from later automatic placement. */
-  readonly avoids?: readonly NodeId[];
-}
-
-/** The controller has up to three members, or five in a cluster of at least five nodes. */
-export const controllerSize = (nodes: number): number => (nodes >= 5 ? 5 : Math.min(REPLICAS_DEFAULT, nodes));
-
-/** The controller's initial members, chosen by name so that every node computes the same list. */
-export function controllerMembers(nodes: Iterable<NodeId>): readonly ShardMember[] {
-  const sorted = [...nodes].sort();
-  return sorted.slice(0, controllerSize(sorted.length)).map((node, i) => ({ node, replica: i + 1 }));
-}
+import { REPLICAS_DEFAULT, REPLICAS_MAX, REPLICAS_MIN } from '../model/limits.js';
+import {
+  activeNodes,
+  CONTROLLER_GROUP,
+  compareNodeIds,
+  type GroupMembers,
+  groupsOf,
+  hasReplicaOn,
+  type NodeEntry,
+  type PlacedShard,
+  type ShardEntry,
+  type ShardMap,
+  type ShardMember,
+} from '../model/shard-map.js';
 
 export type Placement =
   | { readonly ok: true; readonly shards: readonly PlacedShard[]; readonly warnings: readonly string[] }
@@ -144,9 +135,6 @@ function comesBefore(a: readonly number[], aNode: NodeEntry, b: readonly number[
   return compareNodeIds(aNode.id, bNode.id) < 0;
 }
 
-/** Compares by length first, so that `n2` sorts before `n10`. */
-export const compareNodeIds = (a: NodeId, b: NodeId): number => a.length - b.length || (a < b ? -1 : a > b ? 1 : 0);
-
 /** Picks each shard's preferred leader greedily, then improves the choice until no single change helps. */
 function spreadLeaders(hosts: readonly (readonly NodeId[])[], leaderCounts: Map<NodeId, number>): NodeId[] {
   const leastLoaded = (ids: readonly NodeId[]): NodeId =>
@@ -178,6 +166,7 @@ function membersOf(hosts: readonly NodeEntry[], first: NodeId): ShardMember[] {
   return [first, ...others.sort(compareNodeIds)].map((node, i) => ({ node, replica: i + 1 }));
 }
 
+/** These texts are stored in plan rows and must not change; see `reshard-warnings.ts`. */
 function warningsOf(
   chosen: readonly { readonly id: GroupId; readonly hosts: readonly NodeEntry[] }[],
   replicas: number,
@@ -208,3 +197,22 @@ function add(counts: Map<NodeId, number>, node: NodeId, by: number): void {
   // Ignore members on nodes that are not candidates.
   if (count !== undefined) counts.set(node, count + by);
 }
+
+const replicaCountCache = new WeakMap<ShardMap, ReadonlyMap<NodeId, number>>();
+
+/** Counts shard replicas per node, cached per map. Controller replicas are small and are ignored. */
+export function replicaCounts(map: ShardMap): ReadonlyMap<NodeId, number> {
+  const known = replicaCountCache.get(map);
+  if (known !== undefined) return known;
+  const load = new Map<NodeId, number>(map.nodes.map((node) => [node.id, 0]));
+  for (const [group, { members, joining }] of groupsOf(map)) {
+    if (group === CONTROLLER_GROUP) continue;
+    for (const { node } of [...members, ...joining]) load.set(node, (load.get(node) ?? 0) + 1);
+  }
+  replicaCountCache.set(map, load);
+  return load;
+}
+
+/** Nodes that may receive a replica of the group, regardless of their health. */
+export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly NodeEntry[] =>
+  activeNodes(map).filter((node) => !hasReplicaOn(group, node.id) && !group.avoids.includes(node.id));

@@ -2,26 +2,26 @@
  * Turns a reshard, move or balance request into a draft plan. Dry runs and the state machine share these pure
  * functions, so a dry run shows exactly what would happen.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { ShardBalance } from '../model/plan.js';
-import { type ShardMap, shardName } from '../model/shard-map.js';
-import { countSlots, intersectSlots, type SlotRanges } from '../model/slot-ranges.js';
-import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
-import { type PlacedShard, type Placement, placeShards } from './placement.js';
-import { balanceOf } from './plan-balance.js';
-import { planByCount, type SlotMove } from './planner.js';
+import { SHARDS_MAX } from '../model/limits.js';
+import type { ShardBalance, SlotMove } from '../model/plan.js';
+import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
 import {
-  findParticipants,
-  type Participants,
-  type ReshardSpec,
-  type ShardWeight,
-  withSpecDefaults,
-} from './reshard-spec.js';
+  countSlots,
+  includesSlots,
+  intersectSlots,
+  NO_SLOTS,
+  type SlotRanges,
+  subtractSlots,
+} from '../model/slot-ranges.js';
+import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
+import { planByCount } from './count-planner.js';
+import { type Placement, placeShards } from './placement.js';
+import { balanceOf } from './plan-balance.js';
+import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
 import { planBySize } from './size-planner.js';
-
-/** Bounds the per-group overhead of a cluster and the size of a plan. */
-export const SHARDS_MAX = 1024;
 
 export interface PlanDraft {
   readonly newShards: readonly PlacedShard[];
@@ -86,7 +86,7 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
 
 function placeNew(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): Placement {
   const { excludeNodes, downNodes: down } = spec;
-  const nodes = map.nodes.filter((node) => !map.draining.includes(node.id) && !excludeNodes.includes(node.id));
+  const nodes = activeNodes(map).filter((node) => !excludeNodes.includes(node.id));
   const desiredReplicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.replicas));
   const replicas = spec.replicas ?? Math.max(...map.shards.map((shard) => shard.members.length));
   const placed = placeShards({ nodes, existing: map.shards, newShards: created, replicas, desiredReplicas, down });
@@ -136,8 +136,27 @@ export function draftMove(
   return { ok: true, draft: draftOfMoves(map, moves, down, stats) };
 }
 
+/** Drafts the moves chosen by the balancer, checking only that they still match the map. */
+export function draftBalance(
+  map: ShardMap,
+  moves: readonly SlotMove[],
+  down: readonly NodeId[],
+  stats: SlotStatsSnapshot | null = null,
+): DraftResult {
+  const left = new Map(map.shards.map(({ id, slots }) => [id, slots]));
+  for (const { from, to, slots } of moves) {
+    const owned = left.get(from) ?? NO_SLOTS;
+    if (!left.has(to)) return { ok: false, missing: `shard ${shardName(to)} no longer exists; retry` };
+    if (from === to || slots.length === 0 || !includesSlots(owned, slots)) {
+      return { ok: false, missing: `${shardName(from)} no longer owns these slots; retry` };
+    }
+    left.set(from, subtractSlots(owned, slots));
+  }
+  return { ok: true, draft: draftOfMoves(map, moves, down, stats) };
+}
+
 /** Wraps explicit moves in a draft that creates and retires no shards. */
-export function draftOfMoves(
+function draftOfMoves(
   map: ShardMap,
   moves: readonly SlotMove[],
   down: readonly NodeId[],

@@ -1,11 +1,11 @@
 /** Estimates a plan's duration and pauses from the receipts of an earlier plan, or from defaults. */
 
 import type { DriverSettings } from '../model/driver-settings.js';
-import type { PlanId, PlanLimits, PlanState, StoredReceipt } from '../model/plan.js';
+import type { PlanId, PlanLimits, PlanState, SlotMove, StoredReceipt } from '../model/plan.js';
 import type { SlotSizes } from '../model/slot-stats.js';
 import { countBatches } from './batch-packing.js';
-import type { SlotMove } from './planner.js';
 
+/** Sent between nodes as is. */
 export interface PlanThroughput {
   /** The plan that was measured, or null for the defaults. */
   readonly plan: PlanId | null;

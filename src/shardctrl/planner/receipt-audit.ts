@@ -2,6 +2,7 @@
  * Audits the receipts of a finished plan. It checks that each receipt is consistent, that together they match the
  * plan's moves and the epoch history, and that later plans account for the slots' current owners.
  */
+
 import type { GroupId } from '../../raft/index.js';
 import type { OwnerChange } from '../model/map-delta.js';
 import {

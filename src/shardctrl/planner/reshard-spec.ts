@@ -1,15 +1,10 @@
 /** Validates a reshard request and determines which shards take part, which are retired, and their weights. */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
+import { WEIGHT_DEFAULT } from '../model/limits.js';
+import { type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
 import { countSlots, intersectSlots } from '../model/slot-ranges.js';
 import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
-
-export const WEIGHT_DEFAULT = 1;
-/** Beyond these bounds a shard would get nearly nothing or nearly everything. */
-export const WEIGHT_MIN = 0.01;
-export const WEIGHT_MAX = 100;
-
-export type ShardWeight = readonly [shard: GroupId, weight: number];
 
 export interface ReshardSpec {
   readonly shards: number;

@@ -2,12 +2,12 @@
  * Warnings about plans that are valid but may surprise the operator. The state machine stores these texts in plan rows,
  * so rewording one would make replicas of different versions diverge.
  */
+
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { type ShardMap, shardName } from '../model/shard-map.js';
+import type { SlotMove } from '../model/plan.js';
+import { hasMajority, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
 import { eachSlot } from '../model/slot-ranges.js';
 import type { ShareBy, SlotSizes } from '../model/slot-stats.js';
-import { hasMajority, nodesOf } from './member-repair.js';
-import type { SlotMove } from './planner.js';
 import type { Participants, ReshardSpec } from './reshard-spec.js';
 
 export function specWarnings(map: ShardMap, created: readonly GroupId[], spec: Required<ReshardSpec>): string[] {

@@ -8,9 +8,11 @@
  * The bound holds because a slot overshoots a share only when it goes from the largest surplus to the largest deficit.
  * While a shard is off by more than the largest slot, no slot overshoots it and some slot can still move.
  */
+
 import type { GroupId } from '../../raft/index.js';
+import { groupMoves, type SlotMove } from '../model/plan.js';
 import { eachSlot, slotsOf } from '../model/slot-ranges.js';
-import type { Holding, SlotMove, Target } from './planner.js';
+import type { Holding, Target } from './count-planner.js';
 
 export type SizeOf = (slot: number) => number;
 
@@ -248,15 +250,6 @@ class SizePlan {
   }
 
   moves(): SlotMove[] {
-    const pairs = new Map<string, { readonly from: GroupId; readonly to: GroupId; readonly slots: number[] }>();
-    for (const [slot, { from, to }] of this.#transfers) {
-      const key = `${from.id} ${to.id}`;
-      const pair = pairs.get(key) ?? { from: from.id, to: to.id, slots: [] };
-      pairs.set(key, pair);
-      pair.slots.push(slot);
-    }
-    return [...pairs.values()]
-      .map(({ from, to, slots }) => ({ from, to, slots: slotsOf(slots) }))
-      .sort((a, b) => a.from - b.from || a.to - b.to);
+    return groupMoves([...this.#transfers].map(([slot, { from, to }]) => ({ slot, from: from.id, to: to.id })));
   }
 }

@@ -11,8 +11,9 @@
  *   3  A drain is rejected if it would leave another drain without a destination.
  *   4  Time spent paused is excluded from a move's duration.
  */
+
 import * as z from 'zod';
-import { type ControllerCommand, controllerCommandSchema } from './commands.js';
+import { type ControllerCommand, controllerCommandSchema } from './commands/registry.js';
 
 const VERSION = 1;
 const RULES = 4;

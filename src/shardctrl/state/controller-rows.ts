@@ -16,6 +16,7 @@
  * The state digest is the sum of all row hashes, so it can be updated incrementally. It covers the JSON text: property
  * order and stored messages must be identical on all replicas.
  */
+
 import { createHash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
 import { ReplicaCorruptError, type StateRows } from '../../raft/index.js';

@@ -2,6 +2,7 @@
  * The controller's replicated state machine: applies commands and serves queries about the shard map, plans and
  * membership changes. Queries read the local replica, so callers that need current data use a read barrier first.
  */
+
 import {
   type Entry,
   EntryKind,
@@ -17,37 +18,12 @@ import type { ShardMap } from '../model/shard-map.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
 import { type PlanThroughput, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
-import { applyBalance, applyBalanceSettings } from './balance-commands.js';
-import {
-  applyBatchAborted,
-  applyBatchDone,
-  applyCancelBatch,
-  applyPublish,
-  applyStartBatch,
-} from './batch-commands.js';
-import { applyChangeSettings, applyInit, applyRegisterNode } from './cluster-commands.js';
 import { decodeControllerCommand } from './command-codec.js';
-import type { CheckedCommand, ControllerResult } from './commands.js';
+import { applyCommand } from './commands/registry.js';
+import type { ControllerResult } from './commands/result.js';
 import { rowFault } from './controller-rows.js';
 import { ControllerState } from './controller-state.js';
 import type { ControllerView } from './driver-ports.js';
-import {
-  applyChangeMembers,
-  applyDrainNode,
-  applyGiveUpMembers,
-  applyMembersChanged,
-  applyPreferLeader,
-  applyRemoveNode,
-} from './member-commands.js';
-import {
-  applyMove,
-  applyPlanControl,
-  applyPlanFailed,
-  applyPlanFinished,
-  applyReshard,
-  applyShardRetired,
-  runningPlan,
-} from './plan-commands.js';
 
 export class ControllerStateMachine implements StateMachine, ControllerView {
   #state: ControllerState | null = null;
@@ -74,7 +50,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     const state = this.#opened;
     state.rules = decoded.rules;
     const stampMs = Math.max(decoded.stamp_ms, state.clockMs);
-    const result = carryOut(state, decoded.command, entry.index, stampMs);
+    const result = applyCommand(state, decoded.command, { index: entry.index, stampMs });
     state.advanceClock(stampMs);
     state.sweep();
     this.#changed = true;
@@ -129,7 +105,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 
   /** The unfinished plan, which may be paused or ending. */
   runningPlan(): PlanState | null {
-    return runningPlan(this.#opened);
+    return this.#opened.runningPlan();
   }
 
   /** Unix time of the last balance plan, or null if there was none. */
@@ -218,53 +194,3 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 /** Smaller plans are dominated by fixed delays and would overstate the cost per key. */
 const THROUGHPUT_MIN_KEYS = 1_000;
 const keysOf = ({ moves }: PlanState): number => moves.reduce((sum, { keys }) => sum + keys, 0);
-
-function carryOut(state: ControllerState, command: CheckedCommand, index: number, stampMs: number): ControllerResult {
-  if (state.map === null && command.kind !== 'init') return { kind: 'not_initialised' };
-  switch (command.kind) {
-    case 'init':
-      return applyInit(state, command, stampMs);
-    case 'register_node':
-      return applyRegisterNode(state, command);
-    case 'reshard':
-      return applyReshard(state, command, stampMs);
-    case 'move':
-      return applyMove(state, command, stampMs);
-    case 'balance':
-      return applyBalance(state, command, stampMs);
-    case 'balance_settings':
-      return applyBalanceSettings(state, command);
-    case 'plan_control':
-      return applyPlanControl(state, command, stampMs);
-    case 'start_batch':
-      return applyStartBatch(state, command, index, stampMs);
-    case 'cancel_batch':
-      return applyCancelBatch(state, command);
-    case 'publish':
-      return applyPublish(state, command, stampMs);
-    case 'batch_aborted':
-      return applyBatchAborted(state, command);
-    case 'batch_done':
-      return applyBatchDone(state, command);
-    case 'shard_retired':
-      return applyShardRetired(state, command, stampMs);
-    case 'plan_failed':
-      return applyPlanFailed(state, command);
-    case 'plan_finished':
-      return applyPlanFinished(state, command, stampMs);
-    case 'change_members':
-      return applyChangeMembers(state, command, index, stampMs);
-    case 'give_up_members':
-      return applyGiveUpMembers(state, command);
-    case 'members_changed':
-      return applyMembersChanged(state, command);
-    case 'prefer_leader':
-      return applyPreferLeader(state, command);
-    case 'drain_node':
-      return applyDrainNode(state, command);
-    case 'remove_node':
-      return applyRemoveNode(state, command);
-    case 'change_settings':
-      return applyChangeSettings(state, command);
-  }
-}

@@ -1,5 +1,13 @@
 /** Holds the controller state in memory and writes every change through to rows. Validation is left to the commands. */
+
 import { type GroupId, ReplicaCorruptError, type StateEngine, type StateRows } from '../../raft/index.js';
+import {
+  type LegacyMove,
+  type LegacyPlan,
+  withMapDefaults,
+  withMoveDefaults,
+  withPlanDefaults,
+} from '../model/legacy-rows.js';
 import {
   type EpochRow,
   FULL_MAP_EVERY,
@@ -7,21 +15,17 @@ import {
   nextMap,
   type OwnerChange,
   ownerChange,
-  withMapDefaults,
 } from '../model/map-delta.js';
 import type { MemberChange } from '../model/member-change.js';
 import {
   type Batch,
-  type LegacyMove,
-  type LegacyPlan,
+  isFinished,
   type PlanId,
   type PlanMove,
   type PlanState,
   type PlanSummary,
   type StoredReceipt,
   type Tombstone,
-  withMoveDefaults,
-  withPlanDefaults,
 } from '../model/plan.js';
 import { type ClusterSettings, SETTINGS_DEFAULT, withSettingsDefaults } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
@@ -139,6 +143,11 @@ export class ControllerState {
     return this.#map;
   }
 
+  requireMap(): ShardMap {
+    if (this.#map === null) throw new Error('invariant: the controller is not initialised');
+    return this.#map;
+  }
+
   get clockMs(): number {
     return this.#meta?.clock_ms ?? 0;
   }
@@ -172,8 +181,7 @@ export class ControllerState {
 
   /** Applies a delta and returns the new epoch. */
   changeMap(delta: MapDelta): number {
-    if (this.#map === null) throw new Error('invariant: map changed before initialisation');
-    const map = nextMap(this.#map, delta);
+    const map = nextMap(this.requireMap(), delta);
     this.#map = map;
     const row: EpochRow = storesFullMap(map.epoch) ? { kind: 'full', map } : { kind: 'delta', delta };
     this.#rows.put(rowKey(RowKind.Epoch, map.epoch), row);
@@ -256,6 +264,12 @@ export class ControllerState {
 
   latestPlan(): PlanState | null {
     return this.#plans.get(this.#lastPlan()) ?? null;
+  }
+
+  /** The unfinished plan, which may be paused or ending. */
+  runningPlan(): PlanState | null {
+    const latest = this.latestPlan();
+    return latest === null || isFinished(latest) ? null : latest;
   }
 
   #lastPlan(): number {

@@ -1,10 +1,12 @@
 /** The interfaces through which drivers read the controller state, propose commands and log. */
+
 import type { GroupId } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
 import type { Batch, PlanState, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
-import type { ControllerCommand, ControllerResult } from './commands.js';
+import type { ControllerCommand } from './commands/registry.js';
+import type { ControllerResult } from './commands/result.js';
 
 /** The local replica's state, implemented by `ControllerStateMachine`. */
 export interface ControllerView {

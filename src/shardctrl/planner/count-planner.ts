@@ -5,7 +5,9 @@
  * fewest slots. Slots move only from shards above their share to shards below it. Ranges stay contiguous where
  * possible, to keep the map small.
  */
+
 import type { GroupId } from '../../raft/index.js';
+import type { SlotMove } from '../model/plan.js';
 import {
   countSlots,
   normalizeSlots,
@@ -25,12 +27,6 @@ export interface Target {
   readonly id: GroupId;
   /** Positive; shares are proportional to it. */
   readonly weight: number;
-}
-
-export interface SlotMove {
-  readonly from: GroupId;
-  readonly to: GroupId;
-  readonly slots: SlotRanges;
 }
 
 /** Slots per target: within one of the ideal, adding up to `total`, and as close as possible to current holdings. */

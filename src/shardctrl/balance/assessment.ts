@@ -4,9 +4,10 @@
  * A shard's fair share is proportional to its weight. It is overloaded in a resource (requests or bytes) when it
  * exceeds that share by more than `limit`. Shards without slots are ignored: a reshard is creating or retiring them.
  */
+
 import type { GroupId } from '../../raft/index.js';
-import { eachSlot, SLOT_COUNT, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
-import type { SlotMove } from '../planner/planner.js';
+import { groupMoves, type SlotMove } from '../model/plan.js';
+import { eachSlot, SLOT_COUNT, type SlotRanges } from '../model/slot-ranges.js';
 import { isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShares } from './overload.js';
 import { rebalance } from './rebalance-planner.js';
 
@@ -158,16 +159,6 @@ function hotSlots(
 }
 
 function movesBetween(before: Int32Array, after: Int32Array): SlotMove[] {
-  const slots = new Map<string, { readonly from: GroupId; readonly to: GroupId; readonly slots: number[] }>();
-  before.forEach((from, slot) => {
-    const to = after[slot]!;
-    if (from === to) return;
-    const key = `${from} ${to}`;
-    const move = slots.get(key) ?? { from, to, slots: [] };
-    slots.set(key, move);
-    move.slots.push(slot);
-  });
-  return [...slots.values()]
-    .sort((a, b) => a.from - b.from || a.to - b.to)
-    .map(({ from, to, slots: moved }) => ({ from, to, slots: slotsOf(moved) }));
+  const moved = [...before.keys()].filter((slot) => before[slot] !== after[slot]);
+  return groupMoves(moved.map((slot) => ({ slot, from: before[slot]!, to: after[slot]! })));
 }

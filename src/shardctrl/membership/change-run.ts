@@ -1,0 +1,161 @@
+/**
+ * Drives one membership change: polls the group's configuration and sends the next step until the target is reached.
+ * A group without a leader is waited for indefinitely. The change is aborted only if a learner cannot join or the
+ * target members have no quorum.
+ */
+
+import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
+import { FOREVER, type LeaderScope, type StallListener } from '../leader-scope.js';
+import {
+  addedMembers,
+  type MemberChange,
+  type MemberStep,
+  type Membership,
+  nextMemberStep,
+} from '../model/member-change.js';
+import type { ShardMember } from '../model/shard-map.js';
+import { CatchUpTracker } from './catch-up.js';
+import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
+
+/** Leadership transfers attempted to one node before trying another. */
+const TRANSFERS_MAX = 3;
+
+export interface ChangeFailure {
+  readonly reason: string;
+  /** Healthy nodes whose learner failed. They have the fewest replicas, so they would otherwise be chosen again. */
+  readonly avoidNodes: readonly NodeId[];
+  /** True if a member is unresponsive on a healthy node, so that other changes of the group would fail too. */
+  readonly avoidGroup?: boolean;
+}
+
+export class ChangeRun implements StallListener {
+  /** True while the group's leader does not respond. */
+  isStalled = false;
+  /** Nodes whose learner is not gaining on the leader. */
+  laggingNodes: readonly NodeId[] = [];
+  readonly #scope: LeaderScope;
+  readonly #options: MemberDriverOptions;
+  readonly #group: GroupId;
+  readonly #onAbort: (failure: ChangeFailure) => void;
+  readonly #trackers = new Map<ReplicaId, CatchUpTracker>();
+  readonly #transfers = new Map<NodeId, number>();
+  #failingSinceMs: number | null = null;
+
+  constructor(
+    scope: LeaderScope,
+    options: MemberDriverOptions,
+    group: GroupId,
+    onAbort: (failure: ChangeFailure) => void,
+  ) {
+    this.#scope = scope;
+    this.#options = options;
+    this.#group = group;
+    this.#onAbort = onAbort;
+  }
+
+  setStalled(stalled: boolean): void {
+    this.isStalled = stalled;
+  }
+
+  async run(): Promise<void> {
+    while (await this.#advance()) await this.#scope.sleep(this.#scope.settings.memberPollMs);
+  }
+
+  /** Polls once and takes at most one step. Returns false when the change has ended. */
+  async #advance(): Promise<boolean> {
+    const [scope, group] = [this.#scope, this.#group];
+    const limit = { ...FOREVER, cancelled: () => currentChange(scope, group) === undefined };
+    const membership = await scope.retry(this, (timeoutMs) => scope.shards.membership(group, timeoutMs), limit);
+    const change = currentChange(scope, group);
+    if (membership === null || change === undefined) return false;
+    this.#trackLearners(change, membership);
+    const step = nextMemberStep(change, membership, this.#unfitLeaders(change));
+    if (step.kind === 'done' || step.kind === 'taken') {
+      const taken = step.kind === 'taken';
+      await scope.propose({ kind: 'members_changed', change: change.id, taken });
+      const outcome = change.givenUp === null || taken ? 'completed' : 'rolled back';
+      scope.event('info', `membership change ${outcome}`, { group, cause: change.cause });
+      return false;
+    }
+    // A joint configuration cannot be aborted.
+    if (step.kind === 'wait') return true;
+    const failure = await this.#findFailure(change, membership);
+    await (failure === null ? this.#takeStep(change, membership, step) : this.#abort(change, failure));
+    return true;
+  }
+
+  async #takeStep(change: MemberChange, membership: Membership, step: MemberStep): Promise<void> {
+    // A deposed leader must not advance a change that its successor has aborted.
+    if (!(await this.#options.confirm()) || currentChange(this.#scope, change.group)?.id !== change.id) return;
+    if (step.kind === 'transfer') this.#transfers.set(step.to, (this.#transfers.get(step.to) ?? 0) + 1);
+    await sendStep(this.#scope, change.group, membership, step);
+  }
+
+  /** Nodes that are unhealthy or have repeatedly failed to take over the leadership. */
+  #unfitLeaders({ before, target }: MemberChange): ReadonlySet<NodeId> {
+    const isUnfit = (node: NodeId) => !this.#options.healthy(node) || (this.#transfers.get(node) ?? 0) >= TRANSFERS_MAX;
+    return new Set([...before, ...target].map(({ node }) => node).filter(isUnfit));
+  }
+
+  #trackLearners(change: MemberChange, { newcomers: reports = [], term }: Membership): void {
+    const { clock, settings } = this.#scope;
+    const lagging: NodeId[] = [];
+    for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
+      const progress = reports.find(({ id }) => id === replica);
+      if (progress === undefined) continue;
+      const tracker = this.#trackers.get(replica) ?? new CatchUpTracker();
+      this.#trackers.set(replica, tracker);
+      tracker.record(progress, term, clock.monotonicMs());
+      if (tracker.isLagging(settings.learnerTimeoutMs)) lagging.push(node);
+    }
+    this.laggingNodes = lagging;
+  }
+
+  /** Returns why the change should be aborted, or null to continue. */
+  async #findFailure(change: MemberChange, { silent = [] }: Membership): Promise<ChangeFailure | null> {
+    const { clock, settings, controller, shards } = this.#scope;
+    const { healthy } = this.#options;
+    if (change.givenUp !== null) return null;
+    const learners = addedMembers(change);
+    const draining = learners.filter(({ node }) => controller.state().map()?.draining.includes(node) === true);
+    if (draining.length > 0) return { reason: `${nodeList(draining)} is being drained`, avoidNodes: [] };
+    const working = await Promise.all(
+      learners.map((one) => healthy(one.node) && shards.isReplicaHealthy(change.group, one, settings.callTimeoutMs)),
+    );
+    this.#scope.throwIfEnded();
+    const failed = learners.filter((_, i) => !working[i]);
+    // A node with a corrupt replica still sends heartbeats, so only the group's leader notices.
+    const unreachable = change.target.filter(({ node, replica }) => !healthy(node) || silent.includes(replica));
+    if (failed.length === 0 && 2 * unreachable.length < change.target.length) {
+      this.#failingSinceMs = null;
+      return this.#findStuckLearners(learners);
+    }
+    this.#failingSinceMs ??= clock.monotonicMs();
+    if (clock.monotonicMs() - this.#failingSinceMs < settings.learnerTimeoutMs) return null;
+    const duration = `${settings.learnerTimeoutMs / 1000} s`;
+    if (failed.length === 0) {
+      const reason = `the target members had no majority for ${duration}: ${nodeList(unreachable)} did not respond`;
+      return { reason, avoidNodes: [], avoidGroup: unreachable.some(({ node }) => healthy(node)) };
+    }
+    // Unhealthy nodes need no backoff: placement skips them until they return.
+    const avoidNodes = failed.map(({ node }) => node).filter(healthy);
+    return { reason: `${nodeList(failed)} had no working replica for ${duration}`, avoidNodes };
+  }
+
+  #findStuckLearners(learners: readonly ShardMember[]): ChangeFailure | null {
+    const { catchUpTimeoutMs } = this.#scope.settings;
+    const stuck = learners.filter(({ replica }) => this.#trackers.get(replica)?.isStuck(catchUpTimeoutMs) === true);
+    if (stuck.length === 0) return null;
+    const reason = `${nodeList(stuck)} made no catch-up progress for ${catchUpTimeoutMs / 1000} s`;
+    return { reason, avoidNodes: stuck.map(({ node }) => node) };
+  }
+
+  async #abort({ id, group, cause }: MemberChange, failure: ChangeFailure): Promise<void> {
+    const { reason, avoidNodes } = failure;
+    this.#scope.event('warn', 'membership change aborted', { group, cause, reason, avoided_nodes: avoidNodes });
+    this.#onAbort(failure);
+    await this.#scope.propose({ kind: 'give_up_members', change: id, reason });
+    this.#failingSinceMs = null;
+    this.#trackers.clear();
+  }
+}

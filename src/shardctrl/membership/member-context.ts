@@ -1,0 +1,44 @@
+/** The dependencies and operations shared by the tasks of the member driver. */
+
+import type { GroupId, NodeId } from '../../raft/index.js';
+import type { DriverOptions, LeaderScope } from '../leader-scope.js';
+import type { MemberChange, MemberProposal, MemberStep, Membership } from '../model/member-change.js';
+import { groupName, groupOf, type ShardMap, type ShardMember } from '../model/shard-map.js';
+
+export interface MemberDriverOptions extends DriverOptions {
+  readonly healthy: (node: NodeId) => boolean;
+  /** How long the node has been down, or null if it is not. */
+  readonly downForMs: (node: NodeId) => number | null;
+  /** True if the node has been healthy for long enough to be given leaderships. */
+  readonly steady: (node: NodeId) => boolean;
+  /** Confirms with a quorum that this node is still the controller leader, so that its state is current. */
+  readonly confirm: () => Promise<boolean>;
+}
+
+/** The group's membership change in flight, if any. */
+export function currentChange(scope: LeaderScope, group: GroupId): MemberChange | undefined {
+  const changes = scope.controller.state().changes();
+  return changes.find((change) => change.group === group);
+}
+
+/** Proposes a change that applies only to the members in `map`, since the proposal may be late or duplicated. */
+export async function proposeChange(scope: LeaderScope, map: ShardMap, proposal: MemberProposal): Promise<void> {
+  const seen = groupOf(map, proposal.group)!.members.map(({ replica }) => replica);
+  const result = await scope.propose({ kind: 'change_members', ...proposal, seen });
+  if (result.kind !== 'change_started') return;
+  const level = proposal.rebuild === true ? 'warn' : 'info';
+  scope.event(level, `changing the members of ${groupName(proposal.group)}: ${proposal.cause}`, { ...proposal });
+}
+
+/** Sends a step, fenced by the configuration it was computed from. Returns true if the group's leader accepted it. */
+export async function sendStep(
+  scope: LeaderScope,
+  group: GroupId,
+  { confIndex }: Membership,
+  step: MemberStep,
+): Promise<boolean> {
+  const response = await scope.tryCall((timeoutMs) => scope.shards.memberStep(group, confIndex, step, timeoutMs));
+  return response?.kind === 'begun';
+}
+
+export const nodeList = (members: readonly ShardMember[]): string => members.map(({ node }) => node).join(', ');

@@ -1,0 +1,14 @@
+/** Bounds and defaults for the number, size and weight of shards. */
+
+/** Bounds the per-group overhead of a cluster and the size of a plan. */
+export const SHARDS_MAX = 1024;
+
+export const REPLICAS_MIN = 2;
+export const REPLICAS_DEFAULT = 3;
+/** More voters slow down commits for little gain. */
+export const REPLICAS_MAX = 7;
+
+export const WEIGHT_DEFAULT = 1;
+/** Beyond these bounds a shard would get nearly nothing or nearly everything. */
+export const WEIGHT_MIN = 0.01;
+export const WEIGHT_MAX = 100;

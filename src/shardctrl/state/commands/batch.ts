@@ -1,0 +1,173 @@
+/**
+ * Commands that record the progress of a batch. They identify it by move id, so a late command from a deposed driver
+ * cannot affect a later attempt.
+ */
+
+import * as z from 'zod';
+import { addDigests, type Batch, DRIVER_ENDED, type PlanMove, type PlanState, slotsToStart } from '../../model/plan.js';
+import { shardName } from '../../model/shard-map.js';
+import { countSlots, includesSlots, unionSlots } from '../../model/slot-ranges.js';
+import type { ControllerState } from '../controller-state.js';
+import { defineCommand, field } from './define.js';
+import type { ControllerResult } from './result.js';
+
+const ENDED: ControllerResult = { kind: 'nothing', detail: 'that batch has ended' };
+
+const digest = z.string().regex(/^[0-9a-f]{32}$/);
+/** Null if unknown or if nothing was frozen. */
+const pause = z.number().min(0).nullable();
+
+const receiptSchema = z.object({
+  keys: field.count,
+  bytes: field.count,
+  idempotencyRecords: field.count,
+  sourceDigest: digest,
+  destinationDigest: digest,
+  freezeIndex: field.count,
+  installIndex: field.count,
+  revision: field.count,
+  freeze_clock_ms: z.number(),
+  pause_ms: pause,
+});
+
+/** The entry's index becomes the batch's move id. */
+export const startBatch = defineCommand(
+  'start_batch',
+  { plan: field.name, planMove: field.name, slots: field.slots },
+  (state, command, { index, stampMs }) => {
+    const plan = state.runningPlan();
+    if (plan === null || plan.id !== command.plan) return { kind: 'nothing', detail: 'the plan is not running' };
+    if (plan.status === 'paused' || plan.ending !== null)
+      return { kind: 'nothing', detail: 'the plan is paused or ending' };
+    const move = plan.moves.find((other) => other.id === command.planMove);
+    if (move === undefined) return { kind: 'nothing', detail: `plan ${plan.id} has no move ${command.planMove}` };
+    if (
+      countSlots(command.slots) === 0 ||
+      !includesSlots(slotsToStart(move, plan.id, state.batches.values()), command.slots)
+    ) {
+      return { kind: 'nothing', detail: 'these slots are not waiting to be moved' };
+    }
+    const owner = state.requireMap().shards.find((shard) => shard.id === move.from);
+    if (owner === undefined || !includesSlots(owner.slots, command.slots)) {
+      throw new Error(`invariant: move ${move.id} of ${plan.id} takes slots that ${shardName(move.from)} does not own`);
+    }
+    state.putMove(plan.id, { ...move, started_ms: move.started_ms ?? stampMs });
+    state.putBatch({
+      move: index,
+      plan: plan.id,
+      planMove: move.id,
+      from: move.from,
+      to: move.to,
+      slots: command.slots,
+      phase: 'running',
+      reason: null,
+      started_ms: stampMs,
+      receipt: 0,
+      epoch: 0,
+    });
+    return { kind: 'batch_started', move: index };
+  },
+);
+
+/**
+ * Transfers the slots to the destination in a new epoch. Also accepted for a batch being cancelled, because the driver
+ * publishes only installed batches and Install is final.
+ */
+export const publish = defineCommand(
+  'publish',
+  { move: field.count, receipt: receiptSchema },
+  (state, command, { stampMs }) => {
+    const batch = state.batches.get(command.move);
+    if (batch === undefined) return ENDED;
+    if (batch.phase === 'published') return { kind: 'published', epoch: batch.epoch };
+    const { plan, move } = planOf(state, batch);
+    const { receipt } = command;
+    const pauseMs = receipt.pause_ms ?? Math.max(0, stampMs - receipt.freeze_clock_ms);
+    const epoch = state.changeMap({ kind: 'owner', slots: batch.slots, from: batch.from, to: batch.to });
+    state.putMove(plan.id, {
+      ...move,
+      moved: unionSlots(move.moved, batch.slots),
+      keys: move.keys + receipt.keys,
+      bytes: move.bytes + receipt.bytes,
+      digest: addDigests(move.digest, receipt.sourceDigest),
+      pause_ms: Math.max(move.pause_ms ?? 0, pauseMs),
+      failures: 0,
+      lastFailure: null,
+      published_ms: stampMs,
+      forward: plan.ending === null ? move.forward : unionSlots(move.forward, batch.slots),
+    });
+    const number = plan.receipts + 1;
+    state.putPlan({ ...planOf(state, batch).plan, receipts: number });
+    state.putBatch({ ...batch, phase: 'published', reason: null, receipt: number, epoch });
+    const { planMove, slots, started_ms: startedMs } = batch;
+    const times = { started_ms: startedMs, published_ms: stampMs };
+    state.putReceipt(plan.id, number, {
+      ...receipt,
+      pause_ms: pauseMs,
+      move: batch.move,
+      planMove,
+      slots,
+      epoch,
+      ...times,
+    });
+    return { kind: 'published', epoch };
+  },
+);
+
+/** Records the intent to roll back, so that the next driver continues the rollback. */
+export const cancelBatch = defineCommand(
+  'cancel_batch',
+  { move: field.count, reason: field.text },
+  (state, command) => {
+    const batch = state.batches.get(command.move);
+    if (batch === undefined) return ENDED;
+    if (batch.phase === 'published') return { kind: 'nothing', detail: 'that batch is published' };
+    if (batch.phase === 'running') state.putBatch({ ...batch, phase: 'cancelling', reason: command.reason });
+    return { kind: 'ok' };
+  },
+);
+
+/** Both shards have rolled back. The slots become available for another attempt. */
+export const batchAborted = defineCommand('batch_aborted', { move: field.count, pause_ms: pause }, (state, command) => {
+  const batch = state.batches.get(command.move);
+  if (batch === undefined) return ENDED;
+  if (batch.phase !== 'cancelling') return { kind: 'nothing', detail: 'that batch is not being cancelled' };
+  const { plan, move } = planOf(state, batch);
+  state.dropBatch(batch.move);
+  state.putMove(plan.id, {
+    ...move,
+    // A leader change is no evidence that the move cannot succeed.
+    failures: batch.reason === DRIVER_ENDED ? move.failures : move.failures + 1,
+    lastFailure: batch.reason,
+    pause_ms: longer(move.pause_ms, command.pause_ms),
+    undone: plan.ending === null ? move.undone : unionSlots(move.undone, batch.slots),
+  });
+  return { kind: 'ok' };
+});
+
+/** The source has purged the slots. A null `pause_ms` keeps the value recorded at publication. */
+export const batchDone = defineCommand('batch_done', { move: field.count, pause_ms: pause }, (state, command) => {
+  const batch = state.batches.get(command.move);
+  if (batch === undefined) return ENDED;
+  if (batch.phase !== 'published') return { kind: 'nothing', detail: 'that batch is not published' };
+  const { plan, move } = planOf(state, batch);
+  state.dropBatch(batch.move);
+  if (command.pause_ms !== null) {
+    state.putMove(plan.id, { ...move, pause_ms: longer(move.pause_ms, command.pause_ms) });
+    const receipt = state.receipt(plan.id, batch.receipt);
+    state.putReceipt(plan.id, batch.receipt, { ...receipt, pause_ms: command.pause_ms });
+  }
+  return { kind: 'ok' };
+});
+
+const longer = (a: number | null, b: number | null): number | null => (b === null ? a : Math.max(a ?? 0, b));
+
+/** A batch never outlives its plan. */
+function planOf(state: ControllerState, batch: Batch): { plan: PlanState; move: PlanMove } {
+  const plan = state.plan(batch.plan);
+  const move = plan?.moves.find((other) => other.id === batch.planMove);
+  if (plan === null || move === undefined) {
+    throw new Error(`invariant: batch ${batch.move} belongs to unknown move ${batch.planMove} of ${batch.plan}`);
+  }
+  return { plan, move };
+}

@@ -1,0 +1,150 @@
+/** Commands that create the cluster, register nodes and change cluster-wide settings. */
+
+import * as z from 'zod';
+import { SHARDS_MAX } from '../../model/limits.js';
+import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN, REBUILD_AFTER_MIN_MS } from '../../model/settings.js';
+import {
+  compareNodeIds,
+  controllerMembers,
+  type GroupMembers,
+  type NodeEntry,
+  newShardEntry,
+  type ShardMap,
+} from '../../model/shard-map.js';
+import { SLOT_COUNT, type SlotRanges } from '../../model/slot-ranges.js';
+import { placeShards } from '../../planner/placement.js';
+import { defineCommand, field } from './define.js';
+
+const nodeSchema = z.object({
+  id: field.name,
+  http: field.name,
+  peer: field.name,
+  labels: z.record(z.string().max(255), z.string().max(255)),
+  incarnation: field.name,
+});
+
+/** Creates epoch 1, with the slots divided evenly among the shards. */
+export const init = defineCommand(
+  'init',
+  {
+    clusterId: field.name,
+    nodes: z.array(nodeSchema).min(1).readonly(),
+    shards: z.int(),
+    /** Null means three, or the number of nodes if that is lower. */
+    replicas: z.int().nullable(),
+  },
+  (state, command, { stampMs }) => {
+    if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
+    const { clusterId, nodes, shards, replicas } = command;
+    const duplicate = checkDuplicates(nodes);
+    if (duplicate !== null) return { kind: 'refused', reason: duplicate };
+    if (shards < 1 || shards > SHARDS_MAX) {
+      return { kind: 'plan_impossible', missing: `a cluster has 1 to ${SHARDS_MAX} shards, requested ${shards}` };
+    }
+    const ids = Array.from({ length: shards }, (_, i) => i + 1);
+    const placed = placeShards({ nodes, existing: [], newShards: ids, replicas });
+    if (!placed.ok) return { kind: 'plan_impossible', missing: placed.missing };
+    const slots = evenSlots(ids);
+    const map: ShardMap = {
+      clusterId,
+      epoch: 1,
+      shards: placed.shards.map((shard) => newShardEntry(shard, slots.get(shard.id)!)),
+      nodes: [...nodes].sort((a, b) => compareNodeIds(a.id, b.id)),
+      controller: controllerOf(nodes),
+      draining: [],
+      gone: [],
+    };
+    state.initialise(map, stampMs);
+    return { kind: 'initialised', epoch: 1 };
+  },
+);
+
+function checkDuplicates(nodes: readonly NodeEntry[]): string | null {
+  for (let i = 0; i < nodes.length; i++) {
+    const node = nodes[i]!;
+    const earlier = nodes.slice(0, i);
+    if (earlier.some((other) => other.id === node.id)) return `duplicate node id ${node.id}`;
+    const clone = earlier.find((other) => other.incarnation === node.incarnation);
+    if (clone !== undefined) return `${clone.id} and ${node.id} have the same incarnation: one is a copy of the other`;
+  }
+  return null;
+}
+
+function controllerOf(nodes: readonly NodeEntry[]): GroupMembers {
+  const members = controllerMembers(nodes.map((node) => node.id));
+  return { members, joining: [], replicas: members.length, asFounded: true, pinned: false, avoids: [] };
+}
+
+/** Gives each shard one contiguous range. */
+function evenSlots(ids: readonly number[]): Map<number, SlotRanges> {
+  const bound = (i: number): number => Math.floor((i * SLOT_COUNT) / ids.length);
+  return new Map(ids.map((id, i): [number, SlotRanges] => [id, [[bound(i), bound(i + 1) - 1]]]));
+}
+
+/**
+ * Adds a node or updates its addresses and labels. A known id with a different incarnation is rejected: it means a
+ * wiped disk or a reused id, and such a node must not vote.
+ */
+export const registerNode = defineCommand('register_node', { node: nodeSchema }, (state, command) => {
+  const map = state.requireMap();
+  const { node } = command;
+  if (map.gone.includes(node.id)) {
+    return { kind: 'refused', reason: `${node.id} was permanently removed from this cluster; join under a new name` };
+  }
+  const known = map.nodes.find((other) => other.id === node.id);
+  if (known !== undefined && known.incarnation !== node.incarnation) {
+    const reason = `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk was lost or its name is used twice; join under a new name`;
+    return { kind: 'refused', reason };
+  }
+  const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);
+  if (clone !== undefined) {
+    return {
+      kind: 'refused',
+      reason: `${node.id} has the incarnation of ${clone.id}: its data directory is a copy of that node's`,
+    };
+  }
+  if (known !== undefined && sameNode(known, node)) return { kind: 'registered', epoch: map.epoch, changed: false };
+  return { kind: 'registered', epoch: state.changeMap({ kind: 'node', node }), changed: true };
+});
+
+/** Sets the rebuild delay. Rebuilds already in flight continue. */
+export const changeSettings = defineCommand(
+  'change_settings',
+  { rebuildAfter_ms: z.int().min(REBUILD_AFTER_MIN_MS).nullable() },
+  (state, command) => {
+    const { rebuildAfter_ms: rebuildAfterMs } = command;
+    if (state.settings.rebuildAfter_ms !== rebuildAfterMs)
+      state.putSettings({ ...state.settings, rebuildAfter_ms: rebuildAfterMs });
+    return { kind: 'ok' };
+  },
+);
+
+/** Updates the balance settings. Null fields keep their value. */
+export const balanceSettings = defineCommand(
+  'balance_settings',
+  {
+    auto: z.boolean().nullable().default(null),
+    limit_percent: z.int().min(LIMIT_PERCENT_MIN).max(LIMIT_PERCENT_MAX).nullable().default(null),
+    hold_s: z.int().min(1).max(HOLD_S_MAX).nullable().default(null),
+  },
+  (state, command) => {
+    const before = state.settings.balance;
+    const balance = {
+      auto: command.auto ?? before.auto,
+      limit_percent: command.limit_percent ?? before.limit_percent,
+      hold_s: command.hold_s ?? before.hold_s,
+    };
+    state.putSettings({ ...state.settings, balance });
+    return { kind: 'balance_settings', settings: balance };
+  },
+);
+
+function sameNode(a: NodeEntry, b: NodeEntry): boolean {
+  const labels = Object.keys(a.labels);
+  return (
+    a.http === b.http &&
+    a.peer === b.peer &&
+    labels.length === Object.keys(b.labels).length &&
+    labels.every((label) => a.labels[label] === b.labels[label])
+  );
+}

@@ -1,0 +1,38 @@
+/** `defineCommand` and the field schemas that several controller commands share. */
+
+import * as z from 'zod';
+import { isNormalized, type SlotRanges } from '../../model/slot-ranges.js';
+import type { ControllerState } from '../controller-state.js';
+import type { ControllerResult } from './result.js';
+
+/** The log entry being applied. */
+export interface EntryContext {
+  readonly index: number;
+  /** The entry's timestamp (Unix time), never lower than that of an earlier entry. */
+  readonly stampMs: number;
+}
+
+/**
+ * Defines a command by its tag, its fields and its effect.
+ *
+ * `apply` must be deterministic and tolerate late or duplicate commands. Any text it writes into a row is part of the
+ * state digest, so it cannot be reworded. Except for `init`, it runs only once the cluster is initialised.
+ */
+export function defineCommand<Kind extends string, Fields extends z.ZodRawShape>(
+  kind: Kind,
+  fields: Fields,
+  apply: (state: ControllerState, command: z.output<z.ZodObject<Fields>>, entry: EntryContext) => ControllerResult,
+) {
+  return { kind, schema: z.object({ kind: z.literal(kind), ...fields }), apply };
+}
+
+export const field = {
+  name: z.string().min(1).max(255),
+  count: z.int().min(0),
+  shard: z.int().min(1),
+  text: z.string().max(2_000),
+  slots: z.custom<SlotRanges>(
+    (value) => Array.isArray(value) && value.every((range) => Array.isArray(range)) && isNormalized(value),
+    'slots must be sorted, disjoint ranges within 0 to 16383',
+  ),
+};

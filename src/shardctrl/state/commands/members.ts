@@ -1,0 +1,224 @@
+/** Commands that change group members, choose preferred leaders, and drain and remove nodes. */
+
+import * as z from 'zod';
+import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
+import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
+import {
+  activeNodes,
+  CONTROLLER_GROUP,
+  type GroupMembers,
+  groupName,
+  groupOf,
+  groupsOf,
+  hasReplicaOn,
+  isMember,
+  preferredLeaderCounts,
+  type ShardMap,
+  type ShardMember,
+  shardName,
+} from '../../model/shard-map.js';
+import type { ControllerState } from '../controller-state.js';
+import { defineCommand, field } from './define.js';
+import type { ControllerResult } from './result.js';
+
+const ENDED: ControllerResult = { kind: 'nothing', detail: 'that membership change has ended' };
+const OUTDATED: ControllerResult = { kind: 'nothing', detail: 'the members changed concurrently; retry' };
+const PINNED: ControllerResult = { kind: 'nothing', detail: 'the preferred leader is pinned by an operator' };
+const NOT_ALLOWED: ControllerResult = { kind: 'nothing', detail: 'replica rebuilding is disabled' };
+
+/**
+ * New replica ids are derived from the entry index times this stride, so they are never reused and never collide with
+ * the initial ids 1 to 7.
+ */
+const REPLICA_ID_STRIDE = 16;
+
+const nodeIds = z.array(field.name).max(REPLICAS_MAX).readonly();
+
+/** Starts a membership change. A group has at most one at a time. */
+export const changeMembers = defineCommand(
+  'change_members',
+  {
+    group: field.count,
+    add: nodeIds,
+    remove: nodeIds,
+    /** The group's new desired size; null keeps the current one. */
+    replicas: z.int().min(1).nullable().default(null),
+    rebuild: z.boolean().default(false),
+    /** If set, the change starts only if these are still the replica ids of the members. */
+    seen: z.array(field.count).max(REPLICAS_MAX).readonly().nullable().default(null),
+    cause: field.text,
+  },
+  (state, command, { index, stampMs }) => {
+    const map = state.requireMap();
+    const { group, add, remove, cause } = command;
+    const current = groupOf(map, group);
+    if (current === undefined) return { kind: 'unknown_group', group };
+    // Fences late and duplicate proposals from a driver.
+    if (command.seen !== null && !membersEqual(current, command.seen)) return OUTDATED;
+    if (command.rebuild && state.settings.rebuildAfter_ms === null) return NOT_ALLOWED;
+    const running = state.changes.get(group);
+    if (running !== undefined) {
+      return {
+        kind: 'change_conflict',
+        detail: `${groupName(group)} already has a membership change in progress: ${running.cause}`,
+      };
+    }
+    const missing = checkChange(map, group, current, add, remove);
+    if (missing !== null) return { kind: 'plan_impossible', missing };
+    const joining = add.map((node, i): ShardMember => ({ node, replica: index * REPLICA_ID_STRIDE + i + 1 }));
+    const stay = current.members.filter((member) => !remove.includes(member.node));
+    const target = withPreferredLeader(map, stay[0] === current.members[0], [...stay, ...joining]);
+    const epoch = joining.length === 0 ? map.epoch : state.changeMap({ kind: 'joining', group, joining });
+    const replicas = command.replicas ?? current.replicas;
+    state.putChange({
+      id: index,
+      group,
+      target,
+      before: current.members,
+      replicas,
+      ...(command.rebuild ? { rebuild: true as const } : {}),
+      cause,
+      started_ms: stampMs,
+      givenUp: null,
+    });
+    return { kind: 'change_started', change: index, epoch };
+  },
+);
+
+const membersEqual = ({ members }: GroupMembers, replicas: readonly ReplicaId[]): boolean =>
+  members.length === replicas.length && members.every(({ replica }) => replicas.includes(replica));
+
+/** If the preferred leader is removed, the member with the fewest preferred leaderships replaces it. */
+function withPreferredLeader(map: ShardMap, leaderStays: boolean, members: readonly ShardMember[]): ShardMember[] {
+  if (leaderStays) return [...members];
+  const counts = preferredLeaderCounts(map);
+  const leader = [...members].sort((a, b) => (counts.get(a.node) ?? 0) - (counts.get(b.node) ?? 0))[0]!;
+  return [leader, ...members.filter((member) => member !== leader)];
+}
+
+/** Returns why the change is invalid, or null. */
+function checkChange(
+  map: ShardMap,
+  group: GroupId,
+  current: GroupMembers,
+  add: readonly NodeId[],
+  remove: readonly NodeId[],
+): string | null {
+  const known = (node: NodeId): boolean => map.nodes.some((entry) => entry.id === node);
+  for (const node of add) {
+    if (!known(node)) return `there is no node ${node} in the cluster: let it join first`;
+    if (isMember(current, node)) return `${node} is already a member of ${groupName(group)}`;
+    if (map.draining.includes(node)) return `${node} is being drained and takes no replicas`;
+  }
+  for (const node of remove) if (!isMember(current, node)) return `${node} is not a member of ${groupName(group)}`;
+  const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
+  if (duplicate !== undefined) return `${duplicate} is named twice`;
+  const size = current.members.length + add.length - remove.length;
+  if (size > REPLICAS_MAX) return `a group can have at most ${REPLICAS_MAX} replicas, requested ${size}`;
+  const minimum = group === CONTROLLER_GROUP ? 1 : REPLICAS_MIN;
+  if (size < minimum) return `${groupName(group)} needs at least ${minimum} replicas and would be left with ${size}`;
+  return null;
+}
+
+/** Sets the preferred leader. The member driver performs the transfer. */
+export const preferLeader = defineCommand(
+  'prefer_leader',
+  { group: field.shard, node: field.name, pinned: z.boolean() },
+  (state, command) => {
+    const { group, node, pinned } = command;
+    const current = groupOf(state.requireMap(), group);
+    if (current === undefined) return { kind: 'unknown_group', group };
+    if (!isMember(current, node)) {
+      return { kind: 'plan_impossible', missing: `${node} is not a member of ${groupName(group)}` };
+    }
+    if (current.pinned && !pinned) return PINNED;
+    if (current.members[0]?.node !== node || current.pinned !== pinned)
+      state.changeMap({ kind: 'first', group, node, pinned });
+    return { kind: 'ok' };
+  },
+);
+
+/** Records that the group has reached the change's target. `taken` means it applied an aborted change anyway. */
+export const membersChanged = defineCommand(
+  'members_changed',
+  { change: field.count, taken: z.boolean().default(false) },
+  (state, command) => {
+    const change = changeOf(state, command.change);
+    if (change === null) return ENDED;
+    state.dropChange(change.group);
+    const current = groupOf(state.requireMap(), change.group);
+    if (current === undefined) return ENDED;
+    const { group, replicas } = change;
+    const target = change.givenUp === null ? change.target : command.taken ? change.abandoned : undefined;
+    if (target !== undefined) {
+      // The preferred leader may have changed since the change started.
+      const first = target.filter((member) => member.replica === current.members[0]?.replica);
+      state.changeMap({
+        kind: 'members',
+        group,
+        members: [...first, ...target.filter((member) => !first.includes(member))],
+      });
+      if (replicas !== current.replicas) state.changeMap({ kind: 'replicas', group, replicas });
+    } else if (current.joining.length > 0) state.changeMap({ kind: 'joining', group, joining: [] });
+    return { kind: 'ok' };
+  },
+);
+
+/** Aborts a change by resetting its target to the previous members. */
+export const giveUpMembers = defineCommand(
+  'give_up_members',
+  { change: field.count, reason: field.text },
+  (state, command) => {
+    const change = changeOf(state, command.change);
+    if (change === null) return ENDED;
+    if (change.givenUp !== null) return { kind: 'ok' };
+    state.putChange({ ...change, target: change.before, givenUp: command.reason, abandoned: change.target });
+    return { kind: 'ok' };
+  },
+);
+
+function changeOf(state: ControllerState, id: number) {
+  for (const change of state.changes.values()) if (change.id === id) return change;
+  return null;
+}
+
+/** Stops placement on the node. The member driver then moves its replicas off. */
+export const drainNode = defineCommand('drain_node', { node: field.name }, (state, command) => {
+  const map = state.requireMap();
+  const { node } = command;
+  if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
+  if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
+  const missing = checkDrain(map, node, state.rules);
+  if (missing !== null) return { kind: 'plan_impossible', missing };
+  state.changeMap({ kind: 'draining', node });
+  return { kind: 'ok' };
+});
+
+/** Completes a drain, once no group or membership change refers to the node. */
+export const removeNode = defineCommand('remove_node', { node: field.name }, (state, command) => {
+  const map = state.requireMap();
+  const { node } = command;
+  if (!map.draining.includes(node)) return { kind: 'nothing', detail: `${node} is not being drained` };
+  const host = groupsOf(map).find(([, group]) => hasReplicaOn(group, node));
+  if (host !== undefined) return { kind: 'nothing', detail: `${node} still has a replica of ${groupName(host[0])}` };
+  for (const change of state.changes.values()) {
+    if (change.before.some((member) => member.node === node))
+      return { kind: 'nothing', detail: `${node} is part of a membership change` };
+  }
+  state.changeMap({ kind: 'gone', node });
+  return { kind: 'ok' };
+});
+
+/** Returns why the node cannot be drained, or null if it can. */
+function checkDrain(map: ShardMap, node: NodeId, rules: number): string | null {
+  const left = activeNodes(map).filter((entry) => entry.id !== node).length;
+  // Shards on other nodes count too, since they may have to leave another draining node.
+  const tooLarge = map.shards.filter(
+    (shard) => (rules > 2 || hasReplicaOn(shard, node)) && shard.members.length > left,
+  );
+  if (tooLarge.length === 0) return null;
+  const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
+  const largest = Math.max(...tooLarge.map((shard) => shard.members.length));
+  const shortfall = largest - left;
+  return `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`;
+}

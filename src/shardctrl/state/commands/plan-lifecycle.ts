@@ -1,0 +1,113 @@
+/** Commands that pause, resume, cancel, fail and finish the running plan. */
+
+import * as z from 'zod';
+import type { GroupId } from '../../../raft/index.js';
+import { isMoved, type PlanId, type PlanMove, type PlanState, WARNINGS_MAX } from '../../model/plan.js';
+import { shardName } from '../../model/shard-map.js';
+import type { ControllerState } from '../controller-state.js';
+import { defineCommand, field } from './define.js';
+import type { ControllerResult } from './result.js';
+
+const NOT_RUNNING: ControllerResult = { kind: 'nothing', detail: 'the plan is not running' };
+
+function planIfRunning(state: ControllerState, id: PlanId): PlanState | null {
+  const plan = state.runningPlan();
+  return plan?.id === id ? plan : null;
+}
+
+/** Cancelling rolls back the batches in flight where possible. Published slots stay moved. */
+export const planControl = defineCommand(
+  'plan_control',
+  { plan: field.name, action: z.enum(['pause', 'resume', 'cancel']) },
+  (state, command, { stampMs }) => {
+    const known = state.plan(command.plan);
+    if (known === null) return { kind: 'unknown_plan', plan: command.plan };
+    const plan = planIfRunning(state, command.plan);
+    if (plan === null) {
+      return {
+        kind: 'conflict',
+        plan: command.plan,
+        detail: `plan ${command.plan} has already finished: ${known.status}`,
+      };
+    }
+    if (command.action === 'cancel') {
+      if (plan.ending === null) markEnding(state, plan, 'cancelled', 'cancelled by request');
+    } else if (plan.ending !== null) {
+      return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} is ending: ${plan.ending.reason}` };
+    } else {
+      state.putPlan({ ...plan, status: command.action === 'pause' ? 'paused' : 'running' });
+      const resumed = command.action === 'resume' && plan.status === 'paused';
+      if (resumed && state.rules > 3) for (const move of plan.moves) excludePause(state, plan.id, move, stampMs);
+    }
+    return { kind: 'ok' };
+  },
+);
+
+/** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
+function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, stampMs: number): void {
+  const { started_ms: startedMs, published_ms: publishedMs } = move;
+  if (startedMs === null || isMoved(move)) return;
+  const workedMs = (publishedMs ?? startedMs) - startedMs;
+  state.putMove(plan, {
+    ...move,
+    started_ms: stampMs - workedMs,
+    published_ms: publishedMs === null ? null : stampMs,
+  });
+}
+
+function markEnding(state: ControllerState, plan: PlanState, outcome: 'failed' | 'cancelled', reason: string): void {
+  state.putPlan({ ...plan, status: 'running', ending: { outcome, reason } });
+}
+
+export const planFailed = defineCommand('plan_failed', { plan: field.name, reason: field.text }, (state, command) => {
+  const plan = planIfRunning(state, command.plan);
+  if (plan === null) return NOT_RUNNING;
+  if (plan.ending === null) markEnding(state, plan, 'failed', command.reason);
+  return { kind: 'ok' };
+});
+
+/** Removes a retiring shard from the map once it owns no slots and has no batches. */
+export const shardRetired = defineCommand('shard_retired', { shard: field.shard }, (state, command, { stampMs }) => {
+  if (state.tombstones.has(command.shard)) return { kind: 'ok' };
+  const plan = state.runningPlan();
+  if (plan === null || !plan.retiring.includes(command.shard)) {
+    return { kind: 'nothing', detail: `no running plan retires ${shardName(command.shard)}` };
+  }
+  const shard = state.requireMap().shards.find((entry) => entry.id === command.shard);
+  if (shard === undefined) throw new Error(`invariant: retiring shard ${shardName(command.shard)} is not in the map`);
+  if (shard.slots.length > 0) return { kind: 'nothing', detail: `${shardName(shard.id)} still owns slots` };
+  if (inBatch(state, shard.id)) return { kind: 'nothing', detail: `${shardName(shard.id)} is not purged yet` };
+  const epoch = state.changeMap({ kind: 'retired', shard: shard.id });
+  state.dropChange(shard.id);
+  const members = [...shard.members, ...shard.joining];
+  state.putTombstone({ shard: shard.id, members, epoch, retired_ms: stampMs });
+  return { kind: 'ok' };
+});
+
+function inBatch(state: ControllerState, shard: GroupId): boolean {
+  for (const batch of state.batches.values()) if (batch.from === shard || batch.to === shard) return true;
+  return false;
+}
+
+/** Finishes the plan: `done` if all of it was executed, even if it was ending; otherwise failed or cancelled. */
+export const planFinished = defineCommand(
+  'plan_finished',
+  { plan: field.name, warnings: z.array(field.text).max(WARNINGS_MAX).readonly() },
+  (state, command, { stampMs }) => {
+    const plan = planIfRunning(state, command.plan);
+    if (plan === null) return NOT_RUNNING;
+    if (state.batches.size > 0) return { kind: 'nothing', detail: 'batches are in flight' };
+    const complete = plan.moves.every(isMoved) && plan.retiring.every((shard) => state.tombstones.has(shard));
+    if (!complete && plan.ending === null) return { kind: 'nothing', detail: 'the plan is not complete' };
+    const endReason = plan.ending?.reason ?? null;
+    state.putPlan({
+      ...plan,
+      status: complete ? 'done' : (plan.ending?.outcome ?? 'failed'),
+      reason: complete && endReason !== null ? `${endReason}, when all of it had been installed` : endReason,
+      ending: null,
+      ended_ms: stampMs,
+      warnings: [...plan.warnings, ...command.warnings],
+    });
+    return { kind: 'ok' };
+  },
+);

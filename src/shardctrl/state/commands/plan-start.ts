@@ -1,0 +1,190 @@
+/** Commands that start a plan. Only one plan runs at a time. */
+
+import * as z from 'zod';
+import { WEIGHT_MAX, WEIGHT_MIN } from '../../model/limits.js';
+import { isNoop, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
+import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
+import type { ShardMap } from '../../model/shard-map.js';
+import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
+import { SHARE_BY, type SlotStatsSnapshot } from '../../model/slot-stats.js';
+import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
+import type { ControllerState } from '../controller-state.js';
+import { defineCommand, field } from './define.js';
+import type { ControllerResult } from './result.js';
+
+/** What a null `max_pause_ms` means in the log. Changing it would alter how old entries are applied. */
+const LEGACY_MAX_PAUSE_MS = 5_000;
+
+const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
+
+const planFields = {
+  max_pause_ms: z.number().min(1).nullable().default(null),
+  /** Bytes per second; null means unlimited. */
+  maxRate: z.number().min(1).nullable().default(null),
+  /** The proposer's view of liveness, which is not otherwise in the log. */
+  downNodes: nodeIds,
+};
+
+const perSlot = z.array(field.count).max(SLOT_COUNT).readonly();
+const statsSchema = z
+  .object({ epoch: field.count, slots: field.slots, keys: perSlot, bytes: perSlot, unknown: field.slots })
+  .refine(({ slots, keys, bytes }) => [keys, bytes].every(({ length }) => length === countSlots(slots)), {
+    error: 'keys and bytes must have a number for each slot',
+  });
+
+/** Changes the number of shards and equalizes their shares. `ReshardSpec` describes the fields. */
+export const reshard = defineCommand(
+  'reshard',
+  {
+    shards: z.int(),
+    replicas: z.int().nullable().default(null),
+    ...planFields,
+    by: z.enum(SHARE_BY).default('slots'),
+    weights: z
+      .array(z.tuple([field.shard, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX)]).readonly())
+      .max(1_024)
+      .readonly()
+      .default([]),
+    excludeShards: z.array(field.shard).max(1_024).readonly().default([]),
+    excludeNodes: nodeIds,
+    figures: statsSchema.nullable().default(null),
+  },
+  (state, command, { stampMs }) => {
+    const outdated = state.runningPlan() === null ? checkStatsCurrent(state, command.figures) : null;
+    if (outdated !== null) return outdated;
+    const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
+    return startPlan(state, 'reshard', draft, command, stampMs, command.figures);
+  },
+);
+
+/** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
+function checkStatsCurrent(state: ControllerState, stats: SlotStatsSnapshot | null): ControllerResult | null {
+  if (stats === null) return null;
+  const measuredMap = state.mapAt(stats.epoch);
+  if (measuredMap !== null && sameOwners(measuredMap, state.requireMap())) return null;
+  const detail = 'slot ownership changed while statistics were being collected; retry';
+  return { kind: 'conflict', plan: state.latestPlan()?.id ?? '', detail };
+}
+
+const sameOwners = (a: ShardMap, b: ShardMap): boolean =>
+  a.shards.length === b.shards.length &&
+  a.shards.every(({ id, slots }, i) => id === b.shards[i]!.id && equalSlots(slots, b.shards[i]!.slots));
+
+/** Moves the given slots to one shard. */
+export const moveSlots = defineCommand(
+  'move',
+  { slots: field.slots, to: field.shard, ...planFields },
+  (state, command, { stampMs }) => {
+    const draft = (map: ShardMap): DraftResult => draftMove(map, command.slots, command.to, command.downNodes);
+    return startPlan(state, 'move', draft, command, stampMs);
+  },
+);
+
+/** Moves slots off overloaded shards. `auto` marks a proposal from the balance driver rather than an operator. */
+export const balance = defineCommand(
+  'balance',
+  {
+    moves: z
+      .array(z.object({ from: field.shard, to: field.shard, slots: field.slots }))
+      .min(1)
+      .max(10_000)
+      .readonly(),
+    auto: z.boolean(),
+    cause: field.text,
+    ...planFields,
+  },
+  (state, command, { stampMs }) => {
+    const { moves, auto, cause, downNodes } = command;
+    const blocked = auto ? checkAutoBalance(state, stampMs) : null;
+    if (blocked !== null) return { kind: 'nothing', detail: blocked };
+    const result = startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, stampMs);
+    const plan = result.kind === 'plan_started' ? state.plan(result.plan) : null;
+    if (plan !== null) state.putPlan({ ...plan, cause });
+    return result;
+  },
+);
+
+/** Rechecks the conditions for automatic balancing, which may have changed since the proposal. */
+function checkAutoBalance(state: ControllerState, stampMs: number): string | null {
+  if (!state.settings.balance.auto) return 'automatic balancing is disabled';
+  if (state.changes.size > 0) return 'a membership change is in progress';
+  if (state.requireMap().draining.length > 0) return 'a node is being drained';
+  const lastMs = state.lastPlanMs('balance');
+  const tooSoon = lastMs !== null && stampMs < lastMs + AUTO_BALANCE_COOLDOWN_MS;
+  return tooSoon ? `the last balance plan started less than ${AUTO_BALANCE_COOLDOWN_MS / 60_000} minutes ago` : null;
+}
+
+function startPlan(
+  state: ControllerState,
+  kind: PlanState['kind'],
+  draftFrom: (map: ShardMap) => DraftResult,
+  limits: PlanLimits,
+  stampMs: number,
+  stats: SlotStatsSnapshot | null = null,
+): ControllerResult {
+  const running = state.runningPlan();
+  if (running !== null) {
+    return {
+      kind: 'conflict',
+      plan: running.id,
+      detail: `plan ${running.id} is not finished; one plan runs at a time`,
+    };
+  }
+  const drafted = draftFrom(state.requireMap());
+  if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
+  const { draft } = drafted;
+  const noop = isNoop(draft);
+  if (draft.newShards.length > 0) state.changeMap({ kind: 'shards', shards: draft.newShards });
+  if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
+  // A script that repeats a no-op request must not push real plans out of the history.
+  const last = state.latestPlan();
+  const replaceLast = state.rules > 1 && noop && last !== null && last.kind === kind && isNoop(last);
+  const plan = state.addPlan(newPlan(kind, draft, noop, limits, stampMs), stats, replaceLast);
+  return { kind: 'plan_started', plan: plan.id, done: noop };
+}
+
+function newPlan(
+  kind: PlanState['kind'],
+  draft: PlanDraft,
+  noop: boolean,
+  { max_pause_ms: maxPauseMs, maxRate }: PlanLimits,
+  stampMs: number,
+): Omit<PlanState, 'id'> {
+  return {
+    kind,
+    status: noop ? 'done' : 'running',
+    ending: null,
+    reason: null,
+    created_ms: stampMs,
+    ended_ms: noop ? stampMs : null,
+    max_pause_ms: maxPauseMs ?? LEGACY_MAX_PAUSE_MS,
+    ...(maxRate === null ? {} : { maxRate }),
+    moves: draft.moves.map(({ from, to, slots }, i) => ({
+      id: `m${i + 1}`,
+      from,
+      to,
+      slots,
+      moved: [],
+      keys: 0,
+      bytes: 0,
+      digest: ZERO_DIGEST,
+      pause_ms: null,
+      failures: 0,
+      lastFailure: null,
+      started_ms: null,
+      published_ms: null,
+      forward: [],
+      undone: [],
+    })),
+    newShards: draft.newShards,
+    retiring: draft.retiring,
+    shares: draft.shares,
+    warnings: draft.warnings,
+    receipts: 0,
+    forgotten: false,
+    by: draft.by,
+    excludedShards: draft.excludedShards,
+    excludedNodes: draft.excludedNodes,
+    balance: draft.balance,
+  };
+}

@@ -1,0 +1,35 @@
+/**
+ * Collects all controller commands and derives their schema, types and dispatch. To add a command, export a
+ * `defineCommand` from one of the modules imported here, which must export nothing else.
+ */
+
+import * as z from 'zod';
+import type { ControllerState } from '../controller-state.js';
+import * as batch from './batch.js';
+import * as cluster from './cluster.js';
+import type { EntryContext } from './define.js';
+import * as members from './members.js';
+import * as planLifecycle from './plan-lifecycle.js';
+import * as planStart from './plan-start.js';
+import type { ControllerResult } from './result.js';
+
+const COMMANDS = Object.values({ ...batch, ...cluster, ...members, ...planLifecycle, ...planStart });
+const BY_KIND = new Map(COMMANDS.map((command) => [command.kind, command]));
+
+type Schema = (typeof COMMANDS)[number]['schema'];
+
+export const controllerCommandSchema = z.discriminatedUnion(
+  'kind',
+  COMMANDS.map(({ schema }) => schema) as [Schema, ...Schema[]],
+);
+
+/** A command as proposed: fields with a default are optional. */
+export type ControllerCommand = z.input<Schema>;
+/** A command as decoded: validated, with defaults filled in. */
+export type CheckedCommand = z.output<Schema>;
+
+export function applyCommand(state: ControllerState, command: CheckedCommand, entry: EntryContext): ControllerResult {
+  if (state.map === null && command.kind !== 'init') return { kind: 'not_initialised' };
+  // TypeScript cannot tell that the definition found by `kind` accepts this member of the union.
+  return BY_KIND.get(command.kind)!.apply(state, command as never, entry);
+}

@@ -1,0 +1,31 @@
+/** The results of applying a controller command. They are sent between nodes as they are. */
+
+import type { PlanId } from '../../model/plan.js';
+import type { BalanceSettings } from '../../model/settings.js';
+
+export type ControllerResult =
+  | { readonly kind: 'initialised'; readonly epoch: number }
+  | { readonly kind: 'already_initialised'; readonly clusterId: string }
+  | { readonly kind: 'not_initialised' }
+  | { readonly kind: 'registered'; readonly epoch: number; readonly changed: boolean }
+  /** The node's identity conflicts with a registered or removed node. */
+  | { readonly kind: 'refused'; readonly reason: string }
+  /** `done` is true if there was nothing to change. */
+  | { readonly kind: 'plan_started'; readonly plan: PlanId; readonly done: boolean }
+  /** The request conflicts with the state of `plan`, usually because that plan is still running. */
+  | { readonly kind: 'conflict'; readonly plan: PlanId; readonly detail: string }
+  | { readonly kind: 'plan_impossible'; readonly missing: string }
+  | { readonly kind: 'unknown_plan'; readonly plan: PlanId }
+  | { readonly kind: 'balance_settings'; readonly settings: BalanceSettings }
+  | { readonly kind: 'change_started'; readonly change: number; readonly epoch: number }
+  /** The group already has a membership change in flight. */
+  | { readonly kind: 'change_conflict'; readonly detail: string }
+  | { readonly kind: 'unknown_group'; readonly group: number }
+  | { readonly kind: 'unknown_node'; readonly node: string }
+  | { readonly kind: 'batch_started'; readonly move: number }
+  | { readonly kind: 'published'; readonly epoch: number }
+  | { readonly kind: 'ok' }
+  /** The command was stale or premature and had no effect. */
+  | { readonly kind: 'nothing'; readonly detail: string }
+  /** The entry has an unknown version, kind or shape. */
+  | { readonly kind: 'malformed'; readonly detail: string };
