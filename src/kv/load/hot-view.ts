@@ -1,10 +1,10 @@
 /** Builds the API report of the most requested slots and keys. */
 import { type ShardMap, shardName, slotOfKey } from '../../shardctrl/index.js';
-import { type HotView, type SlotLoadView } from '../api/index.js';
+import type { HotView, SlotLoadView } from '../api/index.js';
 import { encodedKey } from '../api/key-json.js';
 import { roundedRate, roundedShare } from './balance-view.js';
 import { HALF_LIFE_S } from './load-meter.js';
-import { type ClusterLoad } from './load-service.js';
+import type { ClusterLoad } from './load-service.js';
 
 /** Reports at most `limit` slots and `limit` keys. */
 export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotView {

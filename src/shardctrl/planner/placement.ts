@@ -1,5 +1,5 @@
 /**
- * Chooses the nodes that host a new shard. In order of priority, it prefers nodes that are up, that share no
+ * Chooses the nodes that host replicas. In order of priority, it prefers nodes that are up, that share no
  * `labels.host` and no `labels.zone` with the shard's other replicas, and that have few replicas. Preferred leaders are
  * spread evenly too.
  */
@@ -18,6 +18,7 @@ import {
   type ShardEntry,
   type ShardMap,
   type ShardMember,
+  shardName,
 } from '../model/shard-map.js';
 
 export type Placement =
@@ -216,3 +217,17 @@ export function replicaCounts(map: ShardMap): ReadonlyMap<NodeId, number> {
 /** Nodes that may receive a replica of the group, regardless of their health. */
 export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly NodeEntry[] =>
   activeNodes(map).filter((node) => !hasReplicaOn(group, node.id) && !group.avoids.includes(node.id));
+
+/** Returns why the node cannot be drained, or null if it can. */
+export function checkDrain(map: ShardMap, node: NodeId, rules: number): string | null {
+  const left = activeNodes(map).filter((entry) => entry.id !== node).length;
+  // Shards on other nodes count too, since they may have to leave another draining node.
+  const tooLarge = map.shards.filter(
+    (shard) => (rules > 2 || hasReplicaOn(shard, node)) && shard.members.length > left,
+  );
+  if (tooLarge.length === 0) return null;
+  const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
+  const largest = Math.max(...tooLarge.map((shard) => shard.members.length));
+  const shortfall = largest - left;
+  return `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`;
+}

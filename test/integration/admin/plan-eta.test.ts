@@ -1,7 +1,7 @@
 /** What a plan still takes is told alike by all nodes, whatever their wall clocks say, and whatever has held it up. */
 import { expect, it } from 'vitest';
 import { planView } from '../../../src/kv/admin/plan-view.js';
-import { MemoryController, receiptOf } from '../../shardctrl/memory-controller.js';
+import { MemoryController, receiptOf } from '../../shardctrl/support/memory-controller.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** Moves s1 to s2, some ten seconds' work, until two batches are there. */

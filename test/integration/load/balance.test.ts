@@ -1,6 +1,11 @@
-/** Load and balance on whole nodes over simulated ports: who counts what, what is said of it, and what comes of it. */
+/** Load reporting and balancing on a simulated cluster. */
+
 import { describe, expect, it } from 'vitest';
+import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
+import { dryRunBalance } from '../../../src/kv/admin/dry-run.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
+import { mapOf } from '../../shardctrl/support/map-of.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** The first `count` hash tags whose slots the shard owns. */
@@ -16,8 +21,13 @@ function tagsOf(cluster: SimCluster, shard: number, count: number): string[] {
   return tags;
 }
 
-/** Two reads and a write of each key in turn, through every node in turn, `perSecond` requests in all. */
-async function press(cluster: SimCluster, keys: readonly string[], perSecond: number, seconds: number): Promise<void> {
+/** Sends two reads per write, cycling through keys and nodes, at `perSecond` requests in total. */
+async function sendLoad(
+  cluster: SimCluster,
+  keys: readonly string[],
+  perSecond: number,
+  seconds: number,
+): Promise<void> {
   const nodes = [...cluster.machines.values()].filter(({ node }) => node !== null).map(({ id }) => id);
   for (let i = 0; i < perSecond * seconds; i++) {
     const key = keys[i % keys.length]!;
@@ -34,29 +44,29 @@ const balance = async (cluster: SimCluster, id: string) =>
 const line = async (cluster: SimCluster, id: string) =>
   unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000))).balance;
 
-describe('what is asked for most', () => {
-  it('is the same whoever is asked, and adds up to what clients do, through whichever nodes', async () => {
+describe('hot slots and keys', () => {
+  it('match the client load on every node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const [first, second] = tagsOf(cluster, 1, 2) as [string, string];
-    await press(cluster, [`${first}a`, `${first}b`, `${second}c`], 30, 30);
+    await sendLoad(cluster, [`${first}a`, `${first}b`, `${second}c`], 30, 30);
     for (const id of ['n1', 'n4']) {
-      const seen = await hot(cluster, id);
-      expect(seen.slots.map(({ slot, shard }) => [slot, shard])).toEqual([
+      const report = await hot(cluster, id);
+      expect(report.slots.map(({ slot, shard }) => [slot, shard])).toEqual([
         [slotOfKey(Buffer.from(first)), 's1'],
         [slotOfKey(Buffer.from(second)), 's1'],
       ]);
-      const [most, less] = seen.slots as [(typeof seen.slots)[0], (typeof seen.slots)[0]];
+      const [most, less] = report.slots as [(typeof report.slots)[0], (typeof report.slots)[0]];
       expect(most.share).toBeCloseTo(2 / 3, 1);
       expect(Math.abs(most.reads_per_s + most.writes_per_s - 20)).toBeLessThan(2);
       expect(Math.abs(less.reads_per_s + less.writes_per_s - 10)).toBeLessThan(1);
-      const loads = seen.shards.map(({ share }) => share);
+      const loads = report.shards.map(({ share }) => share);
       expect(loads).toEqual([1, 0]);
-      expect(seen.keys.map(({ key }) => String(key)).sort()).toEqual([`${first}a`, `${first}b`, `${second}c`]);
-      for (const key of seen.keys) {
+      expect(report.keys.map(({ key }) => String(key)).sort()).toEqual([`${first}a`, `${first}b`, `${second}c`]);
+      for (const key of report.keys) {
         expect(key.slot).toBe(slotOfKey(Buffer.from(key.key, key.key_encoding)));
         expect(Math.abs(key.requests_per_s - 10)).toBeLessThan(key.error_per_s + 1);
       }
-      expect([seen.silent_nodes, seen.silent_shards]).toEqual([[], []]);
+      expect([report.silent_nodes, report.silent_shards]).toEqual([[], []]);
       expect((await hot(cluster, id, 1)).slots).toHaveLength(1);
     }
     const { shards } = unwrap(await cluster.settle(cluster.node('n4').admin.cluster({}, 2_000)));
@@ -64,31 +74,31 @@ describe('what is asked for most', () => {
     expect(shards[1]).toMatchObject({ reads_per_s: 0, writes_per_s: 0 });
   });
 
-  it('names the nodes that do not answer, and the shards that nobody leads then', async () => {
+  it('list unresponsive nodes and leaderless shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const dead = cluster.leaderOf(1)!;
-    const asked = ['n1', 'n2', 'n3'].find((id) => id !== dead && id !== cluster.leaderOf(2))!;
+    const survivor = ['n1', 'n2', 'n3'].find((id) => id !== dead && id !== cluster.leaderOf(2))!;
     cluster.kill(dead);
-    const seen = await hot(cluster, asked);
-    expect(seen.silent_nodes).toEqual([dead]);
-    expect(seen.silent_shards).toContain('s1');
+    const report = await hot(cluster, survivor);
+    expect(report.silent_nodes).toEqual([dead]);
+    expect(report.silent_shards).toContain('s1');
     await cluster.until(() => [1, 2].every((group) => cluster.leaderOf(group) !== null), 'leaders');
-    expect(await hot(cluster, asked)).toMatchObject({ silent_nodes: [dead], silent_shards: [] });
+    expect(await hot(cluster, survivor)).toMatchObject({ silent_nodes: [dead], silent_shards: [] });
   });
 });
 
-describe('the balance of shards', () => {
-  it('is brought about when it is asked for, and the load goes where its slots go', async () => {
+describe('balancing', () => {
+  it('moves slots and their load on request', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const tags = tagsOf(cluster, 1, 6);
-    await press(cluster, tags, 70, 20);
-    const seen = await balance(cluster, 'n4');
-    expect(seen).toMatchObject({ auto: false, state: 'watching', limit_percent: 30, silent_shards: [] });
-    expect(seen.detail).toContain('s1 carries 100 % of the load (fair: 50 %)');
-    expect(seen.shards.map(({ load_share }) => load_share)).toEqual([1, 0]);
-    expect(seen.plan.moves).toMatchObject([{ from: 's1', to: 's2', slot_count: 3 }]);
+    await sendLoad(cluster, tags, 70, 20);
+    const report = await balance(cluster, 'n4');
+    expect(report).toMatchObject({ auto: false, state: 'watching', limit_percent: 30, silent_shards: [] });
+    expect(report.detail).toContain('s1 carries 100 % of the load (fair: 50 %)');
+    expect(report.shards.map(({ load_share }) => load_share)).toEqual([1, 0]);
+    expect(report.plan.moves).toMatchObject([{ from: 's1', to: 's2', slot_count: 3 }]);
     const dry = unwrap(await cluster.settle(cluster.node('n2').admin.startBalance({ dry_run: true }, 3_000)));
-    expect([dry.state, dry.moves]).toEqual(['planned', seen.plan.moves]);
+    expect([dry.state, dry.moves]).toEqual(['planned', report.plan.moves]);
     expect(cluster.controller().history()).toEqual([]);
 
     const { admin } = cluster.node('n4');
@@ -98,28 +108,28 @@ describe('the balance of shards', () => {
     expect(errorOf(again).code).toBe('conflict');
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ kind: 'balance', status: 'done', max_pause_ms: 700 });
-    await press(cluster, tags, 70, 10);
+    await sendLoad(cluster, tags, 70, 10);
     const after = await balance(cluster, 'n1');
     expect(after).toMatchObject({ state: 'balanced', overloaded_s: null, plan: { moves: [] } });
     for (const { load_share } of after.shards) expect(load_share).toBeCloseTo(0.5, 1);
     const nothing = unwrap(await cluster.settle(admin.startBalance({ dry_run: false }, 3_000)));
     expect(nothing).toMatchObject({ state: 'planned', moves: [] });
-    expect(nothing.warnings![0]).toMatch(/^nothing to move: no shard carries/);
+    expect(nothing.warnings![0]).toMatch(/^nothing to move: no shard is more than/);
     expect(cluster.controller().history()).toHaveLength(1);
   });
 
-  it('cannot be had for one hash tag that is hotter than a shard should be, and that is said', async () => {
+  it('reports a hot hash tag that no move can fix', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const [tag] = tagsOf(cluster, 1, 1);
     unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
-    await press(cluster, [`${tag}1`, `${tag}2`], 60, 30);
-    const seen = await balance(cluster, 'n2');
-    expect(seen.state).toBe('stuck');
-    expect(seen.detail).toContain(`slot ${slotOfKey(Buffer.from(tag!))} alone is 100 % of the load`);
+    await sendLoad(cluster, [`${tag}1`, `${tag}2`], 60, 30);
+    const report = await balance(cluster, 'n2');
+    expect(report.state).toBe('stuck');
+    expect(report.detail).toContain(`slot ${slotOfKey(Buffer.from(tag!))} alone is 100 % of the load`);
     for (const id of ['n1', 'n2', 'n3']) expect(await line(cluster, id)).toMatchObject({ state: 'stuck', auto: false });
   });
 
-  it('comes about by itself once that is wanted, which outlives the controller’s leader', async () => {
+  it('runs automatically once enabled, also after a controller failover', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const set = await cluster.settle(cluster.node('n3').admin.setBalance({ auto: true, hold_s: 20 }, 3_000));
     expect(unwrap(set)).toEqual({ auto: true, limit_percent: 30, hold_s: 20 });
@@ -130,19 +140,19 @@ describe('the balance of shards', () => {
     await cluster.untilHealthy();
     const tags = tagsOf(cluster, 2, 6);
     for (let round = 0; round < 20 && cluster.controller().latestPlan() === null; round++) {
-      await press(cluster, tags, 70, 5);
+      await sendLoad(cluster, tags, 70, 5);
     }
     const plan = cluster.controller().latestPlan();
     expect(plan).toMatchObject({ kind: 'balance' });
     expect(plan!.cause).toMatch(/^by itself: s2 carries 100 % of the load/);
     await cluster.untilPlanEnds();
     expect((await balance(cluster, 'n1')).auto).toBe(true);
-    await press(cluster, tags, 70, 30);
+    await sendLoad(cluster, tags, 70, 30);
     expect(cluster.controller().history()).toHaveLength(1);
     expect(cluster.errors).toEqual([]);
   });
 
-  it('is told of by deadline, and in words, where the controller or a shard does not answer', async () => {
+  it('fails within the deadline if the controller has no quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, replicas: 2 });
     for (const id of ['n1', 'n2', 'n3']) if (id !== 'n1') cluster.kill(id);
     await cluster.scheduler.runFor(5_000);
@@ -157,4 +167,28 @@ describe('the balance of shards', () => {
       expect((await hot(cluster, id)).silent_nodes).toEqual(['n2', 'n3']);
     }
   });
+});
+
+it('omits slots from a balance preview that a running plan has already moved', async () => {
+  const members = ['n1', 'n2', 'n3'];
+  const map = mapOf(members, [members, members]);
+  const [s1, s2] = map.shards;
+  const moved = {
+    ...map,
+    shards: [
+      { ...s1!, slots: [[20, 8_191]] as const },
+      { ...s2!, slots: [[0, 19]] as const },
+    ],
+  };
+  const context = {
+    clock: new SimClock(new SimScheduler()),
+    shards: { slotStats: async () => [] },
+    controller: { pace: async () => null, map: async () => ({ map: moved, retired: [] }) },
+    maps: { map: null },
+  } as unknown as AdminContext;
+  const limits = { max_pause_ms: null, maxRate: null };
+  const shown = async (slots: readonly [number, number]) =>
+    unwrap(await dryRunBalance(context, [{ from: 1, to: 2, slots: [slots] }], limits, 1_000)).moves;
+  expect(await shown([10, 29])).toMatchObject([{ from: 's1', to: 's2', slots: '20-29' }]);
+  expect(await shown([10, 19])).toEqual([]);
 });

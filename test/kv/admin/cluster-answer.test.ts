@@ -10,7 +10,7 @@ import { ControllerClient, type ControllerClientOptions } from '../../../src/kv/
 import { serveController } from '../../../src/kv/cluster/controller-service.js';
 import type { Handler } from '../../../src/kv/rpc/rpc.js';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import { MemoryController } from '../../shardctrl/memory-controller.js';
+import { MemoryController } from '../../shardctrl/support/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 

@@ -13,7 +13,7 @@ import {
   SETTINGS_DEFAULT,
   ShardUnavailable,
 } from '../../../src/shardctrl/index.js';
-import { mapOf } from '../../shardctrl/map-of.js';
+import { mapOf } from '../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf } from '../../support/sim-cluster.js';
 

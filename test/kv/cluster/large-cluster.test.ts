@@ -7,7 +7,7 @@ import { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import type { Handler } from '../../../src/kv/rpc/rpc.js';
 import { pack, unpack } from '../../../src/kv/rpc/typed-rpc.js';
 import type { ShardMap } from '../../../src/shardctrl/index.js';
-import { MemoryController } from '../../shardctrl/memory-controller.js';
+import { MemoryController } from '../../shardctrl/support/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 

@@ -1,3 +1,4 @@
+/** The one-line description of the balance status. */
 import { describe, expect, it } from 'vitest';
 import { balanceLine } from '../../../src/kv/load/balance-view.js';
 import {
@@ -19,7 +20,7 @@ function assessed(load: Readonly<Record<number, number>>): Assessment {
   return assessBalance(SHARDS, { load: rates, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
 }
 
-const told = (load: Readonly<Record<number, number>>, more: Partial<BalanceStatus> = {}) =>
+const lineFor = (load: Readonly<Record<number, number>>, more: Partial<BalanceStatus> = {}) =>
   balanceLine({
     settings: BALANCE_DEFAULTS,
     assessment: assessed(load),
@@ -30,41 +31,41 @@ const told = (load: Readonly<Record<number, number>>, more: Partial<BalanceStatu
 
 const HOT = { 0: 40, 1: 20, 2: 10, 3: 1, 9000: 29 };
 
-describe('the balance in a sentence', () => {
+describe('balanceLine', () => {
   it.each([
-    [{ 0: 50, 9000: 50 }, { overloaded_ms: null }, 'balanced', 'no shard carries 30 % more than its fair share'],
+    [{ 0: 50, 9000: 50 }, { overloaded_ms: null }, 'balanced', 'no shard is more than 30 % above its fair share'],
     [HOT, {}, 'unbalanced', "s1 carries 71 % of the load (fair: 50 %): 'quorate balance' would move 2 slots"],
     [
       HOT,
       { overloaded_ms: 31_400 },
       'watching',
-      "s1 carries 71 % of the load (fair: 50 %) for 31 s, which counts from 120 s on: 'quorate balance' would move 2 slots",
+      "s1 carries 71 % of the load (fair: 50 %) for 31 s (unbalanced after 120 s): 'quorate balance' would move 2 slots",
     ],
     [
       HOT,
       { overloaded_ms: null },
       'watching',
-      "s1 carries 71 % of the load (fair: 50 %) while slots are on the move: 'quorate balance' would move 2 slots",
+      "s1 carries 71 % of the load (fair: 50 %) while slots are migrating: 'quorate balance' would move 2 slots",
     ],
     [
       { 5: 80, 9000: 20 },
       {},
       'stuck',
-      's1 carries 80 % of the load (fair: 50 %): slot 5 alone is 80 % of the load, against which no move helps: spread its keys over other hash tags',
+      's1 carries 80 % of the load (fair: 50 %): slot 5 alone is 80 % of the load, so moving it cannot help: spread its keys over other hash tags',
     ],
     [
       { 5: 70, 6: 20, 9000: 10 },
       {},
       'unbalanced',
-      "s1 carries 90 % of the load (fair: 50 %): 'quorate balance' would move 1 slot and leave s1 with 70 %; slot 5 alone is 70 % of the load, against which no move helps: spread its keys over other hash tags",
+      "s1 carries 90 % of the load (fair: 50 %): 'quorate balance' would move 1 slot and leave s1 with 70 %; slot 5 alone is 70 % of the load, so moving it cannot help: spread its keys over other hash tags",
     ],
-    [HOT, { assessment: null, silent: [2] }, 'unknown', 's2 did not say what it carries'],
-    [HOT, { assessment: null, silent: [1, 2] }, 'unknown', 's1, s2 did not say what they carry'],
-  ])('%j %j', (load, more, state, detail) => {
-    expect(told(load, more)).toEqual({ auto: false, state, detail });
+    [HOT, { assessment: null, silent: [2] }, 'unknown', 'no load report from s2'],
+    [HOT, { assessment: null, silent: [1, 2] }, 'unknown', 'no load report from s1, s2'],
+  ])('describes load %j with %j', (load, more, state, detail) => {
+    expect(lineFor(load, more)).toEqual({ auto: false, state, detail });
   });
 
-  it('tells shares of a hundred shards apart', () => {
+  it('distinguishes small shares', () => {
     const each = Math.floor(SLOT_COUNT / 100);
     const shards = Array.from({ length: 100 }, (_, i) => {
       return { id: i + 1, slots: [[i * each, (i + 1) * each - 1]] as const, weight: 1 };
@@ -72,6 +73,6 @@ describe('the balance in a sentence', () => {
     const load = new Float64Array(SLOT_COUNT);
     for (let slot = 0; slot < 100 * each; slot++) load[slot] = slot < each ? 1.4 : 1;
     const assessment = assessBalance(shards, { load, bytes: new Float64Array(SLOT_COUNT) }, 0.3);
-    expect(told({}, { assessment }).detail).toContain('s1 carries 1.4 % of the load (fair: 1 %)');
+    expect(lineFor({}, { assessment }).detail).toContain('s1 carries 1.4 % of the load (fair: 1 %)');
   });
 });

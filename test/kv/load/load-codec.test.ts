@@ -1,3 +1,4 @@
+/** Encoding and validation of load reports. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { eachRate, eachSize, encodeRates, encodeSizes, loadResponseSchema } from '../../../src/kv/load/load-codec.js';
@@ -6,18 +7,18 @@ const slot = fc.integer({ min: 0, max: 16_383 });
 const rate = fc.float({ min: 0, noNaN: true, noDefaultInfinity: true });
 const rates = fc.array(fc.record({ slot, reads: rate, writes: rate }));
 const sizes = fc.array(fc.record({ slot, bytes: fc.nat() }));
-const answer = (table: Uint8Array, size: Uint8Array = Buffer.alloc(0)) => ({
+const report = (table: Uint8Array, size: Uint8Array = Buffer.alloc(0)) => ({
   rates: table,
   leads: [{ shard: 1, term: 2, sizes: size }],
   keys: [],
   floor: 0,
 });
 
-describe('what nodes tell each other of their load', () => {
-  it('comes out as it went in', () => {
+describe('a load report', () => {
+  it('round-trips', () => {
     fc.assert(
       fc.property(rates, sizes, (listed, stored) => {
-        const parsed = loadResponseSchema.parse(answer(encodeRates(listed), encodeSizes(stored)));
+        const parsed = loadResponseSchema.parse(report(encodeRates(listed), encodeSizes(stored)));
         const found: object[] = [];
         eachRate(parsed.rates, (slot, reads, writes) => void found.push({ slot, reads, writes }));
         eachSize(parsed.leads[0]!.sizes, (slot, bytes) => void found.push({ slot, bytes }));
@@ -26,15 +27,16 @@ describe('what nodes tell each other of their load', () => {
     );
   });
 
-  it('is refused where it is no such table: cut off, no slot, no amount', () => {
-    const taken = (table: Uint8Array, size?: Uint8Array) => loadResponseSchema.safeParse(answer(table, size)).success;
-    expect(taken(encodeRates([{ slot: 1, reads: 1, writes: 1 }]).subarray(1))).toBe(false);
-    expect(taken(encodeRates([{ slot: 16_384, reads: 1, writes: 1 }]))).toBe(false);
-    expect(taken(encodeRates([{ slot: 1, reads: Number.NaN, writes: 1 }]))).toBe(false);
-    expect(taken(encodeRates([{ slot: 1, reads: 1, writes: -1 }]))).toBe(false);
-    expect(taken(Buffer.alloc(0), encodeSizes([{ slot: 20_000, bytes: 1 }]))).toBe(false);
-    expect(taken(Buffer.alloc(0), encodeSizes([{ slot: 1, bytes: Number.POSITIVE_INFINITY }]))).toBe(false);
-    expect(taken(Buffer.alloc(0), Buffer.alloc(9))).toBe(false);
-    expect(taken(Buffer.alloc(0))).toBe(true);
+  it('is rejected if truncated or if a slot or amount is invalid', () => {
+    const accepted = (table: Uint8Array, size?: Uint8Array) =>
+      loadResponseSchema.safeParse(report(table, size)).success;
+    expect(accepted(encodeRates([{ slot: 1, reads: 1, writes: 1 }]).subarray(1))).toBe(false);
+    expect(accepted(encodeRates([{ slot: 16_384, reads: 1, writes: 1 }]))).toBe(false);
+    expect(accepted(encodeRates([{ slot: 1, reads: Number.NaN, writes: 1 }]))).toBe(false);
+    expect(accepted(encodeRates([{ slot: 1, reads: 1, writes: -1 }]))).toBe(false);
+    expect(accepted(Buffer.alloc(0), encodeSizes([{ slot: 20_000, bytes: 1 }]))).toBe(false);
+    expect(accepted(Buffer.alloc(0), encodeSizes([{ slot: 1, bytes: Number.POSITIVE_INFINITY }]))).toBe(false);
+    expect(accepted(Buffer.alloc(0), Buffer.alloc(9))).toBe(false);
+    expect(accepted(Buffer.alloc(0))).toBe(true);
   });
 });

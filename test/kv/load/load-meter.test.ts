@@ -1,3 +1,4 @@
+/** Decaying slot rates and key sampling. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { HALF_LIFE_S, type KeyRate, LoadMeter } from '../../../src/kv/load/load-meter.js';
@@ -13,7 +14,12 @@ class World {
   readonly meter = new LoadMeter(new SimClock(this.scheduler), new SimRandom(7));
 
   /** `perSecond` reads and half as many writes of the key, evenly. */
-  async ask(slot: number, perSecond: number, seconds: number, keyOf: (i: number) => string = () => 'k'): Promise<void> {
+  async send(
+    slot: number,
+    perSecond: number,
+    seconds: number,
+    keyOf: (i: number) => string = () => 'k',
+  ): Promise<void> {
     for (let i = 0; i < perSecond * seconds; i++) {
       if (this.meter.countRead(slot)) this.meter.sampleKey(Buffer.from(keyOf(i)));
       if (i % 2 === 0 && this.meter.countWrite(slot)) this.meter.sampleKey(Buffer.from(keyOf(i)));
@@ -26,11 +32,11 @@ class World {
   }
 }
 
-describe('requests a second of a slot', () => {
-  it('are what is asked for steadily, reads and writes apart, from the first seconds on', async () => {
+describe('slot rates', () => {
+  it('match a steady load within seconds of starting', async () => {
     const world = new World();
     for (const seconds of [5, 20, 120]) {
-      await world.ask(9, 20, seconds);
+      await world.send(9, 20, seconds);
       const { reads, writes } = world.of(9);
       expect(reads).toBeGreaterThan(19);
       expect(reads).toBeLessThan(21.5);
@@ -41,9 +47,9 @@ describe('requests a second of a slot', () => {
     expect(world.meter.sum([[5, 9]]).reads).toBeCloseTo(world.of(9).reads, 9);
   });
 
-  it('halve with every half-life that nothing is asked for, and are gone in the end', async () => {
+  it('halve every idle half-life and eventually disappear', async () => {
     const world = new World();
-    await world.ask(3, 10, 600);
+    await world.send(3, 10, 600);
     const full = world.of(3).reads;
     for (let halves = 1; halves <= 5; halves++) {
       await world.scheduler.runFor(HALF_LIFE_S * 1_000);
@@ -53,47 +59,47 @@ describe('requests a second of a slot', () => {
     expect(world.meter.slots()).toEqual([]);
   });
 
-  it('are right after days: what requests count for has been scaled back by then', async () => {
+  it('stay accurate after days', async () => {
     const world = new World();
     await world.scheduler.runFor(50 * HOUR_S * 1_000);
-    await world.ask(4, 10, 600);
+    await world.send(4, 10, 600);
     expect(world.of(4).reads).toBeGreaterThan(9.8);
     expect(world.of(4).reads).toBeLessThan(10.2);
     const [key] = world.meter.keys().keys;
     expect(key!.rate).toBeGreaterThan(15 - errorOf(key!));
   });
 
-  it('are the same whenever what is older is scaled', async () => {
+  it('are unaffected by rescaling', async () => {
     const rates = async (pauseSeconds: number) => {
       const world = new World();
       await world.scheduler.runFor(pauseSeconds * 1_000);
-      await world.ask(4, 5, 300);
+      await world.send(4, 5, 300);
       return world.of(4).reads;
     };
-    // Amid the second run the hour is over.
+    // The hourly rescale falls within the first run.
     expect(await rates(HOUR_S - 100)).toBeCloseTo(await rates(HOUR_S / 2), 1);
   });
 });
 
-describe('the keys asked for most', () => {
-  it('are found among many, each within what is said of its error', async () => {
+describe('hot keys', () => {
+  it('are found among many, within the reported error', async () => {
     const world = new World();
     const random = new SimRandom(3);
-    // Half of it is three keys, the rest one of thousands.
+    // Three keys get half of the requests.
     const keyOf = (): string => (random.chance(0.5) ? `hot${random.int(0, 2)}` : `cold${random.int(0, 20_000)}`);
-    await world.ask(1, 200, 60, keyOf);
+    await world.send(1, 200, 60, keyOf);
     const { keys, floor } = world.meter.keys();
-    const most = [...keys].sort((a, b) => b.rate - a.rate).slice(0, 3);
-    expect(most.map(({ key }) => String(key)).sort()).toEqual(['hot0', 'hot1', 'hot2']);
+    const hottest = [...keys].sort((a, b) => b.rate - a.rate).slice(0, 3);
+    expect(hottest.map(({ key }) => String(key)).sort()).toEqual(['hot0', 'hot1', 'hot2']);
     // 300 requests a second in all.
-    for (const key of most) expect(Math.abs(key.rate - 50)).toBeLessThan(errorOf(key) + 3);
+    for (const key of hottest) expect(Math.abs(key.rate - 50)).toBeLessThan(errorOf(key) + 3);
     expect(floor).toBeGreaterThan(0);
     expect(floor).toBeLessThan(10);
   });
 
-  it('are not missed by clients that go round in a circle', async () => {
+  it('are not missed under a cyclic workload', async () => {
     const world = new World();
-    await world.ask(1, 80, 60, (i) => `k${i % 8}`);
+    await world.send(1, 80, 60, (i) => `k${i % 8}`);
     const { keys } = world.meter.keys();
     expect(keys).toHaveLength(8);
     for (const key of keys) {
@@ -103,7 +109,7 @@ describe('the keys asked for most', () => {
     }
   });
 
-  it('are bytes, whichever', () => {
+  it('may be arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 64 }), (key) => {
         const { meter } = new World();

@@ -1,4 +1,4 @@
-/** The load of a cluster out of what its nodes say. */
+/** Merging the load reports of all nodes. */
 
 import { describe, expect, it } from 'vitest';
 import { encodeRates, encodeSizes, type LoadResponse } from '../../../src/kv/load/load-codec.js';
@@ -32,15 +32,15 @@ const leads = (shard: number, term: number, bytes: number) => ({
   sizes: encodeSizes([{ slot: shard === 1 ? 5 : 200, bytes }]),
 });
 
-/** n1 asks; it hosts nothing itself. A node that is not listed does not answer. */
-function gathered(answers: Readonly<Record<string, LoadResponse | 'nonsense'>>, down: readonly string[] = []) {
-  const asked: string[] = [];
+/** Gathers on n1, which hosts nothing. Unlisted nodes do not respond. */
+function gathered(reports: Readonly<Record<string, LoadResponse | 'nonsense'>>, down: readonly string[] = []) {
+  const queried: string[] = [];
   const rpc = stubRpc({
     call: async (to: string): Promise<CallResult> => {
-      asked.push(to);
-      const answer = answers[to];
-      if (answer === undefined) return { kind: 'lost' };
-      return { kind: 'reply', body: answer === 'nonsense' ? Buffer.from('x') : pack(answer) };
+      queried.push(to);
+      const report = reports[to];
+      if (report === undefined) return { kind: 'lost' };
+      return { kind: 'reply', body: report === 'nonsense' ? Buffer.from('x') : pack(report) };
     },
   });
   const service = new LoadService({
@@ -50,11 +50,11 @@ function gathered(answers: Readonly<Record<string, LoadResponse | 'nonsense'>>, 
     meter: { slots: () => [], keys: () => ({ keys: [], floor: 0 }) } as unknown as LoadMeter,
     down: (node) => down.includes(node),
   });
-  return service.gather(MAP, { sizes: true }, 1_000).then((load) => ({ load, asked }));
+  return service.gather(MAP, { sizes: true }, 1_000).then((load) => ({ load, queried }));
 }
 
-describe('the load of the cluster', () => {
-  it('is the sum of what nodes say, with bytes as the leader of the latest term says', async () => {
+describe('LoadService', () => {
+  it('sums rates and takes sizes from the leader with the highest term', async () => {
     const { load } = await gathered({
       n2: { ...NOTHING, rates: encodeRates([{ slot: 5, reads: 2, writes: 1 }]), leads: [leads(1, 3, 10)] },
       n3: { ...NOTHING, rates: encodeRates([{ slot: 5, reads: 4, writes: 0 }]), leads: [leads(1, 4, 30)] },
@@ -64,20 +64,20 @@ describe('the load of the cluster', () => {
     expect([load.silentNodes, load.silentShards]).toEqual([[], []]);
   });
 
-  it('names who is down, does not answer or says what nobody understands, and the shards without a word', async () => {
-    const { load, asked } = await gathered({ n2: { ...NOTHING, leads: [leads(2, 1, 7)] }, n3: 'nonsense' }, ['n4']);
+  it('lists the nodes and shards without a valid report', async () => {
+    const { load, queried } = await gathered({ n2: { ...NOTHING, leads: [leads(2, 1, 7)] }, n3: 'nonsense' }, ['n4']);
     expect([load.silentNodes, load.silentShards]).toEqual([['n3', 'n4'], [1]]);
-    expect(asked).toEqual(['n2', 'n3']);
+    expect(queried).toEqual(['n2', 'n3']);
   });
 
-  it('has keys whose errors add up: what a node does not tell of may be as much as the least that it tells of', async () => {
+  it('combines key errors, including the floors of nodes that omit a key', async () => {
     const { load } = await gathered({
       n2: { ...NOTHING, keys: [key('a', 10, 1, 3), key('b', 6)], floor: 0 },
       n3: { ...NOTHING, keys: [key('a', 20, 2, 4), key('c', 15, 0.5)], floor: 5 },
       n4: { ...NOTHING, keys: [key('b', 7, 0, 1)], floor: 2 },
     });
     expect(load.keys.map((one) => [String(one.key), one.rate, one.error])).toEqual([
-      // Deviations as those of independent draws: 3 and 4 come to 5.
+      // Independent deviations add in quadrature: 3 and 4 give 5.
       ['a', 30, 1 + 2 + 2 + 2 * 5],
       ['c', 15, 0.5 + 2],
       ['b', 13, 5 + 2],

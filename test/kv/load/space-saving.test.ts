@@ -1,3 +1,4 @@
+/** Error bounds of the Space-Saving sketch. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { SpaceSaving } from '../../../src/kv/load/space-saving.js';
@@ -19,8 +20,8 @@ function counted(capacity: number, additions: readonly (readonly [string, number
   return { sketch, truth, total, entries: sketch.entries() };
 }
 
-describe('the keys that weigh most', () => {
-  it('are exact while there are counters for all', () => {
+describe('SpaceSaving', () => {
+  it('is exact within its capacity', () => {
     fc.assert(
       fc.property(stream, (additions) => {
         const { truth, entries, sketch } = counted(40, additions);
@@ -31,7 +32,7 @@ describe('the keys that weigh most', () => {
     );
   });
 
-  it('have counts that are never too low, and too high by no more than is said', () => {
+  it('never underestimates, and overestimates by at most the reported error', () => {
     fc.assert(
       fc.property(capacities, stream, (capacity, additions) => {
         const { truth, total, entries, sketch } = counted(capacity, additions);
@@ -42,7 +43,7 @@ describe('the keys that weigh most', () => {
           expect(count - error).toBeLessThanOrEqual(exact);
           expect(error).toBeLessThanOrEqual(total / capacity);
         }
-        // All weight stands in some counter.
+        // The counters add up to the total weight.
         expect(entries.reduce((sum, { count }) => sum + count, 0)).toBe(total);
         const missing = [...truth].filter(([key]) => !entries.some((entry) => entry.key === key));
         for (const [, exact] of missing) expect(exact).toBeLessThanOrEqual(sketch.floor);
@@ -50,7 +51,7 @@ describe('the keys that weigh most', () => {
     );
   });
 
-  it('are there whatever comes between: any key above the average of the counters', () => {
+  it('tracks every key above total / capacity', () => {
     fc.assert(
       fc.property(capacities, stream, (capacity, additions) => {
         const { truth, total, entries } = counted(capacity, additions);
@@ -61,7 +62,7 @@ describe('the keys that weigh most', () => {
     );
   });
 
-  it('stay the same when all is scaled', () => {
+  it('is unaffected by scaling', () => {
     fc.assert(
       fc.property(capacities, stream, stream, (capacity, before, after) => {
         const plain = counted(capacity, [...before, ...after]).entries;

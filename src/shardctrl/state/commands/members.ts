@@ -4,7 +4,6 @@ import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
 import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
 import {
-  activeNodes,
   CONTROLLER_GROUP,
   type GroupMembers,
   groupName,
@@ -15,8 +14,8 @@ import {
   preferredLeaderCounts,
   type ShardMap,
   type ShardMember,
-  shardName,
 } from '../../model/shard-map.js';
+import { checkDrain } from '../../planner/placement.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
@@ -208,17 +207,3 @@ export const removeNode = defineCommand('remove_node', { node: field.name }, (st
   state.changeMap({ kind: 'gone', node });
   return { kind: 'ok' };
 });
-
-/** Returns why the node cannot be drained, or null if it can. */
-function checkDrain(map: ShardMap, node: NodeId, rules: number): string | null {
-  const left = activeNodes(map).filter((entry) => entry.id !== node).length;
-  // Shards on other nodes count too, since they may have to leave another draining node.
-  const tooLarge = map.shards.filter(
-    (shard) => (rules > 2 || hasReplicaOn(shard, node)) && shard.members.length > left,
-  );
-  if (tooLarge.length === 0) return null;
-  const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
-  const largest = Math.max(...tooLarge.map((shard) => shard.members.length));
-  const shortfall = largest - left;
-  return `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`;
-}

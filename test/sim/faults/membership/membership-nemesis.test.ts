@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { MemoryController } from '../../../shardctrl/memory-controller.js';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 import type { DiskHarm, SimNode } from '../../cluster/sim-node.js';

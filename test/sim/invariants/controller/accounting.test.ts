@@ -14,7 +14,7 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../../../src/shardctrl/index.js';
-import { MemoryController } from '../../../shardctrl/memory-controller.js';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import { NOWHERE, type Place } from '../migration/guards-table.js';
 import { Books, SHOWN_ONLY_PAUSE_MS } from './accounting.js';
 

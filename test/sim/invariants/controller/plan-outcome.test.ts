@@ -12,7 +12,7 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../../../src/shardctrl/index.js';
-import { MemoryController } from '../../../shardctrl/memory-controller.js';
+import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import {
   begunFault,
   ownersFault,

@@ -1,0 +1,260 @@
+/** The balance driver in simulated time, with an in-memory controller and scripted loads. */
+
+import { afterEach, describe, expect, it } from 'vitest';
+import {
+  AUTO_BALANCE_COOLDOWN_MS,
+  BalanceDriver,
+  type ControllerProposalOutcome,
+  eachSlot,
+  isSustained,
+  type LoadMeasurement,
+  ShardUnavailable,
+  SLOT_COUNT,
+} from '../../../src/shardctrl/index.js';
+import { SimClock, SimScheduler } from '../../support/clock.js';
+import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.js';
+
+/** Requests per second by slot. With two shards, slot 9000 belongs to s2. */
+const HOT = { 0: 40, 1: 20, 2: 10, 3: 1, 9000: 29 };
+const EVEN = { 0: 50, 9000: 50 };
+/** With three shards, s1 has one slot that fits nowhere else. */
+const STUCK = { 0: 100, 6000: 20, 6001: 20, 12000: 10 };
+const BURST = { 0: 100, 6000: 60, 6001: 20, 6002: 18, 12000: 10 };
+
+class World {
+  readonly scheduler = new SimScheduler();
+  readonly clock = new SimClock(this.scheduler);
+  readonly controller: MemoryController;
+  readonly driver: BalanceDriver;
+  readonly events: string[] = [];
+  readonly proposals: string[] = [];
+  readonly unreachable = new Set<string>();
+  load: Readonly<Record<number, number>> = EVEN;
+  silent: readonly number[] = [];
+  readonly full = new Set<number>();
+  leads = true;
+  measurements = 0;
+
+  private constructor(controller: MemoryController) {
+    this.controller = controller;
+    this.driver = new BalanceDriver({
+      clock: this.clock,
+      loads: { measure: async () => this.#measure() },
+      shards: { probeCommit: (shard) => this.#commits(shard), probeWritable: (shard) => this.#commits(shard) },
+      state: () => controller.machine,
+      propose: async (command): Promise<ControllerProposalOutcome> => {
+        this.proposals.push(command.kind);
+        const result = controller.apply(command, this.clock.wallMs());
+        return { kind: 'applied', result, index: controller.index };
+      },
+      event: (_level, text) => this.events.push(text),
+      healthy: (node) => !this.unreachable.has(node),
+      confirm: async () => this.leads,
+      explain: () => 's1 was too hot',
+      nowMs: () => this.clock.wallMs(),
+    });
+  }
+
+  async #commits(shard: number): Promise<void> {
+    if (this.full.has(shard)) throw new ShardUnavailable(`s${shard} is full`);
+  }
+
+  static async make(shards = 2): Promise<World> {
+    const world = new World(await MemoryController.cluster(3, shards));
+    world.driver.start();
+    return world;
+  }
+
+  #measure(): LoadMeasurement {
+    this.measurements++;
+    const load = new Float64Array(SLOT_COUNT);
+    for (const [slot, rate] of Object.entries(this.load)) load[Number(slot)] = rate;
+    return { load, bytes: new Float64Array(SLOT_COUNT), silent: this.silent };
+  }
+
+  auto(on: boolean): void {
+    this.controller.apply({ kind: 'balance_settings', auto: on });
+  }
+
+  run(seconds: number): Promise<void> {
+    return this.scheduler.runFor(seconds * 1_000);
+  }
+
+  get plans(): number {
+    return this.controller.machine.history().length;
+  }
+}
+
+let world: World;
+afterEach(() => world.driver.stop());
+
+describe('BalanceDriver', () => {
+  it('reports an overload as sustained only after hold_s', async () => {
+    world = await World.make();
+    await world.run(30);
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+    world.load = HOT;
+    await world.run(100);
+    expect(isSustained(world.driver.lastStatus!)).toBe(false);
+    await world.run(40);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
+    world.load = EVEN;
+    await world.run(10);
+    world.load = HOT;
+    await world.run(100);
+    expect(isSustained(world.driver.lastStatus!)).toBe(false);
+    world.controller.apply({ kind: 'balance_settings', hold_s: 20 });
+    await world.run(10);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
+  });
+
+  it('proposes a plan only if auto is set', async () => {
+    world = await World.make();
+    world.load = HOT;
+    await world.run(1_000);
+    expect(world.driver.lastStatus!.assessment!.moves).toHaveLength(1);
+    expect([world.plans, world.proposals]).toEqual([0, []]);
+    world.auto(true);
+    await world.run(10);
+    expect(world.plans).toBe(1);
+    expect(world.controller.latest).toMatchObject({ kind: 'balance', status: 'running', cause: 's1 was too hot' });
+    expect([...eachSlot(world.controller.latest.moves[0]!.slots)]).toEqual([2, 3]);
+    expect(world.events).toEqual(['automatic balance plan started']);
+  });
+
+  it('balances only once under constant load', async () => {
+    world = await World.make();
+    world.auto(true);
+    world.load = HOT;
+    await world.run(200);
+    executePlan(world.controller);
+    await world.run(3_600);
+    expect([world.plans, world.proposals]).toEqual([1, ['balance']]);
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null, assessment: { worst: null } });
+  });
+
+  it('applies hold_s to a burst while another shard has a permanent hot slot', async () => {
+    world = await World.make(3);
+    world.auto(true);
+    world.load = STUCK;
+    await world.run(600);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
+    expect(world.driver.lastStatus!.assessment!.moves).toEqual([]);
+    world.load = BURST;
+    await world.run(30);
+    world.load = STUCK;
+    await world.run(600);
+    expect(world.plans).toBe(0);
+    world.load = BURST;
+    await world.run(110);
+    expect(world.plans).toBe(0);
+    await world.run(30);
+    expect(world.plans).toBe(1);
+  });
+
+  it('measures every 60 s during a plan and every 10 s otherwise', async () => {
+    world = await World.make();
+    world.load = HOT;
+    await world.run(60);
+    const before = world.measurements;
+    const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
+    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'manual' }, world.clock.wallMs());
+    await world.run(600);
+    expect(world.measurements - before).toBe(10);
+    expect(world.driver.lastStatus).toMatchObject({ overloaded_ms: null });
+    executePlan(world.controller);
+    await world.run(60);
+    expect(world.measurements - before).toBe(16);
+  });
+
+  it('waits ten minutes after any balance plan', async () => {
+    world = await World.make();
+    world.auto(true);
+    const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
+    world.controller.apply({ kind: 'balance', moves, auto: false, cause: 'manual' }, world.clock.wallMs());
+    const fromMs = world.clock.wallMs();
+    executePlan(world.controller);
+    world.load = HOT;
+    await world.run(AUTO_BALANCE_COOLDOWN_MS / 1_000 - 20);
+    expect(isSustained(world.driver.lastStatus!)).toBe(true);
+    expect(world.plans).toBe(1);
+    await world.run(40);
+    expect(world.plans).toBe(2);
+    expect(world.controller.latest.created_ms - fromMs).toBeGreaterThanOrEqual(AUTO_BALANCE_COOLDOWN_MS);
+  });
+
+  it.each<[string, (world: World) => void, (world: World) => void]>([
+    ['a node is unreachable', (at) => at.unreachable.add('n3'), (at) => at.unreachable.clear()],
+    [
+      'a shard does not report its load',
+      (at) => {
+        at.silent = [2];
+      },
+      (at) => {
+        at.silent = [];
+      },
+    ],
+    ['a destination has full disks', (at) => at.full.add(2), (at) => at.full.clear()],
+    ['a source has full disks', (at) => at.full.add(1), (at) => at.full.clear()],
+    [
+      'leadership is unconfirmed',
+      (at) => {
+        at.leads = false;
+      },
+      (at) => {
+        at.leads = true;
+      },
+    ],
+    [
+      'members change',
+      (at) => {
+        at.controller.apply({ kind: 'register_node', node: nodeOf('n4') });
+        at.controller.apply({ kind: 'change_members', group: 1, add: ['n4'], remove: [], cause: 'a test' });
+      },
+      (at) => {
+        const [change] = at.controller.machine.changes();
+        at.controller.apply({ kind: 'members_changed', change: change!.id });
+      },
+    ],
+    [
+      'another plan runs',
+      (at) => void at.controller.apply({ kind: 'move', slots: [[16_000, 16_000]], to: 1 }),
+      (at) => executePlan(at.controller),
+    ],
+  ])('starts nothing while %s', async (_what, begin, end) => {
+    world = await World.make();
+    world.auto(true);
+    world.load = HOT;
+    begin(world);
+    const before = world.plans;
+    await world.run(600);
+    expect(world.plans).toBe(before);
+    end(world);
+    await world.run(200);
+    expect(world.controller.latest.kind).toBe('balance');
+  });
+
+  it('discards its measurements when stopped', async () => {
+    world = await World.make();
+    world.load = HOT;
+    await world.run(115);
+    world.driver.stop();
+    expect(world.driver.lastStatus).toBeNull();
+    expect(await world.driver.check(1_000)).toBeNull();
+    world.auto(true);
+    world.driver.start();
+    await world.run(100);
+    expect(world.plans).toBe(0);
+    await world.run(60);
+    expect(world.plans).toBe(1);
+  });
+
+  it('does not wait for reports from shards without slots', async () => {
+    world = await World.make(3);
+    world.controller.apply({ kind: 'move', slots: [[10_922, 16_383]], to: 2 });
+    executePlan(world.controller);
+    world.silent = [3];
+    await world.run(20);
+    expect(world.driver.lastStatus!.silent).toEqual([]);
+  });
+});
