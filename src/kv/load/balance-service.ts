@@ -4,11 +4,17 @@
  */
 
 import * as z from 'zod';
-import { type Clock, type ReplicaHost } from '../../raft/index.js';
-import { type BalanceDriver, type BalanceStatus, CONTROLLER_GROUP, ShardUnavailable, SLOT_COUNT } from '../../shardctrl/index.js';
-import { type LeaderResponse, defineLeaderMethod } from '../cluster/leader-call.js';
-import { type ShardClient } from '../replica/shard-client.js';
-import { type Rpc } from '../rpc/rpc.js';
+import type { Clock, ReplicaHost } from '../../raft/index.js';
+import {
+  type BalanceDriver,
+  type BalanceStatus,
+  CONTROLLER_GROUP,
+  ShardUnavailable,
+  SLOT_COUNT,
+} from '../../shardctrl/index.js';
+import { defineLeaderMethod, type LeaderResponse } from '../cluster/leader-call.js';
+import type { ShardClient } from '../replica/shard-client.js';
+import type { Rpc } from '../rpc/rpc.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { readBarrier } from '../rpc/waiting.js';
 

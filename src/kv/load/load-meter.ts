@@ -11,9 +11,9 @@
  * Counting a key requires copying it, so keys are sampled into a sketch (`space-saving.ts`).
  */
 
-import { type Clock, type Random, type Timer } from '../../raft/index.js';
-import { SLOT_COUNT, LOAD_HALF_LIFE_MS, type SlotRanges } from '../../shardctrl/index.js';
-import { type RequestCounter } from '../replica/local-executor.js';
+import type { Clock, Random, Timer } from '../../raft/index.js';
+import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../shardctrl/index.js';
+import type { RequestCounter } from '../replica/local-executor.js';
 import { SpaceSaving } from './space-saving.js';
 
 export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;

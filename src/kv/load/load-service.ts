@@ -3,13 +3,27 @@
  * not report, so that missing data is not mistaken for zero load.
  */
 
-import { type GroupId, type NodeId, type ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, type LoadMeasurement, type LoadPort, type ShardMap, SLOT_COUNT } from '../../shardctrl/index.js';
+import type { GroupId, NodeId, ReplicaHost } from '../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  type LoadMeasurement,
+  type LoadPort,
+  type ShardMap,
+  SLOT_COUNT,
+} from '../../shardctrl/index.js';
 import { kvMachineOf } from '../replica/state-access.js';
-import { type Rpc } from '../rpc/rpc.js';
+import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { eachRate, eachSize, encodeRates, encodeSizes, type LoadResponse, loadRequestSchema, loadResponseSchema } from './load-codec.js';
-import { type LoadMeter } from './load-meter.js';
+import {
+  eachRate,
+  eachSize,
+  encodeRates,
+  encodeSizes,
+  type LoadResponse,
+  loadRequestSchema,
+  loadResponseSchema,
+} from './load-codec.js';
+import type { LoadMeter } from './load-meter.js';
 
 const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
 

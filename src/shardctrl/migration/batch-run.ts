@@ -321,7 +321,7 @@ export class BatchRun implements StallListener {
     if (++this.#mismatches >= this.#scope.settings.copiesMax)
       return abort(`digests of ${shardName(from)} and ${shardName(to)} differ after every copy`);
     const digests = { source: frozen.digest, destination: digest };
-    this.#event('error', 'digest mismatch after copy; copying again', digests);
+    this.#event('error', 'digests differ after a copy; copying again', digests);
     return { kind: 'needs_thaw', receipt: frozen, cursor: null };
   }
 

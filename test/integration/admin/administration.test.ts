@@ -111,7 +111,7 @@ describe('a plan that runs', () => {
     for (const action of ['pause', 'resume', 'cancel'] as const) {
       expect(errorOf(await steer(action))).toMatchObject({
         code: 'conflict',
-        detail: expect.stringContaining('is over'),
+        detail: expect.stringContaining('has already finished'),
       });
     }
     unwrap(await cluster.settle(cluster.node('n2').admin.reshard({ shards: 3, dry_run: false }, 3_000)));

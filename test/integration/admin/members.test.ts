@@ -435,8 +435,8 @@ describe('the members of a shard', () => {
   it.each([
     [{ add: ['n9'], remove: [] }, 'not_found', /there is no node n9 in the cluster; there are n1, n2, n3/],
     [{ add: [], remove: ['n9'] }, 'not_found', /there is no node n9/],
-    [{ add: ['n1'], remove: [] }, 'plan_impossible', /n1 is a member of s1 already/],
-    [{ add: [], remove: ['n2', 'n3'] }, 'plan_impossible', /s1 would be left with 1 of at least 2 replicas/],
+    [{ add: ['n1'], remove: [] }, 'plan_impossible', /n1 is already a member of s1/],
+    [{ add: [], remove: ['n2', 'n3'] }, 'plan_impossible', /s1 needs at least 2 replicas and would be left with 1/],
   ])('cannot become what cannot be: %o', async (request, code, detail) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const refused = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', ...request }, 5_000));
@@ -506,7 +506,7 @@ describe('the members of a shard', () => {
     await cluster.until(() => cluster.controller().changes().length > 0, 'the change');
     await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 240_000);
     expect(membersOf(cluster, shard)).toEqual(before);
-    expect(cluster.warnings.join()).toContain('a change of members is given up');
+    expect(cluster.warnings.join()).toContain('membership change aborted');
     cluster.heal();
     await expectSettled(cluster);
   });

@@ -103,7 +103,7 @@ describe('balancing', () => {
 
     const { admin } = cluster.node('n4');
     const started = unwrap(await cluster.settle(admin.startBalance({ dry_run: false, max_pause_ms: 700 }, 3_000)));
-    expect(started).toMatchObject({ state: 'running', cause: 'asked for by an operator: s1 was overloaded' });
+    expect(started).toMatchObject({ state: 'running', cause: 'requested by an operator: s1 was overloaded' });
     const again = await cluster.settle(admin.startBalance({ dry_run: false }, 3_000));
     expect(errorOf(again).code).toBe('conflict');
     await cluster.untilPlanEnds();

@@ -11,8 +11,8 @@ async function started(options: ConstructorParameters<typeof SimCluster>[0]): Pr
 }
 
 it.each([
-  { shards: 1025, replicas: 3, reason: 'a cluster has 1 to 1024 shards, asked for 1025' },
-  { shards: 1, replicas: 8, reason: '8 replicas a shard are more than the 7 that are supported' },
+  { shards: 1025, replicas: 3, reason: 'a cluster has 1 to 1024 shards, requested 1025' },
+  { shards: 1, replicas: 8, reason: 'a shard can have at most 7 replicas, requested 8' },
 ])('a cluster that cannot be is refused once, as an error: $reason', async ({ shards, replicas, reason }) => {
   const cluster = await started({ nodes: 3, shards, replicas });
   await cluster.until(() => cluster.errors.length > 0, 'the refusal');

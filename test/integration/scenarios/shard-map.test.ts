@@ -180,7 +180,7 @@ describe('an impossible plan', () => {
       const { code, detail } = errorOf(await cluster.settle(ask));
       expect({ code, detail }).toEqual({
         code: 'plan_impossible',
-        detail: '5 replicas a shard need 5 nodes, the cluster has 4: 1 more node needed',
+        detail: '5 replicas per shard need 5 nodes, the cluster has 4: 1 more node needed',
       });
     }
     expect(mapOf(cluster)).toEqual(before);

@@ -1,7 +1,7 @@
 /** Determinism of the controller state machine under random commands. */
 
 import { describe, expect, it } from 'vitest';
-import type { ControllerCommand, ControllerResult } from '../../../src/shardctrl/index.js';
+import { addDigests, type ControllerCommand, type ControllerResult } from '../../../src/shardctrl/index.js';
 import { SimRandom } from '../../support/random.js';
 import { expectSingleOwners, MemoryController } from '../support/memory-controller.js';
 import { RandomCommands } from '../support/random-commands.js';
@@ -15,7 +15,7 @@ const KINDS = `balance balance_settings batch_aborted batch_done cancel_batch ch
   members_changed move plan_control plan_failed plan_finished prefer_leader publish register_node remove_node reshard shard_retired start_batch`;
 
 /** Adds the command kinds that had an effect to `effective`. Returns the final state digest. */
-async function run(seed: number, effective: Set<string>): Promise<void> {
+async function run(seed: number, effective: Set<string>): Promise<string> {
   const random = new SimRandom(seed);
   const steady = await MemoryController.cluster(random.int(3, 5), random.int(1, 3));
   let restarting = await steady.reopened();
@@ -37,6 +37,7 @@ async function run(seed: number, effective: Set<string>): Promise<void> {
   expect(restarting.machine.map()).toEqual(steady.machine.map());
   expect(restarting.machine.history()).toEqual(steady.machine.history());
   expect((await restarting.reopened()).machine.stateHash()).toBe(steady.machine.stateHash());
+  return steady.machine.stateHash();
 }
 
 function applied(
@@ -55,7 +56,10 @@ function applied(
 describe('a random controller log', () => {
   it('yields the same results and state across restarts and versions', async () => {
     const effective = new Set<string>();
-    for (let seed = 1; seed <= SEEDS; seed++) await run(seed, effective);
+    const digests: string[] = [];
+    for (let seed = 1; seed <= SEEDS; seed++) digests.push(await run(seed, effective));
+    // Produced by commit d765518. Unless the generator changed, a new value means that mixed versions would diverge.
+    expect(digests.reduce(addDigests)).toBe('1968118204fc8f72f7041bf6113e0ca9');
     // Every kind of command must have been exercised.
     expect([...effective].sort()).toEqual(KINDS.split(/\s+/));
   });

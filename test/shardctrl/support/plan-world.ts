@@ -212,7 +212,7 @@ export class PlanWorld {
           this.scheduler.after(this.#latency(), () => {
             if (handle.cutOff !== null) return answer({ kind: 'refused' });
             const result = this.apply(command);
-            if (fault.answer !== 'lost') answer({ kind: 'applied', result, index: this.controller.index });
+            if (fault.response !== 'lost') answer({ kind: 'applied', result, index: this.controller.index });
           });
         }),
     };
@@ -255,7 +255,7 @@ export class PlanWorld {
       if (fault.request === 'lost') return;
       this.scheduler.after(this.#latency(), () =>
         execute((value) => {
-          if (fault.answer === 'lost') return;
+          if (fault.response === 'lost') return;
           this.scheduler.after(this.#latency(), () => {
             timer.cancel();
             resolve(value);

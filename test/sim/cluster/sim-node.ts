@@ -567,7 +567,7 @@ export class SimNode {
     // Operations that were waiting for the failed sync log its error.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
     if (this.#options.tornPages && /^digests .*differ/.test(`${fields['reason'] ?? text}`)) return true;
-    if (text === 'a plan fails') return isShortPause(`${fields['reason']}`);
+    if (text === 'plan failed') return isShortPause(`${fields['reason']}`);
     if (/wrong_incarnation/.test(text)) return this.#options.anyWiped();
     // The requester checks the result (see final-verification.ts).
     if (text === 'a verification has ended') return true;
@@ -660,6 +660,6 @@ export class SimNode {
 
 /** True if the plan failed because of a deliberately short pause budget. */
 function isShortPause(reason: string): boolean {
-  const pause = /within the pause of (\d+) ms/.exec(reason)?.[1];
+  const pause = /cutover exceeded max_pause_ms \((\d+) ms\)/.exec(reason)?.[1];
   return pause !== undefined && Number(pause) <= SHORT_PAUSE_MS;
 }

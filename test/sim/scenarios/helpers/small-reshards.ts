@@ -1,7 +1,12 @@
 /** Cheap reshards, in which each new shard takes 1% of the largest shard's slots. */
 import type { ReshardRequest } from '../../../../src/kv/api/index.js';
-import { type ControllerStateMachine, countSlots, type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
-import { WEIGHT_MIN } from '../../../../src/shardctrl/index.js';
+import {
+  type ControllerStateMachine,
+  countSlots,
+  type ShardMap,
+  shardName,
+  WEIGHT_MIN,
+} from '../../../../src/shardctrl/index.js';
 import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
