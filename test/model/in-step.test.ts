@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 import * as guards from '../../src/kv/store/migration/move-guards.js';
 import { SlotControl } from '../../src/kv/store/state/slot-control.js';
 import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
-import { cell, type GuardedKind, type Place } from '../sim/invariants/migration/guards-table.js';
+import { cell, type GuardedKind, type SlotStatus } from '../sim/invariants/migration/guards-table.js';
 import { MODEL, read, violations } from './spin.js';
 import { VARIANTS } from './variants.js';
 
@@ -21,7 +21,7 @@ const code = readFileSync(join(import.meta.dirname, '../../src/kv/store/migratio
 
 type Guard = (shard: number, move: number, round?: number) => boolean;
 
-interface Slot extends Place {
+interface Slot extends SlotStatus {
   readonly filled: boolean;
 }
 
@@ -236,7 +236,7 @@ describe('the table of the simulator and the code', () => {
       for (const kind of KINDS) {
         for (const move of MOVES) {
           for (const round of ROUNDS) {
-            const { answer, next } = cell(slot, { kind, move, round, purged: !slot.filled });
+            const { result: answer, next } = cell(slot, { kind, move, round, purged: !slot.filled });
             const verdict = judged(kind, slot, move, round);
             const inCode = verdict === 'do' ? (done[kind] ?? 'ok') : verdict;
             const taken = next !== null;

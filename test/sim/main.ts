@@ -35,7 +35,7 @@ const flags = readFlags(
 );
 const { seconds, only } = flags;
 
-type Play = Pick<Job, 'seed' | 'seconds'>;
+type SeedRun = Pick<Job, 'seed' | 'seconds'>;
 
 const runSeed = (seed: number, keepTrace: boolean): Promise<SimulationResult> =>
   new Simulation({ seed, seconds, keepTrace, ...(only === undefined ? {} : { only }) }).run();
@@ -54,7 +54,7 @@ function faults(text: string): Fault[] {
   return names;
 }
 
-function knownSeeds(): Play[] {
+function regressionSeeds(): SeedRun[] {
   const text = readFileSync(join(import.meta.dirname, 'seeds.txt'), 'utf8');
   return [...text.matchAll(/^(\d+)(?:\/(\d+)s)? /gm)].map(([, seed, own]) => ({
     seed: Number(seed),
@@ -62,7 +62,7 @@ function knownSeeds(): Play[] {
   }));
 }
 
-async function one(seed: number): Promise<number> {
+async function runOne(seed: number): Promise<number> {
   const result = await runSeed(seed, true);
   if (flags.trace || result.violation !== null) for (const line of result.trace) console.log(line);
   console.log(
@@ -96,22 +96,22 @@ async function shrinkOne(seed: number): Promise<number> {
 }
 
 /** Runs seeds in worker processes until `next` returns undefined. Returns the exit code. */
-async function many(next: () => Play | undefined): Promise<number> {
+async function runMany(next: () => SeedRun | undefined): Promise<number> {
   const started = performance.now();
   const failed: number[] = [];
   let done = 0;
   let simulatedMs = 0;
   let cpuMs = 0;
   let operations = 0;
-  const fail = ({ seed, seconds }: Play, violation: string): void => {
+  const fail = ({ seed, seconds }: SeedRun, violation: string): void => {
     failed.push(seed);
     console.log(`seed ${seed}: ${violation.split('\n')[0]}\n  npm run sim -- --seed ${seed} --seconds ${seconds}`);
   };
   await runJobs({
     workers: flags.jobs,
     next: () => {
-      const play = flags.first && failed.length > 0 ? undefined : next();
-      return play === undefined ? undefined : { ...play, only: only ?? null };
+      const run = flags.first && failed.length > 0 ? undefined : next();
+      return run === undefined ? undefined : { ...run, only: only ?? null };
     },
     done: ({ result, cpuMs: spentMs }, job) => {
       done++;
@@ -134,21 +134,21 @@ async function many(next: () => Play | undefined): Promise<number> {
 }
 
 if (flags.seed !== undefined) {
-  process.exitCode = await (flags.shrink ? shrinkOne(flags.seed) : one(flags.seed));
+  process.exitCode = await (flags.shrink ? shrinkOne(flags.seed) : runOne(flags.seed));
 } else {
-  process.exitCode = await many(seedsToPlay(flags.fresh ? [] : knownSeeds()));
+  process.exitCode = await runMany(seedsToRun(flags.fresh ? [] : regressionSeeds()));
 }
 
 /** Yields the regression seeds, then the requested range until the count or time limit is reached. */
-function seedsToPlay(known: Play[]): () => Play | undefined {
+function seedsToRun(regressions: SeedRun[]): () => SeedRun | undefined {
   const { from, time: timeMs = Number.POSITIVE_INFINITY } = flags;
   const deadline = performance.now() + timeMs;
   const count = flags.seeds ?? (flags.time === undefined ? 100 : Number.POSITIVE_INFINITY);
-  const played = new Set(known.filter((play) => play.seconds === seconds).map(({ seed }) => seed));
+  const covered = new Set(regressions.filter((run) => run.seconds === seconds).map(({ seed }) => seed));
   let at = from;
   return () => {
-    if (known.length > 0) return known.shift();
-    while (played.has(at)) at++;
+    if (regressions.length > 0) return regressions.shift();
+    while (covered.has(at)) at++;
     return at < from + count && performance.now() < deadline ? { seed: at++, seconds } : undefined;
   };
 }

@@ -8,9 +8,9 @@
 import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
 import type { SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
-import { type SimConnection, SimTransport, type SimTransportOptions } from './sim-transport.js';
+import { type SimConnection, SimTransport, type SimTransportOptions } from './transport/sim-transport.js';
 
-export { SimTransport, type SimTransportOptions } from './sim-transport.js';
+export { SimTransport, type SimTransportOptions } from './transport/sim-transport.js';
 
 export interface NetworkFaults {
   /** One-way latency. Each link gets a mean within this range, with jitter around it. */

@@ -92,7 +92,7 @@ export class SimHttp {
           act();
         });
       };
-      const url = placeOf(request.url);
+      const url = parseUrl(request.url);
       const lateMs = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
       this.#scheduler.after(this.#delay() + lateMs, () => {
         // Requests still delayed when the fault is switched off are dropped.
@@ -110,7 +110,7 @@ export class SimHttp {
           settle(() => reject(new Error('connection reset')));
         });
         sim.clock?.run(() => {
-          answer(node, request, url).then(
+          handle(node, request, url).then(
             (response) => {
               // A response computed during the event that killed the process is never sent.
               if (gone) return;
@@ -128,7 +128,7 @@ export class SimHttp {
   }
 
   /** For `forMs`, resets connections instead of delivering responses. */
-  breakOff(forMs: number): void {
+  resetConnections(forMs: number): void {
     this.#brokenUntilMs = this.#scheduler.nowMs + forMs;
   }
 
@@ -141,14 +141,14 @@ export class SimHttp {
   }
 }
 
-interface Place {
+interface ParsedUrl {
   readonly hostname: string;
   /** Includes the query string. */
   readonly path: string;
 }
 
 /** All nodes listen at port 80. */
-function placeOf(url: string): Place {
+function parseUrl(url: string): ParsedUrl {
   const [, hostname, path] = /^http:\/\/([^:/]+)(?::80)?(\/.*)$/s.exec(url) ?? [];
   if (hostname === undefined || path === undefined) throw new Error(`${url} is not the address of a simulated node`);
   return { hostname, path };
@@ -162,7 +162,7 @@ function lowerCase(name: string): string {
   return LOWER_CASE.get(name)!;
 }
 
-async function answer(node: ClusterNode, request: HttpRequest, { hostname, path }: Place): Promise<HttpResponse> {
+async function handle(node: ClusterNode, request: HttpRequest, { hostname, path }: ParsedUrl): Promise<HttpResponse> {
   if (path === '/v1/cluster') return json(node, await node.admin.cluster({}, 1_000));
   if (/^\/v1\/cluster\/map(\?|$)/.test(path)) return json(node, await node.admin.map({}, 1_000));
   const response = await handleApi(node.kv, {
@@ -178,10 +178,10 @@ async function answer(node: ClusterNode, request: HttpRequest, { hostname, path 
 
 function json(
   node: ClusterNode,
-  answer: { ok: true; value: unknown } | { ok: false; error: { code: string; detail: string } },
+  result: { ok: true; value: unknown } | { ok: false; error: { code: string; detail: string } },
 ): HttpResponse {
   const headers = { 'content-type': 'application/json', 'x-quorate-epoch': String(node.kv.epoch()) };
-  return answer.ok
-    ? { status: 200, headers, body: Buffer.from(JSON.stringify(answer.value)) }
-    : { status: 503, headers, body: Buffer.from(JSON.stringify({ ...answer.error, status: 503 })) };
+  return result.ok
+    ? { status: 200, headers, body: Buffer.from(JSON.stringify(result.value)) }
+    : { status: 503, headers, body: Buffer.from(JSON.stringify({ ...result.error, status: 503 })) };
 }

@@ -15,8 +15,8 @@ import {
   SlotState,
   slotOfKey,
 } from '../../../src/shardctrl/index.js';
-import { requestedMethod } from '../../support/rpc-frames.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { requestedMethod } from '../../support/transport/rpc-frames.js';
 
 const SLOTS: SlotRanges = [[0, 99]];
 const KEYS = Array.from({ length: 4_000 }, (_, i) => `key-${i}`).filter((key) =>

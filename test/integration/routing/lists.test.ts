@@ -2,8 +2,8 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
 import { KvStateMachine, type ListPage } from '../../../src/kv/store/index.js';
-import { without } from '../../support/raft-frames.js';
 import { put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
+import { dropMessages } from '../../support/transport/raft-frames.js';
 
 const MIB = 1024 * 1024;
 const PAGE_BYTES = 4 * MIB;
@@ -90,7 +90,7 @@ describe('a list', () => {
     );
     const installed = (): boolean => cluster.leaderOf(3) !== null && cluster.shard(3).servedSlots().length > 0;
     await cluster.until(installed, 'the first batch to be installed');
-    cluster.network.filterRaft((frame) => without(frame, 0, () => true));
+    cluster.network.filterRaft((frame) => dropMessages(frame, 0, () => true));
     cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
     await cluster.scheduler.runFor(5_000);
     expect(cluster.nodes.map(({ maps }) => maps.shard(3)!.slots)).toEqual([[], [], [], []]);

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
-import { slowLink } from '../../support/slow-link.js';
+import { slowLink } from '../../support/transport/slow-link.js';
 
 const VALUE_BYTES = 1_000_000;
 

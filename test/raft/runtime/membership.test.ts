@@ -1,7 +1,7 @@
 /** Tests adding and removing replicas in a running group. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
-import { slowLink } from '../../support/slow-link.js';
+import { slowLink } from '../../support/transport/slow-link.js';
 import { chainOf } from './chain-machine.js';
 import { GROUP, World, type WorldNode } from './world.js';
 

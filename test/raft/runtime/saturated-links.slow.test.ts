@@ -1,7 +1,7 @@
 /** Tests fairness between groups and catch-up traffic on saturated links. */
 import { describe, expect, it } from 'vitest';
 import { Channel } from '../../../src/raft/index.js';
-import { slowLink } from '../../support/slow-link.js';
+import { slowLink } from '../../support/transport/slow-link.js';
 import { World } from './world.js';
 
 const MIB = 1024 * 1024;

@@ -11,10 +11,10 @@ import {
 import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
+import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.js';
 import { SimNetwork, type SimTransport } from '../../support/network.js';
 import { SimRandom } from '../../support/random.js';
 import { SimEngines } from '../../support/sim-engine.js';
-import type { SimEngineOperation } from '../../support/sim-engine-handle.js';
 import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
 

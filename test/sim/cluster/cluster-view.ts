@@ -8,20 +8,20 @@ import {
   SlotState,
 } from '../../../src/shardctrl/index.js';
 import type { SimNetwork } from '../../support/network.js';
-import { leaderOf, nameOf, type ReplicaView } from '../invariants/invariant.js';
-import type { Watch } from '../invariants/replica-watcher.js';
+import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
+import type { ReplicaWatcher } from '../invariants/replica-watcher.js';
 import { newestMap } from './newest-map.js';
 import type { SimNode } from './sim-node.js';
 
 export class ClusterView {
   readonly nodes: readonly SimNode[];
   readonly #network: SimNetwork;
-  readonly #watch: Watch;
+  readonly #watcher: ReplicaWatcher;
 
-  constructor(nodes: readonly SimNode[], network: SimNetwork, watch: Watch) {
+  constructor(nodes: readonly SimNode[], network: SimNetwork, watcher: ReplicaWatcher) {
     this.nodes = nodes;
     this.#network = network;
-    this.#watch = watch;
+    this.#watcher = watcher;
   }
 
   node(id: string): SimNode {
@@ -34,22 +34,22 @@ export class ClusterView {
   }
 
   replicas(): readonly ReplicaView[] {
-    this.#watch.refresh(this.nodes);
-    return this.#watch.replicas;
+    this.#watcher.refresh(this.nodes);
+    return this.#watcher.replicas;
   }
 
   /** Nodes removed from the cluster, according to the newest map. */
-  gone(): readonly string[] {
+  removedNodes(): readonly string[] {
     return newestMap(this.nodes)?.gone ?? [];
   }
 
-  isSound(node: SimNode, gone: readonly string[] = this.gone()): boolean {
+  mustServe(node: SimNode, gone: readonly string[] = this.removedNodes()): boolean {
     const lost = this.nodes.flatMap(({ id, unreliable }) => (unreliable ? [id] : []));
-    return node.started && mustServe(node) && !gone.includes(node.id) && !isStranded(node, [...gone, ...lost]);
+    return node.started && isDiskUsable(node) && !gone.includes(node.id) && !isStranded(node, [...gone, ...lost]);
   }
 
   /** Describes the data that finished moves, retired shards and removed replicas have left behind. */
-  untidy(): readonly string[] {
+  leftovers(): readonly string[] {
     const left: string[] = [];
     for (const { node, group, replica } of this.replicas()) {
       if (group === 0 || !replica.isReadyLeader) continue;
@@ -57,42 +57,44 @@ export class ClusterView {
       const count = countSlots(machine.slotsInState(SlotState.Purging)) + countSlots(machine.slotsWithLeftovers());
       if (count > 0) left.push(`s${group} on ${node} has ${count} slots to purge`);
     }
-    const gone = this.gone();
+    const gone = this.removedNodes();
     for (const sim of this.nodes) {
       const map = sim.node?.maps.map;
-      if (map === undefined || map === null || !this.isSound(sim, gone)) continue;
-      const due = groupsOn(map, sim.id);
+      if (map === undefined || map === null || !this.mustServe(sim, gone)) continue;
+      const expected = groupsOn(map, sim.id);
       const hosted = [...sim.node!.host.groups()].sort((a, b) => a - b);
-      if (hosted.join() !== due.join()) left.push(`${sim.id} hosts ${hosted.join(', ')}, not ${due.join(', ')}`);
+      if (hosted.join() !== expected.join())
+        left.push(`${sim.id} hosts ${hosted.join(', ')}, not ${expected.join(', ')}`);
       const files = [...new Set(sim.engines.map((name) => Number(/^g(\d+)-/.exec(name)?.[1])))].sort((a, b) => a - b);
-      if (files.join() !== due.join() || sim.engines.length !== due.length)
-        left.push(`${sim.id} has files ${sim.engines.join(', ')}, for ${due.join(', ')}`);
+      if (files.join() !== expected.join() || sim.engines.length !== expected.length)
+        left.push(`${sim.id} has files ${sim.engines.join(', ')}, for ${expected.join(', ')}`);
     }
-    return [...left, ...this.#damagedAndGone(gone)];
+    return [...left, ...this.#corruptLeftovers(gone)];
   }
 
   /** Describes corrupt replicas that were replaced but are still tracked by their node. */
-  #damagedAndGone(gone: readonly string[]): readonly string[] {
-    return this.nodes.flatMap(({ id, node, harm }) => {
+  #corruptLeftovers(gone: readonly string[]): readonly string[] {
+    return this.nodes.flatMap(({ id, node, diskDamage }) => {
       const map = node?.maps.map ?? null;
-      if (node === null || map === null || harm === 'wiped' || harm === 'old' || gone.includes(id)) return [];
-      const due = groupsOn(map, id);
-      const lost = node.host.unopenedGroups().filter((group) => !due.includes(group));
-      return lost.map((group) => `${id} still tracks its removed corrupt replica of ${nameOf(group)}`);
+      if (node === null || map === null || diskDamage === 'wiped' || diskDamage === 'rolled_back' || gone.includes(id))
+        return [];
+      const expected = groupsOn(map, id);
+      const lost = node.host.unopenedGroups().filter((group) => !expected.includes(group));
+      return lost.map((group) => `${id} still tracks its removed corrupt replica of ${groupName(group)}`);
     });
   }
 
   healthy(): boolean {
-    const gone = this.gone();
+    const gone = this.removedNodes();
     // A node with disk damage is not required to serve again.
-    const sound = this.nodes.filter((node) => this.isSound(node, gone));
-    if (!sound.every(({ node }) => node?.admin.readiness().ready === true)) return false;
+    const serving = this.nodes.filter((node) => this.mustServe(node, gone));
+    if (!serving.every(({ node }) => node?.admin.readiness().ready === true)) return false;
     const led = new Set(this.replicas().flatMap((view) => (view.replica.isReadyLeader ? [view.group] : [])));
-    const shards = sound[0]!.node!.maps.map?.shards ?? [];
+    const shards = serving[0]!.node!.maps.map?.shards ?? [];
     return led.has(0) && shards.length > 0 && shards.every((shard) => led.has(shard.id));
   }
 
-  planOver(): boolean {
+  isControllerIdle(): boolean {
     const leader = leaderOf(this.replicas(), 0);
     if (leader === undefined) return false;
     const machine = leader.replica.machine as ControllerStateMachine;
@@ -100,17 +102,20 @@ export class ClusterView {
   }
 
   /** True if the cluster is healthy and has no plan, membership change or cleanup pending. */
-  inOrder(): boolean {
-    return this.healthy() && this.planOver() && this.untidy().length === 0;
+  isSettled(): boolean {
+    return this.healthy() && this.isControllerIdle() && this.leftovers().length === 0;
   }
 
   /** True if the replicas of each group have the same applied index. */
-  agree(): boolean {
+  replicasAgree(): boolean {
     const byGroup = new Map<number, number>();
     // A wiped node bootstraps a controller replica of its own, separate from the cluster.
-    const astray = new Set([...this.nodes.flatMap(({ id, harm }) => (harm === 'wiped' ? [id] : [])), ...this.gone()]);
+    const excluded = new Set([
+      ...this.nodes.flatMap(({ id, diskDamage }) => (diskDamage === 'wiped' ? [id] : [])),
+      ...this.removedNodes(),
+    ]);
     for (const { node, group, replica } of this.replicas()) {
-      if (replica.damage !== null || astray.has(node)) continue;
+      if (replica.damage !== null || excluded.has(node)) continue;
       const applied = byGroup.get(group);
       if (applied !== undefined && applied !== replica.applied) return false;
       byGroup.set(group, replica.applied);
@@ -134,8 +139,8 @@ export class ClusterView {
       plan === null || plan === undefined
         ? 'no plan'
         : `plan ${plan.id} ${plan.status}, batches ${JSON.stringify(batches.map((b) => [b.move, b.phase, b.reason]))}`,
-      this.agree() ? 'replicas agree' : 'replicas differ',
-      ...this.untidy(),
+      this.replicasAgree() ? 'replicas agree' : 'replicas differ',
+      ...this.leftovers(),
     ].join('; ');
   }
 }
@@ -149,8 +154,8 @@ const groupsOn = (map: ShardMap, id: string): readonly number[] =>
   groupsOf(map).flatMap(([group, { members }]) => (members.some(({ node }) => node === id) ? [group] : []));
 
 /** True for an undamaged node, and for a rolled-back one until the rollback is detected. */
-function mustServe({ harm, node }: SimNode): boolean {
-  if (harm !== 'old') return harm === 'none';
+function isDiskUsable({ diskDamage, node }: SimNode): boolean {
+  if (diskDamage !== 'rolled_back') return diskDamage === 'none';
   const map = node?.maps.map?.shards ?? [];
   return [0, ...map.map(({ id }) => id)].every((group) => node?.host.damaged(group) === undefined);
 }

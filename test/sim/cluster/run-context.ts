@@ -6,9 +6,9 @@ import type { SimRandom } from '../../support/random.js';
 import type { ClusterView } from './cluster-view.js';
 
 /** Time limit for anything that must complete once the faults have ended. */
-export const CALM_LIMIT_MS = 60_000;
+export const RECOVERY_TIMEOUT_MS = 60_000;
 
-export interface Run {
+export interface RunContext {
   readonly cluster: ClusterView;
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;

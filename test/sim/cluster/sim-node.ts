@@ -2,6 +2,7 @@
  * One simulated machine: its persistent state (log, engines, identity) and the process running on it. The process is a
  * production `ClusterNode` with simulated ports.
  */
+
 import { ClusterNode, type NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/store/index.js';
 import type { Clock, GroupId, PeerAddress, RaftSettings } from '../../../src/raft/index.js';
@@ -14,11 +15,11 @@ import { ProcessGone } from '../../support/process-gone.js';
 import type { SimRandom } from '../../support/random.js';
 import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/sim-engine.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
+import { SHORT_PAUSE_MS } from '../common/constants.js';
 import type { Trace } from '../common/trace.js';
-import { SHORT_PAUSE_MS } from '../faults/nemesis.js';
-import { BIRTH_SYNCS, powerCutFault, WATCHED_BIRTHS } from '../invariants/durability/survives-power-cuts.js';
-import { syncedFault } from '../invariants/durability/synced-offset.js';
-import { strangeDisk } from '../invariants/membership/peer-incarnation.js';
+import { CHECKED_NEW_LOGS, checkPowerCut, INITIAL_SYNCS } from '../invariants/durability/survives-power-cuts.js';
+import { checkSyncedOffset } from '../invariants/durability/synced-offset.js';
+import { checkPeerIncarnation } from '../invariants/membership/peer-incarnation.js';
 
 export interface SimNodeOptions {
   readonly id: string;
@@ -28,7 +29,7 @@ export interface SimNodeOptions {
   readonly trace: Trace;
   readonly bootstrap: Omit<NonNullable<NodeSetup['bootstrap']>, 'nodes'>;
   /** Current peer addresses of the initial members, by id. Read at each start. */
-  readonly founders: Map<string, string>;
+  readonly initialMembers: Map<string, string>;
   /** The initial members to join through, or null if this node is one of them. */
   readonly joins: readonly string[] | null;
   readonly raft: RaftSettings;
@@ -58,7 +59,7 @@ const IO_ERROR = 'EIO: i/o error, fdatasync';
 /** A node's initial peer address. */
 export const addressOf = (id: string): string => `${id}:7101`;
 
-interface Life {
+interface NodeProcess {
   readonly clock: SimClock;
   readonly transport: SimTransport;
   readonly log: SimLog;
@@ -66,7 +67,7 @@ interface Life {
 }
 
 /** Shuts down in the same order as `startNode`. */
-async function closeAll({ node, transport, log }: Life): Promise<void> {
+async function closeAll({ node, transport, log }: NodeProcess): Promise<void> {
   await node!.transferLeaderships();
   await node!.close();
   await transport.close();
@@ -74,9 +75,9 @@ async function closeAll({ node, transport, log }: Life): Promise<void> {
 }
 
 /** Where a mid-step crash happens. */
-export interface Death {
+export interface CrashPoint {
   /** What to count: events, disk operations, or disk operations from the next segment creation or removal. */
-  readonly amid: 'steps' | 'changes' | 'segments';
+  readonly unit: 'steps' | 'changes' | 'segments';
   /** How many of them complete before the crash. */
   readonly after: number;
   /** For events: see `Interruption` in test/support/clock.ts. */
@@ -86,14 +87,14 @@ export interface Death {
   readonly died: () => void;
 }
 
-export type Rot = 'log' | 'row' | 'block';
-export interface Rotten {
+export type CorruptionTarget = 'log' | 'row' | 'block';
+export interface Corruption {
   readonly what: string;
   /** Key of the corrupted row, or null if the log was corrupted. */
   readonly row: Buffer | null;
 }
 
-export type DiskHarm = 'none' | 'rotten' | 'wiped' | 'old';
+export type DiskDamage = 'none' | 'corrupt' | 'wiped' | 'rolled_back';
 
 /** A point-in-time copy of a node's disk. */
 export interface NodeCopy {
@@ -114,31 +115,31 @@ export class SimNode {
   #incarnation: string;
   #clusterId: string | null = null;
   #knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
-  #life: Life | null = null;
+  #process: NodeProcess | null = null;
   /** The process that is shutting down gracefully. */
-  #stopping: Life | null = null;
+  #stopping: NodeProcess | null = null;
   /** Time that earlier processes spent suspended. */
   #sleptMs = 0;
-  #lives = 0;
-  #relocations = 0;
+  #starts = 0;
+  #addressChanges = 0;
   /** Overrides the initial labels. */
   #labels: SimNodeOptions['labels'] | null = null;
   readonly #crashListeners = new Set<() => void>();
   /** True if an injected I/O error is expected to terminate the process. */
-  #doomed = false;
+  #fatalErrorPending = false;
   /** True if an I/O error was injected into the current process. */
   #syncFails = false;
-  #harm: DiskHarm = 'none';
-  #death: Death | null = null;
+  #diskDamage: DiskDamage = 'none';
+  #crashPoint: CrashPoint | null = null;
   /** True while a starting process is opening its log. */
   #opening = false;
 
   /** The event loop utilization that the node reports. */
   readonly #busyShare: number;
   /** Probability that creating an engine fails for lack of space. */
-  engineFailures = 0;
+  engineFailureRate = 0;
   /** Called before each write to the log. */
-  logTap: ((bytes: Uint8Array, offset: number) => void) | null = null;
+  onLogWrite: ((bytes: Uint8Array, offset: number) => void) | null = null;
 
   constructor(options: SimNodeOptions) {
     this.id = options.id;
@@ -157,22 +158,22 @@ export class SimNode {
     const reads = random.fork('slow reads');
     const slow = reads.chance(0.15);
     const now: Clock = {
-      monotonicMs: () => this.#life!.clock.monotonicMs(),
-      wallMs: () => this.#life!.clock.wallMs(),
-      after: (delayMs, run) => this.#life!.clock.after(delayMs, run),
-      soon: (run) => this.#life!.clock.soon(run),
+      monotonicMs: () => this.#process!.clock.monotonicMs(),
+      wallMs: () => this.#process!.clock.wallMs(),
+      after: (delayMs, run) => this.#process!.clock.after(delayMs, run),
+      soon: (run) => this.#process!.clock.soon(run),
     };
-    const refusals = random.fork('engines refused');
+    const failures = random.fork('engines refused');
     return new SimEngines({
       clock: now,
-      failsToCreate: () => refusals.chance(this.engineFailures),
+      failsToCreate: () => failures.chance(this.engineFailureRate),
       delayMs: (operation) => (slow && operation === 'read' ? reads.between(0.02, 30) : delays.between(0.02, 0.4)),
     });
   }
 
   /** True if the node has ever been started. */
   get started(): boolean {
-    return this.#lives > 0;
+    return this.#starts > 0;
   }
 
   /** The initial members to join through, or null if this node is one of them. */
@@ -184,21 +185,21 @@ export class SimNode {
     return this.#options.raft;
   }
 
-  get founder(): boolean {
+  get isInitialMember(): boolean {
     return this.joins === null;
   }
 
   get up(): boolean {
-    return this.#life !== null;
+    return this.#process !== null;
   }
 
   /** null while it is down or starting. */
   get node(): ClusterNode | null {
-    return this.#life?.node ?? null;
+    return this.#process?.node ?? null;
   }
 
   get clock(): SimClock | null {
-    return this.#life?.clock ?? null;
+    return this.#process?.clock ?? null;
   }
 
   /** True if the entry is durable on this node, or was before its disk was lost. */
@@ -207,7 +208,7 @@ export class SimNode {
   }
 
   /** True if the node has persisted, on any of its disks, that the entry is committed. */
-  knows(group: GroupId, index: number): boolean {
+  hasCommitted(group: GroupId, index: number): boolean {
     return this.#durable.some((durable) => durable.hasCommitted(group, index));
   }
 
@@ -218,22 +219,22 @@ export class SimNode {
 
   /** Counts `reclaim` calls for the group, on any of the node's disks. */
   reclaims(group: GroupId): number {
-    const told = [...this.#reclaimedBefore, ...this.#engines.reclaimed];
-    return told.filter((name) => name.startsWith(`g${group}-`)).length;
+    const names = [...this.#reclaimedBefore, ...this.#engines.reclaimed];
+    return names.filter((name) => name.startsWith(`g${group}-`)).length;
   }
 
   /** True if the log is out of space. */
   get full(): boolean {
-    return this.#life?.log.full === true;
+    return this.#process?.log.full === true;
   }
 
   get paused(): boolean {
-    return this.#life?.clock.paused === true;
+    return this.#process?.clock.paused === true;
   }
 
   /** Total time spent suspended, which the node's own measurements miss. */
   get sleptMs(): number {
-    return this.#sleptMs + (this.#life?.clock.sleptSoFarMs ?? 0);
+    return this.#sleptMs + (this.#process?.clock.sleptSoFarMs ?? 0);
   }
 
   /** Calls `run` once when the current process ends. Returns an unsubscribe function. */
@@ -252,10 +253,10 @@ export class SimNode {
 
   async #start(settings: Partial<RaftSettings>): Promise<void> {
     const { id, scheduler, network, random, trace, raft, journal, clockRate } = this.#options;
-    const { bootstrap, founders, joins } = this.#options;
-    const address = founders.get(id) ?? addressOf(id);
-    if (this.#life !== null) return;
-    const number = ++this.#lives;
+    const { bootstrap, initialMembers, joins } = this.#options;
+    const address = initialMembers.get(id) ?? addressOf(id);
+    if (this.#process !== null) return;
+    const number = ++this.#starts;
     this.#syncFails = false;
     const stream = random.fork(`life-${number}`);
     const clock = new SimClock(scheduler, { rate: clockRate });
@@ -281,26 +282,26 @@ export class SimNode {
       address,
       incarnation: this.#incarnation,
       clusterId: () => this.#clusterId,
-      admit: (peer) => this.#life?.node?.admit(peer.node) ?? null,
+      admit: (peer) => this.#process?.node?.admit(peer.node) ?? null,
       clock,
     });
     transport.onPeer((peer, event) => {
-      const wrong = strangeDisk(this.#knownPeers, peer, event);
-      if (wrong !== null) this.#options.failed(`peer incarnation: ${id} ${wrong}`);
+      const violation = checkPeerIncarnation(this.#knownPeers, peer, event);
+      if (violation !== null) this.#options.failed(`peer incarnation: ${id} ${violation}`);
     });
-    const life: { -readonly [K in keyof Life]: Life[K] } = { clock, transport, log, node: null };
-    this.#life = life;
-    const alive = (): boolean => this.#life === life;
+    const process: { -readonly [K in keyof NodeProcess]: NodeProcess[K] } = { clock, transport, log, node: null };
+    this.#process = process;
+    const alive = (): boolean => this.#process === process;
     const fatal = (error: Error): void => {
-      if (alive()) this.#endItself(error);
+      if (alive()) this.#exitOnFatalError(error);
     };
     log.onFailure(fatal);
     const labels = this.#labels ?? this.#options.labels;
     const setup: NodeSetup = {
       self: { id, http: `${id}:80`, peer: address, labels, incarnation: this.#incarnation },
       clusterId: this.#clusterId,
-      bootstrap: joins === null ? { ...bootstrap, nodes: new Map(founders) } : null,
-      join: joins?.map((founder) => founders.get(founder)!) ?? [],
+      bootstrap: joins === null ? { ...bootstrap, nodes: new Map(initialMembers) } : null,
+      join: joins?.map((seed) => initialMembers.get(seed)!) ?? [],
       knownPeers: this.#knownPeers,
       raft: { ...raft, ...settings },
       maxOperations: 10_000,
@@ -323,9 +324,9 @@ export class SimNode {
           if (!alive()) return;
           this.#options.changed();
           // Stacks contain local paths, and a trace must be identical on every machine.
-          const { stack: _, ...told } = fields;
-          trace.add(id, `${level} ${text} ${JSON.stringify(told)}`);
-          if (level === 'error' && !this.#excused(text, fields))
+          const { stack: _, ...traced } = fields;
+          trace.add(id, `${level} ${text} ${JSON.stringify(traced)}`);
+          if (level === 'error' && !this.#isExpectedError(text, fields))
             this.#options.failed(`${id}: ${text} ${JSON.stringify(fields)}`);
         },
         fatal,
@@ -337,39 +338,39 @@ export class SimNode {
         },
       },
     );
-    const node = await started.catch((error: Error) => (alive() ? this.#refusedToStart(error) : null));
+    const node = await started.catch((error: Error) => (alive() ? this.#onStartError(error) : null));
     if (!alive() || node === null) return;
-    life.node = node;
+    process.node = node;
     this.#options.changed();
   }
 
   /** Schedules a mid-step crash of the current or next process. null cancels it. */
-  dieAmid(death: Death | null): void {
-    this.#death = death;
-    const die = (): void => this.#dieNow(death!);
-    if (death === null || death.amid === 'steps') this.#disk.interrupt(null);
-    else this.#disk.interrupt({ after: death.after, fromNextFile: death.amid === 'segments', die });
-    if (this.#life !== null) this.#arm(this.#life.clock);
+  crashAt(crashPoint: CrashPoint | null): void {
+    this.#crashPoint = crashPoint;
+    const die = (): void => this.#crashNow(crashPoint!);
+    if (crashPoint === null || crashPoint.unit === 'steps') this.#disk.interrupt(null);
+    else this.#disk.interrupt({ after: crashPoint.after, fromNextFile: crashPoint.unit === 'segments', die });
+    if (this.#process !== null) this.#arm(this.#process.clock);
   }
 
   #arm(clock: SimClock): void {
-    const death = this.#death;
-    if (death?.amid !== 'steps') clock.interrupt(null);
-    else clock.interrupt({ ...death, die: () => this.#dieNow(death) });
+    const crashPoint = this.#crashPoint;
+    if (crashPoint?.unit !== 'steps') clock.interrupt(null);
+    else clock.interrupt({ ...crashPoint, die: () => this.#crashNow(crashPoint) });
   }
 
-  #dieNow(death: Death): void {
-    const { amid, continuations, kind } = death;
+  #crashNow(crashPoint: CrashPoint): void {
+    const { unit, continuations, kind } = crashPoint;
     const where = continuations === null ? 'before the event' : `after ${continuations} continuations`;
-    this.#options.trace.add(this.id, `mid-step crash (${amid}${amid === 'steps' ? `, ${where}` : ''})`);
+    this.#options.trace.add(this.id, `mid-step crash (${unit}${unit === 'steps' ? `, ${where}` : ''})`);
     this.#options.dying();
     this.crash(kind);
-    death.died();
+    crashPoint.died();
   }
 
   /** Permanent damage to the disk. A damaged node is not required to serve again. */
-  get harm(): DiskHarm {
-    return this.#harm;
+  get diskDamage(): DiskDamage {
+    return this.#diskDamage;
   }
 
   /**
@@ -377,18 +378,18 @@ export class SimNode {
    * has no such excuse.
    */
   get unreliable(): boolean {
-    return this.#harm === 'rotten' || this.#harm === 'wiped';
+    return this.#diskDamage === 'corrupt' || this.#diskDamage === 'wiped';
   }
 
   /** True if an injected I/O error will terminate the process at some later write, possibly after the fault phase. */
-  get doomed(): boolean {
-    return this.#doomed;
+  get fatalErrorPending(): boolean {
+    return this.#fatalErrorPending;
   }
 
   /** Fails the next sync. The process must exit. */
   failSync(): void {
-    if (this.#life === null) return;
-    this.#doomed = true;
+    if (this.#process === null) return;
+    this.#fatalErrorPending = true;
     this.#syncFails = true;
     this.#disk.failNextSync(Object.assign(new Error(IO_ERROR), { code: 'EIO' }));
   }
@@ -396,43 +397,47 @@ export class SimNode {
   /** Fails all writes to one engine. The process must exit and then recover from its log. */
   failEngine(random: SimRandom): void {
     const open = this.#engines.openNames();
-    if (this.#life === null || open.length === 0) return;
+    if (this.#process === null || open.length === 0) return;
     const name = random.pick(open);
-    this.#doomed = true;
+    this.#fatalErrorPending = true;
     this.#syncFails = true;
     this.#options.trace.add('nemesis', `writes of engine ${name} on ${this.id} fail`);
     this.#engines.failWrites(name, new Error(IO_ERROR));
   }
 
   /** Limits the log to `freeBytes` more bytes. If `nearlyFull` is set, the free-space check reports it. */
-  limitDisk(freeBytes: number, told = false): void {
-    this.#disk.nearlyFull = told;
+  limitDisk(freeBytes: number, nearlyFull = false): void {
+    this.#disk.nearlyFull = nearlyFull;
     this.#disk.limitTo(this.#disk.usedBytes() + freeBytes);
   }
 
   /** Sets the sync latency of the current process. null restores the default. */
   setSyncLatency(maxMs: number | null, minMs?: number): void {
-    const mostMs = maxMs ?? this.#options.syncMs;
-    this.#life?.log.setSyncLatency(minMs ?? mostMs / 4, mostMs);
+    const limitMs = maxMs ?? this.#options.syncMs;
+    this.#process?.log.setSyncLatency(minMs ?? limitMs / 4, limitMs);
   }
 
-  slowLogDown(pauseMs: number): void {
-    if (this.#life !== null) this.#life.log.stepDelayMs = pauseMs;
+  setLogStepDelay(pauseMs: number): void {
+    if (this.#process !== null) this.#process.log.stepDelayMs = pauseMs;
   }
 
   /** Simulates a power cut on a copy of the log, and fails the run if the copy does not recover. */
-  imaginePowerCut(random: SimRandom): void {
-    const wrong = this.unreliable ? null : powerCutFault(this.#disk, this.#durable.at(-1)!, random);
-    if (wrong !== null) this.#options.failed(`after a power cut the log of ${this.id} ${wrong}`);
+  checkPowerCutOnCopy(random: SimRandom): void {
+    const violation = this.unreliable ? null : checkPowerCut(this.#disk, this.#durable.at(-1)!, random);
+    if (violation !== null) this.#options.failed(`after a power cut the log of ${this.id} ${violation}`);
   }
 
   /**
    * Flips a bit in the log or in an eligible row, or makes a block of rows unreadable. Returns null if there was
    * nothing to corrupt.
    */
-  rot(random: SimRandom, where: Rot, eligible: (row: Buffer) => boolean = () => true): Rotten | null {
-    const before = this.#harm;
-    this.#harm = 'rotten';
+  corrupt(
+    random: SimRandom,
+    where: CorruptionTarget,
+    eligible: (row: Buffer) => boolean = () => true,
+  ): Corruption | null {
+    const before = this.#diskDamage;
+    this.#diskDamage = 'corrupt';
     if (where === 'log') {
       const flipped = this.#disk.flipSomewhere();
       if (flipped !== null) return { what: `${flipped.name} at ${flipped.byte}`, row: null };
@@ -445,14 +450,14 @@ export class SimNode {
         if (row !== null) return { what: `${where} ${row.toString('hex')} of ${name}`, row };
       }
     }
-    this.#harm = before;
+    this.#diskDamage = before;
     return null;
   }
 
   /** Replaces the disk with an empty one, which gives the node a new incarnation. The node must be down. */
   wipe(): void {
-    if (this.#life !== null) throw new Error('cannot wipe the disk of a running node');
-    this.#harm = 'wiped';
+    if (this.#process !== null) throw new Error('cannot wipe the disk of a running node');
+    this.#diskDamage = 'wiped';
     this.#disk = this.#newDisk('second disk');
     this.#durable.push(new DurableLog());
     this.#reclaimedBefore.push(...this.#engines.reclaimed);
@@ -472,9 +477,9 @@ export class SimNode {
   }
 
   /** Rolls the disk back to the copy. The node must be down. */
-  putBack(copy: NodeCopy): void {
-    if (this.#life !== null) throw new Error('cannot roll back the disk of a running node');
-    this.#harm = 'old';
+  rollBack(copy: NodeCopy): void {
+    if (this.#process !== null) throw new Error('cannot roll back the disk of a running node');
+    this.#diskDamage = 'rolled_back';
     this.#disk.restore(copy.disk);
     this.#engines.restore(copy.engines);
     this.#clusterId = copy.clusterId;
@@ -484,7 +489,7 @@ export class SimNode {
   }
 
   /** Returns the durable Raft state of each group. */
-  promised(): ReadonlyMap<GroupId, PersistedState> {
+  persisted(): ReadonlyMap<GroupId, PersistedState> {
     return this.#durable.at(-1)!.persisted();
   }
 
@@ -492,26 +497,26 @@ export class SimNode {
     const { id, random, failed } = this.#options;
     const syncedAgain = (): void => failed(`${id} synced again after a failed sync`);
     const writing = (bytes: Uint8Array, offset: number, unsyncedFrom: number): void => {
-      const wrong = syncedFault(bytes, offset, unsyncedFrom);
-      if (wrong !== null) failed(`synced offset: on ${id} ${wrong}`);
-      this.logTap?.(bytes, offset);
+      const violation = checkSyncedOffset(bytes, offset, unsyncedFrom);
+      if (violation !== null) failed(`synced offset: on ${id} ${violation}`);
+      this.onLogWrite?.(bytes, offset);
     };
-    const luck = random.fork('imagined power cuts');
-    const watched = luck.chance(WATCHED_BIRTHS);
+    const powerCuts = random.fork('imagined power cuts');
+    const watched = powerCuts.chance(CHECKED_NEW_LOGS);
     return new SimDisk({
       random: random.fork(name),
       name: id,
       syncedAgain,
       writing,
       syncing: () => {
-        if (watched && this.#disk.syncs < BIRTH_SYNCS) this.imaginePowerCut(luck);
+        if (watched && this.#disk.syncs < INITIAL_SYNCS) this.checkPowerCutOnCopy(powerCuts);
       },
-      removed: () => this.#segmentGone(),
+      removed: () => this.#onSegmentRemoved(),
     });
   }
 
   /** Checks that everything still needed from a removed segment is durable elsewhere. */
-  #segmentGone(): void {
+  #onSegmentRemoved(): void {
     const { failed, random } = this.#options;
     if (this.unreliable) return;
     const missing = this.#durable.at(-1)!.missingIn(recoverAfterPowerCut(this.#disk, random.fork('audit')));
@@ -525,13 +530,13 @@ export class SimNode {
       return new SimLog(options);
     } catch (error) {
       if (error instanceof ProcessGone) return null;
-      const passing = this.#doomed || error instanceof LogFullError;
-      if (!passing && this.#harm !== 'rotten') throw error;
+      const transient = this.#fatalErrorPending || error instanceof LogFullError;
+      if (!transient && this.#diskDamage !== 'corrupt') throw error;
       this.#options.trace.add(this.id, `cannot open its log: ${(error as Error).message}`);
-      if (this.#doomed) this.#disk.crash();
-      this.#doomed = false;
+      if (this.#fatalErrorPending) this.#disk.crash();
+      this.#fatalErrorPending = false;
       // A full disk or failed sync is transient, so have the node restarted.
-      if (passing) this.#options.ended(this);
+      if (transient) this.#options.ended(this);
       return null;
     } finally {
       this.#opening = false;
@@ -539,30 +544,30 @@ export class SimNode {
   }
 
   /** Tolerates a startup error caused by an injected disk fault, and rethrows any other. */
-  #refusedToStart(error: Error): null {
-    const passing = error.message.includes(NO_SPACE);
-    if (!this.unreliable && !passing) throw error;
+  #onStartError(error: Error): null {
+    const transient = error.message.includes(NO_SPACE);
+    if (!this.unreliable && !transient) throw error;
     this.#options.trace.add(this.id, `failed to start: ${error.message}`);
     this.crash('kill');
-    if (passing) this.#options.ended(this);
+    if (transient) this.#options.ended(this);
     return null;
   }
 
-  #endItself(error: Error): void {
-    if (!this.#doomed && !this.unreliable) {
+  #exitOnFatalError(error: Error): void {
+    if (!this.#fatalErrorPending && !this.unreliable) {
       this.#options.failed(`${this.id} hit a fatal error: ${error.stack}`);
       return;
     }
     // Unless power fails too, the next process sees the unsynced data in the page cache.
-    const cached = this.#doomed && this.#options.random.fork(`cached-${this.#lives}`).chance(0.7);
-    this.#doomed = false;
+    const cached = this.#fatalErrorPending && this.#options.random.fork(`cached-${this.#starts}`).chance(0.7);
+    this.#fatalErrorPending = false;
     this.#options.trace.add(this.id, `exits: ${error.message}`);
     this.crash(cached ? 'kill' : 'power-cut');
     this.#options.ended(this);
   }
 
   /** True if an injected fault explains this error log event. Any other error event fails the run. */
-  #excused(text: string, fields: Readonly<Record<string, unknown>>): boolean {
+  #isExpectedError(text: string, fields: Readonly<Record<string, unknown>>): boolean {
     if (String(fields.error).includes(NO_SPACE)) return true;
     // Operations that were waiting for the failed sync log its error.
     if (this.#syncFails && JSON.stringify(fields).includes(IO_ERROR)) return true;
@@ -576,10 +581,10 @@ export class SimNode {
     // A removal on a full disk was interrupted. cluster-view.ts checks that it is repeated.
     if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;
-    switch (this.#harm) {
-      case 'rotten':
+    switch (this.#diskDamage) {
+      case 'corrupt':
         return /damage|corrupt/.test(text);
-      case 'old':
+      case 'rolled_back':
         // This is how a rollback is detected.
         return /^replica is damaged and has stopped: .*the log lost entries$/.test(text);
       case 'wiped':
@@ -591,9 +596,9 @@ export class SimNode {
 
   /** Kills an initial member and gives it a new address for its next start. */
   relocate(): void {
-    const { founders, trace } = this.#options;
-    const address = `${this.id}:${7102 + this.#relocations++}`;
-    founders.set(this.id, address);
+    const { initialMembers, trace } = this.#options;
+    const address = `${this.id}:${7102 + this.#addressChanges++}`;
+    initialMembers.set(this.id, address);
     trace.add('nemesis', `${this.id} moves to ${address}`);
     this.crash('kill');
   }
@@ -610,48 +615,50 @@ export class SimNode {
    * right afterwards, which must lose nothing.
    */
   stop(ended: () => void): void {
-    const life = this.#life;
-    if (life === null || life.node === null || this.#stopping === life) return;
-    this.#stopping = life;
+    const process = this.#process;
+    if (process === null || process.node === null || this.#stopping === process) return;
+    this.#stopping = process;
     const { failed, random, scheduler, trace } = this.#options;
     trace.add(this.id, 'stopping gracefully');
     this.onCrash(ended);
-    const look = (): void => {
-      if (this.#life !== life || this.#doomed) return;
+    const poll = (): void => {
+      if (this.#process !== process || this.#fatalErrorPending) return;
       // The time limit restarts when a paused process resumes.
-      const leftMs = life.clock.paused ? STOP_LIMIT_MS : life.clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
-      if (leftMs >= 1) limit = scheduler.after(leftMs, look);
+      const leftMs = process.clock.paused
+        ? STOP_LIMIT_MS
+        : process.clock.awakeSinceMs + STOP_LIMIT_MS - scheduler.nowMs;
+      if (leftMs >= 1) limit = scheduler.after(leftMs, poll);
       else failed(`${this.id} did not stop within ${STOP_LIMIT_MS} ms`);
     };
-    let limit = scheduler.after(STOP_LIMIT_MS, look);
-    const over = (): void => {
+    let limit = scheduler.after(STOP_LIMIT_MS, poll);
+    const finish = (): void => {
       limit.cancel();
-      if (this.#life === life) this.crash(random.fork(`stop-${this.#lives}`).chance(0.5) ? 'kill' : 'power-cut');
+      if (this.#process === process) this.crash(random.fork(`stop-${this.#starts}`).chance(0.5) ? 'kill' : 'power-cut');
     };
-    life.clock.run(() => {
-      closeAll(life).then(over, (error: Error) => {
+    process.clock.run(() => {
+      closeAll(process).then(finish, (error: Error) => {
         limit.cancel();
-        if (this.#life === life && !(error instanceof ProcessGone)) this.#endItself(error);
+        if (this.#process === process && !(error instanceof ProcessGone)) this.#exitOnFatalError(error);
       });
     });
   }
 
   /** Kills the process. A power cut also loses some or all unsynced data. */
   crash(kind: 'kill' | 'power-cut'): void {
-    const life = this.#life;
-    if (life === null && !this.#opening) return;
-    this.#doomed = false;
-    this.#death = null;
+    const process = this.#process;
+    if (process === null && !this.#opening) return;
+    this.#fatalErrorPending = false;
+    this.#crashPoint = null;
     this.#options.trace.add(this.id, `crashes (${kind})`);
-    this.#life = null;
-    this.#sleptMs += life?.clock.sleptSoFarMs ?? 0;
+    this.#process = null;
+    this.#sleptMs += process?.clock.sleptSoFarMs ?? 0;
     this.#options.changed();
-    life?.clock.stop();
+    process?.clock.stop();
     this.#options.network.crash(this.id, kind === 'kill' ? 'process' : 'host');
-    const chance = this.#options.random.fork(`crash-${this.#lives}`);
+    const crashRandom = this.#options.random.fork(`crash-${this.#starts}`);
     if (kind === 'kill') this.#disk.kill();
     else this.#disk.crash();
-    this.#engines.crash(chance, kind);
+    this.#engines.crash(crashRandom, kind);
     const listeners = [...this.#crashListeners];
     this.#crashListeners.clear();
     for (const run of listeners) run();

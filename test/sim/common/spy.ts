@@ -1,10 +1,10 @@
 /** Method spies, with which the simulator observes production code that has no port. They patch prototypes. */
 
 /** Restores the original method. */
-export type StandIn = () => void;
+export type Spy = () => void;
 
 /** Replaces a method with `wrap(original)`. The original may itself be a spy. */
-export function standIn<T, K extends keyof T>(prototype: T, name: K, wrap: (original: T[K]) => T[K]): StandIn {
+export function spyOn<T, K extends keyof T>(prototype: T, name: K, wrap: (original: T[K]) => T[K]): Spy {
   const original = prototype[name];
   prototype[name] = wrap(original);
   return () => {
@@ -13,27 +13,27 @@ export function standIn<T, K extends keyof T>(prototype: T, name: K, wrap: (orig
 }
 
 /** Calls `listener` before every call of the method. */
-export function before<K extends string, T extends Record<K, (...args: never[]) => unknown>>(
+export function beforeCall<K extends string, T extends Record<K, (...args: never[]) => unknown>>(
   prototype: T,
   name: K,
-  heard: (this: T, ...args: Parameters<T[K]>) => void,
-): StandIn {
-  return standIn(
+  listener: (this: T, ...args: Parameters<T[K]>) => void,
+): Spy {
+  return spyOn(
     prototype,
     name,
     (original) =>
       function (this: T, ...args: Parameters<T[K]>) {
-        heard.apply(this, args);
+        listener.apply(this, args);
         return original.apply(this, args);
       } as T[K],
   );
 }
 
 /** Removes the spies when `run` ends. Spies are global, so a process can run only one simulation at a time. */
-export async function withStandIns<T>(run: () => Promise<T>, standIns: readonly StandIn[]): Promise<T> {
+export async function withSpies<T>(run: () => Promise<T>, spies: readonly Spy[]): Promise<T> {
   try {
     return await run();
   } finally {
-    for (const putBack of [...standIns].reverse()) putBack();
+    for (const restore of [...spies].reverse()) restore();
   }
 }

@@ -4,8 +4,9 @@ import { drawFaults, type Fault } from './catalog.js';
 
 const drawn = Array.from({ length: 2_000 }, (_, seed) => drawFaults(new SimRandom(seed).fork('faults')));
 const withFault = (fault: Fault): Set<Fault>[] => drawn.filter((faults) => faults.has(fault));
-const HARMS: readonly Fault[] = ['rot', 'wipe', 'old_copy'];
-const harmsOf = (faults: ReadonlySet<Fault>): Fault[] => HARMS.filter((harm) => faults.has(harm));
+const DISK_LOSSES: readonly Fault[] = ['corruption', 'wipe', 'disk_rollback'];
+const diskLossesOf = (faults: ReadonlySet<Fault>): Fault[] =>
+  DISK_LOSSES.filter((diskDamage) => faults.has(diskDamage));
 
 describe('drawFaults', () => {
   it('always draws at least one fault', () => {
@@ -13,22 +14,30 @@ describe('drawFaults', () => {
   });
 
   it('combines membership changes with at most one kind of disk loss, and only if enabled', () => {
-    const harmed = withFault('members_harm');
-    expect(harmed.length).toBeGreaterThan(100);
-    expect(harmed.every((faults) => faults.has('members') && harmsOf(faults).length === 1)).toBe(true);
-    expect(new Set(harmed.flatMap(harmsOf))).toEqual(new Set(HARMS));
-    const unharmed = withFault('members').filter((faults) => !faults.has('members_harm'));
-    expect(unharmed.length).toBeGreaterThan(100);
-    expect(unharmed.flatMap(harmsOf)).toEqual([]);
+    const withLoss = withFault('membership_disk_loss');
+    expect(withLoss.length).toBeGreaterThan(100);
+    expect(withLoss.every((faults) => faults.has('membership') && diskLossesOf(faults).length === 1)).toBe(true);
+    expect(new Set(withLoss.flatMap(diskLossesOf))).toEqual(new Set(DISK_LOSSES));
+    const withoutLoss = withFault('membership').filter((faults) => !faults.has('membership_disk_loss'));
+    expect(withoutLoss.length).toBeGreaterThan(100);
+    expect(withoutLoss.flatMap(diskLossesOf)).toEqual([]);
   });
 
   it('usually omits constant slot moves when automatic balancing is on', () => {
     const balanced = withFault('auto_balance');
-    const still = balanced.filter((faults) => !faults.has('shuttle'));
+    const still = balanced.filter((faults) => !faults.has('slot_moves'));
     expect(still.length).toBeGreaterThan(balanced.length / 2);
-    expect(balanced.some((faults) => faults.has('shuttle'))).toBe(true);
+    expect(balanced.some((faults) => faults.has('slot_moves'))).toBe(true);
     // These faults need slot moves.
-    for (const fault of ['haste', 'oust', 'hang_up', 'torn_page', 'late_install', 'late_step', 'heir'] as const)
-      expect(withFault(fault).every((faults) => faults.has('shuttle'))).toBe(true);
+    for (const fault of [
+      'migration_traffic',
+      'controller_transfer',
+      'copy_reset',
+      'torn_page',
+      'late_install',
+      'replayed_step',
+      'restarted_leader',
+    ] as const)
+      expect(withFault(fault).every((faults) => faults.has('slot_moves'))).toBe(true);
   });
 });

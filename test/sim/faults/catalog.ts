@@ -5,15 +5,15 @@
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import type { NetworkFaults } from '../../support/network.js';
 import type { SimRandom } from '../../support/random.js';
-import { requestedMethod } from '../../support/rpc-frames.js';
+import { requestedMethod } from '../../support/transport/rpc-frames.js';
 import { tornPage } from './migration/torn-pages.js';
 
 export const FAULTS = [
   'kill',
   'power_cut',
   'all_down',
-  'bounce',
-  'coup',
+  'quick_restart',
+  'leader_isolation',
   'pause',
   'partition',
   'one_way',
@@ -30,49 +30,49 @@ export const FAULTS = [
   'snapshot_race',
   'disk_full',
   'sync_failure',
-  'rot',
+  'corruption',
   'wipe',
   'client_loss',
   'wall_jump',
   'clock_rate',
   'reshard',
-  'steer',
-  'shuttle',
-  'transfer',
-  'haste',
-  'oust',
-  'hang_up',
+  'plan_control',
+  'slot_moves',
+  'leader_transfer',
+  'migration_traffic',
+  'controller_transfer',
+  'copy_reset',
   'torn_page',
-  'members',
-  'old_copy',
-  'mid_step',
+  'membership',
+  'disk_rollback',
+  'mid_step_crash',
   'read_flood',
   'late_install',
   'plan_options',
   'auto_balance',
-  'members_harm',
-  'late_step',
-  'stillborn',
-  'doubt',
-  'muffle',
-  'heir',
-  'rift',
-  'lost_answer',
-  'audit',
-  'relocation',
+  'membership_disk_loss',
+  'replayed_step',
+  'isolated_candidate',
+  'deposed_leader_read',
+  'message_drop',
+  'restarted_leader',
+  'joint_partition',
+  'lost_response',
+  'verify',
+  'address_change',
   'engine_failure',
   'late_request',
-  'headless',
-  'stop',
+  'controller_outage',
+  'graceful_stop',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
 /** Faults that share one random timer. The others are continuous, event-triggered or have their own timer. */
-export const STRIKES: readonly Fault[] = [
+export const TIMED_FAULTS: readonly Fault[] = [
   'kill',
   'power_cut',
   'all_down',
-  'bounce',
+  'quick_restart',
   'pause',
   'partition',
   'one_way',
@@ -82,158 +82,161 @@ export const STRIKES: readonly Fault[] = [
   'disk_stall',
   'disk_full',
   'sync_failure',
-  'rot',
+  'corruption',
   'wipe',
 ];
 
 /** See migration/triggered-faults.ts. */
-const AMBUSHES: readonly Fault[] = ['haste', 'oust', 'hang_up'];
+const MOVE_TRIGGERED: readonly Fault[] = ['migration_traffic', 'controller_transfer', 'copy_reset'];
 
 /** Faults that depose leaders or heal other faults' partitions. */
-const ENDS_A_RACE: readonly Fault[] = [
+const DISTURBS_SNAPSHOT_RACE: readonly Fault[] = [
   'kill',
   'power_cut',
   'all_down',
-  'bounce',
+  'quick_restart',
   'pause',
   'partition',
   'one_way',
   'bridge',
   'disk_stall',
   'late_sync',
-  'transfer',
+  'leader_transfer',
 ];
 
-const SPOILS_A_COUP: readonly Fault[] = ['snapshot_race', 'late_sync'];
+const DISTURBS_LEADER_ISOLATION: readonly Fault[] = ['snapshot_race', 'late_sync'];
 
 /**
  * Faults drawn from a separate stream, each with its own probability. Append new faults here: seeds that do not draw
  * them stay unchanged.
  */
-const LATER: ReadonlyMap<Fault, number> = new Map([
-  ['old_copy', 0.15],
-  ['mid_step', 0.25],
+const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
+  ['disk_rollback', 0.15],
+  ['mid_step_crash', 0.25],
   ['read_flood', 0.1],
-  ['members', 0.3],
+  ['membership', 0.3],
   ['late_install', 0.12],
   ['plan_options', 0.25],
   ['auto_balance', 0.15],
-  ['members_harm', 0.4],
-  ['late_step', 0.2],
-  ['stillborn', 0.15],
-  ['doubt', 0.15],
-  ['muffle', 0.15],
-  ['heir', 0.12],
-  ['rift', 0.2],
-  ['lost_answer', 0.25],
-  ['audit', 0.2],
-  ['relocation', 0.15],
+  ['membership_disk_loss', 0.4],
+  ['replayed_step', 0.2],
+  ['isolated_candidate', 0.15],
+  ['deposed_leader_read', 0.15],
+  ['message_drop', 0.15],
+  ['restarted_leader', 0.12],
+  ['joint_partition', 0.2],
+  ['lost_response', 0.25],
+  ['verify', 0.2],
+  ['address_change', 0.15],
   ['engine_failure', 0.12],
   ['late_request', 0.2],
-  ['headless', 0.1],
-  ['stop', 0.25],
+  ['controller_outage', 0.1],
+  ['graceful_stop', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
-const CLOSES_A_RIFT: readonly Fault[] = [
+const DISTURBS_JOINT_PARTITION: readonly Fault[] = [
   'partition',
   'one_way',
   'bridge',
-  'coup',
-  'doubt',
-  'muffle',
-  'stillborn',
+  'leader_isolation',
+  'deposed_leader_read',
+  'message_drop',
+  'isolated_candidate',
   'late_sync',
 ];
 
 /** A controller outage needs shard leaders that stay in place and connected. */
-const UNSEATS_SHARDS: readonly Fault[] = [
-  ...ENDS_A_RACE,
-  'coup',
-  'doubt',
+const DISTURBS_CONTROLLER_OUTAGE: readonly Fault[] = [
+  ...DISTURBS_SNAPSHOT_RACE,
+  'leader_isolation',
+  'deposed_leader_read',
   'engine_failure',
-  'heir',
-  'mid_step',
-  'muffle',
-  'relocation',
-  'rift',
-  'stillborn',
-  'stop',
+  'restarted_leader',
+  'mid_step_crash',
+  'message_drop',
+  'address_change',
+  'joint_partition',
+  'isolated_candidate',
+  'graceful_stop',
 ];
 
 /** Faults that lose data permanently. */
-const HARMS = ['rot', 'wipe', 'old_copy'] as const;
+const DISK_LOSSES = ['corruption', 'wipe', 'disk_rollback'] as const;
 
 /** Faults that keep slots or leaderships moving. */
-const RESTLESS: readonly Fault[] = [
-  'shuttle',
-  ...AMBUSHES,
+const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
+  'slot_moves',
+  ...MOVE_TRIGGERED,
   'torn_page',
   'late_rpc',
   'late_install',
-  'late_step',
-  'heir',
-  'transfer',
-  'coup',
+  'replayed_step',
+  'restarted_leader',
+  'leader_transfer',
+  'leader_isolation',
   'all_down',
 ];
 
 /** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */
 export function drawFaults(random: SimRandom): Set<Fault> {
   const density = random.between(0.15, 0.5);
-  const faults = new Set(FAULTS.filter((fault) => !LATER.has(fault) && random.chance(density)));
+  const faults = new Set(FAULTS.filter((fault) => !INDEPENDENT_FAULTS.has(fault) && random.chance(density)));
   // Torn pages excuse digest mismatches, which most seeds should treat as bugs.
   if (random.chance(0.5)) faults.delete('torn_page');
-  const ambushed = AMBUSHES.some((fault) => faults.has(fault));
+  const moveTriggered = MOVE_TRIGGERED.some((fault) => faults.has(fault));
   // Replayed requests are most dangerous right after a copy or an abort.
-  if (ambushed && random.chance(0.4)) faults.add('late_rpc');
-  if (ambushed || faults.has('torn_page')) for (const needed of ['shuttle', 'transfer'] as const) faults.add(needed);
+  if (moveTriggered && random.chance(0.4)) faults.add('late_rpc');
+  if (moveTriggered || faults.has('torn_page'))
+    for (const needed of ['slot_moves', 'leader_transfer'] as const) faults.add(needed);
   // Most interesting failures, and all replayed move commands, need slot moves.
-  if (faults.has('late_rpc') || random.chance(0.6)) faults.add('shuttle');
+  if (faults.has('late_rpc') || random.chance(0.6)) faults.add('slot_moves');
   // Without transfers, one node may lead every group and migrations never cross the network.
-  if (faults.has('late_rpc') || random.chance(0.3)) faults.add('transfer');
-  if (random.chance(0.25)) faults.add('coup');
+  if (faults.has('late_rpc') || random.chance(0.3)) faults.add('leader_transfer');
+  if (random.chance(0.25)) faults.add('leader_isolation');
   // Figure 8 needs uncompacted logs and partitions that no other fault heals.
-  if (faults.has('coup')) for (const other of SPOILS_A_COUP) faults.delete(other);
+  if (faults.has('leader_isolation')) for (const other of DISTURBS_LEADER_ISOLATION) faults.delete(other);
   // A snapshot race needs a stable leader and an undisturbed partition for several seconds.
-  if (faults.has('snapshot_race') && random.chance(0.5)) for (const fault of ENDS_A_RACE) faults.delete(fault);
+  if (faults.has('snapshot_race') && random.chance(0.5))
+    for (const fault of DISTURBS_SNAPSHOT_RACE) faults.delete(fault);
   // These take a node out permanently, which rules out many other failures.
-  for (const final of ['rot', 'wipe'] as const) if (random.chance(0.6)) faults.delete(final);
-  const later = random.fork('later');
-  for (const [fault, probability] of LATER) if (later.chance(probability)) faults.add(fault);
-  if (faults.has('rift')) {
-    faults.add('members');
-    for (const fault of CLOSES_A_RIFT) faults.delete(fault);
+  for (const final of ['corruption', 'wipe'] as const) if (random.chance(0.6)) faults.delete(final);
+  const independent = random.fork('later');
+  for (const [fault, probability] of INDEPENDENT_FAULTS) if (independent.chance(probability)) faults.add(fault);
+  if (faults.has('joint_partition')) {
+    faults.add('membership');
+    for (const fault of DISTURBS_JOINT_PARTITION) faults.delete(fault);
   }
   // During membership changes a shard may have no replica to spare, so disk loss needs `membership_disk_loss`, which
   // restricts the changes. One kind of loss is enough, since a damaged node is spared the others.
-  if (!faults.has('members')) faults.delete('members_harm');
+  if (!faults.has('membership')) faults.delete('membership_disk_loss');
   // Address changes would leave a joining node with dead seed addresses.
-  else for (const fault of [...HARMS, 'relocation'] as const) faults.delete(fault);
-  if (faults.has('members_harm')) faults.add(later.fork('harm').pick(HARMS));
+  else for (const fault of [...DISK_LOSSES, 'address_change'] as const) faults.delete(fault);
+  if (faults.has('membership_disk_loss')) faults.add(independent.fork('harm').pick(DISK_LOSSES));
   // Automatic balancing waits until no plan runs and a leader has observed the load for a while.
-  if (faults.has('auto_balance') && later.fork('rest').chance(0.6)) for (const fault of RESTLESS) faults.delete(fault);
+  if (faults.has('auto_balance') && independent.fork('rest').chance(0.6))
+    for (const fault of DISTURBS_AUTO_BALANCE) faults.delete(fault);
   // Only abandoned rounds leave stale steps and change cursors behind, and delaying an Install needs moves between
   // nodes.
-  if (faults.has('late_step') || faults.has('heir')) faults.add('late_install');
-  if (faults.has('late_install')) for (const needed of ['shuttle', 'transfer'] as const) faults.add(needed);
-  if (faults.has('headless')) {
-    faults.add('shuttle');
-    for (const fault of UNSEATS_SHARDS) faults.delete(fault);
+  if (faults.has('replayed_step') || faults.has('restarted_leader')) faults.add('late_install');
+  if (faults.has('late_install')) for (const needed of ['slot_moves', 'leader_transfer'] as const) faults.add(needed);
+  if (faults.has('controller_outage')) {
+    faults.add('slot_moves');
+    for (const fault of DISTURBS_CONTROLLER_OUTAGE) faults.delete(fault);
   }
   if (faults.size === 0) faults.add('kill');
   return faults;
 }
 
 /** Requests that the plan driver retries, so the network may also replay them much later. */
-const RECALLED: ReadonlySet<number> = new Set([
+const REPLAYED: ReadonlySet<number> = new Set([
   Method.SlotCommand,
   Method.Page,
   Method.CutOver,
   Method.OwnershipHint,
   Method.Members,
 ]);
-const REPEATED: ReadonlySet<number> = new Set([...RECALLED, Method.Copy]);
+const REPEATED: ReadonlySet<number> = new Set([...REPLAYED, Method.Copy]);
 
 const isOneOf = (methods: ReadonlySet<number>, method: number | null): boolean =>
   method !== null && methods.has(method);
@@ -255,7 +258,7 @@ export function networkFaults(faults: ReadonlySet<Fault>, r: SimRandom): Partial
     // Grouped by method, so that frequent pages do not crowd out rarer commands.
     replayKind: (frame) => {
       const method = requestedMethod(frame);
-      return isOneOf(RECALLED, method) ? method : null;
+      return isOneOf(REPLAYED, method) ? method : null;
     },
   };
 }

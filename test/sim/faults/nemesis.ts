@@ -12,32 +12,34 @@ import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
+import { SHORT_PAUSE_MS } from '../common/constants.js';
 import type { Trace } from '../common/trace.js';
 import type { ReplicaView } from '../invariants/invariant.js';
 import type { LeaderEvent } from '../invariants/replica-watcher.js';
+import type { TargetedTraffic } from '../workload/workload.js';
 import { FIXED_KEYS } from '../workload/workload.js';
 import { AutoBalance } from './admin/auto-balance.js';
-import { Auditor } from './admin/concurrent-verification.js';
-import { SwitchOff } from './admin/disable-automation.js';
-import { OpenCalls } from './admin/pending-calls.js';
-import { Operator } from './admin/plan-control.js';
-import { PlanOptions } from './admin/random-reshards.js';
-import { type Fault, networkFaults, STRIKES } from './catalog.js';
-import { LostAnswers } from './client/lost-responses.js';
+import { ConcurrentVerification } from './admin/concurrent-verification.js';
+import { DisableAutomation } from './admin/disable-automation.js';
+import { PendingCalls } from './admin/pending-calls.js';
+import { PlanControl } from './admin/plan-control.js';
+import { RandomReshards } from './admin/random-reshards.js';
+import { type Fault, networkFaults, TIMED_FAULTS } from './catalog.js';
+import { LostResponses } from './client/lost-responses.js';
 import { DiskNemesis } from './disk/disk-nemesis.js';
 import { LateSync } from './disk/late-sync.js';
-import { MidStep } from './disk/mid-step-crash.js';
-import { ChangeAmbush } from './membership/interrupted-change.js';
-import { Rift } from './membership/joint-partition.js';
-import { RosterNemesis } from './membership/membership-nemesis.js';
-import { Headless } from './migration/controller-outage.js';
-import { LateSteps } from './migration/replayed-steps.js';
-import { Heirs } from './migration/restarted-leader.js';
-import { Ambush, type Haste } from './migration/triggered-faults.js';
-import { Doubt } from './raft/deposed-leader-read.js';
-import { Stillborn } from './raft/isolated-candidate.js';
-import { Coup } from './raft/leader-isolation.js';
-import { Muffle } from './raft/message-drop.js';
+import { MidStepCrash } from './disk/mid-step-crash.js';
+import { InterruptedChange } from './membership/interrupted-change.js';
+import { JointPartition } from './membership/joint-partition.js';
+import { MembershipNemesis } from './membership/membership-nemesis.js';
+import { ControllerOutage } from './migration/controller-outage.js';
+import { ReplayedSteps } from './migration/replayed-steps.js';
+import { RestartedLeader } from './migration/restarted-leader.js';
+import { TriggeredFaults } from './migration/triggered-faults.js';
+import { DeposedLeaderRead } from './raft/deposed-leader-read.js';
+import { IsolatedCandidate } from './raft/isolated-candidate.js';
+import { LeaderIsolation } from './raft/leader-isolation.js';
+import { MessageDrop } from './raft/message-drop.js';
 import { floodWithReads } from './raft/read-flood.js';
 import { SnapshotRace } from './raft/snapshot-race.js';
 
@@ -51,16 +53,16 @@ export interface NemesisOptions {
   /** The contended keys, whose slots are the interesting ones to move. */
   readonly keys: readonly string[];
   /** Directs a burst of client traffic at these slots. */
-  readonly hurry: (slots: SlotRanges, what: Haste) => void;
+  readonly targetSlots: (slots: SlotRanges, what: TargetedTraffic) => void;
   readonly leaders: () => readonly ReplicaView[];
   /** Reads the keys (null: some keys in the slots) through this node only. */
   readonly readAt: (node: string, slots: SlotRanges, keys: readonly string[] | null) => void;
   /** Reads a key for a few seconds at the node where its value is corrupt. */
-  readonly readRotten: (node: string, key: string) => void;
+  readonly readCorrupt: (node: string, key: string) => void;
   /** Writes some keys in the slots through this node only. Resolves with the keys when done. */
-  readonly renewAt: (node: string, slots: SlotRanges) => Promise<readonly string[]>;
+  readonly writeAt: (node: string, slots: SlotRanges) => Promise<readonly string[]>;
   /** Writes some keys in the slots, avoiding these nodes. Resolves with the keys when done. */
-  readonly renewElsewhere: (nodes: readonly string[], slots: SlotRanges) => Promise<readonly string[]>;
+  readonly writeElsewhere: (nodes: readonly string[], slots: SlotRanges) => Promise<readonly string[]>;
   /** Returns the last entry seen committed in the group. */
   readonly committed: (group: GroupId) => { readonly index: number; readonly term: number } | null;
   /** Size of the smallest group. */
@@ -68,11 +70,11 @@ export interface NemesisOptions {
   readonly trace: Trace;
   readonly failed: (what: string) => void;
   /** Called when a paused process resumes, before it handles any event. */
-  readonly awoke: () => void;
+  readonly resumed: () => void;
 }
 
 /** Error codes that admin calls may return during faults. */
-const EXPECTED: ReadonlySet<string> = new Set([
+const EXPECTED_ERRORS: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
   'unavailable',
@@ -81,39 +83,37 @@ const EXPECTED: ReadonlySet<string> = new Set([
 ]);
 
 /** Minimum time between reshards, which are slow and would crowd out other faults. */
-const RESHARD_PAUSE_MS = 12_000;
+const RESHARD_INTERVAL_MS = 12_000;
 
-const ASK_MS = 5_000;
+const ADMIN_TIMEOUT_MS = 5_000;
 /** Probability that creating an engine fails in runs with `disk_full`. */
-const ENGINE_FAILURES = 0.3;
+const ENGINE_FAILURE_RATE = 0.3;
 
 /** Mean intervals. Long-running faults are spaced out so that others see a healthy network and disks in between. */
-const LATE_SYNC_PACE_MS = 12_000;
-const STEER_PACE_MS = 2_000;
-const SNAPSHOT_RACE_PACE_MS = 8_000;
-const ROSTER_PACE_MS = 4_000;
-const AUDIT_PACE_MS = 5_000;
-const RELOCATION_PACE_MS = 10_000;
-const STOP_PACE_MS = 5_000;
-const ENGINE_FAILURE_PACE_MS = 8_000;
-const MID_STEP_PACE_MS = 3_000;
-const OLD_COPY_PACE_MS = 6_000;
-const READ_FLOOD_PACE_MS = 10_000;
-const PLAN_OPTIONS_PACE_MS = 6_000;
-const STILLBORN_PACE_MS = 8_000;
-const DOUBT_PACE_MS = 5_000;
-const MUFFLE_PACE_MS = 6_000;
-const BALANCE_PACE_MS = 3_000;
-const HEAT_PACE_MS = 1_000;
+const LATE_SYNC_INTERVAL_MS = 12_000;
+const PLAN_CONTROL_INTERVAL_MS = 2_000;
+const SNAPSHOT_RACE_INTERVAL_MS = 8_000;
+const MEMBERSHIP_INTERVAL_MS = 4_000;
+const VERIFY_INTERVAL_MS = 5_000;
+const ADDRESS_CHANGE_INTERVAL_MS = 10_000;
+const STOP_INTERVAL_MS = 5_000;
+const ENGINE_FAILURE_INTERVAL_MS = 8_000;
+const MID_STEP_INTERVAL_MS = 3_000;
+const ROLLBACK_INTERVAL_MS = 6_000;
+const READ_FLOOD_INTERVAL_MS = 10_000;
+const PLAN_OPTIONS_INTERVAL_MS = 6_000;
+const ISOLATED_CANDIDATE_INTERVAL_MS = 8_000;
+const DEPOSED_READ_INTERVAL_MS = 5_000;
+const MESSAGE_DROP_INTERVAL_MS = 6_000;
+const BALANCE_INTERVAL_MS = 3_000;
+const HOT_READ_INTERVAL_MS = 1_000;
 
-/** A plan whose `max_pause_ms` is at most this is allowed to fail. */
-export const SHORT_PAUSE_MS = 150;
 /** Enough for a slow disk or a leader change, so a plan with this pause budget must not fail. */
 const LONG_PAUSE_MS = 5_000;
 /** Short budgets cause imports to be aborted and restarted on top of their leftovers. */
 const PAUSES_MS = [LONG_PAUSE_MS, LONG_PAUSE_MS, 10, 40, SHORT_PAUSE_MS] as const;
 /** No disk is this fast, so these plans must fail instead of retrying forever. */
-const HOPELESS_PAUSES_MS = [1] as const;
+const IMPOSSIBLE_PAUSES_MS = [1] as const;
 
 /** Returns a slot range that contains some of the keys that every list must return. */
 function listedRange(random: SimRandom): string {
@@ -121,38 +121,38 @@ function listedRange(random: SimRandom): string {
   return `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(0, 1_000))}`;
 }
 
-type Answer = { ok: true; value: { id: string } } | { ok: false; error: { code: string; detail: string } };
+type PlanResult = { ok: true; value: { id: string } } | { ok: false; error: { code: string; detail: string } };
 
 export class Nemesis {
   readonly #options: NemesisOptions;
   readonly #random: SimRandom;
-  readonly #paceMs: number;
-  readonly #shuttlePaceMs: number;
+  readonly #intervalMs: number;
+  readonly #moveIntervalMs: number;
   readonly #pausesMs: readonly number[];
   readonly #ranges: readonly string[];
-  readonly #coup: Coup;
-  readonly #ambush: Ambush;
-  readonly #changeAmbush: ChangeAmbush;
+  readonly #leaderIsolation: LeaderIsolation;
+  readonly #triggered: TriggeredFaults;
+  readonly #interruptedChange: InterruptedChange;
   readonly #disks: DiskNemesis;
-  readonly #doubt: Doubt;
-  readonly #headless: Headless;
-  readonly #heirs: Heirs;
-  readonly #lostAnswers: LostAnswers;
-  readonly #auditor: Auditor;
-  readonly #lateSteps: LateSteps;
+  readonly #deposedRead: DeposedLeaderRead;
+  readonly #outage: ControllerOutage;
+  readonly #restartedLeader: RestartedLeader;
+  readonly #lostResponses: LostResponses;
+  readonly #verification: ConcurrentVerification;
+  readonly #replayedSteps: ReplayedSteps;
   readonly #lateSync: LateSync;
   readonly #snapshotRace: SnapshotRace;
-  readonly #operator: Operator;
-  readonly #roster: RosterNemesis;
-  readonly #midStep: MidStep;
-  readonly #muffle: Muffle;
-  readonly #planOptions: PlanOptions;
-  readonly #rift: Rift;
+  readonly #planControl: PlanControl;
+  readonly #membership: MembershipNemesis;
+  readonly #midStep: MidStepCrash;
+  readonly #messageDrop: MessageDrop;
+  readonly #randomReshards: RandomReshards;
+  readonly #jointPartition: JointPartition;
   readonly #autoBalance: AutoBalance;
-  readonly #stillborn: Stillborn;
-  readonly #switchOff: SwitchOff;
-  readonly #calls: OpenCalls;
-  readonly #strikes: readonly Fault[];
+  readonly #isolatedCandidate: IsolatedCandidate;
+  readonly #disableAutomation: DisableAutomation;
+  readonly #calls: PendingCalls;
+  readonly #timedFaults: readonly Fault[];
   #lastReshardMs = Number.NEGATIVE_INFINITY;
   #active = true;
 
@@ -160,93 +160,93 @@ export class Nemesis {
     this.#options = options;
     const random = options.random.fork('nemesis');
     this.#random = random;
-    this.#calls = new OpenCalls(options.scheduler);
-    this.#paceMs = random.between(800, 6_000);
-    this.#shuttlePaceMs = random.between(100, 1_500);
-    this.#pausesMs = options.random.fork('pauses').chance(0.15) ? HOPELESS_PAUSES_MS : PAUSES_MS;
+    this.#calls = new PendingCalls(options.scheduler);
+    this.#intervalMs = random.between(800, 6_000);
+    this.#moveIntervalMs = random.between(100, 1_500);
+    this.#pausesMs = options.random.fork('pauses').chance(0.15) ? IMPOSSIBLE_PAUSES_MS : PAUSES_MS;
     this.#ranges = this.#drawRanges();
-    this.#coup = new Coup({
+    this.#leaderIsolation = new LeaderIsolation({
       ...options,
       random: random.fork('coup'),
-      renewAt: (node, shard) => options.renewAt(node, this.#slotsOf(shard)),
-      bounce: (node) => this.#bounce(node),
+      writeAt: (node, shard) => options.writeAt(node, this.#slotsOf(shard)),
+      quickRestart: (node) => this.#quickRestart(node),
     });
-    this.#ambush = new Ambush({
+    this.#triggered = new TriggeredFaults({
       ...options,
       random: random.fork('ambush'),
-      handOver: (view) => this.#handOver(view),
+      transferLeader: (view) => this.#transferLeader(view),
     });
-    this.#changeAmbush = new ChangeAmbush({
+    this.#interruptedChange = new InterruptedChange({
       ...options,
       random: random.fork('change ambush'),
-      handOver: (view, to) => this.#handOver(view, to),
-      bounce: (view) => this.#bounce(this.#node(view.node)),
+      transferLeader: (view, to) => this.#transferLeader(view, to),
+      quickRestart: (view) => this.#quickRestart(this.#node(view.node)),
     });
-    this.#strikes = STRIKES.filter((fault) => options.faults.has(fault));
+    this.#timedFaults = TIMED_FAULTS.filter((fault) => options.faults.has(fault));
     this.#disks = new DiskNemesis({
       ...options,
       random: random.fork('disks'),
-      membersChange: options.faults.has('members') || options.faults.has('auto_balance'),
-      spared: (node) => options.faults.has('members') && !this.#roster.mayLose(node),
-      reviveWithin: (node, limitMs) => this.#reviveWithin(node, limitMs),
+      membersChange: options.faults.has('membership') || options.faults.has('auto_balance'),
+      spared: (node) => options.faults.has('membership') && !this.#membership.mayLose(node),
+      restartWithin: (node, limitMs) => this.#restartWithin(node, limitMs),
     });
-    this.#doubt = new Doubt({
+    this.#deposedRead = new DeposedLeaderRead({
       ...options,
       random: random.fork('doubt'),
       readAt: (node, shard, keys) => options.readAt(node, this.#slotsOf(shard), keys),
-      renewElsewhere: (nodes, shard) => options.renewElsewhere(nodes, this.#slotsOf(shard)),
-      handOver: (view, to) => this.#handOver(view, to),
+      writeElsewhere: (nodes, shard) => options.writeElsewhere(nodes, this.#slotsOf(shard)),
+      transferLeader: (view, to) => this.#transferLeader(view, to),
     });
-    this.#headless = new Headless({
+    this.#outage = new ControllerOutage({
       ...options,
       random: random.fork('headless'),
       leaders: () => options.leaders().filter((view) => !this.#node(view.node).paused),
     });
-    this.#heirs = new Heirs({
+    this.#restartedLeader = new RestartedLeader({
       ...options,
       random: random.fork('heirs'),
-      bounce: (node) => this.#bounce(this.#node(node)),
-      handOver: (view, to) => this.#handOver(view, to),
+      quickRestart: (node) => this.#quickRestart(this.#node(node)),
+      transferLeader: (view, to) => this.#transferLeader(view, to),
     });
-    this.#lostAnswers = new LostAnswers({
+    this.#lostResponses = new LostResponses({
       ...options,
       random: random.fork('lost answers'),
-      remove: (slots) => options.hurry(slots, 'remove'),
+      remove: (slots) => options.targetSlots(slots, 'remove'),
     });
-    this.#auditor = new Auditor({
+    this.#verification = new ConcurrentVerification({
       ...options,
       random: random.fork('auditor'),
-      renew: (slots) => options.hurry(slots, 'renew'),
+      write: (slots) => options.targetSlots(slots, 'rewrite'),
     });
-    this.#muffle = new Muffle({
+    this.#messageDrop = new MessageDrop({
       ...options,
       random: random.fork('muffle'),
-      renewAt: (node, shard) => void options.renewAt(node, this.#slotsOf(shard)),
-      renewElsewhere: (nodes, shard) => void options.renewElsewhere(nodes, this.#slotsOf(shard)),
+      writeAt: (node, shard) => void options.writeAt(node, this.#slotsOf(shard)),
+      writeElsewhere: (nodes, shard) => void options.writeElsewhere(nodes, this.#slotsOf(shard)),
       crash: (node) => this.#crash([this.#node(node)], 'power-cut'),
     });
-    this.#rift = new Rift({
+    this.#jointPartition = new JointPartition({
       ...options,
       random: random.fork('rift'),
       pause: (node) => this.#halt(this.#node(node)),
       readAt: (node, shard, keys) => options.readAt(node, this.#slotsOf(shard), keys),
-      renewAt: (node, shard) => options.renewAt(node, this.#slotsOf(shard)),
+      writeAt: (node, shard) => options.writeAt(node, this.#slotsOf(shard)),
     });
-    this.#lateSteps = new LateSteps({ ...options, random: random.fork('late steps') });
+    this.#replayedSteps = new ReplayedSteps({ ...options, random: random.fork('late steps') });
     this.#lateSync = new LateSync({
       ...options,
       random: random.fork('late sync'),
       powerCut: (node) => this.#crash([node], 'power-cut'),
     });
     this.#snapshotRace = new SnapshotRace({ ...options, random: random.fork('snapshot race') });
-    this.#operator = new Operator({ ...options, random: random.fork('operator') });
-    this.#roster = new RosterNemesis({
+    this.#planControl = new PlanControl({ ...options, random: random.fork('operator') });
+    this.#membership = new MembershipNemesis({
       ...options,
       random: random.fork('roster'),
-      harm: options.faults.has('members_harm'),
-      revive: (node) => node.start(),
+      diskLoss: options.faults.has('membership_disk_loss'),
+      restart: (node) => node.start(),
     });
-    this.#planOptions = new PlanOptions({
+    this.#randomReshards = new RandomReshards({
       ...options,
       random: random.fork('plan options'),
       calls: this.#calls,
@@ -254,12 +254,12 @@ export class Nemesis {
       slowDisks: options.faults.has('slow_disk'),
     });
     this.#autoBalance = new AutoBalance({ ...options, random: random.fork('auto balance'), calls: this.#calls });
-    this.#stillborn = new Stillborn({ ...options, random: random.fork('stillborn') });
-    this.#switchOff = new SwitchOff({ ...options, random: random.fork('switch off') });
-    this.#midStep = new MidStep({
+    this.#isolatedCandidate = new IsolatedCandidate({ ...options, random: random.fork('stillborn') });
+    this.#disableAutomation = new DisableAutomation({ ...options, random: random.fork('switch off') });
+    this.#midStep = new MidStepCrash({
       ...options,
       random: random.fork('mid step'),
-      revive: (node) => node.start(),
+      restart: (node) => node.start(),
     });
     const { faults, network, http } = options;
     network.setFaults(networkFaults(faults, random));
@@ -269,97 +269,104 @@ export class Nemesis {
   }
 
   start(): void {
-    if (this.#strikes.length > 0) this.#repeat(this.#paceMs, () => this.#strike());
+    if (this.#timedFaults.length > 0) this.#repeat(this.#intervalMs, () => this.#inject());
     const { faults, nodes } = this.#options;
-    if (faults.has('disk_full')) for (const node of nodes) node.engineFailures = ENGINE_FAILURES;
-    if (faults.has('shuttle')) this.#repeat(this.#shuttlePaceMs, () => this.#shuttle());
-    if (faults.has('transfer')) this.#repeat(2_000, () => this.#transfer());
-    if (faults.has('coup')) this.#repeat(2 * this.#paceMs, () => this.#coup.begin());
-    if (faults.has('doubt')) this.#repeat(DOUBT_PACE_MS, () => this.#doubt.begin());
-    if (faults.has('muffle')) this.#repeat(MUFFLE_PACE_MS, () => this.#muffle.begin());
-    if (faults.has('stillborn')) this.#repeat(STILLBORN_PACE_MS, () => this.#stillborn.begin());
-    if (faults.has('late_sync')) this.#repeat(LATE_SYNC_PACE_MS, () => this.#lateSync.begin());
-    if (faults.has('members')) this.#repeat(ROSTER_PACE_MS, () => this.#roster.begin());
-    if (faults.has('audit')) this.#repeat(AUDIT_PACE_MS, () => this.#auditor.begin());
+    if (faults.has('disk_full')) for (const node of nodes) node.engineFailureRate = ENGINE_FAILURE_RATE;
+    if (faults.has('slot_moves')) this.#repeat(this.#moveIntervalMs, () => this.#moveSlots());
+    if (faults.has('leader_transfer')) this.#repeat(2_000, () => this.#transfer());
+    if (faults.has('leader_isolation')) this.#repeat(2 * this.#intervalMs, () => this.#leaderIsolation.begin());
+    if (faults.has('deposed_leader_read')) this.#repeat(DEPOSED_READ_INTERVAL_MS, () => this.#deposedRead.begin());
+    if (faults.has('message_drop')) this.#repeat(MESSAGE_DROP_INTERVAL_MS, () => this.#messageDrop.begin());
+    if (faults.has('isolated_candidate'))
+      this.#repeat(ISOLATED_CANDIDATE_INTERVAL_MS, () => this.#isolatedCandidate.begin());
+    if (faults.has('late_sync')) this.#repeat(LATE_SYNC_INTERVAL_MS, () => this.#lateSync.begin());
+    if (faults.has('membership')) this.#repeat(MEMBERSHIP_INTERVAL_MS, () => this.#membership.begin());
+    if (faults.has('verify')) this.#repeat(VERIFY_INTERVAL_MS, () => this.#verification.begin());
     if (faults.has('engine_failure'))
-      this.#repeat(ENGINE_FAILURE_PACE_MS, () => this.#anyNode().failEngine(this.#random));
-    if (faults.has('relocation')) this.#repeat(RELOCATION_PACE_MS, () => this.#relocate());
-    if (faults.has('stop')) this.#repeat(STOP_PACE_MS, () => this.#stop(this.#anyNode()));
-    if (faults.has('steer')) this.#repeat(STEER_PACE_MS, () => this.#operator.begin());
-    if (faults.has('snapshot_race')) this.#repeat(SNAPSHOT_RACE_PACE_MS, () => this.#snapshotRace.begin());
-    if (faults.has('old_copy')) this.#repeat(OLD_COPY_PACE_MS, () => this.#disks.strike('old_copy', this.#follower()));
+      this.#repeat(ENGINE_FAILURE_INTERVAL_MS, () => this.#anyNode().failEngine(this.#random));
+    if (faults.has('address_change')) this.#repeat(ADDRESS_CHANGE_INTERVAL_MS, () => this.#relocate());
+    if (faults.has('graceful_stop')) this.#repeat(STOP_INTERVAL_MS, () => this.#stop(this.#anyNode()));
+    if (faults.has('plan_control')) this.#repeat(PLAN_CONTROL_INTERVAL_MS, () => this.#planControl.begin());
+    if (faults.has('snapshot_race')) this.#repeat(SNAPSHOT_RACE_INTERVAL_MS, () => this.#snapshotRace.begin());
+    if (faults.has('disk_rollback'))
+      this.#repeat(ROLLBACK_INTERVAL_MS, () => this.#disks.inject('disk_rollback', this.#follower()));
     if (faults.has('read_flood'))
-      this.#repeat(READ_FLOOD_PACE_MS, () => floodWithReads(this.#anyNode(), this.#random, this.#options.trace));
-    if (faults.has('mid_step')) this.#repeat(MID_STEP_PACE_MS, () => this.#midStep.strike(this.#anyNode()));
-    if (faults.has('plan_options')) this.#repeat(PLAN_OPTIONS_PACE_MS, () => this.#planOptions.begin());
+      this.#repeat(READ_FLOOD_INTERVAL_MS, () => floodWithReads(this.#anyNode(), this.#random, this.#options.trace));
+    if (faults.has('mid_step_crash')) this.#repeat(MID_STEP_INTERVAL_MS, () => this.#midStep.inject(this.#anyNode()));
+    if (faults.has('plan_options')) this.#repeat(PLAN_OPTIONS_INTERVAL_MS, () => this.#randomReshards.begin());
     if (faults.has('auto_balance')) {
-      this.#repeat(BALANCE_PACE_MS, () => this.#autoBalance.begin());
-      this.#repeat(HEAT_PACE_MS, () => this.#autoBalance.heat());
+      this.#repeat(BALANCE_INTERVAL_MS, () => this.#autoBalance.begin());
+      this.#repeat(HOT_READ_INTERVAL_MS, () => this.#autoBalance.readHotKeys());
     }
   }
 
   /** True once no admin call in flight and no automatic operation can start new work. */
-  get hasLetGo(): boolean {
-    return this.#calls.none && (!this.#actsByItself || this.#switchOff.over);
+  get isQuiescent(): boolean {
+    return this.#calls.none && (!this.#usesAutomation || this.#disableAutomation.finished);
   }
 
   /** True if this run may have enabled automatic balancing or rebuilding that must be switched off at the end. */
-  get #actsByItself(): boolean {
+  get #usesAutomation(): boolean {
     const { faults } = this.#options;
-    return faults.has('auto_balance') || faults.has('members_harm');
+    return faults.has('auto_balance') || faults.has('membership_disk_loss');
   }
 
   /** The network has a single Raft filter, so TimeoutNow is only dropped if no other fault needs it. */
-  get #losesOrders(): boolean {
+  get #dropsTimeoutNow(): boolean {
     const { faults } = this.#options;
-    return faults.has('members') && !faults.has('muffle') && !faults.has('headless') && !faults.has('rift');
+    return (
+      faults.has('membership') &&
+      !faults.has('message_drop') &&
+      !faults.has('controller_outage') &&
+      !faults.has('joint_partition')
+    );
   }
 
   /** Passes a Raft event to the faults that it may trigger. */
-  leads(view: ReplicaView, what: LeaderEvent): void {
+  onRaftEvent(view: ReplicaView, what: LeaderEvent): void {
     if (!this.#active) return;
     if (what === 'campaigns') {
-      this.#stillborn.campaigns(view);
-      this.#doubt.campaigns(view);
+      this.#isolatedCandidate.campaigns(view);
+      this.#deposedRead.campaigns(view);
     } else if (what === 'reconfigured') {
-      if (this.#options.faults.has('muffle')) this.#muffle.reconfigured(view);
-      if (this.#options.faults.has('rift')) this.#rift.reconfigured(view);
-      if (this.#losesOrders) this.#changeAmbush.reconfigured(view);
-      if (this.#options.faults.has('members')) this.#roster.reconfigured(view);
+      if (this.#options.faults.has('message_drop')) this.#messageDrop.reconfigured(view);
+      if (this.#options.faults.has('joint_partition')) this.#jointPartition.reconfigured(view);
+      if (this.#dropsTimeoutNow) this.#interruptedChange.reconfigured(view);
+      if (this.#options.faults.has('membership')) this.#membership.reconfigured(view);
     } else if (what === 'elected') {
-      this.#coup.elected(view);
+      this.#leaderIsolation.elected(view);
       this.#lateSync.elected(view);
     } else {
-      this.#coup.committed(view);
+      this.#leaderIsolation.committed(view);
       this.#snapshotRace.committed(view);
-      this.#changeAmbush.committed(view);
-      this.#doubt.committed(view);
-      this.#rift.committed(view);
+      this.#interruptedChange.committed(view);
+      this.#deposedRead.committed(view);
+      this.#jointPartition.committed(view);
     }
   }
 
   /** Passes a shard command to the faults that it may trigger. Called when the first replica applies it. */
-  applied(command: KvCommand, answer: KvResult, group: number): void {
+  applied(command: KvCommand, result: KvResult, group: number): void {
     if (!this.#active) return;
-    this.#ambush.applied(command, answer, group);
-    this.#lateSteps.applied(command, answer, group);
-    if (this.#options.faults.has('headless')) this.#headless.applied(command, answer, group);
-    if (this.#options.faults.has('heir')) this.#heirs.applied(command, answer, group);
-    if (this.#options.faults.has('members') && command.kind === 'purge') this.#roster.purged(group);
-    if (this.#options.faults.has('lost_answer')) this.#lostAnswers.applied(command, answer, group);
+    this.#triggered.applied(command, result, group);
+    this.#replayedSteps.applied(command, result, group);
+    if (this.#options.faults.has('controller_outage')) this.#outage.applied(command, result, group);
+    if (this.#options.faults.has('restarted_leader')) this.#restartedLeader.applied(command, result, group);
+    if (this.#options.faults.has('membership') && command.kind === 'purge') this.#membership.purged(group);
+    if (this.#options.faults.has('lost_response')) this.#lostResponses.applied(command, result, group);
   }
 
-  #repeat(paceMs: number, strike: () => void): void {
+  #repeat(intervalMs: number, inject: () => void): void {
     if (!this.#active) return;
-    this.#options.scheduler.after(this.#random.between(0.2, 1.8) * paceMs, () => {
+    this.#options.scheduler.after(this.#random.between(0.2, 1.8) * intervalMs, () => {
       if (!this.#active) return;
-      strike();
-      this.#repeat(paceMs, strike);
+      inject();
+      this.#repeat(intervalMs, inject);
     });
   }
 
-  #strike(): void {
-    const what = this.#random.pick(this.#strikes);
+  #inject(): void {
+    const what = this.#random.pick(this.#timedFaults);
     const node = this.#random.pick(this.#options.nodes);
     switch (what) {
       case 'kill':
@@ -368,8 +375,8 @@ export class Nemesis {
         return this.#crash([node], 'power-cut');
       case 'all_down':
         return this.#crash(this.#options.nodes, this.#random.chance(0.3) ? 'kill' : 'power-cut');
-      case 'bounce':
-        return this.#bounce(node);
+      case 'quick_restart':
+        return this.#quickRestart(node);
       case 'pause':
         return this.#pause(node);
       case 'partition':
@@ -383,9 +390,9 @@ export class Nemesis {
       case 'disk_stall':
       case 'disk_full':
       case 'sync_failure':
-      case 'rot':
+      case 'corruption':
       case 'wipe':
-        return this.#disks.strike(what, this.#random.chance(0.5) ? this.#leaderOr(node) : node);
+        return this.#disks.inject(what, this.#random.chance(0.5) ? this.#leaderOr(node) : node);
       default:
       // The other faults are not in TIMED_FAULTS.
     }
@@ -393,10 +400,10 @@ export class Nemesis {
 
   #transfer(): void {
     const views = this.#options.leaders();
-    if (views.length > 0) this.#handOver(this.#random.pick(views));
+    if (views.length > 0) this.#transferLeader(this.#random.pick(views));
   }
 
-  #handOver({ node, group, replica }: ReplicaView, to = this.#random.pick(replica.members).node): void {
+  #transferLeader({ node, group, replica }: ReplicaView, to = this.#random.pick(replica.members).node): void {
     this.#options.trace.add('nemesis', `request to ${node}: transfer group ${group} to ${to}`);
     this.#node(node).clock?.run(() => replica.transferLeader(to));
   }
@@ -408,29 +415,29 @@ export class Nemesis {
   #crash(nodes: readonly SimNode[], kind: 'kill' | 'power-cut'): void {
     for (const node of nodes) {
       node.crash(kind);
-      this.#reviveWithin(node, 5_000);
+      this.#restartWithin(node, 5_000);
     }
   }
 
   /** Stops a node gracefully and restarts it, as in an upgrade. */
   #stop(node: SimNode): void {
-    node.stop(() => this.#reviveWithin(node, 2_000));
+    node.stop(() => this.#restartWithin(node, 2_000));
   }
 
   /** Restarts one node or all nodes with new addresses, as happens to containers. */
   #relocate(): void {
     const nodes = this.#random.chance(0.3) ? this.#options.nodes : [this.#random.pick(this.#options.nodes)];
     for (const node of nodes) node.relocate();
-    for (const node of nodes) this.#reviveWithin(node, 5_000);
+    for (const node of nodes) this.#restartWithin(node, 5_000);
   }
 
   /** Restarts a node before its peers notice, with their messages still in flight. */
-  #bounce(node: SimNode): void {
+  #quickRestart(node: SimNode): void {
     node.crash(this.#random.chance(0.5) ? 'kill' : 'power-cut');
-    this.#reviveWithin(node, this.#random.pick([5, 50, 500]));
+    this.#restartWithin(node, this.#random.pick([5, 50, 500]));
   }
 
-  #reviveWithin(node: SimNode, limitMs: number): void {
+  #restartWithin(node: SimNode, limitMs: number): void {
     this.#options.scheduler.after(this.#random.between(1, limitMs), () => node.start());
   }
 
@@ -472,22 +479,22 @@ export class Nemesis {
     if (clock === null) return;
     const pauseMs = this.#random.between(50, 4_000);
     // Some nodes resume while still isolated, as after a virtual machine migration.
-    const aloneMs = this.#random.chance(0.5) ? this.#random.between(0, 2_000) : null;
+    const isolatedMs = this.#random.chance(0.5) ? this.#random.between(0, 2_000) : null;
     // A host suspend also stops the monotonic clock.
-    const sleeps = this.#random.chance(0.3);
+    const suspends = this.#random.chance(0.3);
     trace.add(
       'nemesis',
-      `${sleeps ? 'suspending' : 'pausing'}${aloneMs === null ? '' : ' and isolating'} ${paused.id}`,
+      `${suspends ? 'suspending' : 'pausing'}${isolatedMs === null ? '' : ' and isolating'} ${paused.id}`,
     );
-    if (sleeps) clock.suspend();
+    if (suspends) clock.suspend();
     else clock.pause();
     scheduler.after(pauseMs, () => {
       clock.resume();
-      this.#options.awoke();
+      this.#options.resumed();
     });
-    if (aloneMs === null) return;
+    if (isolatedMs === null) return;
     network.isolate(paused.id, nodes);
-    scheduler.after(pauseMs + aloneMs, () => network.heal());
+    scheduler.after(pauseMs + isolatedMs, () => network.heal());
   }
 
   /** Skips suspended hosts: setting their clock back would make the suspend undetectable. */
@@ -527,8 +534,10 @@ export class Nemesis {
   #drawRanges(): readonly string[] {
     const random = this.#random;
     const ranges = Array.from({ length: random.int(1, 3) }, (_, i) => {
-      const worked = i === 0 || random.chance(0.3);
-      const middle = worked ? slotOfKey(Buffer.from(random.pick(this.#options.keys))) : random.int(0, SLOT_COUNT - 1);
+      const contended = i === 0 || random.chance(0.3);
+      const middle = contended
+        ? slotOfKey(Buffer.from(random.pick(this.#options.keys)))
+        : random.int(0, SLOT_COUNT - 1);
       const [before, after] = [random.int(0, 20), random.int(0, 20)];
       return `${Math.max(0, middle - before)}-${Math.min(SLOT_COUNT - 1, middle + after)}`;
     });
@@ -536,7 +545,7 @@ export class Nemesis {
     return listed.chance(0.4) ? [...ranges, listedRange(listed)] : ranges;
   }
 
-  #shuttle(): void {
+  #moveSlots(): void {
     const node = this.#random.pick(this.#options.nodes);
     const map = node.node?.maps.map;
     const admin = node.node?.admin;
@@ -549,14 +558,14 @@ export class Nemesis {
     if (others.length === 0) return;
     const to = `s${this.#random.pick(others).id}`;
     // Short pause budgets produce abandoned rounds, whose steps can be replayed.
-    const maxPauseMs = this.#options.faults.has('late_step') ? this.#random.pick(this.#pausesMs) : LONG_PAUSE_MS;
+    const maxPauseMs = this.#options.faults.has('replayed_step') ? this.#random.pick(this.#pausesMs) : LONG_PAUSE_MS;
     this.#options.trace.add('nemesis', `request to ${node.id}: move ${slots} to ${to}`);
     node.clock?.run(() => {
-      const asked = admin.move({ slots, to, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
-      void this.#calls.track(asked, ASK_MS).then((answer) => {
+      const call = admin.move({ slots, to, dry_run: false, max_pause_ms: maxPauseMs }, ADMIN_TIMEOUT_MS);
+      void this.#calls.track(call, ADMIN_TIMEOUT_MS).then((result) => {
         // `not_found` is legitimate if the destination has been retired in the meantime.
         const gone = node.node?.maps.map?.shards.every((shard) => `s${shard.id}` !== to) ?? true;
-        this.#heard(answer, gone ? 'not_found' : null);
+        this.#checkPlanResult(result, gone ? 'not_found' : null);
       });
     });
   }
@@ -564,7 +573,7 @@ export class Nemesis {
   #reshard(node: SimNode): void {
     const { scheduler, trace } = this.#options;
     const admin = node.node?.admin;
-    if (admin === undefined || scheduler.nowMs - this.#lastReshardMs < RESHARD_PAUSE_MS) return;
+    if (admin === undefined || scheduler.nowMs - this.#lastReshardMs < RESHARD_INTERVAL_MS) return;
     this.#lastReshardMs = scheduler.nowMs;
     const known = node.node?.maps.map?.shards ?? [];
     const owners = known.filter(({ slots }) => slots.length > 0).length;
@@ -573,36 +582,36 @@ export class Nemesis {
     const maxPauseMs = this.#random.pick(this.#pausesMs);
     trace.add('nemesis', `request to ${node.id}: reshard to ${shards} shards, max pause ${maxPauseMs} ms`);
     node.clock?.run(() => {
-      const asked = admin.reshard({ shards, dry_run: false, max_pause_ms: maxPauseMs }, ASK_MS);
-      void this.#calls.track(asked, ASK_MS).then((answer) => this.#heard(answer));
+      const call = admin.reshard({ shards, dry_run: false, max_pause_ms: maxPauseMs }, ADMIN_TIMEOUT_MS);
+      void this.#calls.track(call, ADMIN_TIMEOUT_MS).then((result) => this.#checkPlanResult(result));
     });
   }
 
-  #heard(answer: Answer, also: string | null = null): void {
-    this.#options.trace.add('nemesis', answer.ok ? `plan ${answer.value.id} starts` : `rejected: ${answer.error.code}`);
-    if (!answer.ok && answer.error.code !== also && !EXPECTED.has(answer.error.code)) {
-      this.#options.failed(`admin call rejected with ${answer.error.code}: ${answer.error.detail}`);
+  #checkPlanResult(result: PlanResult, also: string | null = null): void {
+    this.#options.trace.add('nemesis', result.ok ? `plan ${result.value.id} starts` : `rejected: ${result.error.code}`);
+    if (!result.ok && result.error.code !== also && !EXPECTED_ERRORS.has(result.error.code)) {
+      this.#options.failed(`admin call rejected with ${result.error.code}: ${result.error.detail}`);
     }
   }
 
   /** Starts the recovery phase: ends all faults and restarts the nodes that are down. */
-  calm(): void {
+  recover(): void {
     this.#active = false;
-    this.#coup.end();
+    this.#leaderIsolation.end();
     this.#lateSync.end();
-    this.#stillborn.end();
-    this.#doubt.end();
-    this.#muffle.end();
-    this.#headless.end();
-    this.#rift.end();
-    this.#roster.end();
+    this.#isolatedCandidate.end();
+    this.#deposedRead.end();
+    this.#messageDrop.end();
+    this.#outage.end();
+    this.#jointPartition.end();
+    this.#membership.end();
     this.#snapshotRace.end();
     this.#midStep.end();
     this.#disks.end();
-    this.#planOptions.end();
-    if (this.#options.faults.has('steer')) this.#operator.calm();
+    this.#randomReshards.end();
+    if (this.#options.faults.has('plan_control')) this.#planControl.recover();
     const { network, http, nodes, trace } = this.#options;
-    trace.add('nemesis', 'calm');
+    trace.add('nemesis', 'recovery phase');
     network.setFaults({
       loss: 0,
       duplicate: 0,
@@ -622,12 +631,12 @@ export class Nemesis {
     for (const node of nodes) {
       node.clock?.resume();
       node.limitDisk(Number.POSITIVE_INFINITY);
-      node.engineFailures = 0;
+      node.engineFailureRate = 0;
       node.setSyncLatency(null);
-      if (node.doomed) node.crash('kill');
+      if (node.fatalErrorPending) node.crash('kill');
       node.start();
     }
-    this.#auditor.end();
-    if (this.#actsByItself) this.#switchOff.begin();
+    this.#verification.end();
+    if (this.#usesAutomation) this.#disableAutomation.begin();
   }
 }

@@ -10,7 +10,7 @@ import type { SimHttp } from '../../support/sim-http.js';
 import { hostsOf, newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
 
-export interface LastRequestsOptions {
+export interface FinalRequestsOptions {
   readonly scheduler: SimScheduler;
   readonly http: Pick<SimHttp, 'client'>;
   readonly random: SimRandom;
@@ -28,42 +28,47 @@ const TTLS_MS = [300, 700] as const;
 const GONE_MS = 30_000;
 /** A replica that is moved away stops before the map shows it. */
 const PUBLISHED_MS = 5_000;
-const EVERY_MS = 200;
+const POLL_MS = 200;
 /** Enough candidate keys for all but the smallest shards to own some. */
-const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
+const CANDIDATE_KEYS: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`last/${i}`));
 const CONTEXT = { timeoutMs: TIMEOUT_MS, noForward: true, requestId: 'last' };
 
-export class LastRequests {
-  readonly #options: LastRequestsOptions;
-  #over = false;
+export class FinalRequests {
+  readonly #options: FinalRequestsOptions;
+  #finished = false;
 
-  constructor(options: LastRequestsOptions) {
+  constructor(options: FinalRequestsOptions) {
     this.#options = options;
   }
 
-  get over(): boolean {
-    return this.#over;
+  get finished(): boolean {
+    return this.#finished;
   }
 
   begin(): void {
     const { failed, nodes, random, shards } = this.#options;
     const running = shards.map(async (shard) => {
-      const keys = NAMES.filter((name) => containsSlot(shard.slots, slotOfKey(name))).slice(0, TTLS_MS.length);
-      await Promise.all(keys.map((key, i) => this.#outlast(shard, key, TTLS_MS[i]!, random.pick(nodes).id)));
+      const keys = CANDIDATE_KEYS.filter((name) => containsSlot(shard.slots, slotOfKey(name))).slice(0, TTLS_MS.length);
+      await Promise.all(keys.map((key, i) => this.#writeAndExpire(shard, key, TTLS_MS[i]!, random.pick(nodes).id)));
     });
     Promise.all(running)
       .catch((error: unknown) => failed(`after recovery, ${(error as Error).message}`))
       .finally(() => {
-        this.#over = true;
+        this.#finished = true;
       });
   }
 
-  async #outlast({ id, members }: ShardMap['shards'][number], key: Buffer, ttl: number, asked: string): Promise<void> {
+  async #writeAndExpire(
+    { id, members }: ShardMap['shards'][number],
+    key: Buffer,
+    ttl: number,
+    entryNode: string,
+  ): Promise<void> {
     const { http, nodes, random } = this.#options;
-    const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
+    const client = http.client({ endpoints: [`http://${entryNode}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     try {
       await client.put(key, 'last', { ttl }).catch((error: unknown) => {
-        throw new Error(`${asked} rejected a write to ${shardName(id)}: ${(error as Error).message}`);
+        throw new Error(`${entryNode} rejected a write to ${shardName(id)}: ${(error as Error).message}`);
       });
     } finally {
       client.close();
@@ -84,7 +89,7 @@ export class LastRequests {
       }
       if (scheduler.nowMs > endMs)
         throw new Error(`${node.id} still has ${key} after ${GONE_MS} ms, despite a TTL under 1 s`);
-      await this.#rest();
+      await this.#sleep();
     }
   }
 
@@ -92,12 +97,12 @@ export class LastRequests {
   async #hasLeft(node: SimNode, shard: number): Promise<boolean> {
     const { nodes, scheduler } = this.#options;
     const hosts = (): boolean => hostsOf(newestMap(nodes), shard).includes(node.id);
-    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs; ) await this.#rest();
+    for (const endMs = scheduler.nowMs + PUBLISHED_MS; hosts() && scheduler.nowMs < endMs; ) await this.#sleep();
     return !hosts();
   }
 
-  #rest(): Promise<void> {
-    return new Promise((resolve) => this.#options.scheduler.after(EVERY_MS, resolve));
+  #sleep(): Promise<void> {
+    return new Promise((resolve) => this.#options.scheduler.after(POLL_MS, resolve));
   }
 
   #read(node: SimNode, key: Buffer): Promise<KvOutcome> {

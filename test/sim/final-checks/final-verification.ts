@@ -18,13 +18,13 @@ export interface FinalVerificationOptions {
 }
 
 const TIMEOUT_MS = 10_000;
-const EVERY_MS = 100;
+const POLL_MS = 100;
 const REQUEST: VerifyRequest = { shards: [], plan: null, mib_per_s: 64, give_up_ms: 600_000 };
 
 export class FinalVerification {
   readonly #options: FinalVerificationOptions;
   #view: VerifyView | null = null;
-  #refusal: string | null = null;
+  #rejection: string | null = null;
   /** The map when the verification started. */
   #map: ShardMap | null = null;
 
@@ -38,62 +38,64 @@ export class FinalVerification {
     this.#map = node.node!.maps.map!;
     const shards = (this.#options.shards ?? this.#map.shards.map(({ id }) => id)).map(shardName);
     const clock = node.clock!;
-    const look = (id: string): void => {
-      void admin.verification({ id }, TIMEOUT_MS).then((answer) => {
-        if (!answer.ok) this.#refusal = answer.error.detail;
-        else if (answer.value.state !== 'running') this.#view = answer.value;
-        else clock.after(EVERY_MS, () => look(id));
+    const poll = (id: string): void => {
+      void admin.verification({ id }, TIMEOUT_MS).then((result) => {
+        if (!result.ok) this.#rejection = result.error.detail;
+        else if (result.value.state !== 'running') this.#view = result.value;
+        else clock.after(POLL_MS, () => poll(id));
       });
     };
     clock.run(() => {
-      void admin.verify({ ...REQUEST, plan, shards }, TIMEOUT_MS).then((answer) => {
-        if (answer.ok) look(answer.value.id);
-        else this.#refusal = answer.error.detail;
+      void admin.verify({ ...REQUEST, plan, shards }, TIMEOUT_MS).then((result) => {
+        if (result.ok) poll(result.value.id);
+        else this.#rejection = result.error.detail;
       });
     });
   }
 
-  get refused(): boolean {
-    return this.#refusal !== null;
+  get rejected(): boolean {
+    return this.#rejection !== null;
   }
 
-  get over(): boolean {
-    return this.#view !== null || this.#refusal !== null;
+  get finished(): boolean {
+    return this.#view !== null || this.#rejection !== null;
   }
 
   /**
    * True if a replica skipped the checkpoint by installing a snapshot. That is legitimate with tiny logs, but the
    * replica still has to be compared.
    */
-  get toBeRepeated(): boolean {
+  get needsRetry(): boolean {
     const missed = (this.#view?.shards ?? []).flatMap(({ replicas }) =>
       replicas.filter(({ state }) => state !== 'read'),
     );
-    return this.verdict() !== null && missed.some(({ detail }) => /replaced by a snapshot/.test(detail ?? ''));
+    return this.violation() !== null && missed.some(({ detail }) => /replaced by a snapshot/.test(detail ?? ''));
   }
 
   /** Returns the violation, or null. */
-  verdict(): string | null {
+  violation(): string | null {
     const view = this.#view;
-    if (view === null) return `final verification rejected: ${this.#refusal}`;
+    if (view === null) return `final verification rejected: ${this.#rejection}`;
     const { shards, state, reason } = view;
     if (state !== 'done') return `the final verification ${state}: ${reason}`;
     for (const { id, differences, replicas } of shards) {
-      const odd = differences.find((one) => !this.#isRot(one));
-      if (odd !== undefined) return `the final verification of ${id}: ${odd.kind} on ${odd.nodes}: ${odd.detail}`;
+      const mismatch = differences.find((one) => !this.#isInjectedCorruption(one));
+      if (mismatch !== undefined)
+        return `the final verification of ${id}: ${mismatch.kind} on ${mismatch.nodes}: ${mismatch.detail}`;
       const missed = replicas.find(
-        ({ state, node }) => state !== 'read' && !this.#isHarmed(node) && !this.#hasMoved(id, node),
+        ({ state, node }) => state !== 'read' && !this.#isDamaged(node) && !this.#hasMoved(id, node),
       );
       if (missed !== undefined) return `the final verification of ${id} skipped ${missed.node}: ${missed.detail}`;
     }
-    return this.verdictOnPlan();
+    return this.planViolation();
   }
 
   /** Checks only the plan's receipts, regardless of which replicas were reached. */
-  verdictOnPlan(): string | null {
+  planViolation(): string | null {
     const plan = this.#view?.plan;
-    const odd = plan?.differences.find((one) => one.nodes.length === 0 || !this.#isRot(one));
-    if (odd !== undefined) return `the final verification of plan ${plan?.id}: slots ${odd.slots}: ${odd.detail}`;
+    const mismatch = plan?.differences.find((one) => one.nodes.length === 0 || !this.#isInjectedCorruption(one));
+    if (mismatch !== undefined)
+      return `the final verification of plan ${plan?.id}: slots ${mismatch.slots}: ${mismatch.detail}`;
     return null;
   }
 
@@ -104,11 +106,11 @@ export class FinalVerification {
     return hostsOf(this.#map, shard).includes(node) !== hostsOf(newestMap(this.#options.nodes), shard).includes(node);
   }
 
-  #isHarmed(id: string): boolean {
-    return this.#options.nodes.some((node) => node.id === id && node.harm !== 'none');
+  #isDamaged(id: string): boolean {
+    return this.#options.nodes.some((node) => node.id === id && node.diskDamage !== 'none');
   }
 
-  #isRot({ nodes }: VerifyDifference): boolean {
-    return nodes.every((id) => this.#options.nodes.some((node) => node.id === id && node.harm === 'rotten'));
+  #isInjectedCorruption({ nodes }: VerifyDifference): boolean {
+    return nodes.every((id) => this.#options.nodes.some((node) => node.id === id && node.diskDamage === 'corrupt'));
   }
 }

@@ -1,23 +1,23 @@
 /** Checks that admin requests that are impossible, or would leave data on a single disk, are rejected. */
 import type { AdminService, Result } from '../../../src/kv/node/index.js';
 import { type ShardMap, shardName } from '../../../src/shardctrl/index.js';
-import { answersOf, TIMEOUT_MS } from '../cluster/admin-calls.js';
+import { callAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
 import { newestMap } from '../cluster/newest-map.js';
-import type { Run } from '../cluster/run-context.js';
+import type { RunContext } from '../cluster/run-context.js';
 
-type Orders = Readonly<Record<string, (admin: AdminService) => Promise<Result<unknown>>>>;
+type Requests = Readonly<Record<string, (admin: AdminService) => Promise<Result<unknown>>>>;
 
-export async function giveImpossibleOrders(run: Run): Promise<void> {
-  const orders = Object.entries(impossibleOrders(newestMap(run.cluster.nodes)!));
-  const answers = await answersOf(run, (admin) => orders.map(([, order]) => order(admin)));
-  for (const [i, answer] of (answers ?? []).entries()) {
-    if (answer.ok || answer.error.code === 'internal')
-      run.fail(`request for ${orders[i]![0]} ${answer.ok ? 'was accepted' : `failed: ${answer.error.detail}`}`);
+export async function sendInvalidRequests(run: RunContext): Promise<void> {
+  const requests = Object.entries(invalidRequests(newestMap(run.cluster.nodes)!));
+  const results = await callAdmin(run, (admin) => requests.map(([, request]) => request(admin)));
+  for (const [i, result] of (results ?? []).entries()) {
+    if (result.ok || result.error.code === 'internal')
+      run.fail(`request for ${requests[i]![0]} ${result.ok ? 'was accepted' : `failed: ${result.error.detail}`}`);
   }
 }
 
 /** Keyed by description. */
-function impossibleOrders({ nodes, shards }: ShardMap): Orders {
+function invalidRequests({ nodes, shards }: ShardMap): Requests {
   const shard = shardName(shards[0]!.id);
   const [first, ...others] = shards[0]!.members.map(({ node }) => node);
   const grow = { shards: shards.length + 1, dry_run: false };

@@ -3,20 +3,20 @@ import { IDEMPOTENCY_TTL_MS, type KvStateMachine } from '../../../src/kv/store/i
 import type { EngineRow } from '../../../src/raft/index.js';
 import { type ControllerStateMachine, groupsOf } from '../../../src/shardctrl/index.js';
 import { SIM_EPOCH_MS } from '../../support/clock.js';
-import type { SimEngine } from '../../support/sim-engine-handle.js';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { newestMap } from '../cluster/newest-map.js';
-import { CALM_LIMIT_MS, type Run } from '../cluster/run-context.js';
-import type { OldMaps } from '../invariants/controller/immutable-maps.js';
-import { unnoticedRot } from '../invariants/durability/corruption-detected.js';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';
+import type { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
+import { checkCorruptionDetected } from '../invariants/durability/corruption-detected.js';
 import { overdueKey } from '../invariants/expiry/expired-keys.js';
-import type { RefusedForGood } from '../invariants/idempotency/rejection-is-final.js';
-import { leaderOf, nameOf, type ReplicaView } from '../invariants/invariant.js';
-import type { Verdicts } from '../invariants/migration/command-checker.js';
-import { faultAtRest } from '../invariants/migration/row-consistency.js';
+import type { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
+import { groupName, leaderOf, type ReplicaView } from '../invariants/invariant.js';
+import type { CommandChecker } from '../invariants/migration/command-checker.js';
+import { checkRows } from '../invariants/migration/row-consistency.js';
 import type { BoundedQueues } from '../invariants/replication/bounded-queues.js';
 import type { CommittedLog } from '../invariants/replication/committed-log.js';
 import { FinalVerification } from './final-verification.js';
-import { handOver } from './leader-transfer.js';
+import { checkLeaderTransfer } from './leader-transfer.js';
 
 /** A shard is quiescent once its log has not grown for this long. */
 const QUIET_MS = 2_000;
@@ -28,47 +28,47 @@ const VERIFICATIONS_MAX = 5;
 const OVERDUE_MS = 10_000;
 
 /** A run together with the data that its invariants have collected. */
-export interface AuditedRun extends Run {
+export interface AuditContext extends RunContext {
   readonly seed: number;
   readonly committed: CommittedLog;
-  readonly refused: RefusedForGood;
-  readonly oldMaps: OldMaps;
+  readonly rejections: RejectionIsFinal;
+  readonly immutableMaps: ImmutableMaps;
   readonly queues: BoundedQueues;
-  readonly verdicts: Verdicts;
+  readonly commandChecker: CommandChecker;
   readonly snapshotLogBytes: number;
-  readonly clocksAreTrue: boolean;
+  readonly clocksAreAccurate: boolean;
 }
 
 /** Runs all audits. Faults and the workload must have stopped. */
-export async function auditAtRest(run: AuditedRun): Promise<void> {
-  const { cluster, fail, oldMaps } = run;
-  const refused = run.refused.fault((group, at) => run.committed.termAt(group, at));
-  if (refused !== null) fail(refused);
-  allOwned(run);
-  membersAgree(run);
+export async function auditQuiescent(run: AuditContext): Promise<void> {
+  const { cluster, fail, immutableMaps } = run;
+  const rejections = run.rejections.finalCheck((group, at) => run.committed.termAt(group, at));
+  if (rejections !== null) fail(rejections);
+  checkOwnership(run);
+  checkMembership(run);
   for (const { node, group, replica } of cluster.replicas()) {
-    if (group !== 0 || replica.damage !== null || !cluster.isSound(cluster.node(node))) continue;
-    const wrong = oldMaps.recall(replica.machine as ControllerStateMachine);
-    if (wrong !== null) fail(`${wrong} (${node})`);
+    if (group !== 0 || replica.damage !== null || !cluster.mustServe(cluster.node(node))) continue;
+    const violation = immutableMaps.checkHistory(replica.machine as ControllerStateMachine);
+    if (violation !== null) fail(`${violation} (${node})`);
   }
   // With clock faults, a key's true expiry time is unknown.
-  if (run.clocksAreTrue) await nothingOverdue(run);
-  await handOver(run);
-  if (!(await quiet(run))) return fail('an idle shard keeps writing to its log');
-  askTheOwners(run);
+  if (run.clocksAreAccurate) await checkExpiredDeleted(run);
+  await checkLeaderTransfer(run);
+  if (!(await untilQuiescent(run))) return fail('an idle shard keeps writing to its log');
+  checkRouting(run);
   for (const view of cluster.replicas()) {
-    if (view.replica.damage !== null || !cluster.isSound(cluster.node(view.node))) continue;
-    allAnswered(run, view);
-    await logIsShort(run, view);
-    if (view.group !== 0) await readRows(run, view);
+    if (view.replica.damage !== null || !cluster.mustServe(cluster.node(view.node))) continue;
+    checkNoWaitingReads(run, view);
+    await checkLogCompacted(run, view);
+    if (view.group !== 0) await checkReplicaRows(run, view);
   }
-  await rotIsNoticed(run);
+  await checkLogCorruption(run);
   // Verification rereads the same rows, so only every other seed pays for it.
   if (run.seed % 2 === 0) await verify(run);
 }
 
 /** Every shard serves exactly the slots that the map assigns to it. */
-function allOwned({ cluster, fail }: Run): void {
+function checkOwnership({ cluster, fail }: RunContext): void {
   const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
   for (const shard of controller.map()?.shards ?? []) {
@@ -81,7 +81,7 @@ function allOwned({ cluster, fail }: Run): void {
 }
 
 /** Every group's Raft configuration matches the map, with no change in progress. */
-function membersAgree({ cluster, fail }: Run): void {
+function checkMembership({ cluster, fail }: RunContext): void {
   const leaders = cluster.replicas().filter((view) => view.replica.isReadyLeader);
   const controller = leaders.find((view) => view.group === 0)!.replica.machine as ControllerStateMachine;
   for (const [group, { members, joining }] of groupsOf(controller.map()!)) {
@@ -89,14 +89,16 @@ function membersAgree({ cluster, fail }: Run): void {
       fail(`${joining.map(({ node }) => node)} still joining group ${group} with no change in progress`);
     const { voters, outgoing, learners } = leaders.find((view) => view.group === group)!.replica.conf;
     const found = voters.map(({ node, id }) => `${node} ${id}`).sort();
-    const due = members.map(({ node, replica }) => `${node} ${replica}`).sort();
-    if (outgoing.length + learners.length > 0 || found.join() !== due.join())
-      fail(`group ${group} has voters ${found} (${outgoing.length} outgoing, ${learners.length} learners), not ${due}`);
+    const expected = members.map(({ node, replica }) => `${node} ${replica}`).sort();
+    if (outgoing.length + learners.length > 0 || found.join() !== expected.join())
+      fail(
+        `group ${group} has voters ${found} (${outgoing.length} outgoing, ${learners.length} learners), not ${expected}`,
+      );
   }
 }
 
 /** Waits until no shard log grows. An idle shard writes nothing once its keys with a TTL have expired. */
-function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
+function untilQuiescent({ cluster, scheduler, until }: RunContext): Promise<boolean> {
   // In a long run, expiring idempotency records also cause writes.
   const expiringMs = scheduler.nowMs > IDEMPOTENCY_TTL_MS ? IDEMPOTENCY_TTL_MS : 0;
   let ends = '';
@@ -110,19 +112,19 @@ function quiet({ cluster, scheduler, until }: Run): Promise<boolean> {
     if (now.join() !== ends) sinceMs = scheduler.nowMs;
     ends = now.join();
     return scheduler.nowMs - sinceMs > QUIET_MS;
-  }, CALM_LIMIT_MS + expiringMs);
+  }, RECOVERY_TIMEOUT_MS + expiringMs);
 }
 
 /** Every node routes every slot to its owner, so no outdated ownership hint remains. */
-function askTheOwners({ cluster, fail }: Run): void {
-  const nodes = cluster.nodes.filter((node) => cluster.isSound(node) && node.node !== null);
+function checkRouting({ cluster, fail }: RunContext): void {
+  const nodes = cluster.nodes.filter((node) => cluster.mustServe(node) && node.node !== null);
   const newest = newestMap(nodes);
   for (const { id, node } of nodes) {
     for (const shard of newest?.shards ?? []) {
       for (const [first, last] of shard.slots) {
         for (let slot = first; slot <= last; slot++) {
-          const asked = node!.maps.ownerOf(slot);
-          if (asked !== shard.id) return fail(`${id} routes slot ${slot} to s${asked}, but s${shard.id} owns it`);
+          const routedTo = node!.maps.ownerOf(slot);
+          if (routedTo !== shard.id) return fail(`${id} routes slot ${slot} to s${routedTo}, but s${shard.id} owns it`);
         }
       }
     }
@@ -130,15 +132,15 @@ function askTheOwners({ cluster, fail }: Run): void {
 }
 
 /** No read from the fault phase is still waiting. */
-function allAnswered({ scheduler, fail, queues }: AuditedRun, { node, group, replica }: ReplicaView): void {
-  const askedMs = queues.oldestReadMs(replica);
-  const waitsMs = askedMs === null ? 0 : scheduler.nowMs - askedMs;
-  if (waitsMs > READ_LIMIT_MS) fail(`a read of ${nameOf(group)} has waited at ${node} for ${waitsMs.toFixed(0)} ms`);
+function checkNoWaitingReads({ scheduler, fail, queues }: AuditContext, { node, group, replica }: ReplicaView): void {
+  const startMs = queues.oldestReadMs(replica);
+  const waitsMs = startMs === null ? 0 : scheduler.nowMs - startMs;
+  if (waitsMs > READ_LIMIT_MS) fail(`a read of ${groupName(group)} has waited at ${node} for ${waitsMs.toFixed(0)} ms`);
 }
 
 /** The log is compacted to about its limit. Polls, because replayed pages may still arrive and be rejected. */
-async function logIsShort(
-  { until, fail, snapshotLogBytes }: AuditedRun,
+async function checkLogCompacted(
+  { until, fail, snapshotLogBytes }: AuditContext,
   { node, group, replica }: ReplicaView,
 ): Promise<void> {
   const sizes = (): number[] =>
@@ -147,12 +149,12 @@ async function logIsShort(
     const kept = sizes();
     return kept.reduce((sum, size) => sum + size, 0) <= 2 * snapshotLogBytes + Math.max(...kept, 0);
   };
-  if (!(await until(isShort, CALM_LIMIT_MS)))
-    fail(`${node} keeps entries of ${sizes()} bytes for ${nameOf(group)}; the limit is ${snapshotLogBytes}`);
+  if (!(await until(isShort, RECOVERY_TIMEOUT_MS)))
+    fail(`${node} keeps entries of ${sizes()} bytes for ${groupName(group)}; the limit is ${snapshotLogBytes}`);
 }
 
-async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
-  const { until, fail, verdicts } = run;
+async function checkReplicaRows(run: AuditContext, view: ReplicaView): Promise<void> {
+  const { until, fail, commandChecker } = run;
   const { node, group, replica } = view;
   const { applied } = replica;
   let rows: readonly EngineRow[] | null = null;
@@ -164,28 +166,28 @@ async function readRows(run: AuditedRun, view: ReplicaView): Promise<void> {
     },
     (error: Error) => fail(`the rows of s${group} on ${node} cannot be read: ${error.stack}`),
   );
-  if (!(await until(() => rows !== null, CALM_LIMIT_MS))) return;
+  if (!(await until(() => rows !== null, RECOVERY_TIMEOUT_MS))) return;
   // A key expired during the read, so the rows are out of date.
-  if (replica.applied !== applied) return readRows(run, view);
+  if (replica.applied !== applied) return checkReplicaRows(run, view);
   const machine = replica.machine as KvStateMachine;
-  const wrong = faultAtRest(rows!, machine, (slot) => verdicts.placeOf(group, slot));
-  if (wrong !== null) fail(`row consistency: s${group} on ${node}: ${wrong}`);
+  const violation = checkRows(rows!, machine, (slot) => commandChecker.statusOf(group, slot));
+  if (violation !== null) fail(`row consistency: s${group} on ${node}: ${violation}`);
 }
 
 /** Log corruption is detected. Polls, because an unsynced tail may legitimately be treated as torn. */
-async function rotIsNoticed({ cluster, random, until, fail }: Run): Promise<void> {
-  const node = random.fork('node that rots').pick(cluster.nodes.filter((one) => cluster.isSound(one)));
-  const fault = (): string | null => unnoticedRot(node.logFiles(), random.fork('rot'));
+async function checkLogCorruption({ cluster, random, until, fail }: RunContext): Promise<void> {
+  const node = random.fork('node that rots').pick(cluster.nodes.filter((one) => cluster.mustServe(one)));
+  const fault = (): string | null => checkCorruptionDetected(node.logFiles(), random.fork('rot'));
   if (fault() !== null && !(await until(() => fault() === null, QUIET_MS))) fail(`${node.id}: ${fault()}`);
 }
 
 /** Expired keys are deleted without being read. Must run before leadership transfers, since a new leader rescans. */
-async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise<void> {
+async function checkExpiredDeleted({ cluster, scheduler, until, fail }: RunContext): Promise<void> {
   const byMs = Math.floor(SIM_EPOCH_MS + scheduler.nowMs - OVERDUE_MS);
   const kept = (): string[] =>
     cluster.replicas().flatMap(({ node, group, replica }) => {
       const key =
-        group !== 0 && cluster.isSound(cluster.node(node)) ? overdueKey(replica.engine as SimEngine, byMs) : null;
+        group !== 0 && cluster.mustServe(cluster.node(node)) ? overdueKey(replica.engine as SimEngine, byMs) : null;
       return key === null ? [] : [`s${group} on ${node} keeps ${key}`];
     });
   if (kept().length > 0 && !(await until(() => kept().length === 0, OVERDUE_MS)))
@@ -193,7 +195,7 @@ async function nothingOverdue({ cluster, scheduler, until, fail }: Run): Promise
 }
 
 /** Runs the product's own verification. */
-async function verify(run: Run): Promise<void> {
+async function verify(run: RunContext): Promise<void> {
   const { cluster, until, fail } = run;
   const leader = leaderOf(cluster.replicas(), 0)!;
   const id = planToVerify(run, leader.replica.machine as ControllerStateMachine);
@@ -201,16 +203,16 @@ async function verify(run: Run): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     const verification = new FinalVerification({ node, plan: id, nodes: cluster.nodes });
     verification.begin();
-    if (!(await until(() => verification.over, CALM_LIMIT_MS))) return fail('final verification timed out');
-    if (attempt < VERIFICATIONS_MAX && verification.toBeRepeated) continue;
-    const wrong = verification.verdict();
-    if (wrong !== null) fail(wrong);
+    if (!(await until(() => verification.finished, RECOVERY_TIMEOUT_MS))) return fail('final verification timed out');
+    if (attempt < VERIFICATIONS_MAX && verification.needsRetry) continue;
+    const violation = verification.violation();
+    if (violation !== null) fail(violation);
     return;
   }
 }
 
 /** Picks any retained plan. Older ones are interesting because their slots may have moved back since. */
-function planToVerify({ random }: Run, machine: ControllerStateMachine): string | null {
+function planToVerify({ random }: RunContext, machine: ControllerStateMachine): string | null {
   const last = Number(machine.latestPlan()?.id.slice(1) ?? 0);
   const ids = Array.from({ length: last }, (_, i) => `p${i + 1}`);
   const kept = ids.filter((id) => machine.plan(id)?.forgotten === false);

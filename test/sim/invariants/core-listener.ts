@@ -3,53 +3,53 @@
  * the damage it causes, which usually needs several other faults at once.
  */
 import { type ConfState, type Message, RaftCore, type Ready } from '../../../src/raft/core/index.js';
-import { before, standIn, withStandIns } from '../common/spy.js';
+import { beforeCall, spyOn, withSpies } from '../common/spy.js';
 
 /** A restarted replica has a new core. */
 export interface CoreListener {
   /** Called before the core handles a ReadIndex request. */
-  asked?(core: RaftCore, context: number): void;
+  onRead?(core: RaftCore, context: number): void;
   /** Called before the core handles a message. */
-  heard?(core: RaftCore, message: Message): void;
+  onMessage?(core: RaftCore, message: Message): void;
   /** Called when the core accepts a configuration change that was based on the configuration at index `seenAt`. */
-  tookChange?(core: RaftCore, seenAt: number | null): void;
-  said(core: RaftCore, ready: Ready): void;
+  onConfChange?(core: RaftCore, seenAt: number | null): void;
+  onReady(core: RaftCore, ready: Ready): void;
 }
 
-export function overhearingCores<T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> {
+export function withCoreListeners<T>(listeners: readonly CoreListener[], run: () => Promise<T>): Promise<T> {
   // Bound once, because a megamorphic lookup per message costs as much as most listeners do.
-  const hearers = listeners.flatMap((listener) => listener.heard?.bind(listener) ?? []);
-  const readers = listeners.map((listener) => listener.said.bind(listener));
-  return withStandIns(run, [
-    before(RaftCore.prototype, 'readIndex', function (context) {
-      for (const listener of listeners) listener.asked?.(this, context);
+  const messageListeners = listeners.flatMap((listener) => listener.onMessage?.bind(listener) ?? []);
+  const readyListeners = listeners.map((listener) => listener.onReady.bind(listener));
+  return withSpies(run, [
+    beforeCall(RaftCore.prototype, 'readIndex', function (context) {
+      for (const listener of listeners) listener.onRead?.(this, context);
     }),
-    standIn(
+    spyOn(
       RaftCore.prototype,
       'step',
       (step) =>
         function (this: RaftCore, message) {
-          for (const heard of hearers) heard(this, message);
+          for (const onMessage of messageListeners) onMessage(this, message);
           return step.call(this, message);
         },
     ),
-    standIn(
+    spyOn(
       RaftCore.prototype,
       'proposeConfChange',
       (propose) =>
         function (this: RaftCore, change, seenAt) {
           const result = propose.call(this, change, seenAt);
-          if (result.ok) for (const listener of listeners) listener.tookChange?.(this, seenAt ?? null);
+          if (result.ok) for (const listener of listeners) listener.onConfChange?.(this, seenAt ?? null);
           return result;
         },
     ),
-    standIn(
+    spyOn(
       RaftCore.prototype,
       'ready',
       (ready) =>
         function (this: RaftCore) {
           const output = ready.call(this);
-          for (const said of readers) said(this, output);
+          for (const onReady of readyListeners) onReady(this, output);
           return output;
         },
     ),

@@ -4,26 +4,26 @@ import { EntryKind, type Message, MessageType, type RaftCore, type Ready } from 
 import type { CoreListener } from './core-listener.js';
 import { ElectedByQuorum } from './election/elected-by-quorum.js';
 import { ElectionRestriction } from './election/election-restriction.js';
-import { LaterTermsAreLearned } from './election/higher-term-adopted.js';
-import { LaterTermsAreTold } from './election/higher-term-reported.js';
-import { WorthyAreNotRefused } from './election/pre-vote-granted.js';
-import { RefusedCandidates } from './election/rejected-candidate-restarts.js';
+import { HigherTermAdopted } from './election/higher-term-adopted.js';
+import { HigherTermReported } from './election/higher-term-reported.js';
+import { PreVoteGranted } from './election/pre-vote-granted.js';
+import { RejectedCandidateRestarts } from './election/rejected-candidate-restarts.js';
 import { OneChangeAtATime } from './membership/one-change-at-a-time.js';
-import { LaggardsAreAsked } from './replication/append-retried.js';
+import { AppendRetried } from './replication/append-retried.js';
 
 type Rule = new (failed: (what: string) => void) => CoreListener;
 
 /** Messages received, followed by the resulting Ready. */
-type Turn = readonly [heard: readonly object[], said: object];
+type Turn = readonly [received: readonly object[], ready: object];
 
 /** Runs the rule on replica 1 in term 5. */
 function holdsOver(Rule: Rule, state: object, turns: readonly Turn[]): boolean {
   const failed: string[] = [];
   const rule = new Rule((what) => failed.push(what));
   const core = { id: 1, term: 5, ...state } as RaftCore;
-  for (const [heard, said] of turns) {
-    for (const message of heard) rule.heard?.(core, message as Message);
-    rule.said(core, { messages: [], messagesAfterAppend: [], entries: [], ...said } as unknown as Ready);
+  for (const [received, ready] of turns) {
+    for (const message of received) rule.onMessage?.(core, message as Message);
+    rule.onReady(core, { messages: [], messagesAfterAppend: [], entries: [], ...ready } as unknown as Ready);
   }
   return failed.length === 0;
 }
@@ -38,11 +38,11 @@ describe('Raft core rules', () => {
     [99, 3, false],
   ])(
     'ElectionRestriction: with entry 10 of term 4, a vote for entry %i of term %i is valid: %s',
-    (index, logTerm, may) => {
+    (index, logTerm, valid) => {
       const request = { type: MessageType.Vote, from: 2, term: 6, index, logTerm };
       const messagesAfterAppend = [{ type: MessageType.VoteResponse, to: 2, term: 6 }];
       expect(holds(ElectionRestriction, { lastIndex: 10, termAt: () => 4 }, [request], { messagesAfterAppend })).toBe(
-        may,
+        valid,
       );
     },
   );
@@ -51,29 +51,29 @@ describe('Raft core rules', () => {
     [[2, 4], 5, true],
     [[4, 5], 5, false],
     [[2, 4], 4, false],
-  ])('ElectedByQuorum: in joint 1,2,3 and 1,4,5, votes of %j in term %i elect a leader: %s', (ids, term, may) => {
+  ])('ElectedByQuorum: in joint 1,2,3 and 1,4,5, votes of %j in term %i elect a leader: %s', (ids, term, valid) => {
     const conf = { voters: [1, 4, 5].map((id) => ({ id })), outgoing: [1, 2, 3].map((id) => ({ id })) };
     const votes = ids.map((from) => ({ type: MessageType.VoteResponse, from, term }));
-    expect(holds(ElectedByQuorum, { role: 'leader', conf }, votes, {})).toBe(may);
+    expect(holds(ElectedByQuorum, { role: 'leader', conf }, votes, {})).toBe(valid);
   });
 
   it.each([
     [{ to: 2, term: 5 }, true],
     [{ to: 2, term: 4 }, false],
     [{ to: 3, term: 5 }, false],
-  ])('HigherTermReported: %j is a valid reply to a heartbeat from 2 in term 4: %s', (answer, is) => {
+  ])('HigherTermReported: %j is a valid reply to a heartbeat from 2 in term 4: %s', (result, is) => {
     const heartbeat = { type: MessageType.Heartbeat, from: 2, term: 4 };
-    expect(holds(LaterTermsAreTold, {}, [heartbeat], { messages: [answer] })).toBe(is);
+    expect(holds(HigherTermReported, {}, [heartbeat], { messages: [result] })).toBe(is);
   });
 
   it.each([
     [7, true],
     [6, false],
-  ])('OneChangeAtATime: after a change at 7, another is valid with %i applied: %s', (appliedIndex, may) => {
+  ])('OneChangeAtATime: after a change at 7, another is valid with %i applied: %s', (appliedIndex, valid) => {
     const log = [7, 8].map((index) => ({ index, kind: EntryKind.ConfChange }));
     const entriesFrom = (from: number) => log.filter(({ index }) => index >= from);
     expect(holds(OneChangeAtATime, { role: 'leader', appliedIndex, entriesFrom }, [], { entries: log.slice(1) })).toBe(
-      may,
+      valid,
     );
   });
 
@@ -81,24 +81,24 @@ describe('Raft core rules', () => {
     [{ type: MessageType.PreVoteResponse, reject: false }, true],
     [{ type: MessageType.Vote }, true],
     [{ type: MessageType.PreVoteResponse, reject: true }, false],
-  ])('HigherTermAdopted: keeping the term after %j of term 6 is valid: %s', (message, may) => {
-    expect(holds(LaterTermsAreLearned, {}, [{ ...message, term: 6 }], {})).toBe(may);
+  ])('HigherTermAdopted: keeping the term after %j of term 6 is valid: %s', (message, valid) => {
+    expect(holds(HigherTermAdopted, {}, [{ ...message, term: 6 }], {})).toBe(valid);
   });
 
   it.each([
     [9, 6, true],
     [10, 5, true],
     [10, 6, false],
-  ])('PreVoteGranted: with 10 entries, rejecting a log of %i in term %i is valid: %s', (index, term, may) => {
+  ])('PreVoteGranted: with 10 entries, rejecting a log of %i in term %i is valid: %s', (index, term, valid) => {
     const request = { type: MessageType.PreVote, from: 2, term, index, logTerm: 4 };
     const messages = [{ type: MessageType.PreVoteResponse, to: 2, reject: true }];
-    expect(holds(WorthyAreNotRefused, { lastIndex: 10, termAt: () => 4 }, [request], { messages })).toBe(may);
+    expect(holds(PreVoteGranted, { lastIndex: 10, termAt: () => 4 }, [request], { messages })).toBe(valid);
   });
 
   it('OneChangeAtATime: detects a change based on an old configuration', () => {
     const failed: string[] = [];
     const rule = new OneChangeAtATime((what) => failed.push(what));
-    for (const seenAt of [null, 7, 4]) rule.tookChange({ id: 1, confIndex: 7 } as RaftCore, seenAt);
+    for (const seenAt of [null, 7, 4]) rule.onConfChange({ id: 1, confIndex: 7 } as RaftCore, seenAt);
     expect(failed).toEqual([expect.stringContaining('based on 4')]);
   });
 
@@ -106,15 +106,15 @@ describe('Raft core rules', () => {
     [{ term: 5, reject: false }, true],
     [{ term: 4, reject: true }, true],
     [{ term: 5, reject: true }, false],
-  ])('RejectedCandidateRestarts: requesting votes again after %j is valid: %s', (answer, may) => {
-    const asks = { messagesAfterAppend: [{ type: MessageType.Vote }] };
-    const heard = [{ type: MessageType.VoteResponse, from: 2, ...answer }];
+  ])('RejectedCandidateRestarts: requesting votes again after %j is valid: %s', (result, valid) => {
+    const requestsVotes = { messagesAfterAppend: [{ type: MessageType.Vote }] };
+    const received = [{ type: MessageType.VoteResponse, from: 2, ...result }];
     expect(
-      holdsOver(RefusedCandidates, { role: 'candidate' }, [
-        [heard, asks],
-        [[], asks],
+      holdsOver(RejectedCandidateRestarts, { role: 'candidate' }, [
+        [received, requestsVotes],
+        [[], requestsVotes],
       ]),
-    ).toBe(may);
+    ).toBe(valid);
   });
 
   it.each([
@@ -122,7 +122,7 @@ describe('Raft core rules', () => {
     [8, 2, false, true],
     [8, 1_000, true, true],
     [8, 1_000, false, false],
-  ])('AppendRetried: match %i of 9 after %i ticks, Append sent: %s, valid: %s', (match, logTerm, sent, may) => {
+  ])('AppendRetried: match %i of 9 after %i ticks, Append sent: %s, valid: %s', (match, logTerm, sent, valid) => {
     const progress = [{ id: 2, state: 'replicate', match, next: 10 }];
     const state = { role: 'leader', firstIndex: 1, lastIndex: 9, status: () => ({ progress }) };
     const append = { type: MessageType.Append, to: 2, term: 5 };
@@ -130,6 +130,6 @@ describe('Raft core rules', () => {
       [[], { messages: [append, { type: MessageType.Heartbeat, to: 2, term: 5, logTerm }] }],
       [[{ type: MessageType.HeartbeatResponse, from: 2, term: 5 }], { messages: sent ? [append] : [] }],
     ];
-    expect(holdsOver(LaggardsAreAsked, state, turns)).toBe(may);
+    expect(holdsOver(AppendRetried, state, turns)).toBe(valid);
   });
 });

@@ -21,7 +21,7 @@ export const newestLeaderOf = (views: readonly ReplicaView[], group: number): Re
  * True if the replica's state matches its applied index: it is neither corrupt nor switching to a snapshot. A leader
  * never switches, although it may still have a half-received snapshot from its predecessor.
  */
-export const isWhole = ({ damage, snapshotIncoming, role }: Replica): boolean =>
+export const hasUsableState = ({ damage, snapshotIncoming, role }: Replica): boolean =>
   damage === null && (!snapshotIncoming || role === 'leader');
 
 export interface ClusterState {
@@ -35,9 +35,9 @@ export interface ClusterState {
 export interface Invariant {
   readonly name: string;
   /** For periodic invariants: called every period, even if no replica has changed. */
-  look?(): void;
+  sample?(): void;
   /** Returns the violation, or null. */
   check(state: ClusterState): string | null;
 }
 
-export const nameOf = (group: number): string => (group === 0 ? 'controller' : `s${group}`);
+export const groupName = (group: number): string => (group === 0 ? 'controller' : `s${group}`);

@@ -61,19 +61,19 @@ class Watched implements ReplicaView {
   }
 }
 
-export interface WatchOptions {
+export interface ReplicaWatcherOptions {
   /** Checked after every event that changes a replica. */
   readonly always: readonly Invariant[];
   /** More expensive invariants, checked every `periodMs`. */
-  readonly often: readonly Invariant[];
-  readonly oftenMs: number;
+  readonly periodic: readonly Invariant[];
+  readonly periodMs: number;
 }
 
 export type LeaderEvent = 'campaigns' | 'elected' | 'committed' | 'reconfigured';
 export type LeaderListener = (view: ReplicaView, what: LeaderEvent) => void;
 
 /** The part of a simulated node that the watcher needs. */
-export interface Hosting {
+export interface WatchedNode {
   readonly id: string;
   /** A process whose event count is unchanged can be skipped. */
   readonly clock: { readonly runs: number } | null;
@@ -87,15 +87,15 @@ interface Process {
   runs: number;
 }
 
-export class Watch {
-  readonly #options: WatchOptions;
+export class ReplicaWatcher {
+  readonly #options: ReplicaWatcherOptions;
   #views: Watched[] = [];
   #processes: Process[] = [];
   #pending: Watched[] = [];
   #nextMs = 0;
   #onLeader: LeaderListener = () => {};
 
-  constructor(options: WatchOptions) {
+  constructor(options: ReplicaWatcherOptions) {
     this.#options = options;
   }
 
@@ -104,7 +104,7 @@ export class Watch {
   }
 
   /** Rebuilds the list of replicas. Call when a process or replica starts or stops. */
-  refresh(nodes: readonly Hosting[]): void {
+  refresh(nodes: readonly WatchedNode[]): void {
     const known = new Map(this.#views.map((view) => [view.replica, view]));
     this.#processes = nodes.flatMap(({ id, clock, node }) => {
       if (clock === null || node === null) return [];
@@ -149,21 +149,21 @@ export class Watch {
       view.pending = true;
       this.#pending.push(view);
     }
-    const wrong = changed === null ? null : this.#ask(this.#options.always, nowMs, changed);
-    if (wrong !== null || nowMs < this.#nextMs) return wrong;
-    this.#nextMs = nowMs + this.#options.oftenMs;
-    for (const invariant of this.#options.often) invariant.look?.();
+    const violation = changed === null ? null : this.#run(this.#options.always, nowMs, changed);
+    if (violation !== null || nowMs < this.#nextMs) return violation;
+    this.#nextMs = nowMs + this.#options.periodMs;
+    for (const invariant of this.#options.periodic) invariant.sample?.();
     const pending = this.#pending;
     this.#pending = [];
     for (const view of pending) view.pending = false;
-    return pending.length === 0 ? null : this.#ask(this.#options.often, nowMs, pending);
+    return pending.length === 0 ? null : this.#run(this.#options.periodic, nowMs, pending);
   }
 
-  #ask(invariants: readonly Invariant[], nowMs: number, changed: readonly ReplicaView[]): string | null {
+  #run(invariants: readonly Invariant[], nowMs: number, changed: readonly ReplicaView[]): string | null {
     const state = { nowMs, replicas: this.#views, changed };
     for (const invariant of invariants) {
-      const wrong = invariant.check(state);
-      if (wrong !== null) return `${invariant.name}: ${wrong}`;
+      const violation = invariant.check(state);
+      if (violation !== null) return `${invariant.name}: ${violation}`;
     }
     return null;
   }

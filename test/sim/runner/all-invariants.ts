@@ -1,70 +1,70 @@
 /** Creates all invariants of a run and connects them to the simulated cluster. Register new invariants here. */
 
 import { SIM_EPOCH_MS, type SimScheduler } from '../../support/clock.js';
+import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { NO_NETWORK_FAULTS, type SimNetwork } from '../../support/network.js';
-import type { SimEngine } from '../../support/sim-engine-handle.js';
 import { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
+import { MAX_CLOCK_DRIFT } from '../common/constants.js';
 import type { Fault } from '../faults/catalog.js';
-import { Books } from '../invariants/controller/accounting.js';
-import { OldMaps } from '../invariants/controller/immutable-maps.js';
-import { EpochsGrow } from '../invariants/controller/monotonic-epochs.js';
-import { AskedOnce } from '../invariants/controller/proposed-once.js';
+import { ControllerAccounting } from '../invariants/controller/accounting.js';
+import { ImmutableMaps } from '../invariants/controller/immutable-maps.js';
+import { MonotonicEpochs } from '../invariants/controller/monotonic-epochs.js';
+import { ProposedOnce } from '../invariants/controller/proposed-once.js';
 import { SettingsKept } from '../invariants/controller/settings-kept.js';
 import { SlotsCovered } from '../invariants/controller/slots-covered.js';
-import { overhearingCores } from '../invariants/core-listener.js';
+import { withCoreListeners } from '../invariants/core-listener.js';
 import { AppliedIsDurable } from '../invariants/durability/applied-is-durable.js';
-import { ForgottenIsDurable } from '../invariants/durability/compacted-is-durable.js';
+import { CompactedIsDurable } from '../invariants/durability/compacted-is-durable.js';
 import { DurableMajority } from '../invariants/durability/durable-majority.js';
 import { StableIsDurable } from '../invariants/durability/stable-is-durable.js';
-import { LeadersStepDown } from '../invariants/election/check-quorum.js';
+import { CheckQuorum } from '../invariants/election/check-quorum.js';
 import { ElectedByQuorum } from '../invariants/election/elected-by-quorum.js';
 import { ElectionRestriction } from '../invariants/election/election-restriction.js';
 import { ElectionSafety } from '../invariants/election/election-safety.js';
-import { FullLeaders } from '../invariants/election/full-disk-step-down.js';
-import { LaterTermsAreLearned } from '../invariants/election/higher-term-adopted.js';
-import { LaterTermsAreTold } from '../invariants/election/higher-term-reported.js';
-import { WorthyAreNotRefused } from '../invariants/election/pre-vote-granted.js';
-import { RefusedCandidates } from '../invariants/election/rejected-candidate-restarts.js';
-import { SlowLeaders } from '../invariants/election/slow-disk-step-down.js';
-import { AgreedTime } from '../invariants/expiry/cluster-time-bound.js';
+import { FullDiskStepDown } from '../invariants/election/full-disk-step-down.js';
+import { HigherTermAdopted } from '../invariants/election/higher-term-adopted.js';
+import { HigherTermReported } from '../invariants/election/higher-term-reported.js';
+import { PreVoteGranted } from '../invariants/election/pre-vote-granted.js';
+import { RejectedCandidateRestarts } from '../invariants/election/rejected-candidate-restarts.js';
+import { SlowDiskStepDown } from '../invariants/election/slow-disk-step-down.js';
+import { ClusterTimeBound } from '../invariants/expiry/cluster-time-bound.js';
 import { ExpiredKeys } from '../invariants/expiry/expired-keys.js';
-import { StampsKeepTime } from '../invariants/expiry/timestamps-advance.js';
-import { OneEffect } from '../invariants/idempotency/at-most-once.js';
-import { UnknownStaysUnknown } from '../invariants/idempotency/forwarded-outcome.js';
-import { RefusedForGood } from '../invariants/idempotency/rejection-is-final.js';
-import { ChangesGoOn } from '../invariants/membership/conf-change-progress.js';
-import { TrueAbsences } from '../invariants/membership/downtime-bound.js';
-import { NoSecondBeginning } from '../invariants/membership/no-replica-resurrection.js';
+import { TimestampsAdvance } from '../invariants/expiry/timestamps-advance.js';
+import { AtMostOnce } from '../invariants/idempotency/at-most-once.js';
+import { ForwardedOutcome } from '../invariants/idempotency/forwarded-outcome.js';
+import { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.js';
+import { ConfChangeProgress } from '../invariants/membership/conf-change-progress.js';
+import { DowntimeBound } from '../invariants/membership/downtime-bound.js';
+import { NoReplicaResurrection } from '../invariants/membership/no-replica-resurrection.js';
 import { OneChangeAtATime } from '../invariants/membership/one-change-at-a-time.js';
 import { OutdatedReplicas } from '../invariants/membership/outdated-replicas.js';
 import { Promotions } from '../invariants/membership/promotions.js';
 import { ReplicaIds } from '../invariants/membership/replica-ids.js';
-import { AnswersHaveAWay } from '../invariants/membership/reply-route.js';
+import { ReplyRoute } from '../invariants/membership/reply-route.js';
 import { SettledMembers } from '../invariants/membership/settled-members.js';
-import { Verdicts } from '../invariants/migration/command-checker.js';
+import { CommandChecker } from '../invariants/migration/command-checker.js';
 import { DeleteAfterInstall } from '../invariants/migration/delete-after-install.js';
-import { KnownLeftovers } from '../invariants/migration/leftovers-tracked.js';
-import { OwnMarks } from '../invariants/migration/local-change-cursor.js';
+import { LeftoversTracked } from '../invariants/migration/leftovers-tracked.js';
+import { LocalChangeCursor } from '../invariants/migration/local-change-cursor.js';
 import { NoCopyWhileFrozen } from '../invariants/migration/no-copy-while-frozen.js';
 import { OneOwner } from '../invariants/migration/one-owner.js';
-import { ServedAfterRefusal } from '../invariants/migration/thaw-after-fence.js';
+import { ThawAfterFence } from '../invariants/migration/thaw-after-fence.js';
 import { CompleteReads } from '../invariants/reads/complete-reads.js';
 import { ConfirmedReads } from '../invariants/reads/confirmed-reads.js';
-import { NoFresherThanHeard } from '../invariants/reads/heartbeat-staleness.js';
-import { FreshStates } from '../invariants/reads/staleness-bound.js';
-import { Watch } from '../invariants/replica-watcher.js';
-import { LaggardsAreAsked } from '../invariants/replication/append-retried.js';
+import { HeartbeatStaleness } from '../invariants/reads/heartbeat-staleness.js';
+import { StalenessBound } from '../invariants/reads/staleness-bound.js';
+import { ReplicaWatcher } from '../invariants/replica-watcher.js';
+import { AppendRetried } from '../invariants/replication/append-retried.js';
 import { BoundedQueues, type QueueLimits } from '../invariants/replication/bounded-queues.js';
 import { CommittedLog } from '../invariants/replication/committed-log.js';
 import { EqualState } from '../invariants/replication/equal-state.js';
 import { LeaderAppendOnly } from '../invariants/replication/leader-append-only.js';
 import { LogMatching } from '../invariants/replication/log-matching.js';
-import { ReserveIsUsed } from '../invariants/replication/log-reserve-limit.js';
-import { ConfirmedIsHeld } from '../invariants/replication/match-index-held.js';
+import { LogReserveLimit } from '../invariants/replication/log-reserve-limit.js';
+import { MatchIndexHeld } from '../invariants/replication/match-index-held.js';
 import { OwnTermCommits } from '../invariants/replication/own-term-commits.js';
-import { CLOCK_RATE_OFF } from './cluster-shape.js';
 
 /** Interval of the more expensive invariants. */
 const SLOW_CHECK_MS = 100;
@@ -73,12 +73,12 @@ const CORE_RULES = [
   ConfirmedReads,
   ElectionRestriction,
   ElectedByQuorum,
-  LaterTermsAreTold,
+  HigherTermReported,
   OneChangeAtATime,
-  RefusedCandidates,
-  LaggardsAreAsked,
-  LaterTermsAreLearned,
-  WorthyAreNotRefused,
+  RejectedCandidateRestarts,
+  AppendRetried,
+  HigherTermAdopted,
+  PreVoteGranted,
 ];
 
 export interface InvariantsOptions {
@@ -95,25 +95,25 @@ export class Invariants {
   readonly cluster: ClusterView;
   readonly committed = new CommittedLog();
   readonly queues = new BoundedQueues(() => this.#options.limits);
-  readonly oldMaps = new OldMaps();
-  readonly #fullLeaders = new FullLeaders({
+  readonly immutableMaps = new ImmutableMaps();
+  readonly #fullDisk = new FullDiskStepDown({
     full: (id) => this.cluster.node(id).full,
     reaches: (from, to) => this.cluster.reaches(from, to),
-    asleep: (id) => this.cluster.node(id).paused,
+    isPaused: (id) => this.cluster.node(id).paused,
   });
-  readonly refused = new RefusedForGood((replica, reason) => {
-    if (reason === 'disk_full') this.#fullLeaders.refused(replica);
+  readonly rejections = new RejectionIsFinal((replica, reason) => {
+    if (reason === 'disk_full') this.#fullDisk.onRejected(replica);
   });
-  readonly #settled = new SettledMembers((id, group, index) => this.cluster.node(id).knows(group, index));
-  readonly #fresh = new FreshStates({
-    asleep: (id) => this.cluster.node(id).paused,
+  readonly #settled = new SettledMembers((id, group, index) => this.cluster.node(id).hasCommitted(group, index));
+  readonly #staleness = new StalenessBound({
+    isPaused: (id) => this.cluster.node(id).paused,
     lateMs: () => this.#lateFramesMs(),
   });
-  readonly #heard = new NoFresherThanHeard({
+  readonly #heartbeatStaleness = new HeartbeatStaleness({
     nowMs: () => this.#options.scheduler.nowMs,
     keepsTime: (id) => !this.cluster.node(id).paused && this.cluster.node(id).sleptMs === 0,
   });
-  readonly watch = new Watch({
+  readonly watcher = new ReplicaWatcher({
     always: [
       new ElectionSafety(),
       new LeaderAppendOnly(),
@@ -123,80 +123,80 @@ export class Invariants {
       new AppliedIsDurable((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
       new OneOwner(),
       new SlotsCovered(),
-      this.oldMaps,
+      this.immutableMaps,
       new ReplicaIds(),
       this.#settled,
       new Promotions(),
-      new KnownLeftovers(),
+      new LeftoversTracked(),
       this.queues,
     ],
-    often: [
+    periodic: [
       new EqualState(),
       new LogMatching(),
       new StableIsDurable((id, group, index, term) => this.cluster.node(id).holds(group, index, term)),
-      new ConfirmedIsHeld({
-        forgetful: (id) => this.cluster.node(id).harm === 'old',
+      new MatchIndexHeld({
+        isRolledBack: (id) => this.cluster.node(id).diskDamage === 'rolled_back',
         lost: (id) => this.cluster.node(id).unreliable,
       }),
-      new LeadersStepDown({
+      new CheckQuorum({
         reaches: (from, to) => this.cluster.reaches(from, to),
-        asleep: (id) => this.cluster.node(id).paused,
+        isPaused: (id) => this.cluster.node(id).paused,
         awakeSinceMs: (id) => this.cluster.node(id).clock?.awakeSinceMs ?? 0,
         lateMs: () => this.#lateFramesMs(),
       }),
-      new SlowLeaders((id) => this.cluster.node(id).paused),
-      new AgreedTime({
+      new SlowDiskStepDown((id) => this.cluster.node(id).paused),
+      new ClusterTimeBound({
         trueMs: () => this.#trueMs(),
         clocksMs: () => this.#options.nodes.map(({ clock }) => clock?.wallMs() ?? null),
-        driftMs: () => this.#partedMs(),
+        driftMs: () => this.#driftMs(),
       }),
-      this.#fullLeaders,
-      this.refused,
-      new ChangesGoOn(),
+      this.#fullDisk,
+      this.rejections,
+      new ConfChangeProgress(),
       new OutdatedReplicas({
         mapOf: (id) => this.cluster.node(id).node?.maps.map ?? null,
         reaches: (from, to) => this.cluster.reaches(from, to),
-        isGone: (id) => this.cluster.gone().includes(id),
+        isGone: (id) => this.cluster.removedNodes().includes(id),
       }),
-      new ForgottenIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
-      this.#fresh,
-      this.#heard,
+      new CompactedIsDurable((replica, key) => (replica.engine as SimEngine).durable(key)),
+      this.#staleness,
+      this.#heartbeatStaleness,
     ],
-    oftenMs: SLOW_CHECK_MS,
+    periodMs: SLOW_CHECK_MS,
   });
-  readonly #books: Books = new Books({
+  readonly #accounting: ControllerAccounting = new ControllerAccounting({
     nowMs: () => this.#options.scheduler.nowMs,
-    placeOf: (group, slot) => this.verdicts.placeOf(group, slot),
-    isBlank: (group) => this.verdicts.isBlank(group),
+    statusOf: (group, slot) => this.commandChecker.statusOf(group, slot),
+    isEmpty: (group) => this.commandChecker.isEmpty(group),
     reclaims: (group) => this.#options.nodes.reduce((sum, node) => sum + node.reclaims(group), 0),
     unsettled: (group) => this.#settled.missing(group),
     failed: (what) => this.#options.failed(what),
     clocksDiffer: () => this.#options.faults.has('clock_rate'),
     sleptMs: () => this.#sleptMs(),
   });
-  readonly verdicts: Verdicts = new Verdicts(
+  readonly commandChecker: CommandChecker = new CommandChecker(
     (what) => this.#options.failed(what),
-    [new OneEffect(), new DeleteAfterInstall(), new ServedAfterRefusal(), this.#books],
+    [new AtMostOnce(), new DeleteAfterInstall(), new ThawAfterFence(), this.#accounting],
   );
-  readonly #epochs = new EpochsGrow();
+  readonly #epochs = new MonotonicEpochs();
 
   constructor(options: InvariantsOptions) {
     this.#options = options;
-    this.cluster = new ClusterView(options.nodes, options.network, this.watch);
+    this.cluster = new ClusterView(options.nodes, options.network, this.watcher);
   }
 
   /** Called after every event. */
   check(): void {
     const { failed, nodes, scheduler } = this.#options;
-    const wrong = this.watch.check(scheduler.nowMs) ?? this.#epochs.check(nodes);
-    if (wrong !== null) failed(wrong);
+    const violation = this.watcher.check(scheduler.nowMs) ?? this.#epochs.check(nodes);
+    if (violation !== null) failed(violation);
   }
 
   /** Checks that a process that resumes from a pause does not report its staleness from before the pause. */
-  awoke(): void {
+  resumed(): void {
     const { failed, scheduler } = this.#options;
-    const wrong = this.#fresh.check({ nowMs: scheduler.nowMs, replicas: this.cluster.replicas(), changed: [] });
-    if (wrong !== null) failed(`${this.#fresh.name}: ${wrong}`);
+    const violation = this.#staleness.check({ nowMs: scheduler.nowMs, replicas: this.cluster.replicas(), changed: [] });
+    if (violation !== null) failed(`${this.#staleness.name}: ${violation}`);
   }
 
   /** Runs `play` with all method spies installed. */
@@ -204,39 +204,39 @@ export class Invariants {
     const { failed } = this.#options;
     const rules = CORE_RULES.map((Rule) => new Rule(failed));
     const listeners = [
-      new AskedOnce(failed),
-      new OwnMarks(failed),
+      new ProposedOnce(failed),
+      new LocalChangeCursor(failed),
       new NoCopyWhileFrozen(failed),
       new ExpiredKeys(
         (machine) =>
-          this.watch.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
+          this.watcher.replicas.find(({ replica }) => replica.machine === machine)?.replica.engine as
             | SimEngine
             | undefined,
         failed,
       ),
       new SettingsKept(failed),
-      new UnknownStaysUnknown(failed),
-      new AnswersHaveAWay(failed),
-      new NoSecondBeginning(() => newestMap(this.#options.nodes), failed),
-      new ReserveIsUsed(this.#options.limits.catchUpLogBytes, failed),
-      new TrueAbsences(() => this.#options.scheduler.nowMs, failed),
-      new StampsKeepTime({
+      new ForwardedOutcome(failed),
+      new ReplyRoute(failed),
+      new NoReplicaResurrection(() => newestMap(this.#options.nodes), failed),
+      new LogReserveLimit(this.#options.limits.catchUpLogBytes, failed),
+      new DowntimeBound(() => this.#options.scheduler.nowMs, failed),
+      new TimestampsAdvance({
         trueMs: () => this.#trueMs(),
         sleptMs: () => this.#sleptMs(),
         earlyMs: () => this.expiryToleranceMs(),
         failed,
       }),
-      this.refused,
-      this.#heard,
-      this.#books,
-      this.verdicts,
+      this.rejections,
+      this.#heartbeatStaleness,
+      this.#accounting,
+      this.commandChecker,
     ];
-    const heard = listeners.reduce<() => Promise<void>>(
+    const observed = listeners.reduce<() => Promise<void>>(
       (run, listener) => () => listener.during(run),
-      () => overhearingCores([...rules, this.#heard], play),
+      () => withCoreListeners([...rules, this.#heartbeatStaleness], play),
     );
     const complete = new CompleteReads((group) => this.committed.last(group)?.index ?? 0, failed);
-    return this.queues.countingReads(() => this.#options.scheduler.nowMs, failed, complete, heard);
+    return this.queues.countingReads(() => this.#options.scheduler.nowMs, failed, complete, observed);
   }
 
   #trueMs(): number {
@@ -259,11 +259,11 @@ export class Invariants {
    */
   expiryToleranceMs(): number {
     if (this.#options.faults.has('wall_jump')) return Number.POSITIVE_INFINITY;
-    return 300 + this.#partedMs();
+    return 300 + this.#driftMs();
   }
 
   /** How far differing clock rates may have moved the clocks apart. */
-  #partedMs(): number {
-    return this.#options.faults.has('clock_rate') ? 2 * CLOCK_RATE_OFF * this.#options.scheduler.nowMs : 0;
+  #driftMs(): number {
+    return this.#options.faults.has('clock_rate') ? 2 * MAX_CLOCK_DRIFT * this.#options.scheduler.nowMs : 0;
   }
 }

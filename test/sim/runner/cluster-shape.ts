@@ -1,18 +1,18 @@
 /** Draws a seed's cluster configuration: the numbers of nodes, shards and replicas, and the Raft limits. */
+
 import type { RaftSettings } from '../../../src/raft/index.js';
 import type { SimRandom } from '../../support/random.js';
 import { addressOf, type SimNodeOptions } from '../cluster/sim-node.js';
+import { MAX_CLOCK_DRIFT } from '../common/constants.js';
 import type { Fault } from '../faults/catalog.js';
 
 const MIB = 1024 * 1024;
 /** Share of runs in which several nodes have the same host label. */
 const SHARED_HOSTS = 0.15;
 const HOSTS = ['h1', 'h2', 'h3'] as const;
-/** Maximum relative error of a clock's rate. */
-export const CLOCK_RATE_OFF = 0.05;
 
 type Faults = ReadonlySet<Fault>;
-type Drawn = 'id' | 'bootstrap' | 'founders' | 'joins' | 'raft' | 'journal' | 'labels' | 'clockRate' | 'syncMs';
+type Drawn = 'id' | 'bootstrap' | 'initialMembers' | 'joins' | 'raft' | 'journal' | 'labels' | 'clockRate' | 'syncMs';
 
 export interface ClusterShape {
   /** The initial members, followed by nodes that may join later. */
@@ -28,20 +28,20 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
   const drawn = random.pick([3, 3, 3, 3, 4, 5]);
   const count = beginsWithTwo(seed, faults) ? 2 : drawn;
   const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
-  const founders = new Map(ids.map((id) => [id, addressOf(id)]));
+  const initialMembers = new Map(ids.map((id) => [id, addressOf(id)]));
   const bootstrap = {
     // Moving slots needs at least two shards.
-    shards: random.int(faults.has('shuttle') || faults.has('auto_balance') ? 2 : 1, 3),
+    shards: random.int(faults.has('slot_moves') || faults.has('auto_balance') ? 2 : 1, 3),
     // Sometimes five, and sometimes two, where one failure stops writes but must lose no data.
     replicas: drawReplicas(count, random),
   };
   const raft = drawSettings(seed, random, faults);
-  const late = faults.has('members') ? Array.from({ length: random.int(1, 2) }, (_, i) => `n${count + i + 1}`) : [];
+  const late = faults.has('membership') ? Array.from({ length: random.int(1, 2) }, (_, i) => `n${count + i + 1}`) : [];
   const sharesHosts = seed.fork('hosts').chance(SHARED_HOSTS);
   const nodes = [...ids, ...late].map((id) => ({
     id,
     bootstrap,
-    founders,
+    initialMembers,
     joins: late.includes(id) ? random.shuffle(ids).slice(0, random.int(1, 3)) : null,
     raft,
     // Small enough for a few keys to fill.
@@ -50,7 +50,7 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
       rows: seed.fork(`journals of ${id}`).pick([0, 1, 4, 512]),
     },
     labels: sharesHosts ? { host: seed.fork(`host of ${id}`).pick(HOSTS) } : {},
-    clockRate: faults.has('clock_rate') ? random.between(1 - CLOCK_RATE_OFF, 1 + CLOCK_RATE_OFF) : 1,
+    clockRate: faults.has('clock_rate') ? random.between(1 - MAX_CLOCK_DRIFT, 1 + MAX_CLOCK_DRIFT) : 1,
     syncMs: faults.has('slow_disk') ? random.between(5, 150) : 2,
   }));
   return { nodes, raft, replicas: bootstrap.replicas ?? Math.min(3, count) };
@@ -59,17 +59,17 @@ export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
 function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftSettings {
   const racing = faults.has('snapshot_race');
   // Short logs make an isolated leader with pending writes need a snapshot when it returns.
-  const forgetful = faults.has('muffle') && seed.fork('short logs').chance(0.7);
+  const shortLogs = faults.has('message_drop') && seed.fork('short logs').chance(0.7);
   return {
     heartbeatMs: 100,
     electionTimeoutMs: 1_000,
-    snapshotLogBytes: logBytes(random, faults, forgetful),
+    snapshotLogBytes: logBytes(random, faults, shortLogs),
     // With 0, a follower may need one snapshot after another under load.
-    catchUpLogBytes: forgetful ? 0 : seed.fork('catch-up').pick([0, 20_000, 16 * MIB, 16 * MIB]),
+    catchUpLogBytes: shortLogs ? 0 : seed.fork('catch-up').pick([0, 20_000, 16 * MIB, 16 * MIB]),
     maxInflightMessages: random.pick(racing ? [16, 256] : [2, 16, 256]),
     maxInflightBytes: random.pick([20_000, MIB]),
     // Tiny for Raft's figure 8: an old entry is replicated without the leader's own.
-    maxMessageBytes: random.pick(faults.has('coup') ? [1, 60, 200, MIB] : [200, 500, 5_000, MIB]),
+    maxMessageBytes: random.pick(faults.has('leader_isolation') ? [1, 60, 200, MIB] : [200, 500, 5_000, MIB]),
     // Sometimes small enough to be reached.
     maxUncommittedBytes: seed.fork('limits').chance(0.3) ? seed.fork('limit').pick([50_000, 50_000, 5_000]) : 16 * MIB,
     rowCacheBytes: 64 * 1024,
@@ -84,14 +84,14 @@ function drawReplicas(nodes: number, random: SimRandom): number | null {
 
 /** A two-node cluster gains third replicas when nodes join. It cannot survive the loss of a disk. */
 function beginsWithTwo(seed: SimRandom, faults: Faults): boolean {
-  return faults.has('members') && !faults.has('members_harm') && seed.fork('two').chance(0.3);
+  return faults.has('membership') && !faults.has('membership_disk_loss') && seed.fork('two').chance(0.3);
 }
 
 /** Draws the log compaction threshold. It is small in half of the runs, so that snapshots are sent. */
-function logBytes(random: SimRandom, faults: Faults, forgetful: boolean): number {
+function logBytes(random: SimRandom, faults: Faults, shortLogs: boolean): number {
   // A snapshot race needs the log to be compacted while a follower is only a second behind.
   if (faults.has('snapshot_race')) return random.int(100, 500);
   const small = random.chance(0.5);
-  if (forgetful) return random.int(300, 1_500);
+  if (shortLogs) return random.int(300, 1_500);
   return small ? random.int(2_000, 20_000) : 16 * MIB;
 }

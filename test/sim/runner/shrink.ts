@@ -15,16 +15,16 @@ export interface Shrunk extends Attempt {
 }
 
 /** Runs an attempt and returns its violation, or null. */
-export type Play = (attempt: Attempt) => Promise<string | null>;
+export type RunAttempt = (attempt: Attempt) => Promise<string | null>;
 
 const SHORTEST_S = 5;
 
 /** Returns null if the seed does not fail with all of its faults. */
-export async function shrink(all: Attempt, play: Play): Promise<Shrunk | null> {
+export async function shrink(all: Attempt, run: RunAttempt): Promise<Shrunk | null> {
   let runs = 0;
   const tried = (attempt: Attempt): Promise<string | null> => {
     runs++;
-    return play(attempt);
+    return run(attempt);
   };
   let violation = await tried(all);
   if (violation === null) return null;

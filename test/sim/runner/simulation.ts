@@ -13,7 +13,7 @@ import { SimRandom } from '../../support/random.js';
 import { SimHttp } from '../../support/sim-http.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';
-import { CALM_LIMIT_MS } from '../cluster/run-context.js';
+import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
 import { SimNode } from '../cluster/sim-node.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
@@ -21,14 +21,14 @@ import { ShortLists } from '../faults/client/short-lists.js';
 import { planEarly } from '../faults/migration/early-plan.js';
 import { SmallBatches } from '../faults/migration/small-batches.js';
 import { Nemesis } from '../faults/nemesis.js';
-import { giveLastOrder } from '../final-checks/final-admin-operation.js';
-import { LastRequests } from '../final-checks/final-requests.js';
-import { giveImpossibleOrders } from '../final-checks/invalid-requests.js';
-import { stopInOrder } from '../final-checks/leader-transfer.js';
-import { stayAway } from '../final-checks/long-outage.js';
-import { type AuditedRun, auditAtRest } from '../final-checks/quiescent-audit.js';
-import { SentOnce } from '../invariants/idempotency/no-unsafe-retry.js';
-import { playEpilogues } from '../scenarios/all.js';
+import { runFinalAdminOperation } from '../final-checks/final-admin-operation.js';
+import { FinalRequests } from '../final-checks/final-requests.js';
+import { sendInvalidRequests } from '../final-checks/invalid-requests.js';
+import { checkGracefulStop } from '../final-checks/leader-transfer.js';
+import { checkLongOutage } from '../final-checks/long-outage.js';
+import { type AuditContext, auditQuiescent } from '../final-checks/quiescent-audit.js';
+import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
+import { runScenarios } from '../scenarios/all.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
 import { Invariants } from './all-invariants.js';
 import { type ClusterShape, drawShape } from './cluster-shape.js';
@@ -57,12 +57,12 @@ export interface SimulationResult {
 
 const START_LIMIT_MS = 60_000;
 /** Share of runs that start a plan as soon as a map exists. */
-const EARLY_PLAN = 0.15;
+const EARLY_PLAN_PROBABILITY = 0.15;
 /** How far a stale read may exceed its bound: an election timeout of leader uncertainty, plus clock drift. */
 const STALE_TOLERANCE_MS = 2_000;
 
 /** Polling interval of `#until`. */
-const BEAT_MS = 25;
+const POLL_MS = 25;
 
 export class Simulation {
   readonly #options: SimulationOptions;
@@ -115,7 +115,7 @@ export class Simulation {
       },
       dying: () => this.#check(),
       tornPages: this.#faults.has('torn_page'),
-      anyWiped: () => this.#nodes.some((node) => node.harm === 'wiped'),
+      anyWiped: () => this.#nodes.some((node) => node.diskDamage === 'wiped'),
       ended: (node) => this.#nemesis?.ended(node),
     });
   }
@@ -130,19 +130,19 @@ export class Simulation {
   async run(): Promise<SimulationResult> {
     const nodes = this.#nodes;
     const http = new SimHttp(this.#scheduler, new Map(nodes.map((node) => [node.id, node])), this.#random);
-    const sentOnce = new SentOnce((what) => this.#fail(what));
-    http.onSent((request, response) => sentOnce.sent(request, response));
+    const noUnsafeRetry = new NoUnsafeRetry((what) => this.#fail(what));
+    http.onSent((request, response) => noUnsafeRetry.sent(request, response));
     const history = new HistoryRecorder(() => this.#scheduler.nowMs);
     const workload = new Workload({
       scheduler: this.#scheduler,
       http,
       // Clients discover the nodes that join later.
-      endpoints: nodes.filter((node) => node.founder).map((node) => `http://${node.id}:80`),
+      endpoints: nodes.filter((node) => node.isInitialMember).map((node) => `http://${node.id}:80`),
       random: this.#random,
       history,
       earlyMs: () => this.#invariants.expiryToleranceMs(),
       lateMs: STALE_TOLERANCE_MS,
-      rotten: () => nodes.some((node) => node.harm === 'rotten'),
+      anyCorrupt: () => nodes.some((node) => node.diskDamage === 'corrupt'),
       trace: this.#trace,
       failed: (what) => this.#fail(what),
     });
@@ -187,10 +187,10 @@ export class Simulation {
   }
 
   async #play(http: SimHttp, workload: Workload): Promise<void> {
-    for (const node of this.#nodes) if (node.founder) node.start();
+    for (const node of this.#nodes) if (node.isInitialMember) node.start();
     const early = this.#random.fork('early plan');
-    if (early.chance(EARLY_PLAN)) {
-      const node = early.pick(this.#nodes.filter(({ founder }) => founder));
+    if (early.chance(EARLY_PLAN_PROBABILITY)) {
+      const node = early.pick(this.#nodes.filter(({ isInitialMember }) => isInitialMember));
       planEarly({ scheduler: this.#scheduler, trace: this.#trace, node });
     }
     if (!(await this.#until(() => this.#cluster.healthy(), START_LIMIT_MS)))
@@ -212,42 +212,42 @@ export class Simulation {
       random: this.#random,
       faults: this.#faults,
       keys: workload.contended,
-      hurry: (slots, what) => workload.hurry(slots, what),
+      targetSlots: (slots, what) => workload.targetSlots(slots, what),
       readAt: (node, slots, keys) => workload.readAt(node, slots, keys),
-      readRotten: (node, key) => workload.readRotten(node, key),
-      renewAt: (node, slots) => workload.renewAt(node, slots),
-      renewElsewhere: (nodes, slots) => workload.renewElsewhere(nodes, slots),
+      readCorrupt: (node, key) => workload.readCorrupt(node, key),
+      writeAt: (node, slots) => workload.writeAt(node, slots),
+      writeElsewhere: (nodes, slots) => workload.writeElsewhere(nodes, slots),
       leaders: () => this.#cluster.replicas().filter((view) => view.replica.role === 'leader'),
       committed: (group) => this.#invariants.committed.last(group),
       replicas: this.#shape.replicas,
       trace: this.#trace,
       failed: (what) => this.#fail(what),
-      awoke: () => this.#invariants.awoke(),
+      resumed: () => this.#invariants.resumed(),
     });
     this.#nemesis = nemesis;
-    this.#invariants.verdicts.onApplied((group, command, answer) => nemesis.applied(command, answer, group));
-    this.#invariants.watch.onLeader((view, what) => nemesis.leads(view, what));
+    this.#invariants.commandChecker.onApplied((group, command, result) => nemesis.applied(command, result, group));
+    this.#invariants.watcher.onLeader((view, what) => nemesis.onRaftEvent(view, what));
     nemesis.start();
     const endMs = this.#scheduler.nowMs + this.#options.seconds * 1000;
     await this.#until(() => this.#scheduler.nowMs >= endMs, this.#options.seconds * 1000 + 1);
     if (this.#violation !== null) return;
-    nemesis.calm();
-    const healed = (): boolean => nemesis.hasLetGo && this.#cluster.healthy() && this.#cluster.planOver();
-    await this.#until(healed, CALM_LIMIT_MS);
+    nemesis.recover();
+    const healed = (): boolean => nemesis.isQuiescent && this.#cluster.healthy() && this.#cluster.isControllerIdle();
+    await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
     const settled = await this.#until(
-      () => workload.open === 0 && healed() && this.#cluster.agree() && this.#cluster.untidy().length === 0,
-      CALM_LIMIT_MS,
+      () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
+      RECOVERY_TIMEOUT_MS,
     );
     if (!settled)
       return this.#fail(
-        `no recovery within ${CALM_LIMIT_MS} ms: ${workload.open} operations pending; ${this.#cluster.describe()}`,
+        `no recovery within ${RECOVERY_TIMEOUT_MS} ms: ${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
-    await this.#atRest(http);
+    await this.#finalChecks(http);
   }
 
-  async #atRest(http: SimHttp): Promise<void> {
-    const run: AuditedRun = {
+  async #finalChecks(http: SimHttp): Promise<void> {
+    const run: AuditContext = {
       cluster: this.#cluster,
       scheduler: this.#scheduler,
       network: this.#network,
@@ -256,24 +256,25 @@ export class Simulation {
       fail: (what) => this.#fail(what),
       seed: this.#options.seed,
       committed: this.#invariants.committed,
-      refused: this.#invariants.refused,
-      oldMaps: this.#invariants.oldMaps,
+      rejections: this.#invariants.rejections,
+      immutableMaps: this.#invariants.immutableMaps,
       queues: this.#invariants.queues,
-      verdicts: this.#invariants.verdicts,
+      commandChecker: this.#invariants.commandChecker,
       snapshotLogBytes: this.#shape.raft.snapshotLogBytes,
-      clocksAreTrue: !this.#faults.has('wall_jump') && !this.#faults.has('clock_rate'),
+      clocksAreAccurate: !this.#faults.has('wall_jump') && !this.#faults.has('clock_rate'),
     };
-    await auditAtRest(run);
-    if (this.#violation === null) await this.#serveAll(http);
-    const stopped = this.#violation === null && !(await giveLastOrder(run)) ? await stopInOrder(run) : null;
-    if (this.#violation === null && stopped !== null) await stayAway(run, stopped);
-    if (this.#violation === null) await giveImpossibleOrders(run);
-    await playEpilogues({ ...run, http }, () => this.#violation === null);
+    await auditQuiescent(run);
+    if (this.#violation === null) await this.#finalRequests(http);
+    const stopped =
+      this.#violation === null && !(await runFinalAdminOperation(run)) ? await checkGracefulStop(run) : null;
+    if (this.#violation === null && stopped !== null) await checkLongOutage(run, stopped);
+    if (this.#violation === null) await sendInvalidRequests(run);
+    await runScenarios({ ...run, http }, () => this.#violation === null);
   }
 
-  async #serveAll(http: SimHttp): Promise<void> {
-    const nodes = this.#nodes.filter((node) => this.#cluster.isSound(node));
-    const last = new LastRequests({
+  async #finalRequests(http: SimHttp): Promise<void> {
+    const nodes = this.#nodes.filter((node) => this.#cluster.mustServe(node));
+    const last = new FinalRequests({
       scheduler: this.#scheduler,
       http,
       random: this.#random.fork('last requests'),
@@ -282,7 +283,7 @@ export class Simulation {
       failed: (what) => this.#fail(what),
     });
     last.begin();
-    if (!(await this.#until(() => last.over, CALM_LIMIT_MS))) this.#fail('final requests timed out');
+    if (!(await this.#until(() => last.finished, RECOVERY_TIMEOUT_MS))) this.#fail('final requests timed out');
   }
 
   /** Runs until the condition holds, checking invariants after every event. Returns false on a timeout or violation. */
@@ -290,12 +291,12 @@ export class Simulation {
     const untilMs = this.#scheduler.nowMs + limitMs;
     let held = false;
     // A timer keeps the clock going even if nothing else would.
-    const beat = (): void => {
+    const poll = (): void => {
       this.#milestone();
       held = condition();
-      if (!held && this.#scheduler.nowMs < untilMs) this.#scheduler.after(BEAT_MS, beat);
+      if (!held && this.#scheduler.nowMs < untilMs) this.#scheduler.after(POLL_MS, poll);
     };
-    beat();
+    poll();
     await this.#scheduler.runWhile(() => {
       this.#check();
       return !held && this.#violation === null;
@@ -310,7 +311,7 @@ export class Simulation {
     if (this.#scheduler.nowMs < this.#nextMilestoneMs) return;
     this.#nextMilestoneMs = this.#scheduler.nowMs + 1_000;
     const { delivered, lost, duplicated, reordered, resets } = this.#network.stats;
-    const logs = this.#invariants.watch.replicas.map(
+    const logs = this.#invariants.watcher.replicas.map(
       ({ node, group, replica }) => `${node}/${group} ${replica.role} ${replica.term}:${replica.lastIndex}`,
     );
     const frames = `${delivered} frames, ${lost} lost, ${duplicated} repeated, ${reordered} late, ${resets} resets`;
@@ -320,7 +321,7 @@ export class Simulation {
   #check(): void {
     if (this.#stale) {
       this.#stale = false;
-      this.#invariants.watch.refresh(this.#nodes);
+      this.#invariants.watcher.refresh(this.#nodes);
     }
     this.#invariants.check();
   }

@@ -15,7 +15,7 @@ export interface Report {
   readonly cpuMs: number;
 }
 
-async function carryOut({ seed, seconds, only }: Job): Promise<Report> {
+async function runJob({ seed, seconds, only }: Job): Promise<Report> {
   const before = process.cpuUsage();
   const simulation = new Simulation({ seed, seconds, keepTrace: false, ...(only === null ? {} : { only }) });
   const { trace: _, ...result } = await simulation.run();
@@ -23,7 +23,7 @@ async function carryOut({ seed, seconds, only }: Job): Promise<Report> {
 }
 
 process.on('message', (job: Job) => {
-  void carryOut(job).then((report) => process.send?.(report));
+  void runJob(job).then((report) => process.send?.(report));
 });
 process.on('disconnect', () => process.exit(0));
 process.send?.('ready');

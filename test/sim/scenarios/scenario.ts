@@ -4,20 +4,20 @@
  */
 import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
-import type { Run } from '../cluster/run-context.js';
+import type { RunContext } from '../cluster/run-context.js';
 
-export interface Stage extends Run {
+export interface ScenarioContext extends RunContext {
   readonly http: SimHttp;
 }
 
-export interface Epilogue {
+export interface Scenario {
   /** Label of the scenario's random stream. Changing it changes which seeds run the scenario. */
-  readonly name: string;
+  readonly randomLabel: string;
   /** Share of seeds that run it, from 0 to 1. */
-  readonly likelihood: number;
+  readonly probability: number;
   /**
    * Starts on a settled cluster, with all invariants active. Returns immediately if the cluster is unsuitable. Must
    * undo its faults before returning, except that stopped nodes are restarted for it.
    */
-  readonly play: (stage: Stage, random: SimRandom) => Promise<void>;
+  readonly play: (context: ScenarioContext, random: SimRandom) => Promise<void>;
 }

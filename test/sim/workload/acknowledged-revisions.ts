@@ -1,9 +1,9 @@
 /** Records when each revision of a key was acknowledged, to check reads with a staleness bound. */
-export class Acknowledged {
+export class AcknowledgedRevisions {
   /** By key; revisions and times ascend. */
   readonly #keys = new Map<string, { readonly revision: number; readonly atMs: number }[]>();
 
-  note(key: string, revision: number, nowMs: number): void {
+  record(key: string, revision: number, nowMs: number): void {
     const all = this.#keys.get(key) ?? [];
     this.#keys.set(key, all);
     // A late response may carry an older revision.
@@ -11,7 +11,7 @@ export class Acknowledged {
   }
 
   /** Returns the newest revision acknowledged by `atMs`, or 0. */
-  by(key: string, atMs: number): number {
+  newestAt(key: string, atMs: number): number {
     return this.#keys.get(key)?.findLast((one) => one.atMs <= atMs)?.revision ?? 0;
   }
 }

@@ -9,8 +9,7 @@ import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
-import type { Haste } from '../faults/migration/triggered-faults.js';
-import { Acknowledged } from './acknowledged-revisions.js';
+import { AcknowledgedRevisions } from './acknowledged-revisions.js';
 
 export interface WorkloadOptions {
   readonly scheduler: SimScheduler;
@@ -24,13 +23,16 @@ export interface WorkloadOptions {
   /** How far a stale read may exceed its bound. */
   readonly lateMs: number;
   /** True once a disk is corrupt, which makes checksum errors legitimate. */
-  readonly rotten: () => boolean;
+  readonly anyCorrupt: () => boolean;
   readonly failed: (what: string) => void;
 }
 
+/** The kinds of traffic that a fault can direct at a range of slots. */
+export type TargetedTraffic = 'remove' | 'rewrite' | 'list' | 'short_lived';
+
 export interface WorkloadStats {
   ok: number;
-  refused: number;
+  rejected: number;
   unknown: number;
   lists: number;
   stale: number;
@@ -44,15 +46,15 @@ const FIXED_SLOTS: readonly number[] = FIXED_KEYS.map((key) => slotOfKey(Buffer.
 const BURST_WRITES = 12;
 const BURST_BYTES = 40_000;
 /** The `*_CLIENT_ID` constants start ranges of history client ids: overlapping operations each need their own. */
-const BURSTS = 200;
-const CHASES = 300;
-const CHASING_READS = 12;
-const HASTY = 1_000;
-const HASTY_CLIENTS = 4;
+const BURST_CLIENT_ID = 200;
+const RACE_CLIENT_ID = 300;
+const RACING_READS = 12;
+const TARGETED_CLIENT_ID = 1_000;
+const TARGETED_CLIENTS = 4;
 /** Keys touched by one burst of targeted traffic. */
-const HASTY_KEYS = 3;
+const TARGETED_KEYS = 3;
 /** Short-lived keys written per targeted key. */
-const LOANS = 8;
+const SHORT_LIVED_KEYS = 8;
 
 /** The explicit bound of every other stale read, and the server's default bound. */
 const STALE_MAX_MS = 1_000;
@@ -61,16 +63,16 @@ const STALE_LIMIT_MS = 10_000;
 /** Timeout of a repeated write; deliberately different from every client's default. */
 const REPEATED_MS = 1_500;
 
-const ROTTEN_READS = 10;
-const ROTTEN_PACE_MS = 700;
+const CORRUPT_READS = 10;
+const CORRUPT_READ_INTERVAL_MS = 700;
 
 /** Fast polling starts this long before a key expires. */
 const EAGER_MS = 300;
 /** A key must be gone this long after its expiry, even across leader changes. */
-const FORGOTTEN_MS = 30_000;
+const EXPIRY_GRACE_MS = 30_000;
 
 /** Error codes that are legitimate during faults and guarantee that the operation was not applied. */
-const REFUSALS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
+const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
 function conditionOf(options: { readonly ifMatch?: string; readonly ifNoneMatch?: '*' }): Condition {
   if (options.ifMatch === '*') return { kind: 'exists' };
@@ -84,9 +86,9 @@ const tagOf = (key: string): string => /^\{.*?\}/.exec(key)?.[0] ?? `{${key}}`;
 const hostOf = (endpoint: string): string => new URL(endpoint).hostname;
 
 export class Workload {
-  #newsKey = 0;
-  #news = 0;
-  readonly stats: WorkloadStats = { ok: 0, refused: 0, unknown: 0, lists: 0, stale: 0, expired: 0 };
+  #listedKey = 0;
+  #listedValue = 0;
+  readonly stats: WorkloadStats = { ok: 0, rejected: 0, unknown: 0, lists: 0, stale: 0, expired: 0 };
   readonly #options: WorkloadOptions;
   readonly #random: SimRandom;
   readonly #clients: QuorateClient[] = [];
@@ -96,14 +98,14 @@ export class Workload {
   readonly #thinkMs: number;
   /** All values ever submitted, by key. A stale read may return any of them. */
   readonly #written = new Map<string, Set<string>>();
-  readonly #acknowledged = new Acknowledged();
+  readonly #acknowledged = new AcknowledgedRevisions();
   readonly #bursts: boolean;
-  readonly #hasty: SimRandom;
+  readonly #targeted: SimRandom;
   /** The last acknowledged revision of each key. */
   readonly #newest = new Map<string, string>();
-  readonly #hastyClients: readonly QuorateClient[];
-  readonly #knowers = new Map<string, QuorateClient>();
-  #hastyOperations = 0;
+  readonly #targetedClients: readonly QuorateClient[];
+  readonly #restrictedClients = new Map<string, QuorateClient>();
+  #targetedOperations = 0;
   #running = true;
   #open = 0;
 
@@ -117,8 +119,8 @@ export class Workload {
     // 5 to 22 operations per second in total. More would only make each seed more expensive.
     this.#thinkMs = (1_000 * this.#clientCount) / random.between(5, 22);
     this.#bursts = random.chance(0.15);
-    this.#hasty = random.fork('haste');
-    this.#hastyClients = Array.from({ length: HASTY_CLIENTS }, (_, i) => this.#client(`hasty-${i}`));
+    this.#targeted = random.fork('haste');
+    this.#targetedClients = Array.from({ length: TARGETED_CLIENTS }, (_, i) => this.#client(`hasty-${i}`));
   }
 
   get open(): number {
@@ -160,7 +162,7 @@ export class Workload {
     watch('lister', this.#list());
     watch('counter', this.#count());
     watch('expiry', this.#expire());
-    watch('chaser', this.#chase());
+    watch('chaser', this.#raceReads());
     if (this.#bursts) watch('bursts', this.#burst());
   }
 
@@ -178,7 +180,7 @@ export class Workload {
   }
 
   /** Waits between operations. Returns false once stopped, since the final checks need an idle cluster. */
-  async #goesOnAfter(random: SimRandom, meanMs: number): Promise<boolean> {
+  async #runningAfter(random: SimRandom, meanMs: number): Promise<boolean> {
     await this.#pause(random, meanMs);
     return this.#running;
   }
@@ -188,20 +190,20 @@ export class Workload {
     const random = this.#random.fork(`ops-${id}`);
     /** Revisions this client has seen, for conditions. */
     const seen = new Map<string, string>();
-    for (let n = 1; await this.#goesOnAfter(random, this.#thinkMs); n++) {
+    for (let n = 1; await this.#runningAfter(random, this.#thinkMs); n++) {
       const key = random.pick(this.contended);
       const idempotencyKey = random.chance(0.3) ? (false as const) : undefined;
       const options = idempotencyKey === undefined ? {} : { idempotencyKey };
       // Long values fill messages, so that entries are replicated one by one.
       const value = `c${id}-${n}${'.'.repeat(random.chance(0.3) ? random.int(50, 800) : 0)}`;
-      const dice = random.next();
-      if (dice < 0.38) await this.#get(client, id, key, seen);
-      else if (dice < 0.43) await this.#staleGet(client, key);
-      else if (dice < 0.75) await this.#put(client, id, key, value, options, seen);
-      else if (dice < 0.85 && seen.has(key)) {
+      const roll = random.next();
+      if (roll < 0.38) await this.#get(client, id, key, seen);
+      else if (roll < 0.43) await this.#staleGet(client, key);
+      else if (roll < 0.75) await this.#put(client, id, key, value, options, seen);
+      else if (roll < 0.85 && seen.has(key)) {
         await this.#put(client, id, key, value, { ...options, ifMatch: `${seen.get(key)}` }, seen);
-      } else if (dice < 0.91) await this.#put(client, id, key, value, { ...options, ifNoneMatch: '*' }, seen);
-      else if (dice < 0.93) await this.#reuse(client, id, key, value, seen);
+      } else if (roll < 0.91) await this.#put(client, id, key, value, { ...options, ifNoneMatch: '*' }, seen);
+      else if (roll < 0.93) await this.#reuseIdempotencyKey(client, id, key, value, seen);
       else await this.#delete(client, id, key, options);
     }
   }
@@ -220,16 +222,16 @@ export class Workload {
   }
 
   /** Reads a corrupt value repeatedly, because at first the node may be down or have it cached. */
-  readRotten(node: string, key: string): void {
-    this.#readNowAndThen(node, key).catch((error: unknown) =>
+  readCorrupt(node: string, key: string): void {
+    this.#readRepeatedly(node, key).catch((error: unknown) =>
       this.#options.failed(`read of a corrupt value: ${(error as Error).stack}`),
     );
   }
 
-  async #readNowAndThen(node: string, key: string): Promise<void> {
-    const client = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
+  async #readRepeatedly(node: string, key: string): Promise<void> {
+    const client = this.#restrictedClient(node, (endpoint) => hostOf(endpoint) === node);
     if (client === null || !this.#written.has(key)) return;
-    for (let n = 0; n < ROTTEN_READS && (await this.#goesOnAfter(this.#hasty, ROTTEN_PACE_MS)); n++) {
+    for (let n = 0; n < CORRUPT_READS && (await this.#runningAfter(this.#targeted, CORRUPT_READ_INTERVAL_MS)); n++) {
       await this.#staleGet(client, key);
     }
   }
@@ -239,13 +241,13 @@ export class Workload {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
     const maxMs = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
-    const due = this.#acknowledged.by(key, scheduler.nowMs - maxMs - lateMs);
+    const expected = this.#acknowledged.newestAt(key, scheduler.nowMs - maxMs - lateMs);
     try {
       const bound = maxMs === STALE_MAX_MS ? { maxStalenessMs: maxMs } : {};
       const found = await client.get(key, { consistency: 'stale', ...bound });
       this.stats.stale++;
-      if (found !== null && Number(found.revision) < due)
-        failed(`read of ${key} with max staleness ${maxMs} ms returned revision ${found.revision}, not ${due}`);
+      if (found !== null && Number(found.revision) < expected)
+        failed(`read of ${key} with max staleness ${maxMs} ms returned revision ${found.revision}, not ${expected}`);
       const value = found?.value.toString();
       if (value !== undefined && this.#written.get(key)?.has(value) !== true)
         this.#options.failed(`stale read of ${key} returned ${value}, which was never written`);
@@ -272,7 +274,7 @@ export class Workload {
         this.#options.failed(`${key} was ${created ? '' : 'not '}created, as version ${version}`);
       seen.set(key, revision);
       this.#newest.set(key, revision);
-      this.#acknowledged.note(key, Number(revision), this.#options.scheduler.nowMs);
+      this.#acknowledged.record(key, Number(revision), this.#options.scheduler.nowMs);
       return { kind: 'stored', revision: Number(revision), version, created };
     });
   }
@@ -281,23 +283,23 @@ export class Workload {
    * Reads continuously at one node during a write. The first read after the acknowledgement must not reuse the
    * ReadIndex of an earlier read (Raft dissertation, section 6.4).
    */
-  async #chase(): Promise<void> {
+  async #raceReads(): Promise<void> {
     const random = this.#random.fork('chases');
     const writer = this.#client('chaser');
-    for (let n = 1; await this.#goesOnAfter(random, 5_000); n++) {
+    for (let n = 1; await this.#runningAfter(random, 5_000); n++) {
       const node = hostOf(random.pick(this.#options.endpoints));
-      const reader = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
+      const reader = this.#restrictedClient(node, (endpoint) => hostOf(endpoint) === node);
       if (reader === null) continue;
       const key = random.pick(this.contended);
       let written = false;
-      const put = this.#put(writer, CHASES, key, `c${CHASES}-${n}`, {}, new Map()).then(() => {
+      const put = this.#put(writer, RACE_CLIENT_ID, key, `c${RACE_CLIENT_ID}-${n}`, {}, new Map()).then(() => {
         written = true;
       });
       const reads: Promise<unknown>[] = [put];
-      for (let i = 1; i <= CHASING_READS; i++) {
+      for (let i = 1; i <= RACING_READS; i++) {
         // Send the last read right after the acknowledgement.
-        if (written || i === CHASING_READS) await put;
-        reads.push(this.#get(reader, CHASES + i, key, new Map()));
+        if (written || i === RACING_READS) await put;
+        reads.push(this.#get(reader, RACE_CLIENT_ID + i, key, new Map()));
         if (written) break;
         await this.#pause(random, 1);
       }
@@ -310,88 +312,93 @@ export class Workload {
     const client = this.#client('bursts');
     const random = this.#random.fork('bursts');
     const seen = new Map<string, string>();
-    for (let n = 1; await this.#goesOnAfter(random, 5_000); n++) {
+    for (let n = 1; await this.#runningAfter(random, 5_000); n++) {
       const writes = Array.from({ length: BURST_WRITES }, async (_, i) => {
         await this.#pause(random, 3);
-        await this.#put(client, BURSTS + i, `burst/${i}`, `${n} ${'b'.repeat(BURST_BYTES)}`, {}, seen);
+        await this.#put(client, BURST_CLIENT_ID + i, `burst/${i}`, `${n} ${'b'.repeat(BURST_BYTES)}`, {}, seen);
       });
       await Promise.all(writes);
-      await this.#get(client, BURSTS, `burst/${random.int(0, BURST_WRITES - 1)}`, seen);
+      await this.#get(client, BURST_CLIENT_ID, `burst/${random.int(0, BURST_WRITES - 1)}`, seen);
     }
   }
 
   /** Directs a burst of traffic at these slots. Deleted keys are rewritten later. */
-  hurry(slots: SlotRanges, what: Haste): void {
+  targetSlots(slots: SlotRanges, what: TargetedTraffic): void {
     if (!this.#running) return;
-    if (what === 'list') return this.#listInHaste(slots);
-    if (what === 'lend') return this.#lend(slots);
-    const random = this.#hasty;
+    if (what === 'list') return this.#targetedList(slots);
+    if (what === 'short_lived') return this.#writeShortLived(slots);
+    const random = this.#targeted;
     for (const key of this.#someOf(slots)) {
-      if (what === 'renew' || random.chance(0.3)) {
-        void this.#inHaste(0, 'put', key);
-        void this.#inHaste(random.between(1, 100), 'get', key);
+      if (what === 'rewrite' || random.chance(0.3)) {
+        void this.#targetedOperation(0, 'put', key);
+        void this.#targetedOperation(random.between(1, 100), 'get', key);
       } else {
-        void this.#inHaste(0, 'delete', key);
-        void this.#inHaste(random.between(500, 4_000), 'put', key);
+        void this.#targetedOperation(0, 'delete', key);
+        void this.#targetedOperation(random.between(500, 4_000), 'put', key);
       }
     }
   }
 
   #someOf(slots: SlotRanges): readonly string[] {
     const keys = this.contended.filter((key) => containsSlot(slots, slotOfKey(Buffer.from(key))));
-    return this.#hasty.shuffle(keys).slice(0, HASTY_KEYS);
+    return this.#targeted.shuffle(keys).slice(0, TARGETED_KEYS);
   }
 
   /** Reads the keys (null: some keys in the slots) through this node only. */
   readAt(node: string, slots: SlotRanges, keys: readonly string[] | null): void {
-    const client = this.#knowing(node, (endpoint) => hostOf(endpoint) === node);
+    const client = this.#restrictedClient(node, (endpoint) => hostOf(endpoint) === node);
     if (this.#running && client !== null)
-      for (const key of keys ?? this.#someOf(slots)) void this.#inHaste(0, 'get', key, client);
+      for (const key of keys ?? this.#someOf(slots)) void this.#targetedOperation(0, 'get', key, client);
   }
 
   /** Writes some keys in the slots through this node only. Resolves with the keys when the writes succeed or fail. */
-  renewAt(node: string, slots: SlotRanges): Promise<readonly string[]> {
-    return this.#renew(slots, node, (endpoint) => hostOf(endpoint) === node);
+  writeAt(node: string, slots: SlotRanges): Promise<readonly string[]> {
+    return this.#writeThrough(slots, node, (endpoint) => hostOf(endpoint) === node);
   }
 
   /** Like `writeAt`, but through any node except these. */
-  renewElsewhere(nodes: readonly string[], slots: SlotRanges): Promise<readonly string[]> {
-    return this.#renew(slots, `all but ${nodes}`, (endpoint) => !nodes.includes(hostOf(endpoint)));
+  writeElsewhere(nodes: readonly string[], slots: SlotRanges): Promise<readonly string[]> {
+    return this.#writeThrough(slots, `all but ${nodes}`, (endpoint) => !nodes.includes(hostOf(endpoint)));
   }
 
-  async #renew(slots: SlotRanges, name: string, known: (endpoint: string) => boolean): Promise<readonly string[]> {
-    const client = this.#knowing(name, known);
+  async #writeThrough(
+    slots: SlotRanges,
+    name: string,
+    known: (endpoint: string) => boolean,
+  ): Promise<readonly string[]> {
+    const client = this.#restrictedClient(name, known);
     if (!this.#running || client === null) return [];
     const keys = this.#someOf(slots);
-    await Promise.all(keys.map((key) => this.#inHaste(0, 'put', key, client)));
+    await Promise.all(keys.map((key) => this.#targetedOperation(0, 'put', key, client)));
     return keys;
   }
 
   /** Returns a cached client restricted to the matching endpoints, or null if none match. */
-  #knowing(name: string, known: (endpoint: string) => boolean): QuorateClient | null {
+  #restrictedClient(name: string, known: (endpoint: string) => boolean): QuorateClient | null {
     const endpoints = this.#options.endpoints.filter(known);
     if (endpoints.length === 0) return null;
     // A client with one endpoint cannot fail over, so it waits longer.
     const timeoutMs = endpoints.length === 1 ? 5_000 : 2_000;
-    const client = this.#knowers.get(name) ?? this.#clientOf(this.#random.fork(name), endpoints, timeoutMs, false);
-    this.#knowers.set(name, client);
+    const client =
+      this.#restrictedClients.get(name) ?? this.#clientOf(this.#random.fork(name), endpoints, timeoutMs, false);
+    this.#restrictedClients.set(name, client);
     return client;
   }
 
-  #listInHaste(slots: SlotRanges): void {
+  #targetedList(slots: SlotRanges): void {
     if (!FIXED_SLOTS.some((slot) => containsSlot(slots, slot))) return;
-    const client = this.#hasty.pick(this.#hastyClients);
-    void this.#listOnce(client, this.#hasty).catch((error: unknown) =>
+    const client = this.#targeted.pick(this.#targetedClients);
+    void this.#listOnce(client, this.#targeted).catch((error: unknown) =>
       this.#options.failed(`targeted list: ${(error as Error).stack}`),
     );
   }
 
   /** Writes keys with staggered short TTLs. They are never read. */
-  #lend(slots: SlotRanges): void {
-    const client = this.#hasty.pick(this.#hastyClients);
+  #writeShortLived(slots: SlotRanges): void {
+    const client = this.#targeted.pick(this.#targetedClients);
     for (const key of this.#someOf(slots))
-      for (let n = 1; n <= LOANS; n++) {
-        const ttl = n * this.#hasty.int(10, 100);
+      for (let n = 1; n <= SHORT_LIVED_KEYS; n++) {
+        const ttl = n * this.#targeted.int(10, 100);
         void client.put(`${tagOf(key)}loan/${n}`, '', { ttl }).catch((error: unknown) => {
           if (!(error instanceof QuorateError))
             this.#options.failed(`write of a short-lived key: ${(error as Error).stack}`);
@@ -400,37 +407,37 @@ export class Workload {
   }
 
   /** Runs one targeted operation under its own history client id. */
-  #inHaste(
+  #targetedOperation(
     delayMs: number,
     what: 'delete' | 'put' | 'get',
     key: string,
-    client = this.#hasty.pick(this.#hastyClients),
+    client = this.#targeted.pick(this.#targetedClients),
   ): Promise<void> {
-    const id = HASTY + this.#hastyOperations++;
+    const id = TARGETED_CLIENT_ID + this.#targetedOperations++;
     const run = async (): Promise<void> => {
       if (delayMs > 0) await new Promise<void>((resolve) => this.#options.scheduler.after(delayMs, resolve));
       if (!this.#running) return;
       if (what === 'delete') await this.#delete(client, id, key, {});
-      else if (what === 'put') await this.#put(client, id, key, `h${id}`, this.#hastyOptions(key), new Map());
+      else if (what === 'put') await this.#put(client, id, key, `h${id}`, this.#targetedOptions(key), new Map());
       else await this.#get(client, id, key, new Map());
     };
     return run().catch((error: unknown) => this.#options.failed(`targeted operation: ${(error as Error).stack}`));
   }
 
   /** Half of the writes have no idempotency key, so they must not be retried blindly. */
-  #hastyOptions(key: string): { idempotencyKey?: false; ifMatch?: string } {
-    if (!this.#hasty.chance(0.5)) return {};
+  #targetedOptions(key: string): { idempotencyKey?: false; ifMatch?: string } {
+    if (!this.#targeted.chance(0.5)) return {};
     const revision = this.#newest.get(key);
-    if (revision !== undefined && !this.#hasty.chance(0.4)) return { idempotencyKey: false, ifMatch: revision };
+    if (revision !== undefined && !this.#targeted.chance(0.4)) return { idempotencyKey: false, ifMatch: revision };
     // `If-Match: *` can become true again, so it does not make a retry safe.
-    return this.#hastyOperations % 2 === 0 ? { idempotencyKey: false } : { idempotencyKey: false, ifMatch: '*' };
+    return this.#targetedOperations % 2 === 0 ? { idempotencyKey: false } : { idempotencyKey: false, ifMatch: '*' };
   }
 
   /**
    * Reuses an idempotency key. The same write must return the original response, even with a different timeout. A
    * different write must have no effect.
    */
-  async #reuse(
+  async #reuseIdempotencyKey(
     client: QuorateClient,
     id: number,
     key: string,
@@ -440,28 +447,33 @@ export class Workload {
     const idempotencyKey = `reused-by-${value.slice(0, 20)}`;
     const first = await this.#put(client, id, key, value, { idempotencyKey }, seen);
     if (first?.kind !== 'stored') return;
-    await this.#again(false, async () => {
+    await this.#repeatWrite(false, async () => {
       const { revision } = await client.put(key, value, { idempotencyKey, timeoutMs: REPEATED_MS });
       if (Number(revision) !== first.revision)
         this.#options.failed(
           `${key} was stored as ${first.revision}, and under the same idempotency key as ${revision}`,
         );
     });
-    await this.#again(true, async () => {
+    await this.#repeatWrite(true, async () => {
       await client.put(key, `another ${value}`, { idempotencyKey });
       this.#options.failed(`${key} was written twice under idempotency key ${idempotencyKey}`);
     });
   }
 
   /** Runs a write that reuses an idempotency key. `conflicts` allows a conflict error. */
-  async #again(conflicts: boolean, put: () => Promise<void>): Promise<void> {
+  async #repeatWrite(conflicts: boolean, put: () => Promise<void>): Promise<void> {
     this.#open++;
     try {
       await put();
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
       const isConflict = conflicts && error.code === 'conflict';
-      if (!isConflict && !(error instanceof OutcomeUnknown) && !REFUSALS.has(error.code) && !this.#isRot(error))
+      if (
+        !isConflict &&
+        !(error instanceof OutcomeUnknown) &&
+        !REJECTIONS.has(error.code) &&
+        !this.#isInjectedCorruption(error)
+      )
         this.#options.failed(`unexpected error on reusing an idempotency key: ${(error as Error).stack}`);
     } finally {
       this.#open--;
@@ -472,7 +484,7 @@ export class Workload {
     await this.#recorded(id, { kind: 'delete', key }, async () => {
       const deleted = await client.delete(key, options);
       if (deleted === null) return { kind: 'missing' };
-      this.#acknowledged.note(key, Number(deleted.revision), this.#options.scheduler.nowMs);
+      this.#acknowledged.record(key, Number(deleted.revision), this.#options.scheduler.nowMs);
       return { kind: 'deleted', revision: Number(deleted.revision) };
     });
   }
@@ -488,14 +500,14 @@ export class Workload {
     const name = `${operation.kind} ${operation.key}`;
     this.#open++;
     try {
-      const answer = await run();
+      const result = await run();
       this.stats.ok++;
-      trace.add(`client ${id}`, `${name}: ${JSON.stringify(answer)}`);
-      history.ok(call, answer);
-      return answer;
+      trace.add(`client ${id}`, `${name}: ${JSON.stringify(result)}`);
+      history.ok(call, result);
+      return result;
     } catch (error) {
       trace.add(`client ${id}`, `${name}: ${(error as Error).name} ${(error as Error).message}`);
-      this.#judge(error, call);
+      this.#recordError(error, call);
       return null;
     } finally {
       this.#open--;
@@ -503,7 +515,7 @@ export class Workload {
   }
 
   /** Records an error in the history. An error that faults cannot explain is a violation. */
-  #judge(error: unknown, call: number): void {
+  #recordError(error: unknown, call: number): void {
     const { history } = this.#options;
     if (error instanceof OutcomeUnknown) {
       this.stats.unknown++;
@@ -511,11 +523,11 @@ export class Workload {
     } else if (error instanceof QuorateError && error.code === 'precondition_failed') {
       this.stats.ok++;
       history.ok(call, { kind: 'precondition_failed' });
-    } else if (error instanceof QuorateError && REFUSALS.has(error.code)) {
-      this.stats.refused++;
+    } else if (error instanceof QuorateError && REJECTIONS.has(error.code)) {
+      this.stats.rejected++;
       history.fail(call, error.code);
-    } else if (error instanceof QuorateError && this.#isRot(error)) {
-      this.stats.refused++;
+    } else if (error instanceof QuorateError && this.#isInjectedCorruption(error)) {
+      this.stats.rejected++;
       history.unknown(call, error.message);
     } else {
       this.#options.failed(`unexpected client error: ${(error as Error).stack}`);
@@ -523,17 +535,17 @@ export class Workload {
     }
   }
 
-  #isRot(error: QuorateError): boolean {
-    return error.code === 'internal' && /corrupt/.test(error.message) && this.#options.rotten();
+  #isInjectedCorruption(error: QuorateError): boolean {
+    return error.code === 'internal' && /corrupt/.test(error.message) && this.#options.anyCorrupt();
   }
 
   /** Lists repeatedly. A key that exists throughout must appear exactly once, even across a reshard. */
   async #list(): Promise<void> {
     const client = this.#client('lister');
     const random = this.#random.fork('lists');
-    while (await this.#goesOnAfter(random, 1_500)) {
+    while (await this.#runningAfter(random, 1_500)) {
       await this.#listOnce(client, random);
-      await this.#listNews(client);
+      await this.#listAfterWrite(client);
       await this.#staleList(client);
     }
   }
@@ -543,12 +555,12 @@ export class Workload {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
     const untilMs = scheduler.nowMs - STALE_MAX_MS - lateMs;
-    const due = new Map(this.contended.map((key) => [key, this.#acknowledged.by(key, untilMs)]));
+    const expected = new Map(this.contended.map((key) => [key, this.#acknowledged.newestAt(key, untilMs)]));
     try {
       for await (const item of client.list({ consistency: 'stale', maxStalenessMs: STALE_MAX_MS })) {
         const [key, revision] = [item.key.toString(), Number(item.revision)];
-        if (revision < (due.get(key) ?? 0))
-          failed(`stale list returned ${key} at revision ${revision}, expected at least ${due.get(key)}`);
+        if (revision < (expected.get(key) ?? 0))
+          failed(`stale list returned ${key} at revision ${revision}, expected at least ${expected.get(key)}`);
       }
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
@@ -558,9 +570,9 @@ export class Workload {
   }
 
   /** Checks that a list reflects a write acknowledged before it started. */
-  async #listNews(client: QuorateClient): Promise<void> {
-    const key = `news/${this.#newsKey}`;
-    const value = `${++this.#news}`;
+  async #listAfterWrite(client: QuorateClient): Promise<void> {
+    const key = `news/${this.#listedKey}`;
+    const value = `${++this.#listedValue}`;
     this.#open++;
     try {
       await client.put(key, value);
@@ -570,7 +582,7 @@ export class Workload {
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
       // The write may still be applied later, so switch to a new key.
-      this.#newsKey++;
+      this.#listedKey++;
     } finally {
       this.#open--;
     }
@@ -601,7 +613,7 @@ export class Workload {
     const clients = [this.#client('counter-1'), this.#client('counter-2')];
     const random = this.#random.fork('counts');
     const seen = new Map<string, string>();
-    while (await this.#goesOnAfter(random, 1_000)) {
+    while (await this.#runningAfter(random, 1_000)) {
       const client = random.pick(clients);
       const before = Number((await this.#get(client, 100, 'counter', seen)) ?? 0);
       const condition = before === 0 ? { ifNoneMatch: '*' as const } : { ifMatch: `${seen.get('counter')}` };
@@ -610,7 +622,7 @@ export class Workload {
   }
 
   /** Overwrites a key without a TTL just as it expires. The pending expiry must not delete the new value. */
-  async #outlive(client: QuorateClient, random: SimRandom, key: string, dueMs: number): Promise<void> {
+  async #rewriteAtExpiry(client: QuorateClient, random: SimRandom, key: string, dueMs: number): Promise<void> {
     const { scheduler, failed } = this.#options;
     const waitMs = Math.max(0, dueMs - scheduler.nowMs + random.between(-200, 200));
     await new Promise<void>((resolve) => scheduler.after(waitMs, resolve));
@@ -623,13 +635,18 @@ export class Workload {
   }
 
   /** Checks that an expired key is not listed, even if it is not deleted yet. */
-  async #notListed(client: QuorateClient, key: string): Promise<void> {
+  async #checkNotListed(client: QuorateClient, key: string): Promise<void> {
     for await (const item of client.list({ prefix: key, keysOnly: true }))
       if (item.key.toString() === key) this.#options.failed(`${key} has expired, and a list shows it`);
   }
 
   /** Checks that conditions treat an expired key as absent, even if it is not deleted yet. */
-  async #conditionsOnGone(client: QuorateClient, random: SimRandom, key: string, revision: string): Promise<void> {
+  async #checkConditionsOnExpired(
+    client: QuorateClient,
+    random: SimRandom,
+    key: string,
+    revision: string,
+  ): Promise<void> {
     const renews = random.chance(0.5);
     try {
       await client.put(key, 'again', renews ? { ifMatch: revision } : { ifNoneMatch: '*' });
@@ -648,9 +665,9 @@ export class Workload {
     const random = this.#random.fork('expiries');
     // In some runs the keys are placed in slots that migrate.
     const places = this.#random.fork('places of expiries');
-    const restless = places.chance(0.35);
-    for (let n = 0; await this.#goesOnAfter(random, 2_500); n++) {
-      const key = restless ? `${tagOf(places.pick(this.contended))}ttl/${n}` : `ttl/${n}`;
+    const inMovingSlots = places.chance(0.35);
+    for (let n = 0; await this.#runningAfter(random, 2_500); n++) {
+      const key = inMovingSlots ? `${tagOf(places.pick(this.contended))}ttl/${n}` : `ttl/${n}`;
       const ttlMs = random.int(500, 6_000);
       this.#open++;
       try {
@@ -658,34 +675,34 @@ export class Workload {
         const { revision } = await client.put(key, 'short-lived', { ttl: ttlMs });
         const storedMs = scheduler.nowMs;
         if (random.chance(0.4)) {
-          await this.#outlive(client, random, key, putMs + ttlMs);
+          await this.#rewriteAtExpiry(client, random, key, putMs + ttlMs);
           continue;
         }
         // Fast polling catches the window in which the key has expired but is not deleted yet.
         const eager = random.chance(0.4);
         // A write to the same slot advances the shard's clock before the expiry scan runs.
-        const beside = restless ? `${key}/late` : `{${key}}/late`;
+        const sibling = inMovingSlots ? `${key}/late` : `{${key}}/late`;
         for (;;) {
           await this.#pause(random, eager && scheduler.nowMs > putMs + ttlMs - EAGER_MS ? 2 : 250);
-          if (eager && scheduler.nowMs > putMs + ttlMs) await client.put(beside, '');
-          const askedMs = scheduler.nowMs;
+          if (eager && scheduler.nowMs > putMs + ttlMs) await client.put(sibling, '');
+          const readMs = scheduler.nowMs;
           const found = await client.get(key);
           if (found === null) {
             if (scheduler.nowMs - putMs < ttlMs - earlyMs())
               failed(`${key} with a TTL of ${ttlMs} ms expired after ${scheduler.nowMs - putMs} ms`);
             this.stats.expired++;
             if (eager) {
-              await this.#conditionsOnGone(client, random, key, revision);
+              await this.#checkConditionsOnExpired(client, random, key, revision);
               break;
             }
-            await this.#notListed(client, key);
+            await this.#checkNotListed(client, key);
             await this.#pause(random, 300);
             if ((await client.get(key)) !== null) failed(`expired key ${key} reappeared`);
             break;
           }
           if (found.revision !== revision) failed(`${key} has revision ${found.revision}, it was put as ${revision}`);
-          if (askedMs - storedMs > ttlMs + FORGOTTEN_MS)
-            failed(`${key} with a TTL of ${ttlMs} ms still exists after ${askedMs - storedMs} ms`);
+          if (readMs - storedMs > ttlMs + EXPIRY_GRACE_MS)
+            failed(`${key} with a TTL of ${ttlMs} ms still exists after ${readMs - storedMs} ms`);
         }
       } catch (error) {
         if (!(error instanceof QuorateError)) throw error;

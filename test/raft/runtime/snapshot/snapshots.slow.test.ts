@@ -1,7 +1,7 @@
 /** Tests snapshots under write load, crashes, packet loss and slow links. */
 import { describe, expect, it } from 'vitest';
 import { Channel, type RaftSettings } from '../../../../src/raft/index.js';
-import { slowLink } from '../../../support/slow-link.js';
+import { slowLink } from '../../../support/transport/slow-link.js';
 import { chainOf } from '../chain-machine.js';
 import { GROUP, World, type WorldNode } from '../world.js';
 import { BIG, fat, framesOf, TINY, withLaggard } from './laggard.js';

@@ -2,15 +2,16 @@
  * The `auto_balance` fault: toggles automatic balancing and replica rebuilding with very low thresholds, and requests
  * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
+
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
-import { SHOWN_ONLY_PAUSE_MS } from '../../invariants/controller/accounting.js';
-import { EXPECTED_OF_DRY_RUNS, EXPECTED_OF_PLANS } from './expected-errors.js';
-import type { OpenCalls } from './pending-calls.js';
+import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
+import type { PendingCalls } from './pending-calls.js';
 
 export interface AutoBalanceOptions {
   readonly scheduler: SimScheduler;
@@ -18,7 +19,7 @@ export interface AutoBalanceOptions {
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly failed: (what: string) => void;
-  readonly calls: OpenCalls;
+  readonly calls: PendingCalls;
 }
 
 const TIMEOUT_MS = 4_000;
@@ -27,21 +28,21 @@ const HOLDS_S = [1, 2, 5] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 4_000, null];
 
 /** At one burst a second, six times the minimum load for balancing. Bursts to a node without a replica are lost. */
-const READS_A_BEAT = 300;
+const READS_PER_BURST = 300;
 const HOT_KEYS = 12;
 /** Enough candidate keys for every shard to own some. */
-const NAMES: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`hot/${i}`));
+const CANDIDATE_KEYS: readonly Buffer[] = Array.from({ length: 300 }, (_, i) => Buffer.from(`hot/${i}`));
 /** Longer than the balance check interval, shorter than the load window. */
 const HOT_MS = [20_000, 60_000] as const;
 const READ = { kind: 'get', consistency: 'stale', maxStalenessMs: null } as const;
 const CONTEXT = { timeoutMs: 500, noForward: true, requestId: 'heat' };
-const NOBODY = (): void => {};
+const IGNORE = (): void => {};
 
 export class AutoBalance {
   readonly #options: AutoBalanceOptions;
   readonly #random: SimRandom;
   /** A manual balance suppresses automatic balancing for a while, so only some runs use it. */
-  readonly #byHand: boolean;
+  readonly #manual: boolean;
   #isSet = false;
   #hot: readonly Buffer[] = [];
   #hotUntilMs = 0;
@@ -49,17 +50,17 @@ export class AutoBalance {
   constructor(options: AutoBalanceOptions) {
     this.#options = options;
     this.#random = options.random;
-    this.#byHand = options.random.chance(0.4);
+    this.#manual = options.random.chance(0.4);
   }
 
   begin(): void {
     const random = this.#random;
-    const dice = random.next();
-    if (!this.#isSet || dice < 0.1) this.#set();
-    else if (dice < 0.35) this.#allowRebuilds();
-    else if (dice < 0.5) this.#ask('get balance', (admin) => admin.balance({}, TIMEOUT_MS));
-    else if (dice < 0.7 || !this.#byHand) this.#show();
-    else this.#ask('balance', (admin) => admin.startBalance({ dry_run: false }, TIMEOUT_MS));
+    const roll = random.next();
+    if (!this.#isSet || roll < 0.1) this.#set();
+    else if (roll < 0.35) this.#allowRebuilds();
+    else if (roll < 0.5) this.#request('get balance', (admin) => admin.balance({}, TIMEOUT_MS));
+    else if (roll < 0.7 || !this.#manual) this.#dryRun();
+    else this.#request('balance', (admin) => admin.startBalance({ dry_run: false }, TIMEOUT_MS));
   }
 
   #set(): void {
@@ -69,7 +70,7 @@ export class AutoBalance {
       limit_percent: random.pick(LIMITS_PERCENT),
       hold_s: random.pick(HOLDS_S),
     };
-    this.#ask(
+    this.#request(
       `set ${JSON.stringify(settings)}`,
       (admin) => admin.setBalance(settings, TIMEOUT_MS),
       () => {
@@ -80,28 +81,28 @@ export class AutoBalance {
 
   #allowRebuilds(): void {
     const rebuildAfterMs = this.#random.pick(REBUILD_AFTER_MS);
-    this.#ask(`rebuild after ${rebuildAfterMs} ms`, (admin) =>
+    this.#request(`rebuild after ${rebuildAfterMs} ms`, (admin) =>
       admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
     );
   }
 
-  #show(): void {
-    const request = { dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS };
-    this.#ask(
+  #dryRun(): void {
+    const request = { dry_run: true, max_pause_ms: DRY_RUN_PAUSE_MS };
+    this.#request(
       'balance dry run',
       (admin) => admin.startBalance(request, TIMEOUT_MS),
       ({ state }) => {
         if (state !== 'planned') this.#options.failed(`balance dry run has state ${state}`);
       },
-      EXPECTED_OF_DRY_RUNS,
+      EXPECTED_DRY_RUN_ERRORS,
     );
   }
 
-  #ask<T>(
+  #request<T>(
     what: string,
     call: (admin: AdminService) => Promise<Result<T>>,
     done: (value: T) => void = () => {},
-    expected: ReadonlySet<string> = EXPECTED_OF_PLANS,
+    expected: ReadonlySet<string> = EXPECTED_PLAN_ERRORS,
   ): void {
     const { nodes, trace, failed } = this.#options;
     const node = this.#random.pick(nodes);
@@ -109,17 +110,17 @@ export class AutoBalance {
     if (admin === undefined) return;
     trace.add('nemesis', `request to ${node.id}: ${what}`);
     node.clock?.run(() => {
-      void this.#options.calls.track(call(admin), TIMEOUT_MS).then((answer) => {
-        trace.add('nemesis', answer.ok ? `done: ${what}` : `rejected: ${answer.error.code}`);
-        if (answer.ok) done(answer.value);
-        else if (!expected.has(answer.error.code))
-          failed(`${what} rejected with ${answer.error.code}: ${answer.error.detail}`);
+      void this.#options.calls.track(call(admin), TIMEOUT_MS).then((result) => {
+        trace.add('nemesis', result.ok ? `done: ${what}` : `rejected: ${result.error.code}`);
+        if (result.ok) done(result.value);
+        else if (!expected.has(result.error.code))
+          failed(`${what} rejected with ${result.error.code}: ${result.error.detail}`);
       });
     });
   }
 
   /** Sends a burst of hot-key reads. The node varies because load counters are lost when a process dies. */
-  heat(): void {
+  readHotKeys(): void {
     const { nodes, scheduler } = this.#options;
     const node = this.#random.pick(nodes);
     const kv = node.node?.kv;
@@ -128,7 +129,7 @@ export class AutoBalance {
     const keys = this.#hot;
     if (keys.length === 0) return;
     node.clock?.run(() => {
-      for (let i = 0; i < READS_A_BEAT; i++) kv.execute({ ...READ, key: keys[i % keys.length]! }, CONTEXT, NOBODY);
+      for (let i = 0; i < READS_PER_BURST; i++) kv.execute({ ...READ, key: keys[i % keys.length]! }, CONTEXT, IGNORE);
     });
   }
 
@@ -136,7 +137,7 @@ export class AutoBalance {
     const shards = (node.node?.maps.map?.shards ?? []).filter(({ slots }) => slots.length > 0);
     if (shards.length === 0) return;
     const { id, slots } = this.#random.pick(shards);
-    const held = NAMES.filter((name) => containsSlot(slots, slotOfKey(name)));
+    const held = CANDIDATE_KEYS.filter((name) => containsSlot(slots, slotOfKey(name)));
     this.#hot = this.#random.shuffle(held).slice(0, HOT_KEYS);
     this.#hotUntilMs = this.#options.scheduler.nowMs + this.#random.between(...HOT_MS);
     this.#options.trace.add('nemesis', `${this.#hot.length} keys of s${id} become hot`);

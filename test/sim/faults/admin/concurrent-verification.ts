@@ -9,56 +9,56 @@ import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 
-export interface AuditorOptions {
+export interface ConcurrentVerificationOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
   readonly trace: Trace;
   /** Makes clients write and read keys in these slots. */
-  readonly renew: (slots: SlotRanges) => void;
+  readonly write: (slots: SlotRanges) => void;
   readonly failed: (what: string) => void;
 }
 
 const REQUEST: VerifyRequest = { shards: [], plan: null, mib_per_s: 64, give_up_ms: 5_000 };
 const TIMEOUT_MS = 3_000;
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** The checkpoint enters the log a few milliseconds after the request. */
 const WRITES = 6;
 const WRITES_WITHIN_MS = 15;
-const EXPECTED: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'not_found', 'unavailable']);
+const EXPECTED_ERRORS: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'not_found', 'unavailable']);
 
-interface Run {
+interface Verification {
   readonly node: SimNode;
   readonly id: string;
 }
 
-export class Auditor {
-  readonly #options: AuditorOptions;
+export class ConcurrentVerification {
+  readonly #options: ConcurrentVerificationOptions;
   #ended = false;
-  #run: Run | null = null;
+  #run: Verification | null = null;
 
-  constructor(options: AuditorOptions) {
+  constructor(options: ConcurrentVerificationOptions) {
     this.#options = options;
   }
 
   begin(): void {
-    const { random, renew, scheduler, nodes, trace } = this.#options;
+    const { random, write, scheduler, nodes, trace } = this.#options;
     const node = random.pick(nodes);
     const shards = node.node?.maps.map?.shards.map(({ id }) => `s${id}`) ?? [];
     if (this.#run !== null || shards.length === 0) return;
     trace.add('nemesis', `request to ${node.id}: verify`);
-    this.#ask(node, (admin) =>
-      admin.verify({ ...REQUEST, shards }, TIMEOUT_MS).then((answer) => {
-        if (answer.ok) this.#follow(node, answer.value.id);
-        else if (!EXPECTED.has(answer.error.code))
-          this.#options.failed(`verification rejected with ${answer.error.code}: ${answer.error.detail}`);
+    this.#request(node, (admin) =>
+      admin.verify({ ...REQUEST, shards }, TIMEOUT_MS).then((result) => {
+        if (result.ok) this.#follow(node, result.value.id);
+        else if (!EXPECTED_ERRORS.has(result.error.code))
+          this.#options.failed(`verification rejected with ${result.error.code}: ${result.error.detail}`);
       }),
     );
     for (let i = 0; i < WRITES; i++)
-      scheduler.after(random.between(0, WRITES_WITHIN_MS), () => renew([[0, SLOT_COUNT - 1]]));
+      scheduler.after(random.between(0, WRITES_WITHIN_MS), () => write([[0, SLOT_COUNT - 1]]));
   }
 
-  #ask(node: SimNode, call: (admin: AdminService) => Promise<void>): void {
+  #request(node: SimNode, call: (admin: AdminService) => Promise<void>): void {
     const admin = node.node?.admin;
     if (admin !== undefined) node.clock?.run(() => void call(admin));
   }
@@ -68,31 +68,33 @@ export class Auditor {
     // Another verification may have started before this response arrived.
     if (this.#ended || this.#run !== null) return this.#cancel(run);
     this.#run = run;
-    const look = (): void => {
+    const poll = (): void => {
       if (this.#run !== run) return;
-      const { node: life } = node;
+      const { node: process } = node;
       // A verification does not survive its process.
-      if (life === null) this.#run = null;
+      if (process === null) this.#run = null;
       else
-        this.#ask(node, (admin) =>
-          admin.verification({ id }, TIMEOUT_MS).then((answer) => {
-            if (answer.ok && answer.value.state === 'running') return;
+        this.#request(node, (admin) =>
+          admin.verification({ id }, TIMEOUT_MS).then((result) => {
+            if (result.ok && result.value.state === 'running') return;
             this.#run = null;
-            if (answer.ok) this.#judge(answer.value);
+            if (result.ok) this.#check(result.value);
           }),
         );
-      this.#options.scheduler.after(LOOK_MS, look);
+      this.#options.scheduler.after(POLL_MS, poll);
     };
-    this.#options.scheduler.after(LOOK_MS, look);
+    this.#options.scheduler.after(POLL_MS, poll);
   }
 
-  #judge({ id, shards }: VerifyView): void {
-    const isHarmed = (name: string): boolean =>
-      this.#options.nodes.some((node) => node.id === name && node.harm !== 'none');
+  #check({ id, shards }: VerifyView): void {
+    const isDamaged = (name: string): boolean =>
+      this.#options.nodes.some((node) => node.id === name && node.diskDamage !== 'none');
     for (const { id: shard, differences } of shards) {
-      const odd = differences.find(({ nodes }) => !nodes.some(isHarmed));
-      if (odd !== undefined)
-        this.#options.failed(`verification ${id} of ${shard}: ${odd.kind} on ${odd.nodes}: ${odd.detail}`);
+      const mismatch = differences.find(({ nodes }) => !nodes.some(isDamaged));
+      if (mismatch !== undefined)
+        this.#options.failed(
+          `verification ${id} of ${shard}: ${mismatch.kind} on ${mismatch.nodes}: ${mismatch.detail}`,
+        );
     }
   }
 
@@ -104,7 +106,7 @@ export class Auditor {
     if (run !== null) this.#cancel(run);
   }
 
-  #cancel({ node, id }: Run): void {
-    this.#ask(node, (admin) => admin.cancelVerification({ id }, TIMEOUT_MS).then(() => undefined));
+  #cancel({ node, id }: Verification): void {
+    this.#request(node, (admin) => admin.cancelVerification({ id }, TIMEOUT_MS).then(() => undefined));
   }
 }

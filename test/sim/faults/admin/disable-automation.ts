@@ -7,7 +7,7 @@ import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 
-export interface SwitchOffOptions {
+export interface DisableAutomationOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
@@ -15,47 +15,47 @@ export interface SwitchOffOptions {
 }
 
 const TIMEOUT_MS = 3_000;
-const AGAIN_MS = 500;
+const RETRY_MS = 500;
 /** Longer than the timeout of any nemesis request. */
-const PATIENCE_MS = 6_000;
+const IN_FLIGHT_MS = 6_000;
 
-export class SwitchOff {
-  readonly #options: SwitchOffOptions;
+export class DisableAutomation {
+  readonly #options: DisableAutomationOptions;
   #begunMs = 0;
-  #over = false;
+  #finished = false;
 
-  constructor(options: SwitchOffOptions) {
+  constructor(options: DisableAutomationOptions) {
     this.#options = options;
   }
 
-  get over(): boolean {
-    return this.#over;
+  get finished(): boolean {
+    return this.#finished;
   }
 
   begin(): void {
     this.#begunMs = this.#options.scheduler.nowMs;
-    this.#again();
+    this.#repeat();
   }
 
-  #again(): void {
-    if (this.#over) return;
-    this.#ask();
-    this.#options.scheduler.after(AGAIN_MS, () => this.#again());
+  #repeat(): void {
+    if (this.#finished) return;
+    this.#request();
+    this.#options.scheduler.after(RETRY_MS, () => this.#repeat());
   }
 
-  #ask(): void {
+  #request(): void {
     const { nodes, random, scheduler, trace } = this.#options;
     const node = random.pick(nodes);
     const admin = node.node?.admin;
     if (admin === undefined) return;
-    const askedMs = scheduler.nowMs;
-    const ask = async (): Promise<void> => {
+    const sentMs = scheduler.nowMs;
+    const send = async (): Promise<void> => {
       const balance = await admin.setBalance({ auto: false }, TIMEOUT_MS);
       const rebuilds = await admin.changeSettings({ rebuild_after: null }, TIMEOUT_MS);
-      if (!balance.ok || !rebuilds.ok || askedMs < this.#begunMs + PATIENCE_MS || this.#over) return;
-      this.#over = true;
+      if (!balance.ok || !rebuilds.ok || sentMs < this.#begunMs + IN_FLIGHT_MS || this.#finished) return;
+      this.#finished = true;
       trace.add('nemesis', 'automatic balancing and rebuilding disabled');
     };
-    node.clock?.run(() => void ask());
+    node.clock?.run(() => void send());
   }
 }

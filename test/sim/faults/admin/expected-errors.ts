@@ -1,5 +1,5 @@
 /** Error codes that a plan request may legitimately return during faults. */
-export const EXPECTED_OF_PLANS: ReadonlySet<string> = new Set([
+export const EXPECTED_PLAN_ERRORS: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
   'outcome_unknown',
@@ -8,4 +8,4 @@ export const EXPECTED_OF_PLANS: ReadonlySet<string> = new Set([
 ]);
 
 /** A dry run neither conflicts with another plan nor needs a commit, so it has fewer. */
-export const EXPECTED_OF_DRY_RUNS: ReadonlySet<string> = new Set(['plan_impossible', 'unavailable']);
+export const EXPECTED_DRY_RUN_ERRORS: ReadonlySet<string> = new Set(['plan_impossible', 'unavailable']);

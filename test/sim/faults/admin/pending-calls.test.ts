@@ -1,22 +1,22 @@
 import { describe, expect, it } from 'vitest';
 import { SimScheduler } from '../../../support/clock.js';
-import { OpenCalls } from './pending-calls.js';
+import { PendingCalls } from './pending-calls.js';
 
 describe('PendingCalls', () => {
   it('tracks a call until it settles or times out', async () => {
     const scheduler = new SimScheduler();
-    const calls = new OpenCalls(scheduler);
+    const calls = new PendingCalls(scheduler);
     expect(calls.none).toBe(true);
-    let answer = (_: string): void => {};
-    const asked = calls.track(
+    let respond = (_: string): void => {};
+    const call = calls.track(
       new Promise<string>((resolve) => {
-        answer = resolve;
+        respond = resolve;
       }),
       5_000,
     );
     expect(calls.none).toBe(false);
-    answer('done');
-    expect(await asked).toBe('done');
+    respond('done');
+    expect(await call).toBe('done');
     expect(calls.none).toBe(true);
 
     // A call to a node that dies never settles.

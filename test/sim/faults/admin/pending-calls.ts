@@ -4,10 +4,10 @@ import type { SimScheduler } from '../../../support/clock.js';
 interface Call {
   /** By this time the node has either timed the call out or died. */
   readonly untilMs: number;
-  over: boolean;
+  finished: boolean;
 }
 
-export class OpenCalls {
+export class PendingCalls {
   readonly #scheduler: Pick<SimScheduler, 'nowMs'>;
   #calls: Call[] = [];
 
@@ -16,18 +16,18 @@ export class OpenCalls {
   }
 
   /** Tracks the call and passes its result through. */
-  async track<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
-    const call = { untilMs: this.#scheduler.nowMs + timeoutMs, over: false };
+  async track<T>(result: Promise<T>, timeoutMs: number): Promise<T> {
+    const call = { untilMs: this.#scheduler.nowMs + timeoutMs, finished: false };
     this.#calls.push(call);
     try {
-      return await answer;
+      return await result;
     } finally {
-      call.over = true;
+      call.finished = true;
     }
   }
 
   get none(): boolean {
-    this.#calls = this.#calls.filter(({ untilMs, over }) => !over && untilMs > this.#scheduler.nowMs);
+    this.#calls = this.#calls.filter(({ untilMs, finished }) => !finished && untilMs > this.#scheduler.nowMs);
     return this.#calls.length === 0;
   }
 }

@@ -8,7 +8,7 @@ import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 
-export interface OperatorOptions {
+export interface PlanControlOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
@@ -17,23 +17,24 @@ export interface OperatorOptions {
 }
 
 /** Errors expected during faults. `conflict` means that the plan has ended or is ending. */
-const EXPECTED: ReadonlySet<string> = new Set(['no_leader', 'unavailable', 'outcome_unknown', 'conflict']);
+const EXPECTED_ERRORS: ReadonlySet<string> = new Set(['no_leader', 'unavailable', 'outcome_unknown', 'conflict']);
 const TIMEOUT_MS = 3_000;
 const RESUME_EVERY_MS = 500;
 
-export class Operator {
-  readonly #options: OperatorOptions;
-  #calm = false;
+export class PlanControl {
+  readonly #options: PlanControlOptions;
+  #recovering = false;
 
-  constructor(options: OperatorOptions) {
+  constructor(options: PlanControlOptions) {
     this.#options = options;
   }
 
   begin(): void {
-    if (!this.#calm) this.#steer(this.#options.random.pick(['pause', 'pause', 'resume', 'resume', 'cancel'] as const));
+    if (!this.#recovering)
+      this.#control(this.#options.random.pick(['pause', 'pause', 'resume', 'resume', 'cancel'] as const));
   }
 
-  #steer(action: PlanAction): void {
+  #control(action: PlanAction): void {
     const { nodes, random, scheduler, trace } = this.#options;
     const node = random.pick(nodes);
     const admin = node.node?.admin;
@@ -44,27 +45,27 @@ export class Operator {
         const { id } = found.value;
         trace.add('nemesis', `request to ${node.id}: ${action} plan ${id}`);
         // Resume soon, since a paused plan exercises nothing.
-        if (action === 'pause') scheduler.after(random.between(100, 3_000), () => this.#steer('resume'));
-        return this.#ask(admin, id, action).then(() => {
+        if (action === 'pause') scheduler.after(random.between(100, 3_000), () => this.#control('resume'));
+        return this.#request(admin, id, action).then(() => {
           // A plan that is rolling back must reject a pause, or the rollback would never finish.
-          if (action === 'cancel' && random.chance(0.5)) return this.#ask(admin, id, 'pause');
+          if (action === 'cancel' && random.chance(0.5)) return this.#request(admin, id, 'pause');
           return undefined;
         });
       });
     });
   }
 
-  async #ask(admin: AdminService, id: string, action: PlanAction): Promise<void> {
-    const answer = await admin[`${action}Plan`]({ id }, TIMEOUT_MS);
-    if (answer.ok) this.#options.trace.add('nemesis', `plan ${id} is ${answer.value.state}`);
-    else if (!EXPECTED.has(answer.error.code))
-      this.#options.failed(`${action} of plan ${id} rejected with ${answer.error.code}: ${answer.error.detail}`);
+  async #request(admin: AdminService, id: string, action: PlanAction): Promise<void> {
+    const result = await admin[`${action}Plan`]({ id }, TIMEOUT_MS);
+    if (result.ok) this.#options.trace.add('nemesis', `plan ${id} is ${result.value.state}`);
+    else if (!EXPECTED_ERRORS.has(result.error.code))
+      this.#options.failed(`${action} of plan ${id} rejected with ${result.error.code}: ${result.error.detail}`);
   }
 
   /** Keeps resuming the plan, because a pause request may still be in flight. */
-  calm(): void {
-    this.#calm = true;
-    this.#steer('resume');
-    this.#options.scheduler.after(RESUME_EVERY_MS, () => this.calm());
+  recover(): void {
+    this.#recovering = true;
+    this.#control('resume');
+    this.#options.scheduler.after(RESUME_EVERY_MS, () => this.recover());
   }
 }

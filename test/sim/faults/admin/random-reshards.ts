@@ -3,18 +3,19 @@
  * budgets), and dry runs of the same. Dry runs use a distinctive pause budget, so the accounting invariant notices if
  * one is executed.
  */
+
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
-import { SHOWN_ONLY_PAUSE_MS } from '../../invariants/controller/accounting.js';
-import { shownFault } from '../../invariants/controller/plan-outcome.js';
-import { EXPECTED_OF_DRY_RUNS, EXPECTED_OF_PLANS } from './expected-errors.js';
-import type { OpenCalls } from './pending-calls.js';
+import { checkDryRun } from '../../invariants/controller/plan-outcome.js';
+import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
+import type { PendingCalls } from './pending-calls.js';
 
-export interface PlanOptionsOptions {
+export interface RandomReshardsOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly SimNode[];
   readonly random: SimRandom;
@@ -24,24 +25,24 @@ export interface PlanOptionsOptions {
   /** Disables rate limits, which serialize batches and on slow disks would outlast the recovery phase. */
   readonly slowDisks: boolean;
   readonly failed: (what: string) => void;
-  readonly calls: OpenCalls;
+  readonly calls: PendingCalls;
 }
 
 const TIMEOUT_MS = 5_000;
 /** Transient errors, usually caused by another running plan. */
-const AGAIN: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'unavailable']);
+const RETRYABLE_ERRORS: ReadonlySet<string> = new Set(['conflict', 'no_leader', 'unavailable']);
 const RETRY_MS = 150;
 const RETRIES = 40;
 const WEIGHTS = [0.01, 0.3, 0.5, 1, 1, 2, 3.7, 100] as const;
 /** Bytes per second. The largest slots hold 40,000 bytes. */
 const RATES = [20_000, 100_000] as const;
 
-export class PlanOptions {
-  readonly #options: PlanOptionsOptions;
+export class RandomReshards {
+  readonly #options: RandomReshardsOptions;
   readonly #random: SimRandom;
   #active = true;
 
-  constructor(options: PlanOptionsOptions) {
+  constructor(options: RandomReshardsOptions) {
     this.#options = options;
     this.#random = options.random;
   }
@@ -49,9 +50,9 @@ export class PlanOptions {
   begin(): void {
     const map = this.#random.pick(this.#options.nodes).node?.maps.map;
     if (map === null || map === undefined) return;
-    const wish = this.#wish(map);
-    if (this.#random.chance(0.35)) this.#show(wish);
-    else this.#start(wish, RETRIES);
+    const spec = this.#drawRequest(map);
+    if (this.#random.chance(0.35)) this.#dryRun(spec);
+    else this.#start(spec, RETRIES);
   }
 
   end(): void {
@@ -59,7 +60,7 @@ export class PlanOptions {
   }
 
   /** Draws a request. The map may be stale, so the shards it names may no longer exist. */
-  #wish(map: ShardMap): ReshardRequest {
+  #drawRequest(map: ShardMap): ReshardRequest {
     const random = this.#random;
     const shards = random.int(1, 4);
     const now = map.shards.map(({ id }) => shardName(id));
@@ -82,37 +83,37 @@ export class PlanOptions {
     };
   }
 
-  #show(wish: ReshardRequest): void {
-    const request = { ...wish, dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS };
-    this.#ask(request, (view) => {
-      const wrong = shownFault(request, view);
-      if (wrong !== null) this.#options.failed(`a dry run of ${JSON.stringify(request)}: ${wrong}`);
+  #dryRun(spec: ReshardRequest): void {
+    const request = { ...spec, dry_run: true, max_pause_ms: DRY_RUN_PAUSE_MS };
+    this.#request(request, (view) => {
+      const violation = checkDryRun(request, view);
+      if (violation !== null) this.#options.failed(`a dry run of ${JSON.stringify(request)}: ${violation}`);
     });
   }
 
-  #start(wish: ReshardRequest, retries: number): void {
+  #start(spec: ReshardRequest, retries: number): void {
     const { scheduler, trace } = this.#options;
-    const again = (): void => {
-      if (this.#active && retries > 0) scheduler.after(RETRY_MS, () => this.#start(wish, retries - 1));
+    const retry = (): void => {
+      if (this.#active && retries > 0) scheduler.after(RETRY_MS, () => this.#start(spec, retries - 1));
     };
-    this.#ask(wish, ({ id }) => trace.add('nemesis', `plan ${id} starts`), again);
+    this.#request(spec, ({ id }) => trace.add('nemesis', `plan ${id} starts`), retry);
   }
 
-  #ask(request: ReshardRequest, done: (view: PlanView) => void, again: () => void = () => {}): void {
+  #request(request: ReshardRequest, done: (view: PlanView) => void, retry: () => void = () => {}): void {
     const { nodes, trace, failed } = this.#options;
     const node = this.#random.pick(nodes);
     const admin = node.node?.admin;
-    if (admin === undefined) return again();
+    if (admin === undefined) return retry();
     const what = JSON.stringify(request);
-    const expected = request.dry_run ? EXPECTED_OF_DRY_RUNS : EXPECTED_OF_PLANS;
+    const expected = request.dry_run ? EXPECTED_DRY_RUN_ERRORS : EXPECTED_PLAN_ERRORS;
     trace.add('nemesis', `request to ${node.id}: reshard ${what}`);
     node.clock?.run(() => {
-      void this.#options.calls.track(admin.reshard(request, TIMEOUT_MS), TIMEOUT_MS).then((answer) => {
-        if (answer.ok) return done(answer.value);
-        const { code, detail } = answer.error;
+      void this.#options.calls.track(admin.reshard(request, TIMEOUT_MS), TIMEOUT_MS).then((result) => {
+        if (result.ok) return done(result.value);
+        const { code, detail } = result.error;
         trace.add('nemesis', `rejected: ${code}`);
         if (!expected.has(code)) failed(`${what} rejected with ${code}: ${detail}`);
-        else if (AGAIN.has(code)) again();
+        else if (RETRYABLE_ERRORS.has(code)) retry();
       });
     });
   }

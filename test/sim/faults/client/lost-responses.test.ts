@@ -5,7 +5,7 @@ import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
-import { LostAnswers } from './lost-responses.js';
+import { LostResponses } from './lost-responses.js';
 
 const KEY = Buffer.from('k');
 const put = (idempotency: object | null): KvCommand =>
@@ -21,26 +21,26 @@ const stored = { kind: 'stored', revision: 1, version: 1, created: true } as unk
 it('drops the response to a write without an idempotency key, then deletes its key', async () => {
   const scheduler = new SimScheduler();
   const log: string[] = [];
-  const answers = new LostAnswers({
+  const fault = new LostResponses({
     scheduler,
     random: new SimRandom(1),
     trace: new Trace(scheduler, false),
     nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })),
     leaders: () => [{ node: 'n2', group: 1, replica: { leads: true } } as unknown as ReplicaView],
     network: { resetConnection: (a, b) => log.push(`${a} to ${b}`) },
-    http: { breakOff: () => log.push('clients') },
+    http: { resetConnections: () => log.push('clients') },
     remove: (slots) => log.push(`remove ${JSON.stringify(slots)}`),
   });
   const removed = `remove [[${slotOfKey(KEY)},${slotOfKey(KEY)}]]`;
   for (let i = 0; i < 30; i++) {
-    answers.applied(put({}), stored, 1);
-    answers.applied(put(null), { kind: 'precondition_failed' } as unknown as KvResult, 1);
+    fault.applied(put({}), stored, 1);
+    fault.applied(put(null), { kind: 'precondition_failed' } as unknown as KvResult, 1);
   }
   await scheduler.runFor(1_000);
   expect(log).toEqual([]);
   const seen = new Set<string>();
   for (let i = 0; i < 30; i++) {
-    answers.applied(put(null), stored, 1);
+    fault.applied(put(null), stored, 1);
     await scheduler.runFor(1_600);
     if (log.length > 0) seen.add(log.splice(0).join(', '));
   }

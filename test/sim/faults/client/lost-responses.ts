@@ -12,10 +12,10 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 
-export interface LostAnswersOptions {
+export interface LostResponsesOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'resetConnection'>;
-  readonly http: Pick<SimHttp, 'breakOff'>;
+  readonly http: Pick<SimHttp, 'resetConnections'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
   readonly random: SimRandom;
   readonly trace: Trace;
@@ -24,32 +24,32 @@ export interface LostAnswersOptions {
   readonly remove: (slots: SlotRanges) => void;
 }
 
-const LIKELIHOOD = 0.5;
+const PROBABILITY = 0.5;
 /** Long enough to catch the response. */
 const BROKEN_MS = 40;
 /** Minimum interval per kind of condition. Conditional writes are rare and have their own retry rules. */
-const PAUSE_MS = 1_500;
+const INTERVAL_MS = 1_500;
 
-export class LostAnswers {
-  readonly #options: LostAnswersOptions;
+export class LostResponses {
+  readonly #options: LostResponsesOptions;
   readonly #nextMs = new Map<string, number>();
 
-  constructor(options: LostAnswersOptions) {
+  constructor(options: LostResponsesOptions) {
     this.#options = options;
   }
 
-  applied(command: KvCommand, answer: KvResult, group: number): void {
+  applied(command: KvCommand, result: KvResult, group: number): void {
     const { http, leaders, network, nodes, random, remove, scheduler, trace } = this.#options;
-    if (command.kind !== 'put' || command.idempotency !== null || answer.kind !== 'stored') return;
+    if (command.kind !== 'put' || command.idempotency !== null || result.kind !== 'stored') return;
     const leader = leaderOf(leaders(), group)?.node;
     const { kind } = command.condition;
-    if (leader === undefined || scheduler.nowMs < (this.#nextMs.get(kind) ?? 0) || !random.chance(LIKELIHOOD)) return;
-    this.#nextMs.set(kind, scheduler.nowMs + PAUSE_MS);
+    if (leader === undefined || scheduler.nowMs < (this.#nextMs.get(kind) ?? 0) || !random.chance(PROBABILITY)) return;
+    this.#nextMs.set(kind, scheduler.nowMs + INTERVAL_MS);
     const slot = slotOfKey(command.key);
     const byClient = random.chance(0.5);
     scheduler.after(0, () => {
       trace.add('nemesis', `dropping the response from ${leader} to a write in slot ${slot}`);
-      if (byClient) http.breakOff(BROKEN_MS);
+      if (byClient) http.resetConnections(BROKEN_MS);
       else for (const { id } of nodes) if (id !== leader) network.resetConnection(id, leader);
     });
     scheduler.after(random.between(0, random.pick([5, 100])), () => remove([[slot, slot]]));

@@ -4,11 +4,11 @@
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
+import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import type { SimRandom } from '../../../support/random.js';
-import { SimEngine } from '../../../support/sim-engine-handle.js';
-import { type StandIn, standIn, withStandIns } from '../../common/spy.js';
+import { type Spy, spyOn, withSpies } from '../../common/spy.js';
 
-const LIKELIHOOD = 0.3;
+const PROBABILITY = 0.3;
 /** A few rows per read, but enough to keep snapshot transfers quick. */
 const READ_BYTES = 1_000;
 
@@ -19,19 +19,19 @@ export class ShortLists {
 
   constructor(random: SimRandom) {
     this.#random = random;
-    this.#pages = random.chance(LIKELIHOOD);
+    this.#pages = random.chance(PROBABILITY);
     // Short pages would end first and mask short reads.
-    this.#reads = !this.#pages && random.fork('reads').chance(LIKELIHOOD);
+    this.#reads = !this.#pages && random.fork('reads').chance(PROBABILITY);
   }
 
   during<T>(run: () => Promise<T>): Promise<T> {
-    if (this.#pages) return withStandIns(run, [shortPages(this.#random)]);
-    return this.#reads ? withStandIns(run, [shortReads()]) : run();
+    if (this.#pages) return withSpies(run, [shortPages(this.#random)]);
+    return this.#reads ? withSpies(run, [shortReads()]) : run();
   }
 }
 
-const shortPages = (random: SimRandom): StandIn =>
-  standIn(
+const shortPages = (random: SimRandom): Spy =>
+  spyOn(
     KvStateMachine.prototype,
     'listPage',
     (listPage) =>
@@ -40,16 +40,16 @@ const shortPages = (random: SimRandom): StandIn =>
       },
   );
 
-const shortReads = (): StandIn =>
-  standIn(
+const shortReads = (): Spy =>
+  spyOn(
     SimEngine.prototype,
     'snapshot',
     (snapshot) =>
       function (this: SimEngine) {
         const { range, close } = snapshot.call(this);
-        return { range: (wish) => range(shortened(wish)), close };
+        return { range: (request) => range(shortened(request)), close };
       },
   );
 
-const shortened = (wish: EngineRange): EngineRange =>
-  wish.maxBytes === undefined ? wish : { ...wish, maxBytes: Math.min(wish.maxBytes, READ_BYTES) };
+const shortened = (request: EngineRange): EngineRange =>
+  request.maxBytes === undefined ? request : { ...request, maxBytes: Math.min(request.maxBytes, READ_BYTES) };

@@ -6,11 +6,11 @@ import { keyOfRecord, Table } from '../../../../src/kv/store/format/key-layout.j
 import type { GroupId } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
-import type { Rot, SimNode } from '../../cluster/sim-node.js';
+import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
-import { OldCopy } from './disk-rollback.js';
+import { DiskRollback } from './disk-rollback.js';
 
-export type DiskFault = 'disk_stall' | 'disk_full' | 'sync_failure' | 'rot' | 'wipe' | 'old_copy';
+export type DiskFault = 'disk_stall' | 'disk_full' | 'sync_failure' | 'corruption' | 'wipe' | 'disk_rollback';
 
 export interface DiskNemesisOptions {
   readonly scheduler: SimScheduler;
@@ -25,9 +25,9 @@ export interface DiskNemesisOptions {
   readonly membersChange: boolean;
   /** True if the current membership could not tolerate losing this node. */
   readonly spared: (node: SimNode) => boolean;
-  readonly reviveWithin: (node: SimNode, limitMs: number) => void;
+  readonly restartWithin: (node: SimNode, limitMs: number) => void;
   /** Makes a client read the key at the node where its value is corrupt. */
-  readonly readRotten: (node: string, key: string) => void;
+  readonly readCorrupt: (node: string, key: string) => void;
 }
 
 const isRecord = (row: Buffer): boolean => row[0] === Table.Record;
@@ -35,26 +35,26 @@ const isRecord = (row: Buffer): boolean => row[0] === Table.Record;
 export class DiskNemesis {
   readonly #options: DiskNemesisOptions;
   readonly #random: SimRandom;
-  readonly #oldCopy: OldCopy;
+  readonly #rollback: DiskRollback;
   #victim: SimNode | null = null;
-  #rots = 0;
+  #corruptions = 0;
   #syncFailures = 0;
-  #over = false;
+  #finished = false;
 
   constructor(options: DiskNemesisOptions) {
     this.#options = options;
     this.#random = options.random;
-    this.#oldCopy = new OldCopy({
+    this.#rollback = new DiskRollback({
       ...options,
       random: options.random.fork('old copy'),
-      allowed: (node) => this.#mayAge(node),
+      allowed: (node) => this.#mayRollBack(node),
       claim: (node) => {
         this.#victim = node;
       },
     });
   }
 
-  strike(fault: DiskFault, node: SimNode): void {
+  inject(fault: DiskFault, node: SimNode): void {
     switch (fault) {
       case 'disk_stall':
         return this.#stall(node);
@@ -62,44 +62,44 @@ export class DiskNemesis {
         return this.#fill(node);
       case 'sync_failure':
         return this.#failSync(node);
-      case 'rot':
-        return this.#rot(node);
+      case 'corruption':
+        return this.#corrupt(node);
       case 'wipe':
         return this.#wipe(node);
-      case 'old_copy':
-        return this.#oldCopy.begin(this.#victim ?? node);
+      case 'disk_rollback':
+        return this.#rollback.begin(this.#victim ?? node);
     }
   }
 
   end(): void {
-    this.#over = true;
-    this.#oldCopy.end();
+    this.#finished = true;
+    this.#rollback.end();
   }
 
   /** Restarts a process that has exited, as a supervisor would. */
   ended(node: SimNode): void {
-    this.#options.reviveWithin(node, 5_000);
+    this.#options.restartWithin(node, 5_000);
   }
 
   /** Fails the next sync, and sometimes cuts power later to drop the unwritten data from the page cache. */
   #failSync(node: SimNode): void {
-    const { random, reviveWithin, scheduler, trace } = this.#options;
+    const { random, restartWithin, scheduler, trace } = this.#options;
     trace.add('nemesis', `the next sync of ${node.id} fails`);
     node.failSync();
     const power = random.fork(`power ${++this.#syncFailures}`);
     if (!power.chance(0.5)) return;
     scheduler.after(power.between(1_000, 9_000), () => {
-      if (this.#over) return;
+      if (this.#finished) return;
       node.crash('power-cut');
-      reviveWithin(node, 3_000);
+      restartWithin(node, 3_000);
     });
   }
 
   /** Slows syncs down, sometimes beyond the election timeout. */
   #stall(node: SimNode): void {
-    const mostMs = this.#random.pick([300, 1_500, 4_000]);
-    this.#options.trace.add('nemesis', `syncs of ${node.id} take up to ${mostMs} ms`);
-    node.setSyncLatency(mostMs);
+    const maxMs = this.#random.pick([300, 1_500, 4_000]);
+    this.#options.trace.add('nemesis', `syncs of ${node.id} take up to ${maxMs} ms`);
+    node.setSyncLatency(maxMs);
     this.#options.scheduler.after(this.#random.between(500, 6_000), () => node.setSyncLatency(null));
   }
 
@@ -115,37 +115,37 @@ export class DiskNemesis {
   #mayLose(node: SimNode): boolean {
     const { replicas, spared } = this.#options;
     if (replicas < 3 || (this.#victim !== null && this.#victim !== node) || spared(node)) return false;
-    return node.harm === 'none' || node.harm === 'rotten';
+    return node.diskDamage === 'none' || node.diskDamage === 'corrupt';
   }
 
   /** A node may be rolled back repeatedly, since what it has persisted in between is tracked. */
-  #mayAge(node: SimNode): boolean {
-    if (node.harm === 'old') return !this.#options.spared(node);
-    return this.#mayLose(node) && node.harm === 'none';
+  #mayRollBack(node: SimNode): boolean {
+    if (node.diskDamage === 'rolled_back') return !this.#options.spared(node);
+    return this.#mayLose(node) && node.diskDamage === 'none';
   }
 
   /** Selects the node as this run's victim. It must be undamaged, so that any loss can be attributed. */
   #claim(node: SimNode): boolean {
-    if (!this.#mayLose(node) || node.harm !== 'none') return false;
+    if (!this.#mayLose(node) || node.diskDamage !== 'none') return false;
     this.#victim = node;
     return true;
   }
 
-  #rot(node: SimNode): void {
+  #corrupt(node: SimNode): void {
     if (!this.#mayLose(node)) return;
-    let where: Rot = this.#random.chance(0.4) ? 'log' : 'row';
+    let where: CorruptionTarget = this.#random.chance(0.4) ? 'log' : 'row';
     // A running process has its log in memory, so log corruption only shows after a restart.
     if (where === 'log' || this.#random.chance(0.5)) {
       node.crash('kill');
-      this.#options.reviveWithin(node, 3_000);
+      this.#options.restartWithin(node, 3_000);
     }
-    if (where === 'row' && this.#random.fork(`block ${++this.#rots}`).chance(0.1)) where = 'block';
+    if (where === 'row' && this.#random.fork(`block ${++this.#corruptions}`).chance(0.1)) where = 'block';
     // Values are a small share of all rows, so target them half the time and have a client read them.
-    const values = where === 'row' && this.#random.fork(`value ${this.#rots}`).chance(0.5);
-    const rotten = node.rot(this.#random, where, values ? isRecord : undefined);
-    if (rotten === null) return;
-    const { row, what } = rotten;
-    if (row !== null && isRecord(row)) this.#options.readRotten(node.id, keyOfRecord(row).toString());
+    const values = where === 'row' && this.#random.fork(`value ${this.#corruptions}`).chance(0.5);
+    const corruption = node.corrupt(this.#random, where, values ? isRecord : undefined);
+    if (corruption === null) return;
+    const { row, what } = corruption;
+    if (row !== null && isRecord(row)) this.#options.readCorrupt(node.id, keyOfRecord(row).toString());
     this.#victim = node;
     this.#options.trace.add(
       'nemesis',
@@ -158,6 +158,6 @@ export class DiskNemesis {
     node.crash('power-cut');
     node.wipe();
     this.#options.trace.add('nemesis', `wiping the disk of ${node.id}`);
-    this.#options.reviveWithin(node, 3_000);
+    this.#options.restartWithin(node, 3_000);
   }
 }

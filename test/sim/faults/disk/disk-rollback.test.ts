@@ -4,13 +4,13 @@ import type { PersistedState } from '../../../support/durable-log.js';
 import { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { Trace } from '../../common/trace.js';
-import { OldCopy } from './disk-rollback.js';
+import { DiskRollback } from './disk-rollback.js';
 
 const GROUP = 1;
-const PROMISED: PersistedState = { term: 4, vote: 2, last: 20, lastTerm: 4 };
+const PERSISTED: PersistedState = { term: 4, vote: 2, last: 20, lastTerm: 4 };
 
 interface Other {
-  promised: PersistedState;
+  persisted: PersistedState;
   role: string;
   holds: number;
   up: boolean;
@@ -27,16 +27,16 @@ const confOf = (voters: readonly string[], learners: readonly string[] = []) => 
 class Trio {
   readonly scheduler = new SimScheduler();
   readonly others: Record<string, Other> = {
-    n2: { promised: PROMISED, role: 'leader', holds: 20, up: true, voters: ALL },
-    n3: { promised: PROMISED, role: 'follower', holds: 20, up: true, voters: ALL },
+    n2: { persisted: PERSISTED, role: 'leader', holds: 20, up: true, voters: ALL },
+    n3: { persisted: PERSISTED, role: 'follower', holds: 20, up: true, voters: ALL },
   };
   membersChange = false;
   /** The configuration of n1's replica. */
   own: { learners: readonly string[]; confIndex: number } = { learners: [], confIndex: 0 };
   groups: readonly number[] = [GROUP];
   begun = false;
-  exchangedMs: number | null = null;
-  revivedMs: number | null = null;
+  rolledBackMs: number | null = null;
+  restartedMs: number | null = null;
 
   #other(id: string): SimNode {
     const other = this.others[id]!;
@@ -53,7 +53,7 @@ class Trio {
     };
     return {
       id,
-      promised: () => new Map([[GROUP, other.promised]]),
+      persisted: () => new Map([[GROUP, other.persisted]]),
       holds: (_: number, index: number) => index <= other.holds,
       get node() {
         return other.up ? { host: { get: () => replica } } : null;
@@ -65,7 +65,7 @@ class Trio {
     const { scheduler } = this;
     const node = {
       id: 'n1',
-      promised: () => new Map(this.groups.map((group) => [group, PROMISED])),
+      persisted: () => new Map(this.groups.map((group) => [group, PERSISTED])),
       node: {
         host: {
           get: () => ({ damage: null, conf: confOf(ALL, this.own.learners), confIndex: this.own.confIndex }),
@@ -76,11 +76,11 @@ class Trio {
         return {};
       },
       crash: () => {},
-      putBack: () => {
-        this.exchangedMs ??= scheduler.nowMs;
+      rollBack: () => {
+        this.rolledBackMs ??= scheduler.nowMs;
       },
     } as unknown as SimNode;
-    const oldCopy = new OldCopy({
+    const rollback = new DiskRollback({
       scheduler,
       random: new SimRandom(1),
       nodes: [node, this.#other('n2'), this.#other('n3')],
@@ -89,12 +89,12 @@ class Trio {
       committed: () => ({ index: 18, term: 4 }),
       allowed: () => true,
       claim: () => {},
-      reviveWithin: () => {
-        this.revivedMs ??= scheduler.nowMs;
+      restartWithin: () => {
+        this.restartedMs ??= scheduler.nowMs;
       },
     });
     scheduler.at(changeMs, change);
-    oldCopy.begin(node);
+    rollback.begin(node);
     await scheduler.runFor(60_000);
   }
 }
@@ -103,32 +103,35 @@ describe('DiskRollback', () => {
   it('rolls back once the peers hold everything the node has persisted', async () => {
     const trio = new Trio();
     await trio.play();
-    expect(trio.exchangedMs).not.toBeNull();
-    expect(trio.exchangedMs).toBe(trio.revivedMs);
+    expect(trio.rolledBackMs).not.toBeNull();
+    expect(trio.rolledBackMs).toBe(trio.restartedMs);
   });
 
   it.each<[string, Partial<Other>]>([
     ['is down', { up: false }],
     ['lacks an entry that the node acknowledged', { holds: 19 }],
-    ['is in an earlier term', { promised: { ...PROMISED, term: 3 } }],
-    ['may still vote in its term', { promised: { ...PROMISED, vote: 0 } }],
+    ['is in an earlier term', { persisted: { ...PERSISTED, term: 3 } }],
+    ['may still vote in its term', { persisted: { ...PERSISTED, vote: 0 } }],
     ['campaigns in its term', { role: 'candidate' }],
-    ['is in a later term but lacks a committed entry', { promised: { ...PROMISED, term: 5 }, holds: 17 }],
-    ['is in a later term but lacks an entry that may still commit', { promised: { ...PROMISED, term: 5 }, holds: 19 }],
+    ['is in a later term but lacks a committed entry', { persisted: { ...PERSISTED, term: 5 }, holds: 17 }],
+    [
+      'is in a later term but lacks an entry that may still commit',
+      { persisted: { ...PERSISTED, term: 5 }, holds: 19 },
+    ],
   ])('does not roll back while a peer %s', async (_, state) => {
     const trio = new Trio();
     Object.assign(trio.others['n3']!, state);
     await trio.play();
-    expect(trio.exchangedMs).toBeNull();
-    expect(trio.revivedMs).not.toBeNull();
+    expect(trio.rolledBackMs).toBeNull();
+    expect(trio.restartedMs).not.toBeNull();
   });
 
   it('ignores uncommitted entries once all peers are in a later term', async () => {
     const trio = new Trio();
     for (const other of Object.values(trio.others))
-      Object.assign(other, { promised: { ...PROMISED, term: 5, vote: 0 }, holds: 18 });
+      Object.assign(other, { persisted: { ...PERSISTED, term: 5, vote: 0 }, holds: 18 });
     await trio.play();
-    expect(trio.exchangedMs).not.toBeNull();
+    expect(trio.rolledBackMs).not.toBeNull();
   });
 });
 
@@ -139,7 +142,7 @@ describe('DiskRollback with membership changes', () => {
   it('rolls back if the configuration is unchanged', async () => {
     const trio = trioOf();
     await trio.play();
-    expect(trio.exchangedMs).not.toBeNull();
+    expect(trio.rolledBackMs).not.toBeNull();
   });
 
   it('does not roll back if a peer has a different configuration', async () => {
@@ -148,8 +151,8 @@ describe('DiskRollback with membership changes', () => {
       trio.others['n3']!.voters = ['n1', 'n2', 'n4'];
     }, 0);
     expect(trio.begun).toBe(true);
-    expect(trio.exchangedMs).toBeNull();
-    expect(trio.revivedMs).not.toBeNull();
+    expect(trio.rolledBackMs).toBeNull();
+    expect(trio.restartedMs).not.toBeNull();
   });
 
   it('does not roll back if the node has joined or left a group', async () => {
@@ -159,7 +162,7 @@ describe('DiskRollback with membership changes', () => {
         trio.groups = groups;
       }, 0);
       expect(trio.begun).toBe(true);
-      expect(trio.exchangedMs).toBeNull();
+      expect(trio.rolledBackMs).toBeNull();
     }
   });
 

@@ -17,7 +17,7 @@ import type { SimRandom } from '../../../support/random.js';
 import type { NodeCopy, SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 
-export interface OldCopyOptions {
+export interface DiskRollbackOptions {
   readonly scheduler: SimScheduler;
   readonly random: SimRandom;
   readonly nodes: readonly SimNode[];
@@ -30,31 +30,31 @@ export interface OldCopyOptions {
   readonly allowed: (node: SimNode) => boolean;
   /** Marks the node as this run's only victim of disk loss. */
   readonly claim: (node: SimNode) => void;
-  readonly reviveWithin: (node: SimNode, limitMs: number) => void;
+  readonly restartWithin: (node: SimNode, limitMs: number) => void;
 }
 
 /** The serialized configuration of each group. */
-type Bonds = ReadonlyMap<GroupId, string>;
+type Configurations = ReadonlyMap<GroupId, string>;
 
 interface Copy {
   readonly disk: NodeCopy;
   /** null in runs without membership changes. */
-  readonly bonds: Bonds | null;
+  readonly configurations: Configurations | null;
 }
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 /** Give up if the rollback is not safe by then, because other faults need the node running. */
 const LIMIT_MS = 8_000;
 const AGE_MAX_MS = 15_000;
 /** Configurations rarely stay unchanged for longer. */
 const AGE_MAX_WHILE_MEMBERS_CHANGE_MS = 3_000;
 
-export class OldCopy {
-  readonly #options: OldCopyOptions;
+export class DiskRollback {
+  readonly #options: DiskRollbackOptions;
   #taken = false;
   #active = true;
 
-  constructor(options: OldCopyOptions) {
+  constructor(options: DiskRollbackOptions) {
     this.#options = options;
   }
 
@@ -62,42 +62,46 @@ export class OldCopy {
   begin(node: SimNode): void {
     const { allowed, membersChange, random, scheduler, trace } = this.#options;
     if (this.#taken || !allowed(node)) return;
-    const bonds = membersChange ? bondsOf(node) : null;
+    const configurations = membersChange ? configurationsOf(node) : null;
     // A configuration is changing or unknown.
-    if (membersChange && bonds === null) return;
+    if (membersChange && configurations === null) return;
     this.#taken = true;
     trace.add('nemesis', `copying the disk of ${node.id}`);
-    const copy = { disk: node.copy(), bonds };
+    const copy = { disk: node.copy(), configurations };
     const ageMs = random.between(500, membersChange ? AGE_MAX_WHILE_MEMBERS_CHANGE_MS : AGE_MAX_MS);
-    scheduler.after(ageMs, () => this.#exchange(node, copy, scheduler.nowMs + LIMIT_MS));
+    scheduler.after(ageMs, () => this.#rollBackWhenSafe(node, copy, scheduler.nowMs + LIMIT_MS));
   }
 
   /** Keeps the node powered off until the rollback is safe or the deadline passes. */
-  #exchange(node: SimNode, copy: Copy, untilMs: number): void {
-    const { allowed, claim, random, reviveWithin, scheduler, trace } = this.#options;
+  #rollBackWhenSafe(node: SimNode, copy: Copy, untilMs: number): void {
+    const { allowed, claim, random, restartWithin, scheduler, trace } = this.#options;
     if (!this.#active) return;
     node.crash('power-cut');
-    const may = scheduler.nowMs < untilMs && allowed(node) && hasGroupsOf(node, copy.bonds);
-    if (may && !this.#dispensable(node, copy.bonds)) {
-      scheduler.after(LOOK_MS, () => this.#exchange(node, copy, untilMs));
+    const permitted = scheduler.nowMs < untilMs && allowed(node) && hasGroupsOf(node, copy.configurations);
+    if (permitted && !this.#isSafe(node, copy.configurations)) {
+      scheduler.after(POLL_MS, () => this.#rollBackWhenSafe(node, copy, untilMs));
       return;
     }
     this.#taken = false;
-    if (may) {
+    if (permitted) {
       trace.add('nemesis', `rolling back the disk of ${node.id}`);
       claim(node);
-      node.putBack(copy.disk);
+      node.rollBack(copy.disk);
     }
-    reviveWithin(node, random.pick([5, 500, 5_000]));
+    restartWithin(node, random.pick([5, 500, 5_000]));
   }
 
   /** True if all peers in each of the node's groups hold what it has persisted and what is committed. */
-  #dispensable(node: SimNode, bonds: Bonds | null): boolean {
-    for (const [group, promised] of node.promised()) {
-      const others = this.#options.nodes.filter((other) => other !== node && other.promised().has(group));
+  #isSafe(node: SimNode, configurations: Configurations | null): boolean {
+    for (const [group, persisted] of node.persisted()) {
+      const others = this.#options.nodes.filter((other) => other !== node && other.persisted().has(group));
       // The group was retired, so no peer can vote for this node.
       if (others.length === 0) continue;
-      if (bonds !== null && !others.every((other) => bondOf(other, group) === bonds.get(group))) return false;
+      if (
+        configurations !== null &&
+        !others.every((other) => configurationOf(other, group) === configurations.get(group))
+      )
+        return false;
       const members = others
         .map((other) => other.node?.host.get(group))
         .find((replica) => replica !== undefined)?.members;
@@ -105,15 +109,15 @@ export class OldCopy {
       const voters = others.filter(({ id }) => members.some((member) => member.node === id));
       if (voters.length < members.length - 1) return false;
       // While a peer is still in the node's term, an acknowledgement in flight may yet commit an entry.
-      const isOver = voters.every((other) => other.promised().get(group)!.term > promised.term);
-      if (!voters.every((other) => this.#holdsAll(other, group, promised, isOver))) return false;
+      const isOver = voters.every((other) => other.persisted().get(group)!.term > persisted.term);
+      if (!voters.every((other) => this.#holdsAll(other, group, persisted, isOver))) return false;
     }
     return true;
   }
 
   #holdsAll(other: SimNode, group: GroupId, forgotten: PersistedState, isOver: boolean): boolean {
     const replica = other.node?.host.get(group);
-    const own = other.promised().get(group);
+    const own = other.persisted().get(group);
     if (replica === undefined || replica.damage !== null || own === undefined) return false;
     const committed = this.#options.committed(group);
     if (committed !== null && !other.holds(group, committed.index, committed.term)) return false;
@@ -128,7 +132,7 @@ export class OldCopy {
 }
 
 /** Returns the configuration of the node's replica, or null if it is unknown or changing. */
-function bondOf(node: SimNode, group: GroupId): string | null {
+function configurationOf(node: SimNode, group: GroupId): string | null {
   const replica = node.node?.host.get(group);
   return replica === undefined || replica.damage !== null ? null : textOf(replica.conf);
 }
@@ -140,20 +144,23 @@ function textOf({ voters, outgoing, learners }: ConfState): string | null {
 }
 
 /** Returns null unless all of the node's configurations are known, stable and durable. */
-function bondsOf(node: SimNode): Bonds | null {
-  const bonds = new Map<GroupId, string>();
-  for (const [group, { last }] of node.promised()) {
-    const bond = bondOf(node, group);
-    if (bond === null || node.node!.host.get(group)!.confIndex > last) return null;
-    bonds.set(group, bond);
+function configurationsOf(node: SimNode): Configurations | null {
+  const configurations = new Map<GroupId, string>();
+  for (const [group, { last }] of node.persisted()) {
+    const configuration = configurationOf(node, group);
+    if (configuration === null || node.node!.host.get(group)!.confIndex > last) return null;
+    configurations.set(group, configuration);
   }
-  return bonds;
+  return configurations;
 }
 
 /** True if the node hosts the same groups as when the copy was taken. */
-function hasGroupsOf(node: SimNode, bonds: Bonds | null): boolean {
-  const groups = node.promised();
-  return bonds === null || (groups.size === bonds.size && [...groups.keys()].every((group) => bonds.has(group)));
+function hasGroupsOf(node: SimNode, configurations: Configurations | null): boolean {
+  const groups = node.persisted();
+  return (
+    configurations === null ||
+    (groups.size === configurations.size && [...groups.keys()].every((group) => configurations.has(group)))
+  );
 }
 
 /** True if the replica will neither vote nor campaign again in its term, so a forgotten vote is harmless. */

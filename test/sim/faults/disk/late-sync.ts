@@ -36,7 +36,7 @@ interface Victim {
 export class LateSync {
   readonly #options: LateSyncOptions;
   #victim: Victim | null = null;
-  #over = false;
+  #finished = false;
 
   constructor(options: LateSyncOptions) {
     this.#options = options;
@@ -72,13 +72,13 @@ export class LateSync {
     network.heal();
     if (random.chance(POWER_CUT_CHANCE))
       scheduler.after(random.between(0, SYNC_MAX_MS), () => {
-        if (!this.#over) powerCut(victim.node);
+        if (!this.#finished) powerCut(victim.node);
       });
     scheduler.after(SYNC_MAX_MS, () => victim.node.setSyncLatency(null));
   }
 
   end(): void {
-    this.#over = true;
+    this.#finished = true;
     this.#victim = null;
   }
 }

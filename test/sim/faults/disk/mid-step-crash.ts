@@ -5,64 +5,64 @@
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
-import type { Death, SimNode } from '../../cluster/sim-node.js';
+import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 
-export interface MidStepOptions {
+export interface MidStepCrashOptions {
   readonly scheduler: SimScheduler;
   readonly random: SimRandom;
   readonly nodes: readonly SimNode[];
   /** Starts a node that is down. */
-  readonly revive: (node: SimNode) => void;
+  readonly restart: (node: SimNode) => void;
 }
 
 /** Limit on consecutive crashes during startup, so that the node eventually returns. */
 const STARTS_MAX = 3;
 
-export class MidStep {
-  readonly #options: MidStepOptions;
+export class MidStepCrash {
+  readonly #options: MidStepCrashOptions;
   readonly #random: SimRandom;
   #active = true;
 
-  constructor(options: MidStepOptions) {
+  constructor(options: MidStepCrashOptions) {
     this.#options = options;
     this.#random = options.random;
   }
 
   /** Schedules a mid-step crash, or crashes the node now so that the mid-step crash can hit its startup. */
-  strike(node: SimNode): void {
+  inject(node: SimNode): void {
     if (!node.up || this.#random.chance(0.7)) {
-      node.dieAmid(this.#death(node, STARTS_MAX));
+      node.crashAt(this.#crashPoint(node, STARTS_MAX));
       return;
     }
     node.crash(this.#random.chance(0.5) ? 'kill' : 'power-cut');
-    this.#reviveToDie(node, STARTS_MAX);
+    this.#restartAndMaybeCrash(node, STARTS_MAX);
   }
 
-  #death(node: SimNode, starts: number): Death {
+  #crashPoint(node: SimNode, starts: number): CrashPoint {
     const random = this.#random;
-    const amid = random.pick(['steps', 'steps', 'changes', 'segments'] as const);
+    const unit = random.pick(['steps', 'steps', 'changes', 'segments'] as const);
     return {
-      amid,
+      unit,
       // Startup takes dozens of events, a busy second hundreds, and a segment roll about ten disk operations.
-      after: random.int(0, amid === 'segments' ? 10 : random.pick([3, 30, 300])),
+      after: random.int(0, unit === 'segments' ? 10 : random.pick([3, 30, 300])),
       continuations: random.chance(0.3) ? null : random.int(0, random.pick([0, 3, 15])),
       kind: random.chance(0.4) ? 'kill' : 'power-cut',
-      died: () => this.#reviveToDie(node, starts),
+      died: () => this.#restartAndMaybeCrash(node, starts),
     };
   }
 
-  #reviveToDie(node: SimNode, starts: number): void {
-    const { revive, scheduler } = this.#options;
+  #restartAndMaybeCrash(node: SimNode, starts: number): void {
+    const { restart, scheduler } = this.#options;
     const again = starts > 0 && this.#random.chance(0.5);
     scheduler.after(this.#random.between(1, this.#random.pick([5, 500, 5_000])), () => {
-      if (again && !node.up && this.#active) node.dieAmid(this.#death(node, starts - 1));
-      revive(node);
+      if (again && !node.up && this.#active) node.crashAt(this.#crashPoint(node, starts - 1));
+      restart(node);
     });
   }
 
   /** Cancels all scheduled crashes. */
   end(): void {
     this.#active = false;
-    for (const node of this.#options.nodes) node.dieAmid(null);
+    for (const node of this.#options.nodes) node.crashAt(null);
   }
 }

@@ -8,60 +8,61 @@
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import { without } from '../../../support/raft-frames.js';
 import type { SimRandom } from '../../../support/random.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface ChangeAmbushOptions {
+export interface InterruptedChangeOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'filterRaft'>;
   readonly random: SimRandom;
-  readonly handOver: (view: ReplicaView, to?: string) => void;
+  readonly transferLeader: (view: ReplicaView, to?: string) => void;
   /** Crashes the leader's node and restarts it quickly. */
-  readonly bounce: (view: ReplicaView) => void;
+  readonly quickRestart: (view: ReplicaView) => void;
 }
 
 /** Immediately, within the round trip, or while a learner catches up. */
 const DELAYS_MS = [0, 5, 50, 300] as const;
 /** Mean time between faults, so that the change can still finish. */
-const PACE_MS = 1_500;
-const IN_VAIN = 0.5;
+const INTERVAL_MS = 1_500;
+const FAILED_TRANSFER_PROBABILITY = 0.5;
 /** Longer than the transfer timeout, even on a slow clock. */
 const LOST_MS = 1_500;
 
-export class ChangeAmbush {
-  readonly #options: ChangeAmbushOptions;
+export class InterruptedChange {
+  readonly #options: InterruptedChangeOptions;
   /** Enabled in only some runs, so that most changes finish and others can start. */
-  readonly #lurks: boolean;
-  readonly #vain: SimRandom;
+  readonly #deposesLeaders: boolean;
+  readonly #transfers: SimRandom;
   #nextMs = 0;
 
-  constructor(options: ChangeAmbushOptions) {
+  constructor(options: InterruptedChangeOptions) {
     this.#options = options;
-    this.#lurks = options.random.chance(0.5);
-    this.#vain = options.random.fork('in vain');
+    this.#deposesLeaders = options.random.chance(0.5);
+    this.#transfers = options.random.fork('in vain');
   }
 
   /** Called when a leader switches configuration. If it is joint, the entry that leaves it is in flight. */
   reconfigured(view: ReplicaView): void {
-    const { scheduler, network, handOver } = this.#options;
+    const { scheduler, network, transferLeader } = this.#options;
     const { voters, outgoing } = view.replica.conf;
-    const heirs = voters.filter(({ node }) => node !== view.node);
-    if (outgoing.length === 0 || heirs.length === 0 || !this.#vain.chance(IN_VAIN)) return;
-    const heir = this.#vain.pick(heirs).node;
-    network.filterRaft((frame) => without(frame, view.group, ({ type }) => type === MessageType.TimeoutNow));
-    scheduler.after(0, () => handOver(view, heir));
+    const transferees = voters.filter(({ node }) => node !== view.node);
+    if (outgoing.length === 0 || transferees.length === 0 || !this.#transfers.chance(FAILED_TRANSFER_PROBABILITY))
+      return;
+    const transferee = this.#transfers.pick(transferees).node;
+    network.filterRaft((frame) => dropMessages(frame, view.group, ({ type }) => type === MessageType.TimeoutNow));
+    scheduler.after(0, () => transferLeader(view, transferee));
     scheduler.after(LOST_MS, () => network.filterRaft(null));
   }
 
   committed(view: ReplicaView): void {
-    const { scheduler, random, handOver, bounce } = this.#options;
+    const { scheduler, random, transferLeader, quickRestart } = this.#options;
     const { learners, outgoing } = view.replica.conf;
-    if (!this.#lurks || learners.length + outgoing.length === 0 || scheduler.nowMs < this.#nextMs) return;
-    this.#nextMs = scheduler.nowMs + random.between(0, 2) * PACE_MS;
-    const strike = random.chance(0.6) ? handOver : bounce;
+    if (!this.#deposesLeaders || learners.length + outgoing.length === 0 || scheduler.nowMs < this.#nextMs) return;
+    this.#nextMs = scheduler.nowMs + random.between(0, 2) * INTERVAL_MS;
+    const inject = random.chance(0.6) ? transferLeader : quickRestart;
     scheduler.after(random.between(0, random.pick(DELAYS_MS)), () => {
-      if (view.replica.role === 'leader') strike(view);
+      if (view.replica.role === 'leader') inject(view);
     });
   }
 }

@@ -4,7 +4,7 @@ import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
-import { Rift, sideOf } from './joint-partition.js';
+import { JointPartition, sideOf } from './joint-partition.js';
 
 const membersOf = (...ids: readonly number[]) => ids.map((id) => ({ id, node: `n${id}` }));
 const joint = (voters: readonly number[], outgoing: readonly number[]): ConfState => ({
@@ -17,10 +17,10 @@ const joint = (voters: readonly number[], outgoing: readonly number[]): ConfStat
 const leader = (node: string, term: number, conf = joint([1, 2, 4], [1, 2, 3])): ReplicaView =>
   ({ node, group: 1, replica: { term, conf } }) as unknown as ReplicaView;
 
-function world(seed: number) {
+function setup(seed: number) {
   const scheduler = new SimScheduler();
   const log: string[] = [];
-  const rift = new Rift({
+  const jointPartition = new JointPartition({
     scheduler,
     random: new SimRandom(seed),
     trace: new Trace(scheduler, false),
@@ -31,21 +31,21 @@ function world(seed: number) {
       return () => log.push(`${node} wakes`);
     },
     readAt: (node, shard, keys) => log.push(`reads ${keys} of s${shard} at ${node}`),
-    renewAt: async (node, shard) => {
+    writeAt: async (node, shard) => {
       log.push(`writes k of s${shard} at ${node}`);
       return ['k'];
     },
   });
-  return { scheduler, log, rift };
+  return { scheduler, log, jointPartition };
 }
 
 const SPLIT = ['heals', 'splits n1,n4 from n2,n3,n5'];
 
 /** Returns the fixture of the first seed whose log matches. */
-function worldWhere(fits: (log: readonly string[]) => boolean) {
+function setupWhere(fits: (log: readonly string[]) => boolean) {
   for (let seed = 1; ; seed++) {
-    const found = world(seed);
-    found.rift.reconfigured(leader('n1', 3));
+    const found = setup(seed);
+    found.jointPartition.reconfigured(leader('n1', 3));
     if (fits(found.log)) return found;
   }
 }
@@ -59,10 +59,10 @@ describe('JointPartition', () => {
   });
 
   it('lasts long enough for an election on either side', async () => {
-    const { log, rift, scheduler } = worldWhere((found) => found.length === 2);
+    const { log, jointPartition, scheduler } = setupWhere((found) => found.length === 2);
     expect(log.splice(0)).toEqual(SPLIT);
-    rift.committed(leader('n2', 4));
-    rift.reconfigured(leader('n1', 3));
+    jointPartition.committed(leader('n2', 4));
+    jointPartition.reconfigured(leader('n1', 3));
     await scheduler.runFor(5_000);
     expect(log).toEqual([]);
     await scheduler.runFor(5_000);
@@ -70,11 +70,11 @@ describe('JointPartition', () => {
   });
 
   it('resumes a paused leader and reads from it after the other side acknowledges a write', async () => {
-    const { log, rift, scheduler } = worldWhere((found) => found.length === 3);
+    const { log, jointPartition, scheduler } = setupWhere((found) => found.length === 3);
     expect(log.splice(0)).toEqual([...SPLIT, 'n1 sleeps']);
-    rift.committed(leader('n1', 3));
+    jointPartition.committed(leader('n1', 3));
     expect(log).toEqual([]);
-    for (let i = 0; i < 2; i++) rift.committed(leader('n2', 4));
+    for (let i = 0; i < 2; i++) jointPartition.committed(leader('n2', 4));
     await scheduler.runFor(100);
     expect(log.splice(0)).toEqual(['writes k of s1 at n2', 'n1 wakes', 'reads k of s1 at n1']);
     await scheduler.runFor(10_000);
@@ -82,7 +82,7 @@ describe('JointPartition', () => {
   });
 
   it('resumes the leader even if no successor is elected', async () => {
-    const { log, scheduler } = worldWhere((found) => found.length === 3);
+    const { log, scheduler } = setupWhere((found) => found.length === 3);
     log.splice(0);
     await scheduler.runFor(10_000);
     expect(log).toEqual(['n1 wakes', 'heals']);

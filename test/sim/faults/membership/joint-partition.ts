@@ -13,7 +13,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface RiftOptions {
+export interface JointPartitionOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'split'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
@@ -24,73 +24,79 @@ export interface RiftOptions {
   /** Reads the keys through this node only. */
   readonly readAt: (node: string, shard: number, keys: readonly string[]) => void;
   /** Writes keys of the shard through this node only. Resolves with the keys when done. */
-  readonly renewAt: (node: string, shard: number) => Promise<readonly string[]>;
+  readonly writeAt: (node: string, shard: number) => Promise<readonly string[]>;
 }
 
-interface Torn {
+interface Partition {
   readonly view: ReplicaView;
   readonly term: number;
   /** Resumes the leader; null if it is not paused. */
-  readonly wake: (() => void) | null;
+  readonly resume: (() => void) | null;
 }
 
-const TORN = 0.7;
+const PROBABILITY = 0.7;
 /** Long enough for two election timeouts and a commit. */
-const TORN_MS = 6_000;
+const PARTITION_MS = 6_000;
 /** Long enough to reach the new voters, but too short for the leader to step down. */
-const ASKED_MS = 400;
+const READ_MS = 400;
 
-export class Rift {
-  readonly #options: RiftOptions;
-  #torn: Torn | null = null;
+export class JointPartition {
+  readonly #options: JointPartitionOptions;
+  #partition: Partition | null = null;
 
-  constructor(options: RiftOptions) {
+  constructor(options: JointPartitionOptions) {
     this.#options = options;
   }
 
   reconfigured(view: ReplicaView): void {
     const { network, nodes, pause, random, scheduler, trace } = this.#options;
     const side = sideOf(view.node, view.replica.conf);
-    if (this.#torn !== null || side === null || !random.chance(TORN)) return;
+    if (this.#partition !== null || side === null || !random.chance(PROBABILITY)) return;
     const others = nodes.flatMap(({ id }) => (side.includes(id) ? [] : [id]));
-    const sleeps = random.chance(0.5) && view.group !== 0;
+    const pauses = random.chance(0.5) && view.group !== 0;
     trace.add(
       'nemesis',
-      `joint_partition: group ${view.group}, ${side} from ${others}${sleeps ? `, pausing ${view.node}` : ''}`,
+      `joint_partition: group ${view.group}, ${side} from ${others}${pauses ? `, pausing ${view.node}` : ''}`,
     );
     network.heal();
     network.split(side, others);
-    const torn = { view, term: view.replica.term, wake: sleeps ? pause(view.node) : null };
-    this.#torn = torn;
-    scheduler.after(TORN_MS, () => {
-      if (this.#torn === torn) this.end();
+    const partition = { view, term: view.replica.term, resume: pauses ? pause(view.node) : null };
+    this.#partition = partition;
+    scheduler.after(PARTITION_MS, () => {
+      if (this.#partition === partition) this.end();
     });
   }
 
   committed({ node: successor, group, replica }: ReplicaView): void {
-    const torn = this.#torn;
-    if (torn === null || torn.wake === null || group !== torn.view.group || replica.term <= torn.term) return;
-    const { readAt, renewAt, scheduler, trace } = this.#options;
-    const { node } = torn.view;
+    const partition = this.#partition;
+    if (
+      partition === null ||
+      partition.resume === null ||
+      group !== partition.view.group ||
+      replica.term <= partition.term
+    )
+      return;
+    const { readAt, writeAt, scheduler, trace } = this.#options;
+    const { node } = partition.view;
     // Only the first commit triggers the read.
-    this.#torn = { ...torn, wake: null };
-    const asked = this.#torn;
+    this.#partition = { ...partition, resume: null };
+    const reading = this.#partition;
     // Write at the successor, because other nodes may still forward to the paused leader.
-    void renewAt(successor, group).then((keys) => {
-      torn.wake?.();
-      if (this.#torn !== asked) return;
+    void writeAt(successor, group).then((keys) => {
+      partition.resume?.();
+      if (this.#partition !== reading) return;
       trace.add('nemesis', `joint_partition: resuming ${node} and reading ${keys}`);
       readAt(node, group, keys);
-      scheduler.after(ASKED_MS, () => {
-        if (this.#torn === asked) this.end();
+      scheduler.after(READ_MS, () => {
+        if (this.#partition === reading) this.end();
       });
     });
   }
 
   end(): void {
-    if (this.#torn === null) return;
-    this.#torn.wake?.();
-    this.#torn = null;
+    if (this.#partition === null) return;
+    this.#partition.resume?.();
+    this.#partition = null;
     this.#options.network.heal();
   }
 }

@@ -5,14 +5,14 @@ import { SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
-import { Headless } from './controller-outage.js';
+import { ControllerOutage } from './controller-outage.js';
 
 const FREEZE: KvCommand = { kind: 'freeze', move: 7, round: 1, slots: [[1, 2]] };
 const FROZEN = { kind: 'frozen' } as unknown as KvResult;
 const INSTALL = { kind: 'install', move: 7 } as unknown as KvCommand;
 const INSTALLED = { kind: 'installed' } as unknown as KvResult;
 
-function world(destination = 'n2') {
+function setup(destination = 'n2') {
   const scheduler = new SimScheduler();
   const failed: string[] = [];
   const source = { term: 3, state: SlotState.Frozen as SlotState, commit: 9 };
@@ -23,7 +23,7 @@ function world(destination = 'n2') {
       group,
       replica: { leads: true, term: source.term, commit: source.commit, lastIndex: 9, machine },
     }) as unknown as ReplicaView;
-  const headless = new Headless({
+  const outage = new ControllerOutage({
     scheduler,
     random: new SimRandom(3),
     trace: new Trace(scheduler, false),
@@ -42,14 +42,14 @@ function world(destination = 'n2') {
   });
   /** Repeats the trigger, because the fault fires only with some probability. */
   const freeze = (): void => {
-    for (let i = 0; i < 30; i++) headless.applied(FREEZE, FROZEN, 1);
+    for (let i = 0; i < 30; i++) outage.applied(FREEZE, FROZEN, 1);
   };
-  return { scheduler, failed, source, headless, freeze, muted: () => muted };
+  return { scheduler, failed, source, outage, freeze, muted: () => muted };
 }
 
 describe('ControllerOutage', () => {
   it('starts at a freeze and reports slots that stay frozen', async () => {
-    const { scheduler, failed, freeze, muted } = world();
+    const { scheduler, failed, freeze, muted } = setup();
     freeze();
     expect(muted()).toBe(true);
     await scheduler.runFor(20_000);
@@ -58,13 +58,13 @@ describe('ControllerOutage', () => {
   });
 
   it('reports nothing after a thaw, an install, a leader change or stalled commits', async () => {
-    const thawed = world();
-    const installed = world();
-    const deposed = world();
-    const full = world();
+    const thawed = setup();
+    const installed = setup();
+    const deposed = setup();
+    const full = setup();
     for (const { freeze } of [thawed, installed, deposed, full]) freeze();
     thawed.source.state = SlotState.Exporting;
-    installed.headless.applied(INSTALL, INSTALLED, 2);
+    installed.outage.applied(INSTALL, INSTALLED, 2);
     deposed.source.term++;
     full.source.commit = 8;
     for (const { scheduler, failed } of [thawed, installed, deposed, full]) {
@@ -74,7 +74,7 @@ describe('ControllerOutage', () => {
   });
 
   it('does not start if one node leads both shards', () => {
-    const { freeze, muted } = world('n1');
+    const { freeze, muted } = setup('n1');
     freeze();
     expect(muted()).toBe(false);
   });

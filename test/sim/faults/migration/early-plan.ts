@@ -28,8 +28,8 @@ export function planEarly(options: EarlyPlanOptions): void {
   const [first, last] = [shards[0]!, shards.at(-1)!];
   const request = { slots: formatSlots(last.slots), to: shardName(first.id), dry_run: false };
   node.clock!.run(() => {
-    void node.node!.admin.move(request, TIMEOUT_MS).then((answer) => {
-      if (answer.ok) trace.add('nemesis', `${node.id} started early plan ${answer.value.id}`);
+    void node.node!.admin.move(request, TIMEOUT_MS).then((result) => {
+      if (result.ok) trace.add('nemesis', `${node.id} started early plan ${result.value.id}`);
       else again();
     });
   });

@@ -6,7 +6,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 import type { Fault } from '../catalog.js';
-import { LateSteps } from './replayed-steps.js';
+import { ReplayedSteps } from './replayed-steps.js';
 
 const slots: [number, number][] = [[1, 2]];
 const RECEIPT = {
@@ -35,7 +35,7 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
       proposed.push(`${decoded.command.kind} ${'round' in decoded.command ? decoded.command.round : ''}`);
     },
   };
-  const steps = new LateSteps({
+  const steps = new ReplayedSteps({
     scheduler,
     nodes: [{ id: 'n1', clock: { run: (what: () => void) => what() } } as unknown as SimNode],
     random: new SimRandom(2),
@@ -43,7 +43,7 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
     leaders: () => [{ node: 'n1', group: 2, replica } as unknown as ReplicaView],
     trace: new Trace(scheduler, false),
   });
-  for (const [group, command, answer] of applied) steps.applied(command, answer, group);
+  for (const [group, command, result] of applied) steps.applied(command, result, group);
   await scheduler.runFor(1_000);
   return proposed;
 }
@@ -55,7 +55,7 @@ const rounds = Array.from({ length: 10 }, (_, i): [number, KvCommand, KvResult][
 
 describe('ReplayedSteps', () => {
   it('replays earlier Bars, and the Install of a barred round', async () => {
-    const found = await late(['late_step'], ...rounds);
+    const found = await late(['replayed_step'], ...rounds);
     expect(found.filter((step) => step.startsWith('bar')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('install')).length).toBeGreaterThan(1);
     expect(found.filter((step) => step.startsWith('freeze'))).toEqual([]);
@@ -63,12 +63,12 @@ describe('ReplayedSteps', () => {
 
   it('duplicates the Freeze of each later round with restarted_leader', async () => {
     const applied = [1, 2, 2, 3].map((round): [number, KvCommand, KvResult] => [2, freeze(round), frozen]);
-    expect(await late(['heir'], ...applied)).toEqual(['freeze 2', 'freeze 3']);
+    expect(await late(['restarted_leader'], ...applied)).toEqual(['freeze 2', 'freeze 3']);
   });
 
   it('does not cascade, and does nothing unless enabled', async () => {
     const again = Array.from({ length: 50 }, (): [number, KvCommand, KvResult] => [2, bar(1), { kind: 'ok' }]);
-    expect((await late(['late_step'], ...again)).length).toBeLessThanOrEqual(1);
+    expect((await late(['replayed_step'], ...again)).length).toBeLessThanOrEqual(1);
     expect(await late(['late_install'], ...rounds)).toEqual([]);
   });
 });

@@ -20,7 +20,7 @@ import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 import type { Fault } from '../catalog.js';
 
-export interface LateStepsOptions {
+export interface ReplayedStepsOptions {
   readonly scheduler: SimScheduler;
   readonly nodes: readonly Pick<SimNode, 'id' | 'clock'>[];
   readonly random: SimRandom;
@@ -33,7 +33,7 @@ type Step = Extract<KvCommand, { readonly move: number }>;
 type Install = Extract<KvCommand, { readonly kind: 'install' }>;
 type Freeze = Extract<KvCommand, { readonly kind: 'freeze' }>;
 
-interface Mortal {
+interface ExpiringKey {
   readonly key: Uint8Array;
   readonly revision: number;
   readonly dueMs: number;
@@ -44,59 +44,60 @@ const KEPT_MAX = 24;
 const DELAYS_MS = [0, 2, 10, 100] as const;
 /** Roughly how long an expired key stays before it is deleted. */
 const JUST_DUE_MS = 200;
-const NOBODY_WAITS = { applied: () => {}, rejected: () => {}, unknown: () => {} };
+const IGNORE = { applied: () => {}, rejected: () => {}, unknown: () => {} };
 
 const roundOf = (step: Step): number => ('round' in step ? step.round : 0);
 
 /** Distinguishes steps of the same kind and move: purges by content, others by round. */
-const nameOf = (step: Step): string =>
+const identityOf = (step: Step): string =>
   step.kind === 'purge' ? `${step.parts[0]!.slot} ${step.parts[0]!.digest}` : `${roundOf(step)}`;
 
-const isSame = (a: Step, b: Step): boolean => a.kind === b.kind && a.move === b.move && nameOf(a) === nameOf(b);
+const isSame = (a: Step, b: Step): boolean => a.kind === b.kind && a.move === b.move && identityOf(a) === identityOf(b);
 
 const isStep = (command: KvCommand): command is Step => !isWrite(command) && 'move' in command;
 
-export class LateSteps {
-  readonly #options: LateStepsOptions;
-  readonly #likelihood: number;
+export class ReplayedSteps {
+  readonly #options: ReplayedStepsOptions;
+  readonly #probability: number;
   readonly #kept = new Map<number, Step[]>();
   /** The latest possible Install of each move, whether or not it was sent. Its digest makes it safe at any time. */
   readonly #installs = new Map<number, Install>();
-  #mortals: Mortal[] = [];
+  #expiringKeys: ExpiringKey[] = [];
   /** Whether to duplicate the Freeze of later rounds, as happens when a leader change loses the response. */
-  readonly #echoes: boolean;
+  readonly #duplicatesFreezes: boolean;
   /** The latest duplicated round of each move. */
-  readonly #echoed = new Map<number, number>();
+  readonly #duplicated = new Map<number, number>();
 
-  constructor(options: LateStepsOptions) {
+  constructor(options: ReplayedStepsOptions) {
     this.#options = options;
-    this.#likelihood = options.faults.has('late_step') ? options.random.between(0.2, 0.8) : 0;
-    this.#echoes = options.faults.has('heir');
+    this.#probability = options.faults.has('replayed_step') ? options.random.between(0.2, 0.8) : 0;
+    this.#duplicatesFreezes = options.faults.has('restarted_leader');
   }
 
-  applied(command: KvCommand, answer: KvResult, group: number): void {
-    if (this.#echoes && command.kind === 'freeze' && answer.kind === 'frozen') this.#echo(group, command);
-    if (this.#likelihood === 0) return;
-    if (command.kind === 'put' && command.ttlMs > 0 && answer.kind === 'stored')
-      this.#mortals.push({ ...command, ...answer, dueMs: this.#options.scheduler.nowMs + command.ttlMs });
+  applied(command: KvCommand, result: KvResult, group: number): void {
+    if (this.#duplicatesFreezes && command.kind === 'freeze' && result.kind === 'frozen')
+      this.#duplicateFreeze(group, command);
+    if (this.#probability === 0) return;
+    if (command.kind === 'put' && command.ttlMs > 0 && result.kind === 'stored')
+      this.#expiringKeys.push({ ...command, ...result, dueMs: this.#options.scheduler.nowMs + command.ttlMs });
     if (!isStep(command)) return;
     const kept = this.#kept.get(group) ?? [];
     this.#kept.set(group, kept);
     // A replayed step must not trigger further replays.
-    if (answer.kind === 'stale' || answer.kind === 'busy' || kept.some((other) => isSame(other, command))) return;
-    if (command.kind === 'freeze' && answer.kind === 'frozen') {
-      this.#freezes(command, answer.receipt);
+    if (result.kind === 'stale' || result.kind === 'busy' || kept.some((other) => isSame(other, command))) return;
+    if (command.kind === 'freeze' && result.kind === 'frozen') {
+      this.#recordInstall(command, result.receipt);
       this.#expire(group, command);
     }
-    if (this.#options.random.chance(this.#likelihood)) this.#follow(group, command, kept);
+    if (this.#options.random.chance(this.#probability)) this.#replayAfter(group, command, kept);
     kept.push(command);
     if (kept.length > KEPT_MAX) kept.shift();
   }
 
   /** Duplicates a Freeze. It must return this round's receipt, not that of a thawed round. */
-  #echo(group: number, freeze: Freeze): void {
-    if (freeze.round <= (this.#echoed.get(freeze.move) ?? 1)) return;
-    this.#echoed.set(freeze.move, freeze.round);
+  #duplicateFreeze(group: number, freeze: Freeze): void {
+    if (freeze.round <= (this.#duplicated.get(freeze.move) ?? 1)) return;
+    this.#duplicated.set(freeze.move, freeze.round);
     this.#options.scheduler.after(0, () =>
       this.#propose(group, freeze, `freeze of move ${freeze.move}, round ${freeze.round}`),
     );
@@ -104,8 +105,8 @@ export class LateSteps {
 
   #expire(group: number, { slots }: Freeze): void {
     const { scheduler } = this.#options;
-    this.#mortals = this.#mortals.filter(({ dueMs }) => dueMs + JUST_DUE_MS > scheduler.nowMs);
-    for (const { key, revision, dueMs } of this.#mortals) {
+    this.#expiringKeys = this.#expiringKeys.filter(({ dueMs }) => dueMs + JUST_DUE_MS > scheduler.nowMs);
+    for (const { key, revision, dueMs } of this.#expiringKeys) {
       if (!containsSlot(slots, slotOfKey(Buffer.from(key)))) continue;
       const expire: KvCommand = { kind: 'expire', keys: [{ key: Buffer.from(key), revision }], idempotency: [] };
       scheduler.after(Math.max(0, dueMs - scheduler.nowMs) + JUST_DUE_MS / 2, () =>
@@ -114,12 +115,12 @@ export class LateSteps {
     }
   }
 
-  #freezes({ move, round, slots }: Freeze, receipt: FreezeReceipt): void {
+  #recordInstall({ move, round, slots }: Freeze, receipt: FreezeReceipt): void {
     const { digest, revision, clock_ms: clockMs } = receipt;
     this.#installs.set(move, { kind: 'install', move, round, slots, digest, revision, clock_ms: clockMs });
   }
 
-  #follow(group: number, command: Step, kept: readonly Step[]): void {
+  #replayAfter(group: number, command: Step, kept: readonly Step[]): void {
     const { random, scheduler } = this.#options;
     const earlier = kept.filter((other) => other.move === command.move);
     const alike = earlier.filter((other) => other.kind === command.kind);
@@ -142,7 +143,7 @@ export class LateSteps {
     nodes
       .find(({ id }) => id === leader.node)
       ?.clock?.run(() => {
-        leader.replica.propose(encodeCommand(command, clockMs), NOBODY_WAITS);
+        leader.replica.propose(encodeCommand(command, clockMs), IGNORE);
       });
   }
 }

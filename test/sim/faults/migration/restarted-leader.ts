@@ -8,47 +8,47 @@ import type { SimRandom } from '../../../support/random.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 
-export interface HeirsOptions {
+export interface RestartedLeaderOptions {
   readonly scheduler: SimScheduler;
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Crashes a node and restarts it quickly. */
-  readonly bounce: (node: string) => void;
-  readonly handOver: (view: ReplicaView, to: string) => void;
+  readonly quickRestart: (node: string) => void;
+  readonly transferLeader: (view: ReplicaView, to: string) => void;
 }
 
-const LIKELIHOOD = 0.4;
+const PROBABILITY = 0.4;
 /** Time for the node to restart and roughly catch up. */
 const READY_MS = [600, 2_500] as const;
-const PAUSE_MS = 3_000;
+const INTERVAL_MS = 3_000;
 
-export class Heirs {
-  readonly #options: HeirsOptions;
+export class RestartedLeader {
+  readonly #options: RestartedLeaderOptions;
   #nextMs = 0;
 
-  constructor(options: HeirsOptions) {
+  constructor(options: RestartedLeaderOptions) {
     this.#options = options;
   }
 
-  applied(command: KvCommand, answer: KvResult, group: number): void {
+  applied(command: KvCommand, result: KvResult, group: number): void {
     const { leaders, random, scheduler } = this.#options;
-    const moves = command.kind === 'freeze' ? answer.kind === 'frozen' : command.kind === 'thaw';
-    if (!moves || scheduler.nowMs < this.#nextMs || !random.chance(LIKELIHOOD)) return;
+    const moves = command.kind === 'freeze' ? result.kind === 'frozen' : command.kind === 'thaw';
+    if (!moves || scheduler.nowMs < this.#nextMs || !random.chance(PROBABILITY)) return;
     const leader = leaderOf(leaders(), group);
     const others = leader?.replica.members.filter(({ node }) => node !== leader.node) ?? [];
     if (leader === undefined || others.length === 0) return;
-    this.#nextMs = scheduler.nowMs + PAUSE_MS;
+    this.#nextMs = scheduler.nowMs + INTERVAL_MS;
     this.#prepare(group, random.pick(others).node);
   }
 
-  #prepare(group: number, heir: string): void {
-    const { bounce, handOver, leaders, random, scheduler, trace } = this.#options;
-    trace.add('nemesis', `restarted_leader: restarting ${heir} to lead s${group}`);
-    bounce(heir);
+  #prepare(group: number, transferee: string): void {
+    const { quickRestart, transferLeader, leaders, random, scheduler, trace } = this.#options;
+    trace.add('nemesis', `restarted_leader: restarting ${transferee} to lead s${group}`);
+    quickRestart(transferee);
     scheduler.after(random.between(...READY_MS), () => {
       const leader = leaderOf(leaders(), group);
-      if (leader !== undefined && leader.node !== heir) handOver(leader, heir);
+      if (leader !== undefined && leader.node !== transferee) transferLeader(leader, transferee);
     });
   }
 }

@@ -5,20 +5,20 @@
 import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.js';
 import type { SimRandom } from '../../../support/random.js';
 
-const LIKELIHOOD = 0.2;
+const PROBABILITY = 0.2;
 /** Smaller than a contended slot, but large enough for several others. */
 const SMALL: Pick<DriverSettings, 'batchKeys' | 'batchBytes'> = { batchKeys: 8, batchBytes: 1_000 };
 
 export class SmallBatches {
-  readonly #strikes: boolean;
+  readonly #enabled: boolean;
 
   constructor(random: SimRandom) {
-    this.#strikes = random.chance(LIKELIHOOD);
+    this.#enabled = random.chance(PROBABILITY);
   }
 
   /** Overrides global defaults while `run` runs, so a process can run only one simulation at a time. */
   async during<T>(run: () => Promise<T>): Promise<T> {
-    if (!this.#strikes) return run();
+    if (!this.#enabled) return run();
     const { batchKeys, batchBytes } = DRIVER_DEFAULTS;
     Object.assign(DRIVER_DEFAULTS, SMALL);
     try {

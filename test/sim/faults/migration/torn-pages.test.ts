@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
 import { COMMAND_HEAD_BYTES, decodeCommand, encodeCommand, type PageCommand } from '../../../../src/kv/store/index.js';
 import { SimRandom } from '../../../support/random.js';
-import { HEADER_BYTES } from '../../../support/rpc-frames.js';
+import { HEADER_BYTES } from '../../../support/transport/rpc-frames.js';
 import { tornPage } from './torn-pages.js';
 
 const RECORDS = ['a', 'b', 'c'].map((text) => Buffer.from(text));

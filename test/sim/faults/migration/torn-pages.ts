@@ -6,7 +6,7 @@
 import { Method, pack, unpack } from '../../../../src/kv/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../../src/kv/store/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { HEADER_BYTES, requestedMethod } from '../../../support/rpc-frames.js';
+import { HEADER_BYTES, requestedMethod } from '../../../support/transport/rpc-frames.js';
 
 interface PageRequest {
   readonly shard: number;

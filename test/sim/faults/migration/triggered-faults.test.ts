@@ -4,10 +4,10 @@ import { encodeCommand, type KvCommand } from '../../../../src/kv/store/index.js
 import { SimScheduler } from '../../../support/clock.js';
 import { SimNetwork } from '../../../support/network.js';
 import { SimRandom } from '../../../support/random.js';
-import { HEADER_BYTES } from '../../../support/rpc-frames.js';
+import { HEADER_BYTES } from '../../../support/transport/rpc-frames.js';
 import { Trace } from '../../common/trace.js';
 import type { Fault } from '../catalog.js';
-import { Ambush } from './triggered-faults.js';
+import { TriggeredFaults } from './triggered-faults.js';
 
 const MOVE = 7;
 const begun: KvCommand = { kind: 'begin_export', move: MOVE, slots: [[1, 2]] };
@@ -18,55 +18,55 @@ const page = (records: number): KvCommand => ({
   records: Array.from({ length: records }, () => Buffer.alloc(1)),
 });
 
-function ambushed(faults: readonly Fault[]) {
+function setup(faults: readonly Fault[]) {
   const scheduler = new SimScheduler();
   const random = new SimRandom(5);
   const network = new SimNetwork(scheduler, random);
-  const asked: string[] = [];
-  const ambush = new Ambush({
+  const traffic: string[] = [];
+  const triggered = new TriggeredFaults({
     scheduler,
     network,
     random,
     faults: new Set(faults),
     leaders: () => [],
-    handOver: () => {},
-    hurry: (_, what) => asked.push(what),
+    transferLeader: () => {},
+    targetSlots: (_, what) => traffic.push(what),
     trace: new Trace(scheduler, false),
   });
-  return { scheduler, network, asked, ambush };
+  return { scheduler, network, traffic, triggered };
 }
 
 /** Returns the client traffic triggered by the pages of one move. */
-async function hastes(faults: readonly Fault[], pages: number, records: number): Promise<string[]> {
-  const { scheduler, asked, ambush } = ambushed(faults);
-  ambush.applied(begun, { kind: 'ok' }, 1);
-  for (let i = 0; i < pages; i++) ambush.applied(page(records), { kind: 'ok' }, 2);
+async function bursts(faults: readonly Fault[], pages: number, records: number): Promise<string[]> {
+  const { scheduler, traffic, triggered } = setup(faults);
+  triggered.applied(begun, { kind: 'ok' }, 1);
+  for (let i = 0; i < pages; i++) triggered.applied(page(records), { kind: 'ok' }, 2);
   await scheduler.runFor(1_000);
-  return asked.filter((what) => what !== 'lend');
+  return traffic.filter((what) => what !== 'short_lived');
 }
 
 describe('TriggeredFaults', () => {
   it('triggers traffic on a page, a limited number of times per move', async () => {
-    const asked = await hastes(['haste'], 100, 1);
-    expect(asked.length).toBeGreaterThan(0);
-    expect(asked.length).toBeLessThan(3);
-    expect(new Set(asked)).toEqual(new Set(['remove']));
+    const traffic = await bursts(['migration_traffic'], 100, 1);
+    expect(traffic.length).toBeGreaterThan(0);
+    expect(traffic.length).toBeLessThan(3);
+    expect(new Set(traffic)).toEqual(new Set(['remove']));
   });
 
   it('ignores empty pages, and does nothing unless enabled', async () => {
-    expect(await hastes(['haste'], 100, 0)).toEqual([]);
-    expect(await hastes(['kill'], 100, 1)).toEqual([]);
+    expect(await bursts(['migration_traffic'], 100, 0)).toEqual([]);
+    expect(await bursts(['kill'], 100, 1)).toEqual([]);
   });
 });
 
 it('writes short-lived keys into slots that are about to be copied', () => {
-  const asked = (faults: readonly Fault[]): ReadonlySet<string> => {
-    const { ambush, asked } = ambushed(faults);
-    for (let i = 0; i < 20; i++) ambush.applied(begun, { kind: 'ok' }, 1);
-    return new Set(asked);
+  const traffic = (faults: readonly Fault[]): ReadonlySet<string> => {
+    const { triggered, traffic } = setup(faults);
+    for (let i = 0; i < 20; i++) triggered.applied(begun, { kind: 'ok' }, 1);
+    return new Set(traffic);
   };
-  expect(asked(['haste'])).toEqual(new Set(['lend']));
-  expect(asked(['kill'])).toEqual(new Set());
+  expect(traffic(['migration_traffic'])).toEqual(new Set(['short_lived']));
+  expect(traffic(['kill'])).toEqual(new Set());
 });
 
 describe('late_install', () => {
@@ -96,10 +96,10 @@ describe('late_install', () => {
   };
 
   it('delays every Install of the frozen move for a limited time', async () => {
-    const { ambush, network, scheduler } = ambushed(['late_install']);
-    ambush.applied(begun, { kind: 'ok' }, 1);
+    const { triggered, network, scheduler } = setup(['late_install']);
+    triggered.applied(begun, { kind: 'ok' }, 1);
     expect(network.rpcDelayMs(install(MOVE))).toBeNull();
-    for (let i = 0; i < 20; i++) ambush.applied(freeze, { kind: 'frozen', receipt }, 1);
+    for (let i = 0; i < 20; i++) triggered.applied(freeze, { kind: 'frozen', receipt }, 1);
     expect(network.rpcDelayMs(install(MOVE))).toBeGreaterThan(0);
     expect(network.rpcDelayMs(install(MOVE))).toBeGreaterThan(0);
     expect(network.rpcDelayMs(install(MOVE + 1))).toBeNull();

@@ -15,7 +15,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface DoubtOptions {
+export interface DeposedLeaderReadOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'split'>;
   readonly nodes: readonly Pick<SimNode, 'id' | 'node'>[];
@@ -25,35 +25,35 @@ export interface DoubtOptions {
   /** Reads the keys (null: some keys of the shard) through this node only. */
   readonly readAt: (node: string, shard: number, keys: readonly string[] | null) => void;
   /** Writes keys of the shard, avoiding these nodes. Resolves with the keys when the writes succeed or fail. */
-  readonly renewElsewhere: (nodes: readonly string[], shard: number) => Promise<readonly string[]>;
-  readonly handOver: (view: ReplicaView, to: string) => void;
+  readonly writeElsewhere: (nodes: readonly string[], shard: number) => Promise<readonly string[]>;
+  readonly transferLeader: (view: ReplicaView, to: string) => void;
 }
 
 /** A leader without a quorum steps down within two election timeouts of 1 s. */
-const CUT_OFF_MS = 4_000;
+const ISOLATION_MS = 4_000;
 const READS = 4;
 const READS_WITHIN_MS = 8;
 const STAGGER_MS = [0, 1, 5] as const;
 /** Reads sent around the time the partition heals. */
 const LAST_READS = 3;
 /** Time for a forwarded read to reach the leader. */
-const PASSED_ON_MS = 20;
+const FORWARD_MS = 20;
 
-export class Doubt {
-  readonly #options: DoubtOptions;
-  readonly #handOvers: SimRandom;
+export class DeposedLeaderRead {
+  readonly #options: DeposedLeaderReadOptions;
+  readonly #transfers: SimRandom;
   #deposed: ReplicaView | null = null;
   #cut = false;
   /** The non-member isolated with the leader, if any. */
   #companion: string | null = null;
 
-  constructor(options: DoubtOptions) {
+  constructor(options: DeposedLeaderReadOptions) {
     this.#options = options;
-    this.#handOvers = options.random.fork('hand over');
+    this.#transfers = options.random.fork('hand over');
   }
 
   begin(): void {
-    const { handOver, leaders, random, readAt, scheduler } = this.#options;
+    const { transferLeader, leaders, random, readAt, scheduler } = this.#options;
     const views = leaders().filter((view) => view.group !== 0);
     if (this.#deposed !== null || views.length === 0) return;
     const deposed = random.pick(views);
@@ -65,12 +65,12 @@ export class Doubt {
     }
     this.#companion = this.#companionOf(deposed);
     const others = deposed.replica.members.filter(({ node }) => node !== deposed.node);
-    const heir = this.#handOvers.chance(0.5) && others.length > 0 ? this.#handOvers.pick(others).node : null;
+    const transferee = this.#transfers.chance(0.5) && others.length > 0 ? this.#transfers.pick(others).node : null;
     scheduler.after(random.between(0, READS_WITHIN_MS + 2), () => {
-      if (heir === null) this.#cutOff(deposed);
-      else handOver(deposed, heir);
+      if (transferee === null) this.#isolate(deposed);
+      else transferLeader(deposed, transferee);
     });
-    scheduler.after(CUT_OFF_MS, () => {
+    scheduler.after(ISOLATION_MS, () => {
       if (this.#deposed === deposed) this.end();
     });
   }
@@ -78,17 +78,17 @@ export class Doubt {
   #companionOf({ replica }: ReplicaView): string | null {
     const { nodes, random } = this.#options;
     const companions = random.fork(`companion ${this.#options.scheduler.nowMs}`);
-    const strangers = nodes.filter(({ id }) => !replica.members.some(({ node }) => node === id));
-    return strangers.length > 0 && companions.chance(0.5) ? companions.pick(strangers).id : null;
+    const nonMembers = nodes.filter(({ id }) => !replica.members.some(({ node }) => node === id));
+    return nonMembers.length > 0 && companions.chance(0.5) ? companions.pick(nonMembers).id : null;
   }
 
   /** Called when a replica becomes a candidate, before its messages are delivered. */
   campaigns(view: ReplicaView): void {
     const deposed = this.#deposed;
-    if (deposed !== null && view.group === deposed.group && view.node !== deposed.node) this.#cutOff(deposed);
+    if (deposed !== null && view.group === deposed.group && view.node !== deposed.node) this.#isolate(deposed);
   }
 
-  #cutOff(deposed: ReplicaView): void {
+  #isolate(deposed: ReplicaView): void {
     const { network, nodes, trace } = this.#options;
     if (this.#deposed !== deposed || this.#cut) return;
     this.#cut = true;
@@ -102,20 +102,20 @@ export class Doubt {
   }
 
   committed(view: ReplicaView): void {
-    const { random, readAt, renewElsewhere, scheduler, trace } = this.#options;
+    const { random, readAt, writeElsewhere, scheduler, trace } = this.#options;
     const deposed = this.#deposed;
     if (deposed === null || view.group !== deposed.group || view.replica.term <= deposed.replica.term) return;
     this.#deposed = null;
     const companion = this.#companion;
-    const asked = companion ?? deposed.node;
-    void renewElsewhere(companion === null ? [asked] : [deposed.node, asked], deposed.group).then((keys) => {
-      trace.add('nemesis', `deposed_leader_read: reading at ${asked} and healing`);
+    const entryNode = companion ?? deposed.node;
+    void writeElsewhere(companion === null ? [entryNode] : [deposed.node, entryNode], deposed.group).then((keys) => {
+      trace.add('nemesis', `deposed_leader_read: reading at ${entryNode} and healing`);
       const staggerMs = random.pick(STAGGER_MS);
       for (let i = 0; i < LAST_READS; i++) {
-        const delayMs = i === 0 ? 0 : this.#handOvers.between(0, staggerMs);
-        scheduler.after(delayMs, () => readAt(asked, deposed.group, keys));
+        const delayMs = i === 0 ? 0 : this.#transfers.between(0, staggerMs);
+        scheduler.after(delayMs, () => readAt(entryNode, deposed.group, keys));
       }
-      scheduler.after(random.between(0, staggerMs) + (companion === null ? 0 : PASSED_ON_MS), () => this.end());
+      scheduler.after(random.between(0, staggerMs) + (companion === null ? 0 : FORWARD_MS), () => this.end());
     });
   }
 

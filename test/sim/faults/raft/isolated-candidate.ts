@@ -10,7 +10,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface StillbornOptions {
+export interface IsolatedCandidateOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'heal' | 'isolate'>;
   readonly nodes: readonly Pick<SimNode, 'id' | 'clock'>[];
@@ -20,49 +20,49 @@ export interface StillbornOptions {
 }
 
 /** An election starts within two election timeouts of 1 s. */
-const SILENCE_MS = 4_000;
-const CUT_OFF_MS = [500, 4_000] as const;
+const MAX_PAUSE_MS = 4_000;
+const ISOLATION_MS = [500, 4_000] as const;
 
-export class Stillborn {
-  readonly #options: StillbornOptions;
-  #silent: ReplicaView | null = null;
-  #cut = 0;
+export class IsolatedCandidate {
+  readonly #options: IsolatedCandidateOptions;
+  #pausedLeader: ReplicaView | null = null;
+  #generation = 0;
 
-  constructor(options: StillbornOptions) {
+  constructor(options: IsolatedCandidateOptions) {
     this.#options = options;
   }
 
   begin(): void {
     const { leaders, random, scheduler, trace } = this.#options;
     const views = leaders();
-    if (this.#silent !== null || views.length === 0) return;
-    const silent = random.pick(views);
-    trace.add('nemesis', `isolated_candidate: pausing ${silent.node}, leader of group ${silent.group}`);
-    this.#clockOf(silent)?.pause();
-    this.#silent = silent;
-    scheduler.after(SILENCE_MS, () => {
-      if (this.#silent === silent) this.end();
+    if (this.#pausedLeader !== null || views.length === 0) return;
+    const pausedLeader = random.pick(views);
+    trace.add('nemesis', `isolated_candidate: pausing ${pausedLeader.node}, leader of group ${pausedLeader.group}`);
+    this.#clockOf(pausedLeader)?.pause();
+    this.#pausedLeader = pausedLeader;
+    scheduler.after(MAX_PAUSE_MS, () => {
+      if (this.#pausedLeader === pausedLeader) this.end();
     });
   }
 
   campaigns(view: ReplicaView): void {
     const { network, nodes, random, scheduler, trace } = this.#options;
-    const silent = this.#silent;
-    if (silent === null || view.group !== silent.group || view.node === silent.node) return;
+    const pausedLeader = this.#pausedLeader;
+    if (pausedLeader === null || view.group !== pausedLeader.group || view.node === pausedLeader.node) return;
     trace.add('nemesis', `isolated_candidate: isolating ${view.node}`);
     network.heal();
     network.isolate(view.node, nodes);
     this.end();
-    const cut = ++this.#cut;
-    scheduler.after(random.between(...CUT_OFF_MS), () => {
-      if (cut === this.#cut) network.heal();
+    const generation = ++this.#generation;
+    scheduler.after(random.between(...ISOLATION_MS), () => {
+      if (generation === this.#generation) network.heal();
     });
   }
 
   end(): void {
-    const silent = this.#silent;
-    this.#silent = null;
-    if (silent !== null) this.#clockOf(silent)?.resume();
+    const pausedLeader = this.#pausedLeader;
+    this.#pausedLeader = null;
+    if (pausedLeader !== null) this.#clockOf(pausedLeader)?.resume();
   }
 
   #clockOf({ node }: ReplicaView): SimNode['clock'] {

@@ -9,7 +9,7 @@ import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface CoupOptions {
+export interface LeaderIsolationOptions {
   readonly scheduler: SimScheduler;
   readonly network: SimNetwork;
   readonly nodes: readonly SimNode[];
@@ -17,9 +17,9 @@ export interface CoupOptions {
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Writes some of the shard's keys through this node only. */
-  readonly renewAt: (node: string, shard: number) => void;
+  readonly writeAt: (node: string, shard: number) => void;
   /** Crashes a node and restarts it quickly. */
-  readonly bounce: (node: SimNode) => void;
+  readonly quickRestart: (node: SimNode) => void;
 }
 
 /** When to isolate a new leader: before its first message, at its first commit, or after a short or long delay. */
@@ -32,21 +32,21 @@ const MOMENTS: readonly Moment[] = ['now', 'now', 'commit', 'commit', 'soon', 'l
  */
 const FIGURE_8: readonly Moment[] = ['now', 'commit'];
 
-export class Coup {
-  readonly #options: CoupOptions;
+export class LeaderIsolation {
+  readonly #options: LeaderIsolationOptions;
   #group = -1;
-  #cut = '';
+  #isolated = '';
   /** A new leader to isolate at its first commit. */
   #awaited: ReplicaView | null = null;
   /** Number of leaders still to isolate. */
-  #left = 0;
+  #remaining = 0;
   /** Timing of the next isolations. Once empty, timing is random. */
   #script: Moment[] = [];
   /** Generation counters that invalidate the scheduled isolation and the scheduled end. */
-  #blow = 0;
-  #end = 0;
+  #generation = 0;
+  #endGeneration = 0;
 
-  constructor(options: CoupOptions) {
+  constructor(options: LeaderIsolationOptions) {
     this.#options = options;
   }
 
@@ -55,63 +55,63 @@ export class Coup {
     const { leaders, random } = this.#options;
     const shards = leaders().filter((view) => view.group !== 0);
     const views = shards.length > 0 && random.chance(0.8) ? shards : leaders();
-    if (this.#left > 0 || views.length === 0) return;
+    if (this.#remaining > 0 || views.length === 0) return;
     const view = random.pick(views);
     this.#group = view.group;
     this.#script = random.chance(0.6) ? [...FIGURE_8] : [];
-    this.#left = this.#script.length + random.int(1, 4);
+    this.#remaining = this.#script.length + random.int(1, 4);
     this.#isolate(view.node);
     // The leader still accepts writes, since it has not noticed the partition.
-    if (this.#script.length > 0 && view.group !== 0) this.#options.renewAt(view.node, view.group);
+    if (this.#script.length > 0 && view.group !== 0) this.#options.writeAt(view.node, view.group);
   }
 
   end(): void {
-    this.#left = 0;
+    this.#remaining = 0;
     this.#awaited = null;
-    this.#blow++;
-    this.#end++;
+    this.#generation++;
+    this.#endGeneration++;
   }
 
   elected(view: ReplicaView): void {
-    if (this.#left === 0 || view.group !== this.#group || view.node === this.#cut) return;
+    if (this.#remaining === 0 || view.group !== this.#group || view.node === this.#isolated) return;
     const { scheduler, network, random } = this.#options;
-    this.#left--;
+    this.#remaining--;
     this.#awaited = null;
     const when = this.#script.shift() ?? random.pick(MOMENTS);
-    const blow = ++this.#blow;
-    const strike = (): void => {
-      if (blow === this.#blow) this.#strike(view.node, when === 'commit' ? 0 : 0.4);
+    const generation = ++this.#generation;
+    const inject = (): void => {
+      if (generation === this.#generation) this.#inject(view.node, when === 'commit' ? 0 : 0.4);
     };
-    if (when === 'now') strike();
+    if (when === 'now') inject();
     else if (when === 'commit') this.#awaited = view;
-    else scheduler.after(random.between(0, when === 'soon' ? 8 * network.faults.delayMaxMs : 500), strike);
+    else scheduler.after(random.between(0, when === 'soon' ? 8 * network.faults.delayMaxMs : 500), inject);
   }
 
   committed(view: ReplicaView): void {
-    if (view === this.#awaited) this.#strike(view.node, 0);
+    if (view === this.#awaited) this.#inject(view.node, 0);
   }
 
-  #strike(leader: string, votersFall: number): void {
-    const { nodes, random, bounce } = this.#options;
-    const before = this.#cut;
+  #inject(leader: string, restartProbability: number): void {
+    const { nodes, random, quickRestart } = this.#options;
+    const before = this.#isolated;
     this.#awaited = null;
     this.#isolate(leader);
-    if (!random.chance(votersFall)) return;
-    for (const node of nodes) if (node.id !== leader && node.id !== before && random.chance(0.8)) bounce(node);
+    if (!random.chance(restartProbability)) return;
+    for (const node of nodes) if (node.id !== leader && node.id !== before && random.chance(0.8)) quickRestart(node);
   }
 
   #isolate(node: string): void {
     const { network, nodes, random, scheduler, trace } = this.#options;
     trace.add('nemesis', `leader_isolation: isolating ${node}`);
     network.heal();
-    this.#cut = node;
+    this.#isolated = node;
     network.isolate(node, nodes);
-    this.#blow++;
-    const end = ++this.#end;
+    this.#generation++;
+    const end = ++this.#endGeneration;
     scheduler.after(random.between(1_500, 6_000), () => {
-      if (end !== this.#end) return;
-      this.#blow++;
-      this.#left = 0;
+      if (end !== this.#endGeneration) return;
+      this.#generation++;
+      this.#remaining = 0;
       this.#awaited = null;
       trace.add('nemesis', 'leader_isolation: healed');
       network.heal();

@@ -3,11 +3,11 @@ import { EntryKind, type Message, MessageType, NO_ENTRIES } from '../../../../sr
 import { decodeMessages, encodeMessages } from '../../../../src/raft/transport/index.js';
 import { SimScheduler } from '../../../support/clock.js';
 import type { RaftFilter } from '../../../support/network.js';
-import { without } from '../../../support/raft-frames.js';
 import { SimRandom } from '../../../support/random.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
-import { Muffle } from './message-drop.js';
+import { MessageDrop } from './message-drop.js';
 
 const BARE = {
   from: 1,
@@ -27,8 +27,8 @@ const entry = { index: 5, term: 3, kind: EntryKind.Command, data: Buffer.from('x
 const append = messageOf(MessageType.Append, { entries: [entry] as unknown as Message['entries'] });
 const probe = messageOf(MessageType.Append);
 const beat = messageOf(MessageType.Heartbeat);
-const taken = messageOf(MessageType.AppendResponse);
-const refused = messageOf(MessageType.AppendResponse, { reject: true });
+const accepted = messageOf(MessageType.AppendResponse);
+const rejected = messageOf(MessageType.AppendResponse, { reject: true });
 
 const frameOf = (...messages: readonly (readonly [number, Message])[]): Uint8Array =>
   encodeMessages(messages.map(([group, message]) => ({ group: group as never, message })))[0]!;
@@ -45,19 +45,19 @@ function kindsIn(frame: Uint8Array | null): string[] {
 const leader = (outgoing: readonly string[] = []): ReplicaView =>
   ({ node: 'n1', group: 1, replica: { conf: { outgoing } } }) as unknown as ReplicaView;
 
-function world(seed: number) {
+function setup(seed: number) {
   const scheduler = new SimScheduler();
   const log: string[] = [];
   let filter: RaftFilter | null = null;
-  const muffle = new Muffle({
+  const messageDrop = new MessageDrop({
     scheduler,
     random: new SimRandom(seed),
     trace: new Trace(scheduler, false),
     nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })),
     leaders: () => [leader()],
-    renewAt: () => {},
-    renewElsewhere: () => {},
-    crash: (node) => log.push(`${node} falls`),
+    writeAt: () => {},
+    writeElsewhere: () => {},
+    crash: (node) => log.push(`${node} crashes`),
     network: {
       filterRaft: (next) => {
         filter = next;
@@ -67,30 +67,30 @@ function world(seed: number) {
     },
   });
   const arrives = (from: string, to: string): string[] => {
-    const frame = frameOf([1, append], [2, append], [1, probe], [1, beat], [1, taken], [1, refused]);
+    const frame = frameOf([1, append], [2, append], [1, probe], [1, beat], [1, accepted], [1, rejected]);
     return filter === null ? ['all'] : kindsIn(filter(frame, from, to));
   };
-  return { scheduler, log, muffle, arrives };
+  return { scheduler, log, messageDrop, arrives };
 }
 
 describe('dropMessages', () => {
   it('removes only the matching messages of one group', () => {
     const frame = frameOf([1, append], [2, append], [1, beat]);
     const isAppend = ({ type }: Message): boolean => type === MessageType.Append;
-    expect(kindsIn(without(frame, 1 as never, isAppend))).toEqual([
+    expect(kindsIn(dropMessages(frame, 1 as never, isAppend))).toEqual([
       `2/${MessageType.Append}+`,
       `1/${MessageType.Heartbeat}`,
     ]);
-    expect(without(frame, 3 as never, isAppend)).toBe(frame);
-    expect(without(frameOf([1, append]), 1 as never, isAppend)).toBeNull();
+    expect(dropMessages(frame, 3 as never, isAppend)).toBe(frame);
+    expect(dropMessages(frameOf([1, append]), 1 as never, isAppend)).toBeNull();
   });
 });
 
 describe('MessageDrop', () => {
   it('drops only the entries that follow a joint configuration, then deposes the leader', async () => {
-    const { scheduler, log, muffle, arrives } = world(1);
+    const { scheduler, log, messageDrop, arrives } = setup(1);
     expect(arrives('n1', 'n2')).toEqual(['all']);
-    for (let i = 0; i < 20; i++) muffle.reconfigured(leader(['n2']));
+    for (let i = 0; i < 20; i++) messageDrop.reconfigured(leader(['n2']));
     const { Append, Heartbeat, AppendResponse } = MessageType;
     const rest = [`2/${Append}+`, `1/${Append}`, `1/${Heartbeat}`, `1/${AppendResponse}`, `1/${AppendResponse}`];
     expect(arrives('n1', 'n2')).toEqual(rest);
@@ -98,17 +98,17 @@ describe('MessageDrop', () => {
     await scheduler.runFor(100);
     expect(log).toEqual([]);
     await scheduler.runFor(10_000);
-    expect(['n1 falls', 'n1 is cut off,heals']).toContain(log.join());
+    expect(['n1 crashes', 'n1 is cut off,heals']).toContain(log.join());
     expect(arrives('n1', 'n2')).toEqual(['all']);
   });
 
   it('drops one message type to or from the leader', () => {
     const lost = new Set<string>();
     for (let seed = 1; seed <= 40; seed++) {
-      const { muffle, arrives } = world(seed);
-      muffle.begin();
+      const { messageDrop, arrives } = setup(seed);
+      messageDrop.begin();
       lost.add(`${6 - arrives('n1', 'n2').length} from it, ${6 - arrives('n2', 'n1').length} to it`);
-      muffle.end();
+      messageDrop.end();
       expect(arrives('n1', 'n2')).toEqual(['all']);
     }
     // Entries, heartbeats or successful append responses are dropped; rejections still arrive.

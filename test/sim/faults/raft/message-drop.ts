@@ -12,13 +12,13 @@ import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import { without } from '../../../support/raft-frames.js';
 import type { SimRandom } from '../../../support/random.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
-export interface MuffleOptions {
+export interface MessageDropOptions {
   readonly scheduler: SimScheduler;
   readonly network: Pick<SimNetwork, 'filterRaft' | 'heal' | 'isolate'>;
   readonly nodes: readonly Pick<SimNode, 'id'>[];
@@ -26,78 +26,79 @@ export interface MuffleOptions {
   readonly trace: Trace;
   readonly leaders: () => readonly ReplicaView[];
   /** Writes keys of the shard through this node only. */
-  readonly renewAt: (node: string, shard: number) => void;
+  readonly writeAt: (node: string, shard: number) => void;
   /** Writes keys of the shard, avoiding these nodes. */
-  readonly renewElsewhere: (nodes: readonly string[], shard: number) => void;
+  readonly writeElsewhere: (nodes: readonly string[], shard: number) => void;
   /** Crashes the node and restarts it later. */
   readonly crash: (node: string) => void;
 }
 
-type Kind = 'entries' | 'answers' | 'beats';
+type Kind = 'entries' | 'acks' | 'heartbeats';
 
 const LOST: Readonly<Record<Kind, (message: Message) => boolean>> = {
   entries: ({ type, entries }) => type === MessageType.Append && entries.length > 0,
-  answers: ({ type, reject }) => type === MessageType.AppendResponse && !reject,
-  beats: ({ type }) => type === MessageType.Heartbeat,
+  acks: ({ type, reject }) => type === MessageType.AppendResponse && !reject,
+  heartbeats: ({ type }) => type === MessageType.Heartbeat,
 };
 
-const KINDS: readonly Kind[] = ['entries', 'entries', 'answers', 'beats'];
+const KINDS: readonly Kind[] = ['entries', 'entries', 'acks', 'heartbeats'];
 /** Longer than the 100 ms heartbeat interval. */
-const MUFFLED_MS = [120, 700] as const;
+const DROP_MS = [120, 700] as const;
 /** Probabilities of firing on entering a joint configuration and a final one. */
-const HALFWAY = 0.7;
-const SETTLING = 0.3;
-const CUT_OFF_MS = [1_500, 4_000] as const;
+const JOINT_PROBABILITY = 0.7;
+const FINAL_PROBABILITY = 0.3;
+const ISOLATION_MS = [1_500, 4_000] as const;
 /** Write times by which a successor may have been elected. */
-const RENEWED_MS = [1_200, 1_400, 1_800] as const;
+const WRITE_TIMES_MS = [1_200, 1_400, 1_800] as const;
 
-export class Muffle {
-  readonly #options: MuffleOptions;
-  #muffled: ReplicaView | null = null;
+export class MessageDrop {
+  readonly #options: MessageDropOptions;
+  #target: ReplicaView | null = null;
 
-  constructor(options: MuffleOptions) {
+  constructor(options: MessageDropOptions) {
     this.#options = options;
   }
 
   begin(): void {
     const { leaders, random } = this.#options;
     const views = leaders();
-    if (views.length > 0) this.#muffle(random.pick(views), random.pick(KINDS));
+    if (views.length > 0) this.#startDropping(random.pick(views), random.pick(KINDS));
   }
 
   /** Drops the entry after a configuration change: the one that leaves a joint configuration or settles a final one. */
   reconfigured(view: ReplicaView): void {
     const { random } = this.#options;
-    if (random.chance(view.replica.conf.outgoing.length > 0 ? HALFWAY : SETTLING)) this.#muffle(view, 'entries');
+    if (random.chance(view.replica.conf.outgoing.length > 0 ? JOINT_PROBABILITY : FINAL_PROBABILITY))
+      this.#startDropping(view, 'entries');
   }
 
-  #muffle(view: ReplicaView, kind: Kind): void {
+  #startDropping(view: ReplicaView, kind: Kind): void {
     const { network, random, scheduler, trace } = this.#options;
-    if (this.#muffled !== null) return;
-    this.#muffled = view;
+    if (this.#target !== null) return;
+    this.#target = view;
     trace.add('nemesis', `message_drop: dropping ${kind} of ${view.node}, leader of group ${view.group}`);
     network.filterRaft((frame, from, to) =>
-      (kind === 'answers' ? to : from) === view.node ? without(frame, view.group, LOST[kind]) : frame,
+      (kind === 'acks' ? to : from) === view.node ? dropMessages(frame, view.group, LOST[kind]) : frame,
     );
-    if (kind === 'answers' && view.group !== 0) this.#options.renewAt(view.node, view.group);
-    scheduler.after(random.between(...MUFFLED_MS), () => {
-      if (this.#muffled === view) this.#fall(view);
+    if (kind === 'acks' && view.group !== 0) this.#options.writeAt(view.node, view.group);
+    scheduler.after(random.between(...DROP_MS), () => {
+      if (this.#target === view) this.#depose(view);
     });
   }
 
-  #fall({ node, group }: ReplicaView): void {
-    const { crash, network, nodes, random, renewElsewhere, scheduler, trace } = this.#options;
+  #depose({ node, group }: ReplicaView): void {
+    const { crash, network, nodes, random, writeElsewhere, scheduler, trace } = this.#options;
     const cutOff = random.chance(0.5);
     trace.add('nemesis', `message_drop: ${cutOff ? 'isolating' : 'crashing'} ${node}`);
     this.end();
     if (!cutOff) return crash(node);
     network.isolate(node, nodes);
-    if (group !== 0) for (const atMs of RENEWED_MS) scheduler.after(atMs, () => renewElsewhere([node], group));
-    scheduler.after(random.between(...CUT_OFF_MS), () => network.heal());
+    if (group !== 0) for (const atMs of WRITE_TIMES_MS) scheduler.after(atMs, () => writeElsewhere([node], group));
+    scheduler.after(random.between(...ISOLATION_MS), () => network.heal());
   }
 
   end(): void {
-    this.#muffled = null;
+    this.#target = null;
     this.#options.network.filterRaft(null);
   }
 }

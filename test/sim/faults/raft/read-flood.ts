@@ -5,7 +5,7 @@ import type { Trace } from '../../common/trace.js';
 import { READS_MAX } from '../../invariants/replication/bounded-queues.js';
 
 const READS = READS_MAX + 2_000;
-const NOBODY = { ready: (): void => {}, rejected: (): void => {} };
+const IGNORE = { ready: (): void => {}, rejected: (): void => {} };
 
 export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): void {
   const host = node.node?.host;
@@ -14,6 +14,6 @@ export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): 
   const replica = host.get(random.pick(groups))!;
   trace.add('nemesis', `sending ${READS} reads of group ${replica.group} to ${node.id}`);
   node.clock?.run(() => {
-    for (let i = 0; i < READS; i++) replica.read(NOBODY);
+    for (let i = 0; i < READS; i++) replica.read(IGNORE);
   });
 }

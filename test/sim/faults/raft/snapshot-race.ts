@@ -33,7 +33,7 @@ const SEVERED_MS = 130;
 const STREAM_LIMIT_MS = 1_500;
 const ACKNOWLEDGED_LIMIT_MS = 8_000;
 /** Interval for polling the follower's progress; shorter than a heartbeat round trip. */
-const LOOK_MS = 2;
+const POLL_MS = 2;
 
 interface Race {
   readonly group: number;
@@ -78,7 +78,7 @@ export class SnapshotRace {
       else if (node.id !== leader) node.setSyncLatency(stepMs, stepMs / 2);
     }
     scheduler.after(LIMIT_MS, () => {
-      if (!this.#cut) this.#over(race);
+      if (!this.#cut) this.#finish(race);
     });
   }
 
@@ -97,12 +97,12 @@ export class SnapshotRace {
     scheduler.after(ROWS_MS, () => {
       network.sever(race.leader, race.follower, SEVERED_MS);
       network.heal();
-      const asked = (): boolean => progressOf(replica, race.follower)?.state === 'snapshot';
-      this.#await(race, STREAM_LIMIT_MS, asked, () =>
+      const isSendingSnapshot = (): boolean => progressOf(replica, race.follower)?.state === 'snapshot';
+      this.#await(race, STREAM_LIMIT_MS, isSendingSnapshot, () =>
         this.#await(
           race,
           STREAM_LIMIT_MS,
-          () => !asked(),
+          () => !isSendingSnapshot(),
           () => this.#silence(race, replica, commit),
         ),
       );
@@ -116,23 +116,23 @@ export class SnapshotRace {
     network.partition(race.leader, race.follower, true);
     for (const node of nodes) node.setSyncLatency(null);
     const acknowledged = (): boolean => (progressOf(replica, race.follower)?.match ?? 0) > commit;
-    this.#await(race, ACKNOWLEDGED_LIMIT_MS, acknowledged, () => this.#over(race));
+    this.#await(race, ACKNOWLEDGED_LIMIT_MS, acknowledged, () => this.#finish(race));
   }
 
   /** Calls `then` once the condition holds, or ends the race on timeout. */
   #await(race: Race, limitMs: number, holds: () => boolean, then: () => void): void {
     const { scheduler } = this.#options;
     const untilMs = scheduler.nowMs + limitMs;
-    const look = (): void => {
+    const poll = (): void => {
       if (this.#race !== race) return;
       if (holds()) then();
-      else if (scheduler.nowMs >= untilMs) this.#over(race);
-      else scheduler.after(LOOK_MS, look);
+      else if (scheduler.nowMs >= untilMs) this.#finish(race);
+      else scheduler.after(POLL_MS, poll);
     };
-    look();
+    poll();
   }
 
-  #over(race: Race): void {
+  #finish(race: Race): void {
     if (this.#race !== race) return;
     this.#race = null;
     if (this.#cut) this.#options.network.heal();

@@ -15,8 +15,9 @@ import {
   unionSlots,
 } from '../../../../src/shardctrl/index.js';
 import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
-import { NOWHERE, type Place } from '../migration/guards-table.js';
-import { Books, SHOWN_ONLY_PAUSE_MS } from './accounting.js';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
+import { type SlotStatus, UNOWNED } from '../migration/guards-table.js';
+import { ControllerAccounting } from './accounting.js';
 
 const SLOTS: SlotRanges = [[0, 9]];
 const DIGEST = 'ab'.repeat(16);
@@ -42,26 +43,26 @@ const RECEIPT: BatchReceipt = {
   pause_ms: 20,
 };
 
-class World {
-  readonly wrong: string[] = [];
+class Fixture {
+  readonly violations: string[] = [];
   nowMs = 0;
   sleptMs = 0;
-  place: Place = NOWHERE;
-  blank = true;
+  slotStatus: SlotStatus = UNOWNED;
+  empty = true;
   unsettled: (group: number) => string | null = () => null;
   move = 0;
   /** If true, every check sees a new `reclaim` call. */
   reclaims = true;
-  #looks = 0;
-  readonly books: Books = new Books({
+  #reclaimCalls = 0;
+  readonly accounting: ControllerAccounting = new ControllerAccounting({
     nowMs: () => this.nowMs,
-    placeOf: () => this.place,
-    isBlank: () => this.blank,
-    failed: (what) => this.wrong.push(what),
+    statusOf: () => this.slotStatus,
+    isEmpty: () => this.empty,
+    failed: (what) => this.violations.push(what),
     clocksDiffer: () => false,
     sleptMs: () => this.sleptMs,
     unsettled: (group) => this.unsettled(group),
-    reclaims: () => (this.reclaims ? this.#looks++ : 0),
+    reclaims: () => (this.reclaims ? this.#reclaimCalls++ : 0),
   });
   readonly controller: MemoryController;
 
@@ -81,9 +82,13 @@ class World {
     this.move = result.move;
   }
 
-  shard(command: Record<string, unknown>, answer: KvResult): void {
-    const wrong = this.books.applied({ move: this.move, slots: SLOTS, ...command } as unknown as KvCommand, answer, 1);
-    expect(wrong).toBeNull();
+  shard(command: Record<string, unknown>, result: KvResult): void {
+    const violations = this.accounting.applied(
+      { move: this.move, slots: SLOTS, ...command } as unknown as KvCommand,
+      result,
+      1,
+    );
+    expect(violations).toBeNull();
   }
 
   freeze(round = 1): void {
@@ -104,7 +109,7 @@ class World {
   }
 
   /** Completes each move of the latest plan in one successful batch. */
-  carryOut(): void {
+  completeMoves(): void {
     for (const { id, slots } of this.controller.latest.moves) {
       this.start(slots, id);
       this.freeze();
@@ -123,11 +128,11 @@ class World {
   /** Makes successive `plan` calls report these failure counts. */
   count(...failures: readonly number[]): void {
     const { machine } = this.controller;
-    const told = [...failures];
+    const remaining = [...failures];
     const plan = machine.plan.bind(machine);
     machine.plan = (id) => {
       const found = plan(id);
-      const now = told.shift();
+      const now = remaining.shift();
       return found === null || now === undefined
         ? found
         : { ...found, moves: found.moves.map((one) => ({ ...one, failures: now })) };
@@ -135,16 +140,16 @@ class World {
   }
 
   /** Makes the controller report an altered map. */
-  lie(change: (map: ShardMap) => ShardMap): void {
+  falsify(change: (map: ShardMap) => ShardMap): void {
     const map = change(this.controller.map);
     this.controller.machine.map = () => map;
   }
 }
 
-async function audited(play: (world: World) => void, nodes = 3): Promise<string[]> {
-  const world = new World(await MemoryController.cluster(nodes, 2, 3));
-  await world.books.during(async () => play(world));
-  return world.wrong;
+async function audited(play: (fixture: Fixture) => void, nodes = 3): Promise<string[]> {
+  const fixture = new Fixture(await MemoryController.cluster(nodes, 2, 3));
+  await fixture.accounting.during(async () => play(fixture));
+  return fixture.violations;
 }
 
 const move: ControllerCommand = { kind: 'move', slots: SLOTS, to: 2 };
@@ -152,25 +157,25 @@ const finished: ControllerCommand = { kind: 'plan_finished', plan: 'p1', warning
 
 describe('ControllerAccounting', () => {
   it('accepts a plan that matches what the shards did', async () => {
-    const wrong = await audited((world) => {
-      world.apply(move);
-      world.start();
-      world.freeze();
-      world.nowMs = 20;
-      world.install();
-      world.publish();
-      world.done();
-      world.apply(finished);
+    const violations = await audited((fixture) => {
+      fixture.apply(move);
+      fixture.start();
+      fixture.freeze();
+      fixture.nowMs = 20;
+      fixture.install();
+      fixture.publish();
+      fixture.done();
+      fixture.apply(finished);
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   it('detects a membership change that finishes before it is settled', async () => {
     for (const known of [true, false]) {
-      const wrong = await audited((world) => {
-        const members = world.controller.map.shards[0]!.members;
+      const violations = await audited((fixture) => {
+        const members = fixture.controller.map.shards[0]!.members;
         const seen = members.map(({ replica }) => replica);
-        world.apply({
+        fixture.apply({
           kind: 'change_members',
           group: 1,
           add: [],
@@ -178,83 +183,83 @@ describe('ControllerAccounting', () => {
           cause: 'asked for',
           seen,
         });
-        const [change] = world.controller.machine.changes();
-        world.unsettled = (group) => (known ? null : `s${group} is not settled`);
-        world.apply({ kind: 'members_changed', change: change!.id, taken: false });
+        const [change] = fixture.controller.machine.changes();
+        fixture.unsettled = (group) => (known ? null : `s${group} is not settled`);
+        fixture.apply({ kind: 'members_changed', change: change!.id, taken: false });
         // A repeated command has no effect.
-        world.apply({ kind: 'members_changed', change: change!.id, taken: false });
+        fixture.apply({ kind: 'members_changed', change: change!.id, taken: false });
       });
-      expect(wrong).toEqual(known ? [] : [expect.stringContaining('s1 is not settled')]);
+      expect(violations).toEqual(known ? [] : [expect.stringContaining('s1 is not settled')]);
     }
-    const grown = await audited((world) => {
-      world.unsettled = (group) => `s${group} is not settled`;
-      const seen = world.controller.map.shards[0]!.members.map(({ replica }) => replica);
-      world.apply({ kind: 'change_members', group: 1, add: ['n4'], remove: [], cause: 'asked for', seen });
-      const [change] = world.controller.machine.changes();
-      world.apply({ kind: 'members_changed', change: change!.id, taken: false });
-      expect(world.controller.map.shards[0]!.members).toHaveLength(4);
+    const grown = await audited((fixture) => {
+      fixture.unsettled = (group) => `s${group} is not settled`;
+      const seen = fixture.controller.map.shards[0]!.members.map(({ replica }) => replica);
+      fixture.apply({ kind: 'change_members', group: 1, add: ['n4'], remove: [], cause: 'asked for', seen });
+      const [change] = fixture.controller.machine.changes();
+      fixture.apply({ kind: 'members_changed', change: change!.id, taken: false });
+      expect(fixture.controller.map.shards[0]!.members).toHaveLength(4);
     }, 4);
     expect(grown).toEqual([expect.stringContaining('s1 is not settled')]);
   });
 
   it('detects a joining member left over from an aborted change', async () => {
     for (const cleared of [true, false]) {
-      const wrong = await audited((world) => {
-        const seen = world.controller.map.shards[0]!.members.map(({ replica }) => replica);
-        world.apply({ kind: 'change_members', group: 1, add: ['n4'], remove: [], cause: 'asked for', seen });
-        const { joining } = world.controller.map.shards[0]!;
+      const violations = await audited((fixture) => {
+        const seen = fixture.controller.map.shards[0]!.members.map(({ replica }) => replica);
+        fixture.apply({ kind: 'change_members', group: 1, add: ['n4'], remove: [], cause: 'asked for', seen });
+        const { joining } = fixture.controller.map.shards[0]!;
         expect(joining).toHaveLength(1);
-        const { id: change } = world.controller.machine.changes()[0]!;
-        world.apply({ kind: 'give_up_members', change, reason: 'n4 is down' });
+        const { id: change } = fixture.controller.machine.changes()[0]!;
+        fixture.apply({ kind: 'give_up_members', change, reason: 'n4 is down' });
         if (!cleared)
-          world.lie((map) => ({ ...map, shards: map.shards.map((s) => (s.id === 1 ? { ...s, joining } : s)) }));
-        world.apply({ kind: 'members_changed', change, taken: false });
+          fixture.falsify((map) => ({ ...map, shards: map.shards.map((s) => (s.id === 1 ? { ...s, joining } : s)) }));
+        fixture.apply({ kind: 'members_changed', change, taken: false });
       }, 4);
-      expect(wrong).toEqual(cleared ? [] : [expect.stringMatching(/the change has finished.*n4.*still joining/)]);
+      expect(violations).toEqual(cleared ? [] : [expect.stringMatching(/the change has finished.*n4.*still joining/)]);
     }
   });
 
   it('ignores a replica that fails to apply a command', async () => {
-    const wrong = await audited((world) => {
-      const next = index(world.controller.index + 1);
+    const violations = await audited((fixture) => {
+      const next = index(fixture.controller.index + 1);
       const data = encodeControllerCommand(move, 1_000);
       // This state machine was never opened, so `apply` throws.
       const unable = new ControllerStateMachine();
       expect(() => unable.apply({ term: term(1), index: next, kind: EntryKind.Command, data })).toThrow();
-      world.apply(move);
-      world.start();
+      fixture.apply(move);
+      fixture.start();
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   it('detects a wrong receipt, and a publish without an install', async () => {
-    for (const lie of [{ keys: 4 }, { installIndex: 49 }, { revision: 11 }, { freeze_clock_ms: 0 }]) {
-      const wrong = await audited((world) => {
-        world.apply(move);
-        world.start();
-        world.freeze();
-        world.install();
-        world.publish(lie);
+    for (const falsify of [{ keys: 4 }, { installIndex: 49 }, { revision: 11 }, { freeze_clock_ms: 0 }]) {
+      const violations = await audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.freeze();
+        fixture.install();
+        fixture.publish(falsify);
       });
-      expect(wrong).toEqual([expect.stringMatching(/publish .* the receipt of move \d+ says/)]);
+      expect(violations).toEqual([expect.stringMatching(/publish .* the receipt of move \d+ says/)]);
     }
-    const early = await audited((world) => {
-      world.apply(move);
-      world.start();
-      world.freeze();
-      world.publish();
+    const early = await audited((fixture) => {
+      fixture.apply(move);
+      fixture.start();
+      fixture.freeze();
+      fixture.publish();
     });
     expect(early).toEqual([expect.stringContaining('was never installed')]);
   });
 
   it('detects an abort that either shard has not recorded', async () => {
     const undo = (...steps: [string, KvResult][]): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.start();
-        world.apply({ kind: 'cancel_batch', move: world.move, reason: 'r' });
-        for (const [kind, answer] of steps) world.shard({ kind }, answer);
-        world.apply({ kind: 'batch_aborted', move: world.move, pause_ms: null });
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.apply({ kind: 'cancel_batch', move: fixture.move, reason: 'r' });
+        for (const [kind, result] of steps) fixture.shard({ kind }, result);
+        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pause_ms: null });
       });
     expect(await undo(['abort_import', { kind: 'aborted' }], ['unfreeze', { kind: 'ok' }])).toEqual([]);
     expect(await undo(['abort_import', { kind: 'aborted' }])).toEqual([
@@ -265,15 +270,15 @@ describe('ControllerAccounting', () => {
 
   it('counts failed attempts, except those caused by a driver change', async () => {
     const fail = (reason: string, ...counted: [number, number]): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.start();
-        world.apply({ kind: 'cancel_batch', move: world.move, reason });
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.apply({ kind: 'cancel_batch', move: fixture.move, reason });
         for (const kind of ['abort_import', 'unfreeze']) {
-          world.shard({ kind }, { kind: kind === 'unfreeze' ? 'ok' : 'aborted' });
+          fixture.shard({ kind }, { kind: kind === 'unfreeze' ? 'ok' : 'aborted' });
         }
-        world.count(...counted);
-        world.apply({ kind: 'batch_aborted', move: world.move, pause_ms: null });
+        fixture.count(...counted);
+        fixture.apply({ kind: 'batch_aborted', move: fixture.move, pause_ms: null });
       });
     expect(await fail('r', 2, 3)).toEqual([]);
     expect(await fail(DRIVER_ENDED, 2, 2)).toEqual([]);
@@ -282,96 +287,97 @@ describe('ControllerAccounting', () => {
   });
 
   it('detects an unpurged source and an understated pause', async () => {
-    const end = (change: (world: World) => void, sleptMs = 0): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.start();
-        world.freeze();
-        world.nowMs = 500;
-        world.sleptMs = sleptMs;
-        world.install();
-        world.publish();
-        change(world);
+    const end = (change: (fixture: Fixture) => void, sleptMs = 0): Promise<string[]> =>
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.freeze();
+        fixture.nowMs = 500;
+        fixture.sleptMs = sleptMs;
+        fixture.install();
+        fixture.publish();
+        change(fixture);
       });
     // A suspended host cannot measure the time it was suspended.
-    const slept = (sleptMs: number, pauseMs: number): Promise<string[]> => end((world) => world.done(pauseMs), sleptMs);
-    expect(await end((world) => world.done(480))).toEqual([]);
-    expect(await end((world) => world.done(400))).toEqual([
+    const slept = (sleptMs: number, pauseMs: number): Promise<string[]> =>
+      end((fixture) => fixture.done(pauseMs), sleptMs);
+    expect(await end((fixture) => fixture.done(480))).toEqual([]);
+    expect(await end((fixture) => fixture.done(400))).toEqual([
       expect.stringMatching(/a pause of 400 ms; .* frozen for 500/),
     ]);
     expect(await slept(90, 400)).toEqual([]);
     expect(await slept(90, 300)).toEqual([expect.stringContaining('frozen for 410 ms')]);
-    const left = await end((world) => {
-      world.place = { ...NOWHERE, state: 'purging', move: world.move };
-      world.done(500);
+    const left = await end((fixture) => {
+      fixture.slotStatus = { ...UNOWNED, state: 'purging', move: fixture.move };
+      fixture.done(500);
     });
     expect(left).toEqual([expect.stringContaining('s1 has not purged slot 0')]);
   });
 
   it('includes thawed rounds in the pause, unless the driver changed', async () => {
-    const play = (change: (world: World) => void): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.start();
-        world.freeze(1);
-        world.nowMs = 300;
-        world.shard({ kind: 'thaw', round: 1 }, { kind: 'thawed' });
-        change(world);
-        world.freeze(2);
-        world.nowMs = 310;
-        world.install();
-        world.publish();
-        world.done(10);
+    const play = (change: (fixture: Fixture) => void): Promise<string[]> =>
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.freeze(1);
+        fixture.nowMs = 300;
+        fixture.shard({ kind: 'thaw', round: 1 }, { kind: 'thawed' });
+        change(fixture);
+        fixture.freeze(2);
+        fixture.nowMs = 310;
+        fixture.install();
+        fixture.publish();
+        fixture.done(10);
       });
     expect(await play(() => {})).toEqual([expect.stringContaining('frozen for 300 ms')]);
-    expect(await play((world) => world.books.newDriver())).toEqual([]);
+    expect(await play((fixture) => fixture.accounting.newDriver())).toEqual([]);
   });
 
   it('detects overlapping freezes on one source', async () => {
-    const beside = (before: (world: World) => void): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.start();
-        world.freeze();
-        before(world);
-        world.shard({ kind: 'freeze', round: 1, move: world.move + 1 }, { kind: 'frozen', receipt: FROZEN });
-        world.install();
-        world.publish();
+    const overlapped = (before: (fixture: Fixture) => void): Promise<string[]> =>
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.start();
+        fixture.freeze();
+        before(fixture);
+        fixture.shard({ kind: 'freeze', round: 1, move: fixture.move + 1 }, { kind: 'frozen', receipt: FROZEN });
+        fixture.install();
+        fixture.publish();
       });
-    expect(await beside(() => {})).toEqual([
+    expect(await overlapped(() => {})).toEqual([
       expect.stringMatching(/s1 froze something else while slots of move \d+ were/),
     ]);
-    expect(await beside((world) => world.shard({ kind: 'bar', round: 1 }, { kind: 'busy' }))).toEqual([]);
-    expect(await beside((world) => world.books.newDriver())).toEqual([]);
+    expect(await overlapped((fixture) => fixture.shard({ kind: 'bar', round: 1 }, { kind: 'busy' }))).toEqual([]);
+    expect(await overlapped((fixture) => fixture.accounting.newDriver())).toEqual([]);
   });
 
   it('detects a finished plan whose source did not reclaim space', async () => {
     for (const reclaims of [true, false]) {
-      const wrong = await audited((world) => {
-        world.reclaims = reclaims;
-        world.apply(move);
-        world.start();
-        world.freeze();
-        world.install();
-        world.publish();
-        world.done();
-        world.apply(finished);
+      const violations = await audited((fixture) => {
+        fixture.reclaims = reclaims;
+        fixture.apply(move);
+        fixture.start();
+        fixture.freeze();
+        fixture.install();
+        fixture.publish();
+        fixture.done();
+        fixture.apply(finished);
       });
-      expect(wrong).toEqual(reclaims ? [] : [expect.stringContaining('s1 did not reclaim space')]);
+      expect(violations).toEqual(reclaims ? [] : [expect.stringContaining('s1 did not reclaim space')]);
     }
   });
 
   it('detects the retirement of a non-empty shard', async () => {
-    const retire = (blank: boolean): Promise<string[]> =>
-      audited((world) => {
-        world.apply({ kind: 'reshard', shards: 1 });
-        world.start([[8_192, 16_383]]);
-        world.freeze();
-        world.install();
-        world.publish();
-        world.done();
-        world.blank = blank;
-        world.apply({ kind: 'shard_retired', shard: 2 }, finished);
+    const retire = (empty: boolean): Promise<string[]> =>
+      audited((fixture) => {
+        fixture.apply({ kind: 'reshard', shards: 1 });
+        fixture.start([[8_192, 16_383]]);
+        fixture.freeze();
+        fixture.install();
+        fixture.publish();
+        fixture.done();
+        fixture.empty = empty;
+        fixture.apply({ kind: 'shard_retired', shard: 2 }, finished);
       });
     expect(await retire(true)).toEqual([]);
     expect(await retire(false)).toEqual([expect.stringContaining('s2 has not purged everything')]);
@@ -403,38 +409,38 @@ describe('ControllerAccounting at the end of a plan', () => {
     ['by keys on an empty store', { ...RESHARD, shards: 1, by: 'keys', figures: snapshotSlotStats(1, [], []) }],
     ['that balances', { kind: 'balance', moves: [{ from: 1, to: 2, slots: SLOTS }], auto: false, cause: 'c' }],
   ])('accepts a plan %s', async (_, command) => {
-    const wrong = await audited((world) => {
-      world.apply(command);
-      expect(world.controller.latest.moves.length).toBeGreaterThan(0);
-      world.carryOut();
-      world.finish();
-      expect(world.controller.latest.status).toBe('done');
+    const violations = await audited((fixture) => {
+      fixture.apply(command);
+      expect(fixture.controller.latest.moves.length).toBeGreaterThan(0);
+      fixture.completeMoves();
+      fixture.finish();
+      expect(fixture.controller.latest.status).toBe('done');
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   it('accepts a plan cancelled halfway', async () => {
-    const wrong = await audited((world) => {
-      world.apply({ ...RESHARD, weights: [[2, 3]] });
-      world.start([[8_000, 8_009]]);
-      world.freeze();
-      world.install();
-      world.publish();
-      world.done();
-      world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
-      world.finish();
-      expect(world.controller.latest.status).toBe('cancelled');
+    const violations = await audited((fixture) => {
+      fixture.apply({ ...RESHARD, weights: [[2, 3]] });
+      fixture.start([[8_000, 8_009]]);
+      fixture.freeze();
+      fixture.install();
+      fixture.publish();
+      fixture.done();
+      fixture.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
+      fixture.finish();
+      expect(fixture.controller.latest.status).toBe('cancelled');
     });
-    expect(wrong).toEqual([]);
+    expect(violations).toEqual([]);
   });
 
   it('detects misplaced slots and shares that ignore weights', async () => {
     const play = (command: ControllerCommand, change: (map: ShardMap) => ShardMap): Promise<string[]> =>
-      audited((world) => {
-        world.apply(command);
-        world.carryOut();
-        world.lie(change);
-        world.finish();
+      audited((fixture) => {
+        fixture.apply(command);
+        fixture.completeMoves();
+        fixture.falsify(change);
+        fixture.finish();
       });
     const weighed: ControllerCommand = { ...RESHARD, weights: [[2, 3]] };
     // Swapping slots keeps the shares right, but no move accounts for it.
@@ -449,26 +455,26 @@ describe('ControllerAccounting at the end of a plan', () => {
   });
 
   it('checks a plan with no moves', async () => {
-    const idle = await audited((world) => world.apply(RESHARD));
+    const idle = await audited((fixture) => fixture.apply(RESHARD));
     expect(idle).toEqual([]);
-    const wrong = await audited((world) => {
+    const violations = await audited((fixture) => {
       // The planner sees an even map, while the invariant sees an uneven one.
-      world.lie(given(1, 2, [[0, 99]]));
-      world.apply(RESHARD);
+      fixture.falsify(given(1, 2, [[0, 99]]));
+      fixture.apply(RESHARD);
     });
-    expect(wrong).toEqual([expect.stringContaining('s1 had 8092 and has 8092, its share is 8192.000')]);
+    expect(violations).toEqual([expect.stringContaining('s1 had 8092 and has 8092, its share is 8192.000')]);
   });
 });
 
 describe('ControllerAccounting at the start of a plan', () => {
   it('detects an executed dry run', async () => {
-    const shown = { max_pause_ms: SHOWN_ONLY_PAUSE_MS };
+    const dryRun = { max_pause_ms: DRY_RUN_PAUSE_MS };
     for (const command of [
-      { kind: 'reshard', shards: 3, ...shown },
-      { ...move, ...shown },
+      { kind: 'reshard', shards: 3, ...dryRun },
+      { ...move, ...dryRun },
     ] as ControllerCommand[]) {
-      const wrong = await audited((world) => world.apply(command));
-      expect(wrong).toEqual([expect.stringContaining('plan p1 was a dry run')]);
+      const violations = await audited((fixture) => fixture.apply(command));
+      expect(violations).toEqual([expect.stringContaining('plan p1 was a dry run')]);
     }
   });
 
@@ -479,12 +485,12 @@ describe('ControllerAccounting at the start of a plan', () => {
       auto: true,
       cause: 'c',
     };
-    const play = (change: (world: World) => void): Promise<string[]> =>
-      audited((world) => {
-        world.apply({ kind: 'balance_settings', auto: true });
-        change(world);
-        world.apply(balance);
-        expect(world.controller.latest.kind).toBe('balance');
+    const play = (change: (fixture: Fixture) => void): Promise<string[]> =>
+      audited((fixture) => {
+        fixture.apply({ kind: 'balance_settings', auto: true });
+        change(fixture);
+        fixture.apply(balance);
+        expect(fixture.controller.latest.kind).toBe('balance');
       });
     expect(await play(() => {})).toEqual([]);
     const forbidden = await play(({ controller: { machine } }) => {
@@ -497,11 +503,11 @@ describe('ControllerAccounting at the start of a plan', () => {
   it('detects a reused plan id', async () => {
     const { apply } = ControllerStateMachine.prototype;
     const play = (): Promise<string[]> =>
-      audited((world) => {
-        world.apply(move);
-        world.carryOut();
-        world.finish();
-        world.apply({ kind: 'reshard', shards: 2 });
+      audited((fixture) => {
+        fixture.apply(move);
+        fixture.completeMoves();
+        fixture.finish();
+        fixture.apply({ kind: 'reshard', shards: 2 });
       });
     expect(await play()).toEqual([]);
     ControllerStateMachine.prototype.apply = function (this: ControllerStateMachine, entry) {
@@ -516,14 +522,14 @@ describe('ControllerAccounting at the start of a plan', () => {
   });
 
   it('detects weights that differ from the request', async () => {
-    const wrong = await audited((world) => {
-      world.controller.apply({ kind: 'reshard', shards: 2, weights: [[1, 2]] });
-      const map = world.controller.map;
-      world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
-      world.finish();
-      world.lie(() => map);
-      world.apply({ kind: 'reshard', shards: 2, weights: [[1, 5]] });
+    const violations = await audited((fixture) => {
+      fixture.controller.apply({ kind: 'reshard', shards: 2, weights: [[1, 2]] });
+      const map = fixture.controller.map;
+      fixture.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
+      fixture.finish();
+      fixture.falsify(() => map);
+      fixture.apply({ kind: 'reshard', shards: 2, weights: [[1, 5]] });
     });
-    expect(wrong).toEqual([expect.stringContaining('s1 has weight 2, not 5')]);
+    expect(violations).toEqual([expect.stringContaining('s1 has weight 2, not 5')]);
   });
 });

@@ -12,6 +12,7 @@
  *   shard_retired    the shard owns nothing and has purged everything
  *   plan_finished    totals match the receipts; the outcome is as requested (plan-outcome.ts); sources reclaimed space
  */
+
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store/index.js';
 import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.js';
 import {
@@ -36,16 +37,17 @@ import {
   type SlotTotals,
   shardName,
 } from '../../../../src/shardctrl/index.js';
-import { standIn, withStandIns } from '../../common/spy.js';
-import type { Place } from '../migration/guards-table.js';
-import { arrivedFault, begunFault, ownersFault, reshardFault, sourcesFault } from './plan-outcome.js';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
+import { spyOn, withSpies } from '../../common/spy.js';
+import type { SlotStatus } from '../migration/guards-table.js';
+import { checkArrived, checkOwners, checkReshardOutcome, checkReshardStart, checkSources } from './plan-outcome.js';
 
-export interface BooksOptions {
+export interface ControllerAccountingOptions {
   readonly nowMs: () => number;
   /** Returns a slot's status in a shard. */
-  readonly placeOf: (group: GroupId, slot: number) => Place;
+  readonly statusOf: (group: GroupId, slot: number) => SlotStatus;
   /** True if the shard has no slot in any state. */
-  readonly isBlank: (group: GroupId) => boolean;
+  readonly isEmpty: (group: GroupId) => boolean;
   /** Counts the `reclaim` calls on the shard's replicas. */
   readonly reclaims: (group: GroupId) => number;
   /** Explains why the group's last membership change is not settled, or returns null. */
@@ -70,51 +72,48 @@ interface Attempt {
   /** The shard that was frozen. */
   source: GroupId | null;
   /** True if the source froze another batch at the same time. */
-  beside: boolean;
+  overlapped: boolean;
   /** True if the driver barred a round or aborted the import. */
   givenUp: boolean;
   /** The driver generation that started the attempt. */
-  readonly office: number;
+  readonly driver: number;
 }
 
 type PlanCommand = Extract<CheckedCommand, { kind: 'reshard' | 'move' | 'balance' }>;
 
 /** The expected state of the running plan. */
-interface Course {
+interface RunningPlan {
   readonly id: string;
   paused: boolean;
   ends: boolean;
-  readonly asked: PlanCommand;
+  readonly request: PlanCommand;
   /** The map when the plan was requested. */
   readonly before: ShardMap;
   /** `reclaim` counts per shard when the plan started. */
   readonly reclaims: ReadonlyMap<GroupId, number>;
 }
 
-/** The pause budget that only dry runs use, so no real plan may have it. */
-export const SHOWN_ONLY_PAUSE_MS = 59_999;
+const PAUSE_TOLERANCE_MS = 50;
 
-const LATE_MS = 50;
-
-export class Books {
-  readonly #options: BooksOptions;
+export class ControllerAccounting {
+  readonly #options: ControllerAccountingOptions;
   readonly #attempts = new Map<MoveId, Attempt>();
   /** The requested replica count, by membership change. */
   readonly #replicas = new Map<number, number>();
-  #course: Course | null = null;
+  #running: RunningPlan | null = null;
   /** Ids of plans that had moves. */
   readonly #moving = new Set<string>();
   #index = 0;
-  #office = 0;
+  #driver = 0;
 
-  constructor(options: BooksOptions) {
+  constructor(options: ControllerAccountingOptions) {
     this.#options = options;
   }
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         PlanDriver.prototype,
         'start',
         (start) =>
@@ -123,7 +122,7 @@ export class Books {
             return start.call(this);
           },
       ),
-      standIn(
+      spyOn(
         ControllerStateMachine.prototype,
         'apply',
         (apply) =>
@@ -136,7 +135,7 @@ export class Books {
 
   /** Called when a plan driver starts. It has no earlier measurements, even on the same node. */
   newDriver(): void {
-    this.#office++;
+    this.#driver++;
   }
 
   #attempt(move: MoveId): Attempt {
@@ -150,28 +149,28 @@ export class Books {
       frozeMs: null,
       longestMs: 0,
       source: null,
-      beside: false,
+      overlapped: false,
       givenUp: false,
-      office: this.#office,
+      driver: this.#driver,
     };
     this.#attempts.set(move, fresh);
     return fresh;
   }
 
   /** Records a shard command when the first replica applies it. */
-  applied(command: KvCommand, answer: KvResult, group: GroupId): string | null {
+  applied(command: KvCommand, result: KvResult, group: GroupId): string | null {
     if (isWrite(command) || !('move' in command)) return null;
     const attempt = this.#attempt(command.move);
-    if (command.kind === 'freeze' && answer.kind === 'frozen') {
+    if (command.kind === 'freeze' && result.kind === 'frozen') {
       // A duplicate Freeze does not freeze anything.
       if (!attempt.frozen.has(command.round)) this.#freeze(attempt, group);
-      attempt.frozen.set(command.round, answer.receipt);
-    } else if (command.kind === 'install' && answer.kind === 'installed') {
-      attempt.installed ??= { round: command.round, index: answer.index, sums: answer.sums };
-      this.#melt(attempt);
-    } else if (command.kind === 'abort_import' && answer.kind === 'aborted') attempt.aborted = true;
-    else if (command.kind === 'unfreeze' && (answer.kind === 'ok' || answer.kind === 'undone')) attempt.undone = true;
-    if (command.kind === 'thaw' || command.kind === 'unfreeze') this.#melt(attempt);
+      attempt.frozen.set(command.round, result.receipt);
+    } else if (command.kind === 'install' && result.kind === 'installed') {
+      attempt.installed ??= { round: command.round, index: result.index, sums: result.sums };
+      this.#endPause(attempt);
+    } else if (command.kind === 'abort_import' && result.kind === 'aborted') attempt.aborted = true;
+    else if (command.kind === 'unfreeze' && (result.kind === 'ok' || result.kind === 'undone')) attempt.undone = true;
+    if (command.kind === 'thaw' || command.kind === 'unfreeze') this.#endPause(attempt);
     if (command.kind === 'bar' || command.kind === 'abort_import') attempt.givenUp = true;
     return null;
   }
@@ -182,12 +181,12 @@ export class Books {
 
   #freeze(attempt: Attempt, source: GroupId): void {
     for (const other of this.#attempts.values())
-      if (other.frozeMs !== null && other.source === source && other.office === attempt.office) other.beside = true;
+      if (other.frozeMs !== null && other.source === source && other.driver === attempt.driver) other.overlapped = true;
     attempt.frozeMs = this.#awakeMs();
     attempt.source = source;
   }
 
-  #melt(attempt: Attempt): void {
+  #endPause(attempt: Attempt): void {
     if (attempt.frozeMs === null) return;
     attempt.longestMs = Math.max(attempt.longestMs, this.#awakeMs() - attempt.frozeMs);
     attempt.frozeMs = null;
@@ -202,52 +201,52 @@ export class Books {
     const before: Before = {
       batch,
       failures: batch === undefined ? 0 : failuresOf(machine, batch),
-      map: asksForPlan(command) ? machine.map() : null,
+      map: isPlanRequest(command) ? machine.map() : null,
       group: command.kind === 'members_changed' ? groupChanged(machine, command.change) : null,
     };
     const result = apply();
     // Advance only after `apply`, which throws on a corrupt replica. Another replica will apply the entry.
     this.#index = entry.index;
-    const wrong = result === null ? null : this.#judge(machine, command, result, before);
-    if (wrong !== null)
-      this.#options.failed(`controller accounting: ${command.kind} at index ${entry.index}: ${wrong}`);
+    const violation = result === null ? null : this.#check(machine, command, result, before);
+    if (violation !== null)
+      this.#options.failed(`controller accounting: ${command.kind} at index ${entry.index}: ${violation}`);
     return result;
   }
 
-  #judge(
+  #check(
     machine: ControllerStateMachine,
     command: CheckedCommand,
     result: ControllerResult,
     { batch, failures, map, group }: Before,
   ): string | null {
     if (result.kind === 'plan_started') {
-      if (map === null || !asksForPlan(command)) return `plan ${result.plan} started without a request`;
+      if (map === null || !isPlanRequest(command)) return `plan ${result.plan} started without a request`;
       const reclaims = new Map(map.shards.map(({ id }) => [id, this.#options.reclaims(id)]));
       return this.#begin(machine, {
         id: result.plan,
         paused: false,
         ends: false,
-        asked: command,
+        request: command,
         before: map,
         reclaims,
       });
     }
     if (result.kind === 'published' && command.kind === 'publish' && batch?.phase !== 'published')
-      return this.#published(command.move, command.receipt) ?? forgivenFault(machine, batch);
+      return this.#published(command.move, command.receipt) ?? checkFailuresReset(machine, batch);
     if (result.kind === 'batch_started') return this.#started();
     if (result.kind === 'change_started' && command.kind === 'change_members' && command.replicas !== null)
       this.#replicas.set(result.change, command.replicas);
     if (result.kind !== 'ok') return null;
     switch (command.kind) {
       case 'plan_control':
-        return this.#steered(command.action);
+        return this.#controlled(command.action);
       case 'plan_failed':
-        if (this.#course !== null) this.#course.ends = true;
+        if (this.#running !== null) this.#running.ends = true;
         return null;
       case 'batch_aborted':
         return batch === undefined
           ? 'unknown batch'
-          : (this.#aborted(command.move) ?? failuresFault(batch, failures, failuresOf(machine, batch)));
+          : (this.#aborted(command.move) ?? checkFailureCount(batch, failures, failuresOf(machine, batch)));
       case 'batch_done':
         return batch === undefined ? 'unknown batch' : this.#done(machine, batch);
       case 'members_changed':
@@ -255,7 +254,7 @@ export class Books {
       case 'shard_retired':
         if (machine.changes().some(({ group: changed }) => changed === command.shard))
           return `retired shard ${shardName(command.shard)} has a pending membership change`;
-        return this.#options.isBlank(command.shard) ? null : `${shardName(command.shard)} has not purged everything`;
+        return this.#options.isEmpty(command.shard) ? null : `${shardName(command.shard)} has not purged everything`;
       case 'plan_finished':
         return this.#finished(machine, command.plan);
       default:
@@ -264,59 +263,59 @@ export class Books {
   }
 
   #membersChanged(machine: ControllerStateMachine, group: ChangedGroup): string | null {
-    const due = group.givenUp ? undefined : this.#replicas.get(group.change);
+    const expected = group.givenUp ? undefined : this.#replicas.get(group.change);
     const found = groupsOf(machine.map()!).find(([id]) => id === group.id)?.[1];
-    if (due !== undefined && found?.replicas !== due)
-      return `${due} replicas were requested, but the map has ${found?.replicas}`;
+    if (expected !== undefined && found?.replicas !== expected)
+      return `${expected} replicas were requested, but the map has ${found?.replicas}`;
     if (found !== undefined && found.joining.length > 0)
       return `the change has finished, but ${JSON.stringify(found.joining)} are still joining`;
     const first = group.members[0]?.replica;
     if (found !== undefined && found.members.findIndex(({ replica }) => replica === first) > 0)
       return `the preferred leader changed from replica ${first}, still a member, to ${found.members[0]!.replica}`;
-    return areOthers(machine, group) ? this.#options.unsettled(group.id) : null;
+    return membersDiffer(machine, group) ? this.#options.unsettled(group.id) : null;
   }
 
-  #begin(machine: ControllerStateMachine, course: Course): string | null {
-    if (this.#course !== null) return `plan ${this.#course.id} is still running`;
-    const plan = machine.plan(course.id);
-    if (plan === null) return `plan ${course.id} does not exist`;
+  #begin(machine: ControllerStateMachine, running: RunningPlan): string | null {
+    if (this.#running !== null) return `plan ${this.#running.id} is still running`;
+    const plan = machine.plan(running.id);
+    if (plan === null) return `plan ${running.id} does not exist`;
     if (this.#moving.has(plan.id)) return `plan id ${plan.id} was reused`;
     if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to their current owner`;
     if (plan.moves.length > 0) this.#moving.add(plan.id);
-    const { asked, before } = course;
-    if (plan.max_pause_ms === SHOWN_ONLY_PAUSE_MS) return `plan ${plan.id} was a dry run`;
-    if (asked.kind === 'balance' && asked.auto && !machine.settings().balance.auto)
+    const { request, before } = running;
+    if (plan.max_pause_ms === DRY_RUN_PAUSE_MS) return `plan ${plan.id} was a dry run`;
+    if (request.kind === 'balance' && request.auto && !machine.settings().balance.auto)
       return `plan ${plan.id} started while automatic balancing is disabled`;
-    const wrong =
-      sourcesFault(before, plan.moves) ??
-      (asked.kind === 'reshard' ? begunFault({ before, after: machine.map()!, asked }) : null);
-    if (wrong !== null) return wrong;
+    const violation =
+      checkSources(before, plan.moves) ??
+      (request.kind === 'reshard' ? checkReshardStart({ before, after: machine.map()!, request }) : null);
+    if (violation !== null) return violation;
     // A plan with nothing to do must already satisfy the request.
-    if (plan.status === 'done') return endFault(machine.map()!, plan, course);
-    this.#course = course;
+    if (plan.status === 'done') return checkOutcome(machine.map()!, plan, running);
+    this.#running = running;
     return null;
   }
 
   #started(): string | null {
-    if (this.#course === null) return 'no plan is running';
-    return this.#course.paused || this.#course.ends ? `plan ${this.#course.id} is paused or ending` : null;
+    if (this.#running === null) return 'no plan is running';
+    return this.#running.paused || this.#running.ends ? `plan ${this.#running.id} is paused or ending` : null;
   }
 
-  #steered(action: 'pause' | 'resume' | 'cancel'): string | null {
-    if (this.#course === null) return 'no plan is running';
-    if (action === 'cancel') this.#course.ends = true;
-    else this.#course.paused = action === 'pause';
+  #controlled(action: 'pause' | 'resume' | 'cancel'): string | null {
+    if (this.#running === null) return 'no plan is running';
+    if (action === 'cancel') this.#running.ends = true;
+    else this.#running.paused = action === 'pause';
     return null;
   }
 
   #published(move: MoveId, receipt: BatchReceipt): string | null {
-    const { installed, frozen, beside, givenUp, office, source } = this.#attempt(move);
+    const { installed, frozen, overlapped, givenUp, driver, source } = this.#attempt(move);
     if (installed === null) return `move ${move} was never installed`;
-    if (beside && !givenUp && office === this.#office)
+    if (overlapped && !givenUp && driver === this.#driver)
       return `${shardName(source!)} froze something else while slots of move ${move} were frozen`;
     const froze = frozen.get(installed.round);
     if (froze === undefined) return `move ${move} was installed in round ${installed.round}, which was never frozen`;
-    const due = [
+    const expected = [
       froze.keys,
       froze.bytes,
       froze.idempotencyRecords,
@@ -338,9 +337,9 @@ export class Books {
       receipt.destinationDigest,
       receipt.installIndex,
     ];
-    return JSON.stringify(found) === JSON.stringify(due)
+    return JSON.stringify(found) === JSON.stringify(expected)
       ? null
-      : `the receipt of move ${move} says ${found.join(', ')}; its shards said ${due.join(', ')}`;
+      : `the receipt of move ${move} says ${found.join(', ')}; its shards said ${expected.join(', ')}`;
   }
 
   #aborted(move: MoveId): string | null {
@@ -351,25 +350,28 @@ export class Books {
 
   #done(machine: ControllerStateMachine, { plan, receipt, move, from, slots }: Batch): string | null {
     for (const slot of eachSlot(slots)) {
-      const place = this.#options.placeOf(from, slot);
-      if (place.move === move) return `${shardName(from)} has not purged slot ${slot}: ${JSON.stringify(place)}`;
+      const slotStatus = this.#options.statusOf(from, slot);
+      if (slotStatus.move === move)
+        return `${shardName(from)} has not purged slot ${slot}: ${JSON.stringify(slotStatus)}`;
     }
-    const { longestMs, office } = this.#attempt(move);
+    const { longestMs, driver } = this.#attempt(move);
     // A driver that took over can only estimate the pause from timestamps.
-    if (office !== this.#office || this.#options.clocksDiffer()) return null;
+    if (driver !== this.#driver || this.#options.clocksDiffer()) return null;
     const { pause_ms: pauseMs } = machine.receipts(plan)[receipt - 1] ?? { pause_ms: null };
-    return (pauseMs ?? 0) + LATE_MS < longestMs
+    return (pauseMs ?? 0) + PAUSE_TOLERANCE_MS < longestMs
       ? `move ${move} reports a pause of ${pauseMs} ms; its slots were frozen for ${longestMs} ms`
       : null;
   }
 
   #finished(machine: ControllerStateMachine, id: string): string | null {
-    const course = this.#course;
-    this.#course = null;
+    const running = this.#running;
+    this.#running = null;
     const plan = machine.plan(id);
-    if (plan === null || course?.id !== id) return `plan ${id} did not run`;
+    if (plan === null || running?.id !== id) return `plan ${id} did not run`;
     return (
-      sumsFault(machine, plan) ?? endFault(machine.map()!, plan, course) ?? this.#spaceFault(machine, plan, course)
+      checkTotals(machine, plan) ??
+      checkOutcome(machine.map()!, plan, running) ??
+      this.#checkSpaceReclaimed(machine, plan, running)
     );
   }
 
@@ -377,7 +379,11 @@ export class Books {
    * Checks that the sources of a completed plan reclaimed space. Retired shards are exempt because their files are
    * deleted. So is a shard that lost a member, which may have been the only reachable one.
    */
-  #spaceFault(machine: ControllerStateMachine, plan: PlanState, { before, reclaims }: Course): string | null {
+  #checkSpaceReclaimed(
+    machine: ControllerStateMachine,
+    plan: PlanState,
+    { before, reclaims }: RunningPlan,
+  ): string | null {
     const { id, moves, reason, retiring, status } = plan;
     if (status !== 'done' || reason !== null) return null;
     for (const { from, moved } of moves) {
@@ -427,59 +433,59 @@ const anyHasLeft = (before: readonly ShardMember[], now: readonly ShardMember[])
 /**
  * Additions count too: a group grown from two to three needs both old members if it restarts in the old configuration.
  */
-function areOthers(machine: ControllerStateMachine, { id, members }: ChangedGroup): boolean {
+function membersDiffer(machine: ControllerStateMachine, { id, members }: ChangedGroup): boolean {
   const now = membersOf(machine, id);
   return now.length !== members.length || anyHasLeft(members, now);
 }
 
-const asksForPlan = (command: CheckedCommand): command is PlanCommand =>
+const isPlanRequest = (command: CheckedCommand): command is PlanCommand =>
   command.kind === 'reshard' || command.kind === 'move' || command.kind === 'balance';
 
 const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: Batch): number =>
   machine.plan(plan)?.moves.find(({ id }) => id === planMove)?.failures ?? 0;
 
 /** A success must reset the failure count, since only consecutive failures end a plan. */
-function forgivenFault(machine: ControllerStateMachine, batch: Batch | undefined): string | null {
+function checkFailuresReset(machine: ControllerStateMachine, batch: Batch | undefined): string | null {
   const failures = batch === undefined ? 0 : failuresOf(machine, batch);
   return failures === 0 ? null : `${failures} earlier failures are still counted`;
 }
 
-function failuresFault({ reason }: Batch, before: number, after: number): string | null {
-  const due = reason === DRIVER_ENDED ? before : before + 1;
-  return after === due ? null : `expected ${due} failed attempts (last: ${reason}), found ${after}`;
+function checkFailureCount({ reason }: Batch, before: number, after: number): string | null {
+  const expected = reason === DRIVER_ENDED ? before : before + 1;
+  return after === expected ? null : `expected ${expected} failed attempts (last: ${reason}), found ${after}`;
 }
 
-function endFault(after: ShardMap, { status, moves }: PlanState, { asked, before }: Course): string | null {
-  const wrong = ownersFault(before, after, moves);
-  if (wrong !== null || status !== 'done') return wrong;
-  switch (asked.kind) {
+function checkOutcome(after: ShardMap, { status, moves }: PlanState, { request, before }: RunningPlan): string | null {
+  const violation = checkOwners(before, after, moves);
+  if (violation !== null || status !== 'done') return violation;
+  switch (request.kind) {
     case 'reshard':
-      return reshardFault({ before, after, asked }, moves);
+      return checkReshardOutcome({ before, after, request }, moves);
     case 'move':
-      return arrivedFault(after, asked.slots, asked.to);
+      return checkArrived(after, request.slots, request.to);
     case 'balance':
-      return asked.moves.reduce<string | null>(
-        (found, move) => found ?? arrivedFault(after, move.slots, move.to),
+      return request.moves.reduce<string | null>(
+        (found, move) => found ?? checkArrived(after, move.slots, move.to),
         null,
       );
   }
 }
 
 /** Checks that each move's totals equal the sum of its receipts. */
-function sumsFault(machine: ControllerStateMachine, plan: PlanState): string | null {
+function checkTotals(machine: ControllerStateMachine, plan: PlanState): string | null {
   const receipts = machine.receipts(plan.id);
   for (const move of plan.moves) {
     const own = receipts.filter(({ planMove }) => planMove === move.id);
     const add = (of: (receipt: (typeof own)[number]) => number): number => own.reduce((sum, one) => sum + of(one), 0);
-    const due = [
+    const expected = [
       add((one) => one.keys),
       add((one) => one.bytes),
       own.reduce((sum, one) => addDigests(sum, one.sourceDigest), '0'.repeat(32)),
       add((one) => countSlots(one.slots)),
     ];
     const found = [move.keys, move.bytes, move.digest, countSlots(move.moved)];
-    if (JSON.stringify(found) !== JSON.stringify(due))
-      return `move ${move.id} says ${found.join(', ')}; its receipts come to ${due.join(', ')}`;
+    if (JSON.stringify(found) !== JSON.stringify(expected))
+      return `move ${move.id} says ${found.join(', ')}; its receipts come to ${expected.join(', ')}`;
   }
   return null;
 }

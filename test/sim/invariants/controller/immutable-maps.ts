@@ -1,9 +1,9 @@
 /** Checks that the shard map of an epoch never changes, on any replica or in later historical queries. */
 import type { Replica } from '../../../../src/raft/index.js';
 import type { ControllerStateMachine, ShardMap } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, isWhole } from '../invariant.js';
+import { type ClusterState, hasUsableState, type Invariant } from '../invariant.js';
 
-export class OldMaps implements Invariant {
+export class ImmutableMaps implements Invariant {
   readonly name = 'immutable maps';
   /** By epoch. */
   readonly #maps = new Map<number, string>();
@@ -12,7 +12,7 @@ export class OldMaps implements Invariant {
 
   check(state: ClusterState): string | null {
     for (const { node, group, replica } of state.changed) {
-      if (group !== 0 || !isWhole(replica)) continue;
+      if (group !== 0 || !hasUsableState(replica)) continue;
       const map = (replica.machine as ControllerStateMachine).map();
       if (map === null || this.#seen.get(replica) === map) continue;
       this.#seen.set(replica, map);
@@ -25,7 +25,7 @@ export class OldMaps implements Invariant {
   }
 
   /** Queries the replica for every epoch seen so far. Returns the violation, or null. */
-  recall(machine: Pick<ControllerStateMachine, 'mapAt'>): string | null {
+  checkHistory(machine: Pick<ControllerStateMachine, 'mapAt'>): string | null {
     for (const [epoch, text] of this.#maps) {
       const now = JSON.stringify(machine.mapAt(epoch));
       if (now !== text) return `${this.name}: epoch ${epoch} is returned as ${now}, it was ${text}`;

@@ -10,11 +10,11 @@ export interface MapHolder {
   readonly node: { readonly maps: Maps } | null;
 }
 
-export class EpochsGrow {
+export class MonotonicEpochs {
   readonly #watched = new WeakSet<object>();
   /** Each holder's process at the previous check. */
   readonly #nodes: MapHolder['node'][] = [];
-  #wrong: string | null = null;
+  #violation: string | null = null;
 
   /** Returns the violation, or null. */
   check(holders: readonly MapHolder[]): string | null {
@@ -26,7 +26,7 @@ export class EpochsGrow {
       this.#watched.add(node.maps);
       this.#watch(id, node.maps);
     }
-    return this.#wrong;
+    return this.#violation;
   }
 
   /** Subscribes instead of polling, because a second change could hide the first. */
@@ -34,7 +34,7 @@ export class EpochsGrow {
     let highest = maps.epoch;
     maps.onChange(() => {
       const { epoch } = maps;
-      if (epoch < highest) this.#wrong ??= `monotonic epochs: ${id} went back from epoch ${highest} to ${epoch}`;
+      if (epoch < highest) this.#violation ??= `monotonic epochs: ${id} went back from epoch ${highest} to ${epoch}`;
       highest = Math.max(highest, epoch);
     });
   }

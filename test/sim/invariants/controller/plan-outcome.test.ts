@@ -14,13 +14,13 @@ import {
 } from '../../../../src/shardctrl/index.js';
 import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import {
-  begunFault,
-  ownersFault,
+  checkDryRun,
+  checkOwners,
+  checkReshardOutcome,
+  checkReshardStart,
+  checkSources,
   type Reshard,
   type ReshardCommand,
-  reshardFault,
-  shownFault,
-  sourcesFault,
 } from './plan-outcome.js';
 
 const COMMAND: ReshardCommand = {
@@ -53,10 +53,10 @@ const mapOf = (shards: Record<number, SlotRanges>, weights: Record<number, numbe
   })),
 });
 
-const reshard = (before: ShardMap, after: ShardMap, asked: Partial<ReshardCommand> = {}): Reshard => ({
+const reshard = (before: ShardMap, after: ShardMap, request: Partial<ReshardCommand> = {}): Reshard => ({
   before,
   after,
-  asked: { ...COMMAND, shards: after.shards.length, ...asked },
+  request: { ...COMMAND, shards: after.shards.length, ...request },
 });
 
 const move = (from: number, to: number, first: number, last: number): SlotMove => ({
@@ -90,17 +90,17 @@ describe('slot ownership checks', () => {
   it('require owners to change exactly as the moves specify', () => {
     const before = mapOf({ 1: FIRST, 2: SECOND });
     const after = moved(before, [move(1, 2, 0, 9)]);
-    expect(ownersFault(before, after, moves)).toBeNull();
-    expect(ownersFault(before, before, moves)).toMatch('slot 0 is with s1');
-    expect(ownersFault(before, moved(after, [move(2, 1, 9_000, 9_000)]), moves)).toMatch('slot 9000 is with s1');
-    expect(ownersFault(before, after, [...moves, ...moves])).toMatch('slot 0 has moved from s1, it was with s2');
+    expect(checkOwners(before, after, moves)).toBeNull();
+    expect(checkOwners(before, before, moves)).toMatch('slot 0 is with s1');
+    expect(checkOwners(before, moved(after, [move(2, 1, 9_000, 9_000)]), moves)).toMatch('slot 9000 is with s1');
+    expect(checkOwners(before, after, [...moves, ...moves])).toMatch('slot 0 has moved from s1, it was with s2');
   });
 
   it('require each slot to be taken once, from its owner', () => {
     const before = mapOf({ 1: FIRST, 2: SECOND });
-    expect(sourcesFault(before, [move(1, 2, 0, 9), move(2, 1, HALF, HALF)])).toBeNull();
-    expect(sourcesFault(before, [move(1, 2, HALF - 1, HALF)])).toMatch(`s1 is to give ${HALF},`);
-    expect(sourcesFault(before, [move(1, 2, 0, 9), move(1, 2, 9, 10)])).toMatch('s1 is to give 9,');
+    expect(checkSources(before, [move(1, 2, 0, 9), move(2, 1, HALF, HALF)])).toBeNull();
+    expect(checkSources(before, [move(1, 2, HALF - 1, HALF)])).toMatch(`s1 is to give ${HALF},`);
+    expect(checkSources(before, [move(1, 2, 0, 9), move(1, 2, 9, 10)])).toMatch('s1 is to give 9,');
   });
 });
 
@@ -116,35 +116,39 @@ describe('checks of a reshard by slots', () => {
       shards: map.shards.map((shard) => (shard.id === 1 ? { ...shard, weight: 3 } : shard)),
     });
     const after = weighed(moved(before, moves));
-    expect(begunFault(reshard(before, weighed(before), weights))).toBeNull();
-    expect(reshardFault(reshard(before, after, weights), moves)).toBeNull();
-    expect(begunFault(reshard(before, before, weights))).toBe('s1 has weight 1, not 3');
+    expect(checkReshardStart(reshard(before, weighed(before), weights))).toBeNull();
+    expect(checkReshardOutcome(reshard(before, after, weights), moves)).toBeNull();
+    expect(checkReshardStart(reshard(before, before, weights))).toBe('s1 has weight 1, not 3');
     const few = [move(2, 1, HALF, HALF + 4_093)];
-    expect(reshardFault(reshard(before, weighed(moved(before, few)), weights), few)).toMatch(
+    expect(checkReshardOutcome(reshard(before, weighed(moved(before, few)), weights), few)).toMatch(
       's1 had 8192 and has 12286, its share is 12288.000: more than 1 from it',
     );
   });
 
   it('use the weights already in the map', () => {
     const weighed = mapOf({ 1: FIRST, 2: SECOND }, { 2: 3 });
-    expect(reshardFault(reshard(weighed, weighed), [])).toMatch('s1 had 8192 and has 8192, its share is 4096.000');
+    expect(checkReshardOutcome(reshard(weighed, weighed), [])).toMatch(
+      's1 had 8192 and has 8192, its share is 4096.000',
+    );
   });
 
   it('require excluded shards to stay unchanged', () => {
     const three = mapOf({ 1: [[0, 99]], 2: [[100, HALF - 1]], 3: SECOND });
     const moves = [move(3, 2, HALF, HALF + 49)];
-    const asked = { excludeShards: [1] };
-    expect(reshardFault(reshard(three, moved(three, moves), asked), moves)).toBeNull();
-    const wrong = [move(1, 2, 0, 9)];
-    expect(reshardFault(reshard(three, moved(three, wrong), asked), wrong)).toBe(
+    const request = { excludeShards: [1] };
+    expect(checkReshardOutcome(reshard(three, moved(three, moves), request), moves)).toBeNull();
+    const violation = [move(1, 2, 0, 9)];
+    expect(checkReshardOutcome(reshard(three, moved(three, violation), request), violation)).toBe(
       's1 is excluded, and has 10-99 instead of 0-99',
     );
   });
 
   it('detect a new shard on an excluded node', () => {
     const made = mapOf({ 1: FIRST, 2: SECOND, 3: [] });
-    expect(begunFault(reshard(before, made))).toBeNull();
-    expect(begunFault(reshard(before, made, { excludeNodes: ['n2'] }))).toBe('s3 is placed on n2, which is excluded');
+    expect(checkReshardStart(reshard(before, made))).toBeNull();
+    expect(checkReshardStart(reshard(before, made, { excludeNodes: ['n2'] }))).toBe(
+      's3 is placed on n2, which is excluded',
+    );
   });
 
   it('detect two replicas on one host while another host is free', () => {
@@ -159,23 +163,25 @@ describe('checks of a reshard by slots', () => {
       };
       return { ...hosted, shards: [...before.shards, made] };
     };
-    expect(begunFault(reshard(hosted, madeOn('n1', 'n3')))).toBeNull();
-    expect(begunFault(reshard(hosted, madeOn('n1', 'n2', 'n3')))).toBeNull();
+    expect(checkReshardStart(reshard(hosted, madeOn('n1', 'n3')))).toBeNull();
+    expect(checkReshardStart(reshard(hosted, madeOn('n1', 'n2', 'n3')))).toBeNull();
     const crowded = madeOn('n1', 'n2');
-    expect(begunFault(reshard(hosted, crowded))).toBe('s3 is placed with two replicas on host h1, and none on n3');
-    expect(begunFault(reshard(hosted, crowded, { excludeNodes: ['n3'], downNodes: ['n4'] }))).toBeNull();
+    expect(checkReshardStart(reshard(hosted, crowded))).toBe(
+      's3 is placed with two replicas on host h1, and none on n3',
+    );
+    expect(checkReshardStart(reshard(hosted, crowded, { excludeNodes: ['n3'], downNodes: ['n4'] }))).toBeNull();
   });
 
   it('require the requested shard count and minimal movement', () => {
-    expect(reshardFault(reshard(before, before, { shards: 3 }), [])).toBe('there are 2 shards, expected 3');
+    expect(checkReshardOutcome(reshard(before, before, { shards: 3 }), [])).toBe('there are 2 shards, expected 3');
     const crossed = [move(1, 2, 0, 9), move(2, 1, HALF, HALF + 9)];
-    expect(reshardFault(reshard(before, moved(before, crossed)), crossed)).toBe('20 slots moved, 0 needed');
+    expect(checkReshardOutcome(reshard(before, moved(before, crossed)), crossed)).toBe('20 slots moved, 0 needed');
     const even = mapOf({ 1: [[0, 5_460]], 2: [[5_461, 10_921]], 3: [[10_922, 16_383]] });
     const needless = [move(3, 1, 10_922, 10_922)];
     const three = reshard(even, moved(even, needless), { shards: 3 });
-    expect(reshardFault(three, needless)).toBe('1 slots moved, 0 needed');
+    expect(checkReshardOutcome(three, needless)).toBe('1 slots moved, 0 needed');
     const back = [move(1, 2, 0, 9), move(2, 1, 0, 9)];
-    expect(reshardFault(reshard(before, before), back)).toMatch('20 slots moved, 0 of them');
+    expect(checkReshardOutcome(reshard(before, before), back)).toMatch('20 slots moved, 0 of them');
   });
 });
 
@@ -186,44 +192,46 @@ describe('checks of a reshard by bytes', () => {
   const uneven = { by: 'bytes', figures: figures((slot) => (slot < 100 ? 30 : 10)) } as const;
 
   it('accept no moves if shares are even', () => {
-    expect(reshardFault(reshard(before, before, even), [])).toBeNull();
+    expect(checkReshardOutcome(reshard(before, before, even), [])).toBeNull();
   });
 
   it('detect a share that is off by more than the largest slot', () => {
-    expect(reshardFault(reshard(before, before, uneven), [])).toMatch('more than 30 from it');
-    const due: SlotMove[] = Array.from({ length: 10 }, (_, i) => move(1, 2, 1_000 + 10 * i, 1_000 + 10 * i));
-    expect(reshardFault(reshard(before, moved(before, due), uneven), due)).toBeNull();
+    expect(checkReshardOutcome(reshard(before, before, uneven), [])).toMatch('more than 30 from it');
+    const expected: SlotMove[] = Array.from({ length: 10 }, (_, i) => move(1, 2, 1_000 + 10 * i, 1_000 + 10 * i));
+    expect(checkReshardOutcome(reshard(before, moved(before, expected), uneven), expected)).toBeNull();
   });
 
   it('detect empty, needless and counterproductive moves', () => {
     const empty = [move(1, 2, 1, 1)];
-    expect(reshardFault(reshard(before, moved(before, empty), even), empty)).toBe(
+    expect(checkReshardOutcome(reshard(before, moved(before, empty), even), empty)).toBe(
       'slot 1 of s1 holds no bytes, and has moved',
     );
     const needless = [move(1, 2, 10, 10), move(1, 2, 20, 20)];
-    expect(reshardFault(reshard(before, moved(before, needless), even), needless)).toMatch('slot 10 of 10 has moved');
+    expect(checkReshardOutcome(reshard(before, moved(before, needless), even), needless)).toMatch(
+      'slot 10 of 10 has moved',
+    );
     const large = { by: 'bytes', figures: figures((slot) => (slot === 0 ? 100 : 10)) } as const;
-    const wrong = [move(2, 1, 16_370, 16_370)];
-    expect(reshardFault(reshard(before, moved(before, wrong), large), wrong)).toMatch('it has taken');
+    const violation = [move(2, 1, 16_370, 16_370)];
+    expect(checkReshardOutcome(reshard(before, moved(before, violation), large), violation)).toMatch('it has taken');
   });
 
   it('allow moves on an empty store only if shards are added or removed', () => {
     const nothing = { by: 'keys', figures: snapshotSlotStats(1, [], []) } as const;
     const lopsided = mapOf({ 1: [[0, 99]], 2: [[100, SLOT_COUNT - 1]] });
-    expect(reshardFault(reshard(lopsided, lopsided, nothing), [])).toBeNull();
+    expect(checkReshardOutcome(reshard(lopsided, lopsided, nothing), [])).toBeNull();
     const moves = [move(2, 1, 100, HALF - 1)];
-    expect(reshardFault(reshard(lopsided, moved(lopsided, moves), nothing), moves)).toBe(
+    expect(checkReshardOutcome(reshard(lopsided, moved(lopsided, moves), nothing), moves)).toBe(
       'no keys are held, and slots have moved',
     );
     const one = mapOf({ 1: FIRST, 2: SECOND });
     const last = [move(2, 1, HALF, SLOT_COUNT - 1)];
-    expect(reshardFault(reshard(one, moved(one, last, [2]), nothing), last)).toBeNull();
+    expect(checkReshardOutcome(reshard(one, moved(one, last, [2]), nothing), last)).toBeNull();
   });
 });
 
 describe('the production planner', () => {
   const weight = fc.constantFrom(0.01, 0.5, 1, 1, 2, 3.7, 100);
-  const wishes = fc.record({
+  const specs = fc.record({
     shards: fc.integer({ min: 1, max: 5 }),
     by: fc.constantFrom('slots' as const, 'bytes' as const, 'keys' as const),
     weights: fc.uniqueArray(fc.tuple(fc.integer({ min: 1, max: 5 }), weight), { selector: ([id]) => id, maxLength: 3 }),
@@ -237,23 +245,23 @@ describe('the production planner', () => {
   it('passes these checks for random requests', () => {
     let planned = 0;
     fc.assert(
-      fc.property(wishes, ({ sizes, cuts: [a, b], ...wish }) => {
+      fc.property(specs, ({ sizes, cuts: [a, b], ...spec }) => {
         const before = mapOf({ 1: [[0, a]], 2: [[a + 1, b]], 3: [[b + 1, SLOT_COUNT - 1]] });
         const stats = [...new Map(sizes)].map(([slot, bytes]) => ({ slot, bytes, keys: 1 + (bytes % 7) }));
-        const asked: ReshardSpec = { ...wish, replicas: null, figures: snapshotSlotStats(1, stats, []) };
-        const drafted = draftReshard(before, 4, asked);
+        const request: ReshardSpec = { ...spec, replicas: null, figures: snapshotSlotStats(1, stats, []) };
+        const drafted = draftReshard(before, 4, request);
         if (!drafted.ok) return;
         planned++;
         const { moves, newShards, retiring } = drafted.draft;
-        const weights = new Map(wish.weights);
+        const weights = new Map(spec.weights);
         const made = newShards.map(({ id, members }) => ({ ...before.shards[0]!, id, members, slots: [] }));
         const shards = [...before.shards, ...made].map((shard) => {
           return { ...shard, weight: weights.get(shard.id) ?? shard.weight };
         });
         const begun: ShardMap = { ...before, shards };
-        const command = { ...wish, figures: asked.figures ?? null };
-        expect(begunFault(reshard(before, begun, command))).toBeNull();
-        expect(reshardFault(reshard(before, moved(begun, moves, retiring), command), moves)).toBeNull();
+        const command = { ...spec, figures: request.figures ?? null };
+        expect(checkReshardStart(reshard(before, begun, command))).toBeNull();
+        expect(checkReshardOutcome(reshard(before, moved(begun, moves, retiring), command), moves)).toBeNull();
       }),
       { seed: 7, numRuns: 200 },
     );
@@ -280,33 +288,35 @@ describe('checkDryRun', () => {
   const view = (balance: PlanView['balance'], other: Partial<PlanView> = {}): PlanView => {
     return { id: 'dry-run', state: 'planned', created: '', moves: [], ...(balance ? { balance } : {}), ...other };
   };
-  const ASKED: ReshardRequest = { shards: 2, dry_run: true };
+  const REQUEST: ReshardRequest = { shards: 2, dry_run: true };
 
   it('requires the preview to match the request', () => {
     const even = view([row('s1', 10_000, HALF), row('s2', 6_384, HALF)]);
-    expect(shownFault(ASKED, even)).toBeNull();
-    expect(shownFault({ ...ASKED, shards: 3 }, even)).toBe('2 shards are left, expected 3');
-    expect(shownFault(ASKED, view(even.balance, { state: 'running' }))).toBe('it is running');
-    expect(shownFault({ ...ASKED, weights: { s1: 2 } }, even)).toBe('s1 has weight 1, not 2');
+    expect(checkDryRun(REQUEST, even)).toBeNull();
+    expect(checkDryRun({ ...REQUEST, shards: 3 }, even)).toBe('2 shards are left, expected 3');
+    expect(checkDryRun(REQUEST, view(even.balance, { state: 'running' }))).toBe('it is running');
+    expect(checkDryRun({ ...REQUEST, weights: { s1: 2 } }, even)).toBe('s1 has weight 1, not 2');
   });
 
   it('requires unchanged excluded shards and full slot coverage', () => {
     const excluded = row('s1', 384, 384, { excluded: true });
     expect(
-      shownFault({ ...ASKED, shards: 3 }, view([excluded, row('s2', 9_000, 8_000), row('s3', 7_000, 8_000)])),
+      checkDryRun({ ...REQUEST, shards: 3 }, view([excluded, row('s2', 9_000, 8_000), row('s3', 7_000, 8_000)])),
     ).toBeNull();
     const taken = view([{ ...excluded, slots_after: 300 }, row('s2', 16_000, 16_084)]);
-    expect(shownFault(ASKED, taken)).toBe('s1 is excluded, and would have 300 slots');
-    expect(shownFault(ASKED, view([row('s1', 10_000, HALF), row('s2', 6_384, 8_000)]))).toMatch('come to 16192 slots');
+    expect(checkDryRun(REQUEST, taken)).toBe('s1 is excluded, and would have 300 slots');
+    expect(checkDryRun(REQUEST, view([row('s1', 10_000, HALF), row('s2', 6_384, 8_000)]))).toMatch(
+      'come to 16192 slots',
+    );
   });
 
   it('detects bytes moved to a shard above its share', () => {
     const bytes = (bytes_before: number, bytes_after: number) =>
       ({ bytes_before, bytes_after }) as unknown as typeof ROW;
-    const asked: ReshardRequest = { ...ASKED, by: 'bytes' };
+    const request: ReshardRequest = { ...REQUEST, by: 'bytes' };
     const good = view([row('s1', HALF, HALF, bytes(900, 500)), row('s2', HALF, HALF, bytes(100, 500))]);
-    expect(shownFault(asked, good)).toBeNull();
+    expect(checkDryRun(request, good)).toBeNull();
     const bad = view([row('s1', HALF, HALF, bytes(900, 950)), row('s2', HALF, HALF, bytes(100, 50))]);
-    expect(shownFault(asked, bad)).toMatch('s1 had 900 and has 950, its share is 500.000: it has taken');
+    expect(checkDryRun(request, bad)).toMatch('s1 had 900 and has 950, its share is 500.000: it has taken');
   });
 });

@@ -33,7 +33,7 @@ import {
 export type ReshardCommand = Extract<CheckedCommand, { kind: 'reshard' }>;
 
 /** A shard's amount of the balanced quantity before and after the plan. */
-export interface Party {
+export interface Share {
   readonly name: string;
   readonly weight: number;
   /** False if the shard is retired. */
@@ -43,27 +43,27 @@ export interface Party {
 }
 
 /** Tolerance for floating-point error. */
-const HAIR = 1e-6;
+const EPSILON = 1e-6;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 
 /** Returns each shard's ideal share, in the order given. */
-function idealsOf(parties: readonly Party[]): number[] {
-  const total = sum(parties.map(({ before }) => before));
-  const weights = sum(parties.map(({ stays, weight }) => (stays ? weight : 0)));
-  return parties.map(({ stays, weight }) => (stays ? (total * weight) / weights : 0));
+function idealsOf(shares: readonly Share[]): number[] {
+  const total = sum(shares.map(({ before }) => before));
+  const weights = sum(shares.map(({ stays, weight }) => (stays ? weight : 0)));
+  return shares.map(({ stays, weight }) => (stays ? (total * weight) / weights : 0));
 }
 
 /** `within` is the allowed distance from the ideal. */
-export function sharesFault(parties: readonly Party[], within: number): string | null {
-  const ideals = idealsOf(parties);
-  for (const [i, { name, stays, before, after }] of parties.entries()) {
+export function checkShares(shares: readonly Share[], within: number): string | null {
+  const ideals = idealsOf(shares);
+  for (const [i, { name, stays, before, after }] of shares.entries()) {
     const ideal = ideals[i]!;
     const share = `${name} had ${before} and has ${after}, its share is ${ideal.toFixed(3)}`;
     if (!stays && after !== 0) return `${name} is retired but keeps ${after}`;
-    if (Math.abs(after - ideal) > within + HAIR) return `${share}: more than ${within} from it`;
-    if (before > ideal + HAIR && after > before + HAIR) return `${share}: it has taken`;
-    if (before < ideal - HAIR && after < before - HAIR) return `${share}: it has given`;
+    if (Math.abs(after - ideal) > within + EPSILON) return `${share}: more than ${within} from it`;
+    if (before > ideal + EPSILON && after > before + EPSILON) return `${share}: it has taken`;
+    if (before < ideal - EPSILON && after < before - EPSILON) return `${share}: it has given`;
   }
   return null;
 }
@@ -76,7 +76,7 @@ function ownersOf({ shards }: ShardMap): Int32Array {
 }
 
 /** Checks at the start of a plan that each slot is taken from its owner, by one move only. */
-export function sourcesFault(before: ShardMap, moves: readonly SlotMove[]): string | null {
+export function checkSources(before: ShardMap, moves: readonly SlotMove[]): string | null {
   const left = new Map(before.shards.map(({ id, slots }) => [id, slots]));
   for (const { from, slots } of moves) {
     const owned = left.get(from) ?? NO_SLOTS;
@@ -87,25 +87,26 @@ export function sourcesFault(before: ShardMap, moves: readonly SlotMove[]): stri
   return null;
 }
 
-export function ownersFault(
+export function checkOwners(
   before: ShardMap,
   after: ShardMap,
   moves: readonly Pick<PlanMove, 'from' | 'to' | 'moved'>[],
 ): string | null {
-  const due = ownersOf(before);
+  const expected = ownersOf(before);
   for (const { from, to, moved } of moves) {
     for (const slot of eachSlot(moved)) {
-      if (due[slot] !== from) return `slot ${slot} has moved from ${shardName(from)}, it was with s${due[slot]}`;
-      due[slot] = to;
+      if (expected[slot] !== from)
+        return `slot ${slot} has moved from ${shardName(from)}, it was with s${expected[slot]}`;
+      expected[slot] = to;
     }
   }
   const found = ownersOf(after);
-  const slot = found.findIndex((owner, at) => owner !== due[at]);
-  return slot < 0 ? null : `slot ${slot} is with s${found[slot]}, by its moves it is with s${due[slot]}`;
+  const slot = found.findIndex((owner, at) => owner !== expected[at]);
+  return slot < 0 ? null : `slot ${slot} is with s${found[slot]}, by its moves it is with s${expected[slot]}`;
 }
 
 /** Checks that shard `to` owns all of the slots. */
-export function arrivedFault(after: ShardMap, slots: SlotRanges, to: GroupId): string | null {
+export function checkArrived(after: ShardMap, slots: SlotRanges, to: GroupId): string | null {
   const owners = ownersOf(after);
   for (const slot of eachSlot(slots))
     if (owners[slot] !== to) return `slot ${slot} should be with ${shardName(to)}, but is with s${owners[slot]}`;
@@ -115,50 +116,53 @@ export function arrivedFault(after: ShardMap, slots: SlotRanges, to: GroupId): s
 export interface Reshard {
   readonly before: ShardMap;
   readonly after: ShardMap;
-  readonly asked: ReshardCommand;
+  readonly request: ReshardCommand;
 }
 
 const shardOf = ({ shards }: ShardMap, id: GroupId) => shards.find((shard) => shard.id === id);
 const slotsIn = (map: ShardMap, id: GroupId): SlotRanges => shardOf(map, id)?.slots ?? NO_SLOTS;
 
 /** Checks the weights and the placement of new shards at the start of a reshard. */
-export function begunFault({ before, after, asked }: Reshard): string | null {
-  const wanted = new Map([...before.shards.map(({ id, weight }) => [id, weight] as const), ...asked.weights]);
+export function checkReshardStart({ before, after, request }: Reshard): string | null {
+  const wanted = new Map([...before.shards.map(({ id, weight }) => [id, weight] as const), ...request.weights]);
   for (const { id, weight, members } of after.shards) {
-    const due = wanted.get(id) ?? 1;
-    if (weight !== due) return `${shardName(id)} has weight ${weight}, not ${due}`;
+    const expected = wanted.get(id) ?? 1;
+    if (weight !== expected) return `${shardName(id)} has weight ${weight}, not ${expected}`;
     if (shardOf(before, id) !== undefined) continue;
-    const wrong = members.find(({ node }) => asked.excludeNodes.includes(node));
-    if (wrong !== undefined) return `${shardName(id)} is placed on ${wrong.node}, which is excluded`;
-    const barred = [...asked.excludeNodes, ...asked.downNodes, ...before.draining];
-    const down = members.find(({ node }) => asked.downNodes.includes(node));
-    const spare = before.nodes.find((one) => !barred.includes(one.id) && members.every(({ node }) => node !== one.id));
+    const violation = members.find(({ node }) => request.excludeNodes.includes(node));
+    if (violation !== undefined) return `${shardName(id)} is placed on ${violation.node}, which is excluded`;
+    const unavailable = [...request.excludeNodes, ...request.downNodes, ...before.draining];
+    const down = members.find(({ node }) => request.downNodes.includes(node));
+    const spare = before.nodes.find(
+      (one) => !unavailable.includes(one.id) && members.every(({ node }) => node !== one.id),
+    );
     if (down !== undefined && spare !== undefined)
       return `${shardName(id)} is placed on ${down.node}, which is down, instead of ${spare.id}`;
-    const crowded = crowdFault(before, members, barred);
+    const crowded = checkHostSpread(before, members, unavailable);
     if (crowded !== null) return `${shardName(id)} is placed with ${crowded}`;
   }
   return null;
 }
 
 /** Detects two replicas on one host while another host has none. */
-function crowdFault(
+function checkHostSpread(
   { nodes }: ShardMap,
   members: readonly { readonly node: string }[],
-  barred: readonly string[],
+  unavailable: readonly string[],
 ): string | null {
   const hostOf = (id: string): string => nodes.find((node) => node.id === id)?.labels['host'] ?? `node ${id}`;
   const hosts = members.map(({ node }) => hostOf(node));
   const twice = hosts.find((host, i) => hosts.indexOf(host) !== i);
-  const free = nodes.find(({ id }) => !barred.includes(id) && !hosts.includes(hostOf(id)));
+  const free = nodes.find(({ id }) => !unavailable.includes(id) && !hosts.includes(hostOf(id)));
   return twice === undefined || free === undefined ? null : `two replicas on host ${twice}, and none on ${free.id}`;
 }
 
 /** Checks the outcome of a completed reshard. */
-export function reshardFault(reshard: Reshard, moves: readonly SlotMove[]): string | null {
-  const { before, after, asked } = reshard;
-  if (after.shards.length !== asked.shards) return `there are ${after.shards.length} shards, expected ${asked.shards}`;
-  for (const id of asked.excludeShards) {
+export function checkReshardOutcome(reshard: Reshard, moves: readonly SlotMove[]): string | null {
+  const { before, after, request } = reshard;
+  if (after.shards.length !== request.shards)
+    return `there are ${after.shards.length} shards, expected ${request.shards}`;
+  for (const id of request.excludeShards) {
     const [had, has] = [slotsIn(before, id), slotsIn(after, id)];
     if (!equalSlots(had, has))
       return `${shardName(id)} is excluded, and has ${formatSlots(has)} instead of ${formatSlots(had)}`;
@@ -167,38 +171,39 @@ export function reshardFault(reshard: Reshard, moves: readonly SlotMove[]): stri
   const changed = ownersOf(after).filter((owner, slot) => owner !== was[slot]).length;
   const moved = sum(moves.map(({ slots }) => countSlots(slots)));
   if (moved > changed) return `${moved} slots moved, ${changed} of them to a new owner`;
-  return evenFault(reshard, moves);
+  return checkBalance(reshard, moves);
 }
 
-function evenFault(reshard: Reshard, moves: readonly SlotMove[]): string | null {
-  const { before, after, asked } = reshard;
-  const sizeOf = sizesOf(asked);
+function checkBalance(reshard: Reshard, moves: readonly SlotMove[]): string | null {
+  const { before, after, request } = reshard;
+  const sizeOf = sizesOf(request);
   if (sizeOf !== null) {
-    const free = before.shards.filter(({ id }) => !asked.excludeShards.includes(id));
+    const free = before.shards.filter(({ id }) => !request.excludeShards.includes(id));
     const sizes = free.flatMap(({ slots }) => Array.from(eachSlot(slots), sizeOf));
     if (sum(sizes) > 0)
-      return sizesFault(
+      return checkSizeBalance(
         reshard,
         moves,
         sizeOf,
         sizes.reduce((a, b) => Math.max(a, b), 0),
       );
     const ids = (map: ShardMap): string => map.shards.map(({ id }) => id).join();
-    if (ids(before) === ids(after)) return moves.length === 0 ? null : `no ${asked.by} are held, and slots have moved`;
+    if (ids(before) === ids(after))
+      return moves.length === 0 ? null : `no ${request.by} are held, and slots have moved`;
   }
-  const parties = partiesOf(reshard, countSlots);
-  const wrong = sharesFault([...parties.values()], 1);
-  if (wrong !== null) return wrong;
+  const shares = sharesOf(reshard, countSlots);
+  const violation = checkShares([...shares.values()], 1);
+  if (violation !== null) return violation;
   const moved = sum(moves.map(({ slots }) => countSlots(slots)));
-  const needed = leastMoved([...parties.values()]);
+  const needed = leastMoved([...shares.values()]);
   return moved > needed ? `${moved} slots moved, ${needed} needed` : null;
 }
 
 /** Returns the minimum number of slots to move for every shard to reach its ideal, rounded either way. */
-function leastMoved(parties: readonly Party[]): number {
-  const ideals = idealsOf(parties);
-  const over = parties.map(({ before }, i) => Math.max(0, before - Math.ceil(ideals[i]! - HAIR)));
-  const short = parties.map(({ before }, i) => Math.max(0, Math.floor(ideals[i]! + HAIR) - before));
+function leastMoved(shares: readonly Share[]): number {
+  const ideals = idealsOf(shares);
+  const over = shares.map(({ before }, i) => Math.max(0, before - Math.ceil(ideals[i]! - EPSILON)));
+  const short = shares.map(({ before }, i) => Math.max(0, Math.floor(ideals[i]! + EPSILON) - before));
   return Math.max(sum(over), sum(short));
 }
 
@@ -211,38 +216,38 @@ function sizesOf({ by, figures }: ReshardCommand): ((slot: number) => number) | 
 }
 
 /** Returns the shares of the shards that are not excluded. */
-function partiesOf({ before, after, asked }: Reshard, measure: (slots: SlotRanges) => number): Map<GroupId, Party> {
+function sharesOf({ before, after, request }: Reshard, measure: (slots: SlotRanges) => number): Map<GroupId, Share> {
   const ids = new Set([...before.shards, ...after.shards].map(({ id }) => id));
-  const parties = new Map<GroupId, Party>();
+  const shares = new Map<GroupId, Share>();
   for (const id of ids) {
-    if (asked.excludeShards.includes(id)) continue;
+    if (request.excludeShards.includes(id)) continue;
     const now = shardOf(after, id);
     const [had, has] = [measure(slotsIn(before, id)), measure(slotsIn(after, id))];
     const stays = now !== undefined;
-    parties.set(id, { name: shardName(id), weight: now?.weight ?? 0, stays, before: had, after: has });
+    shares.set(id, { name: shardName(id), weight: now?.weight ?? 0, stays, before: had, after: has });
   }
-  return parties;
+  return shares;
 }
 
-function sizesFault(
+function checkSizeBalance(
   reshard: Reshard,
   moves: readonly SlotMove[],
   sizeOf: (slot: number) => number,
   largest: number,
 ): string | null {
-  const parties = partiesOf(reshard, (slots) => sum(Array.from(eachSlot(slots), sizeOf)));
-  const all = [...parties.values()];
-  const wrong = sharesFault(all, largest);
-  if (wrong !== null) return wrong;
+  const shares = sharesOf(reshard, (slots) => sum(Array.from(eachSlot(slots), sizeOf)));
+  const all = [...shares.values()];
+  const violation = checkShares(all, largest);
+  if (violation !== null) return violation;
   const ideals = idealsOf(all);
-  const over = new Map([...parties.keys()].map((id, i) => [id, all[i]!.after - ideals[i]!]));
+  const over = new Map([...shares.keys()].map((id, i) => [id, all[i]!.after - ideals[i]!]));
   for (const { from, to, slots } of moves) {
-    if (parties.get(from)?.stays !== true) continue;
+    if (shares.get(from)?.stays !== true) continue;
     const more = over.get(to)! - over.get(from)!;
     for (const slot of eachSlot(slots)) {
       const size = sizeOf(slot);
-      if (size === 0) return `slot ${slot} of ${shardName(from)} holds no ${reshard.asked.by}, and has moved`;
-      if (size < more - HAIR)
+      if (size === 0) return `slot ${slot} of ${shardName(from)} holds no ${reshard.request.by}, and has moved`;
+      if (size < more - EPSILON)
         return `slot ${slot} of ${size} has moved from s${from} to s${to}, now ${more.toFixed(3)} further above its share`;
     }
   }
@@ -252,7 +257,7 @@ function sizesFault(
 type BalanceRow = NonNullable<PlanView['balance']>[number];
 
 /** Checks that a dry run's preview satisfies the request. */
-export function shownFault({ shards, by = 'slots', weights = {} }: ReshardRequest, view: PlanView): string | null {
+export function checkDryRun({ shards, by = 'slots', weights = {} }: ReshardRequest, view: PlanView): string | null {
   if (view.state !== 'planned') return `it is ${view.state}`;
   const retired = view.retired_shards ?? [];
   const rows = view.balance ?? [];
@@ -265,18 +270,18 @@ export function shownFault({ shards, by = 'slots', weights = {} }: ReshardReques
   const other = stay.find(({ shard, weight }) => weight !== (weights[shard] ?? weight));
   if (other !== undefined) return `${other.shard} has weight ${other.weight}, not ${weights[other.shard]}`;
   const free = rows.filter(({ excluded }) => !excluded);
-  const party = ({ shard, weight }: BalanceRow, before: number | null, after: number | null): Party => {
+  const shareOf = ({ shard, weight }: BalanceRow, before: number | null, after: number | null): Share => {
     return { name: shard, weight, stays: !retired.includes(shard), before: before ?? 0, after: after ?? 0 };
   };
   const sizes = free.map((row) =>
-    by === 'keys' ? party(row, row.keys_before, row.keys_after) : party(row, row.bytes_before, row.bytes_after),
+    by === 'keys' ? shareOf(row, row.keys_before, row.keys_after) : shareOf(row, row.bytes_before, row.bytes_after),
   );
   const bySize = by !== 'slots' && sum(sizes.map(({ before }) => before)) > 0;
-  if (bySize) return sharesFault(sizes, Number.POSITIVE_INFINITY);
+  if (bySize) return checkShares(sizes, Number.POSITIVE_INFINITY);
   const same = retired.length === 0 && (view.new_shards ?? []).length === 0;
   if (by !== 'slots' && same) return view.moves.length === 0 ? null : `no ${by} are held, and slots would move`;
-  return sharesFault(
-    free.map((row) => party(row, row.slots_before, row.slots_after)),
+  return checkShares(
+    free.map((row) => shareOf(row, row.slots_before, row.slots_after)),
     1,
   );
 }

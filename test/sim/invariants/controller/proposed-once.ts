@@ -10,10 +10,10 @@ import {
   decodeControllerCommand,
   encodeControllerCommand,
 } from '../../../../src/shardctrl/index.js';
-import { standIn, withStandIns } from '../../common/spy.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 
 /** Commands that only callers propose. The exception is a member's address update. */
-const ASKED: ReadonlySet<string> = new Set([
+const TRACKED_KINDS: ReadonlySet<string> = new Set([
   'register_node',
   'reshard',
   'move',
@@ -22,7 +22,7 @@ const ASKED: ReadonlySet<string> = new Set([
   'balance_settings',
 ]);
 
-export class AskedOnce {
+export class ProposedOnce {
   readonly #failed: (what: string) => void;
   /** By command: how many more times it may appear in the log. */
   readonly #left = new Map<string, number>();
@@ -36,20 +36,20 @@ export class AskedOnce {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         ControllerClient.prototype,
         'propose',
         (propose) =>
           async function (this: ControllerClient, command: ControllerCommand, timeoutMs) {
             const what = textOf(encodeControllerCommand(command, 0));
             self.#count(what, 1);
-            const answer = await propose.call(this, command, timeoutMs);
-            if (answer.kind === 'unavailable') self.#count(what, -1);
-            return answer;
+            const result = await propose.call(this, command, timeoutMs);
+            if (result.kind === 'unavailable') self.#count(what, -1);
+            return result;
           },
       ),
-      standIn(
+      spyOn(
         ControllerStateMachine.prototype,
         'apply',
         (apply) =>
@@ -88,5 +88,5 @@ export class AskedOnce {
 /** Serializes a tracked command. Returns null for other kinds. */
 function textOf(data: Uint8Array): string | null {
   const decoded = decodeControllerCommand(data);
-  return decoded.ok && ASKED.has(decoded.command.kind) ? JSON.stringify(decoded.command) : null;
+  return decoded.ok && TRACKED_KINDS.has(decoded.command.kind) ? JSON.stringify(decoded.command) : null;
 }

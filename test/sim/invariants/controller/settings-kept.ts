@@ -5,7 +5,7 @@ import {
   ControllerStateMachine,
   decodeControllerCommand,
 } from '../../../../src/shardctrl/index.js';
-import { standIn, withStandIns } from '../../common/spy.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 
 type Settings = ReturnType<ControllerStateMachine['settings']>;
 
@@ -18,8 +18,8 @@ export class SettingsKept {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const failed = this.#failed;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         ControllerStateMachine.prototype,
         'apply',
         (apply) =>
@@ -28,8 +28,8 @@ export class SettingsKept {
             const result = apply.call(this, entry);
             const after = this.settings();
             if (after !== before) {
-              const wrong = changeFault(before, after, entry);
-              if (wrong !== null) failed(`settings: ${wrong} at index ${entry.index}`);
+              const violation = checkChange(before, after, entry);
+              if (violation !== null) failed(`settings: ${violation} at index ${entry.index}`);
             }
             return result;
           },
@@ -38,10 +38,10 @@ export class SettingsKept {
   }
 }
 
-function changeFault(before: Settings, after: Settings, entry: Entry): string | null {
+function checkChange(before: Settings, after: Settings, entry: Entry): string | null {
   const decoded = entry.kind === EntryKind.Command ? decodeControllerCommand(entry.data) : null;
-  const due = decoded?.ok === true ? changed(before, decoded.command) : before;
-  const [found, wanted] = [JSON.stringify(after), JSON.stringify(due)];
+  const expected = decoded?.ok === true ? changed(before, decoded.command) : before;
+  const [found, wanted] = [JSON.stringify(after), JSON.stringify(expected)];
   return found === wanted ? null : `expected ${wanted}, found ${found}`;
 }
 

@@ -1,6 +1,6 @@
 /** Checks that every shard map assigns each slot to exactly one shard. */
 import { type ControllerStateMachine, SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, isWhole } from '../invariant.js';
+import { type ClusterState, hasUsableState, type Invariant } from '../invariant.js';
 
 export class SlotsCovered implements Invariant {
   readonly name = 'each slot has an owner';
@@ -8,12 +8,12 @@ export class SlotsCovered implements Invariant {
 
   check(state: ClusterState): string | null {
     for (const { node, group, replica } of state.changed) {
-      if (group !== 0 || !isWhole(replica)) continue;
+      if (group !== 0 || !hasUsableState(replica)) continue;
       const map = (replica.machine as ControllerStateMachine).map();
       if (map === null || map.epoch <= this.#epoch) continue;
       this.#epoch = map.epoch;
-      const wrong = gapIn(map.shards.flatMap(({ slots }) => slots));
-      if (wrong !== null) return `epoch ${map.epoch} on ${node}: ${wrong}`;
+      const violation = gapIn(map.shards.flatMap(({ slots }) => slots));
+      if (violation !== null) return `epoch ${map.epoch} on ${node}: ${violation}`;
     }
     return null;
   }

@@ -3,7 +3,7 @@
  * state ahead of its log.
  */
 import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 import type { Holds } from './durable-majority.js';
 
 export class AppliedIsDurable implements Invariant {
@@ -22,7 +22,7 @@ export class AppliedIsDurable implements Invariant {
       this.#checked.set(replica, applied);
       const term = replica.termAt(applied);
       if (term !== null && !this.#holds(node, group, applied, term))
-        return `${node} has applied entry ${applied} of ${nameOf(group)}, of term ${term}, which its disk may lose`;
+        return `${node} has applied entry ${applied} of ${groupName(group)}, of term ${term}, which its disk may lose`;
     }
     return null;
   }

@@ -5,12 +5,12 @@
 import type { Replica } from '../../../../src/raft/index.js';
 import { decodeMeta, META_KEY } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { isCorruption } from '../../../../src/raft/runtime/context/corruption.js';
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** Returns a row's value as of the last flush of the replica's engine. */
 export type Durable = (replica: Replica, key: Buffer) => Buffer | undefined;
 
-export class ForgottenIsDurable implements Invariant {
+export class CompactedIsDurable implements Invariant {
   readonly name = 'compacted is durable';
   readonly #durable: Durable;
   readonly #checked = new WeakMap<Replica, number>();
@@ -21,13 +21,13 @@ export class ForgottenIsDurable implements Invariant {
 
   check({ replicas }: ClusterState): string | null {
     for (const { node, group, replica } of replicas) {
-      if (!isWhole(replica)) continue;
-      const forgotten = replica.status().firstIndex - 1;
-      if (forgotten <= (this.#checked.get(replica) ?? 0)) continue;
-      this.#checked.set(replica, forgotten);
+      if (!hasUsableState(replica)) continue;
+      const compacted = replica.status().firstIndex - 1;
+      if (compacted <= (this.#checked.get(replica) ?? 0)) continue;
+      this.#checked.set(replica, compacted);
       const index = indexOf(this.#durable(replica, META_KEY));
-      if (index !== null && index < forgotten)
-        return `${node} compacted ${nameOf(group)} up to ${forgotten}, but flushed only up to ${index}`;
+      if (index !== null && index < compacted)
+        return `${node} compacted ${groupName(group)} up to ${compacted}, but flushed only up to ${index}`;
     }
     return null;
   }

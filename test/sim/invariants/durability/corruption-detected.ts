@@ -8,15 +8,15 @@ import { BATCH_HEADER_BYTES } from '../../../../src/raft/log/segments/record-cod
 import type { DiskCopy } from '../../../support/disk.js';
 import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom } from '../../../support/sim-log.js';
-import { nameOf } from '../invariant.js';
+import { groupName } from '../invariant.js';
 
-type Found = ReadonlyMap<GroupId, RecoveredGroup>;
+type Recovered = ReadonlyMap<GroupId, RecoveredGroup>;
 
 /**
  * Flips one bit in the last batch and one at random. Returns the violation, or null. May report a false violation while
  * the log has unsynced data.
  */
-export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
+export function checkCorruptionDetected(copy: DiskCopy, random: SimRandom): string | null {
   const names = [...copy.keys()].sort();
   const usedBytes = (name: string): number => copy.get(name)!.findLastIndex((byte) => byte !== 0) + 1;
   const [last, any] = [names.at(-1)!, random.pick(names)];
@@ -24,17 +24,17 @@ export function unnoticedRot(copy: DiskCopy, random: SimRandom): string | null {
     { name: last, byte: Math.max(0, usedBytes(last) - BATCH_HEADER_BYTES - 1) },
     { name: any, byte: Math.floor(random.next() * usedBytes(any)) },
   ];
-  const sound = recoverFrom(copy, random);
+  const intact = recoverFrom(copy, random);
   for (const { name, byte } of places) {
     const bytes = Buffer.from(copy.get(name)!);
     bytes[byte]! ^= 1 << random.int(0, 7);
-    const changed = changedUnnoticed(sound, foundUnlessCorrupt(new Map(copy).set(name, bytes), random));
-    if (changed !== null) return `bit flip in ${name} at ${byte} silently changed the log of ${nameOf(changed)}`;
+    const changed = changedUnnoticed(intact, recoverUnlessCorrupt(new Map(copy).set(name, bytes), random));
+    if (changed !== null) return `bit flip in ${name} at ${byte} silently changed the log of ${groupName(changed)}`;
   }
   return null;
 }
 
-function foundUnlessCorrupt(copy: DiskCopy, random: SimRandom): Found | null {
+function recoverUnlessCorrupt(copy: DiskCopy, random: SimRandom): Recovered | null {
   try {
     return recoverFrom(copy, random);
   } catch (error) {
@@ -43,10 +43,10 @@ function foundUnlessCorrupt(copy: DiskCopy, random: SimRandom): Found | null {
   }
 }
 
-function changedUnnoticed(sound: Found, rotten: Found | null): GroupId | null {
-  if (rotten === null) return null;
-  for (const [group, was] of sound) {
-    const is = rotten.get(group);
+function changedUnnoticed(intact: Recovered, corrupted: Recovered | null): GroupId | null {
+  if (corrupted === null) return null;
+  for (const [group, was] of intact) {
+    const is = corrupted.get(group);
     if (is === undefined || (is.damaged === null && !isSame(was, is))) return group;
   }
   return null;

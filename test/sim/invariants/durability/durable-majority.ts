@@ -1,6 +1,6 @@
 /** Checks that an entry committed by a leader is durable on a majority, in both halves of a joint configuration. */
 import { type ConfState, index, type Member, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 /** True if the entry is durable on the node. */
 export type Holds = (node: string, group: number, index: number, term: number) => boolean;
@@ -43,7 +43,7 @@ export class DurableMajority implements Invariant {
       const few = tooFew(conf, holds);
       // The commit may itself have changed the configuration, so the previous one counts too.
       if (few === null || tooFew(before.conf, holds) === null) continue;
-      return `${node} committed entry ${commit} of ${nameOf(group)}, durable on ${few.join(', ') || 'no node'} only`;
+      return `${node} committed entry ${commit} of ${groupName(group)}, durable on ${few.join(', ') || 'no node'} only`;
     }
     return null;
   }

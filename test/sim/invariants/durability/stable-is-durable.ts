@@ -1,6 +1,6 @@
 /** Checks that a replica's stable index is durable, even if entries were overwritten while a sync was in flight. */
 
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 import type { Holds } from './durable-majority.js';
 
 export class StableIsDurable implements Invariant {
@@ -20,7 +20,7 @@ export class StableIsDurable implements Invariant {
       if (stableIndex <= replica.applied || stableIndex < firstIndex) continue;
       const term = replica.termAt(stableIndex);
       if (term !== null && !this.#holds(node, group, stableIndex, term))
-        return `${node} marks entry ${stableIndex} of ${nameOf(group)}, of term ${term}, stable before it is durable`;
+        return `${node} marks entry ${stableIndex} of ${groupName(group)}, of term ${term}, stable before it is durable`;
     }
     return null;
   }

@@ -7,19 +7,19 @@ import type { SimDisk } from '../../../support/disk.js';
 import type { DurableLog } from '../../../support/durable-log.js';
 import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom } from '../../../support/sim-log.js';
-import { nameOf } from '../invariant.js';
+import { groupName } from '../invariant.js';
 
 /** Share of new logs that are checked before each of their first syncs. */
-export const WATCHED_BIRTHS = 0.25;
+export const CHECKED_NEW_LOGS = 0.25;
 /** Covers opening the log and its first writes. */
-export const BIRTH_SYNCS = 4;
+export const INITIAL_SYNCS = 4;
 
 /** Returns the violation, or null. */
-export function powerCutFault(disk: SimDisk, durable: DurableLog, random: SimRandom): string | null {
+export function checkPowerCut(disk: SimDisk, durable: DurableLog, random: SimRandom): string | null {
   try {
     const found = recoverFrom(disk.randomCrashCopy(random), random);
     for (const [group, { damaged }] of found)
-      if (damaged !== null) return `would report ${nameOf(group)} as corrupt: ${damaged}`;
+      if (damaged !== null) return `would report ${groupName(group)} as corrupt: ${damaged}`;
     const missing = durable.missingIn(found);
     return missing === null ? null : `would lose data: ${missing}`;
   } catch (error) {

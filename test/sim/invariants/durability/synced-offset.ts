@@ -16,8 +16,8 @@ export const isBatchAt = (bytes: Uint8Array, offset: number): boolean =>
   offset !== 0 && bytes.length >= BATCH_HEADER_BYTES && wordAt(bytes, OFFSET_AT) === offset;
 
 /** Checks a write at `offset` to a segment that is synced below `unsyncedFrom`. Returns the violation, or null. */
-export function syncedFault(bytes: Uint8Array, offset: number, unsyncedFrom: number): string | null {
+export function checkSyncedOffset(bytes: Uint8Array, offset: number, unsyncedFrom: number): string | null {
   if (!isBatchAt(bytes, offset)) return null;
-  const said = wordAt(bytes, SYNCED_AT);
-  return said > unsyncedFrom ? `a batch claims ${said} synced bytes, but only ${unsyncedFrom} are synced` : null;
+  const claimed = wordAt(bytes, SYNCED_AT);
+  return claimed > unsyncedFrom ? `a batch claims ${claimed} synced bytes, but only ${unsyncedFrom} are synced` : null;
 }

@@ -16,12 +16,12 @@ export class ElectedByQuorum implements CoreListener {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, { type, from, term, reject }: Message): void {
+  onMessage(core: RaftCore, { type, from, term, reject }: Message): void {
     if (type === MessageType.VoteResponse && !reject && term === core.term) this.#ballotOf(core).votes.add(from);
   }
 
   /** No replica campaigns with an unapplied change, so a leader's first Ready has the configuration that elected it. */
-  said(core: RaftCore): void {
+  onReady(core: RaftCore): void {
     if (core.role !== 'leader') return;
     const ballot = this.#ballotOf(core);
     ballot.won ||= isQuorum(core.conf, (id) => ballot.votes.has(id));

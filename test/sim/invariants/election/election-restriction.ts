@@ -13,26 +13,26 @@ export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean
 export class ElectionRestriction implements CoreListener {
   readonly #failed: (what: string) => void;
   /** The candidates, with their terms, whose requests showed an up-to-date log. */
-  readonly #worthy = new WeakMap<RaftCore, Set<string>>();
+  readonly #eligible = new WeakMap<RaftCore, Set<string>>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, request: Message): void {
+  onMessage(core: RaftCore, request: Message): void {
     const { type, from, term } = request;
     if ((type !== MessageType.Vote && type !== MessageType.PreVote) || !isUpToDate(core, request)) return;
-    this.#worthy.set(core, (this.#worthy.get(core) ?? new Set<string>()).add(`${from} ${term}`));
+    this.#eligible.set(core, (this.#eligible.get(core) ?? new Set<string>()).add(`${from} ${term}`));
   }
 
-  said(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
+  onReady(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
     for (const message of messages) this.#sends(core, message);
     for (const message of messagesAfterAppend) this.#sends(core, message);
   }
 
   #sends(core: RaftCore, { type, to, term, reject }: Message): void {
     if (reject || (type !== MessageType.VoteResponse && type !== MessageType.PreVoteResponse)) return;
-    if (!this.#worthy.get(core)?.has(`${to} ${term}`))
+    if (!this.#eligible.get(core)?.has(`${to} ${term}`))
       this.#failed(`election restriction: replica ${core.id} voted for ${to} in term ${term}, whose log is behind`);
   }
 }

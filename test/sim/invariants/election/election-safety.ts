@@ -1,5 +1,5 @@
 /** Checks that a group has at most one leader per term (Raft dissertation, figure 3.2). */
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 export class ElectionSafety implements Invariant {
   readonly name = 'election safety';
@@ -13,7 +13,7 @@ export class ElectionSafety implements Invariant {
       this.#leaders.set(group, terms);
       const known = terms.get(replica.term);
       if (known === undefined) terms.set(replica.term, node);
-      else if (known !== node) return `${nameOf(group)} term ${replica.term} has two leaders: ${known} and ${node}`;
+      else if (known !== node) return `${groupName(group)} term ${replica.term} has two leaders: ${known} and ${node}`;
     }
     return null;
   }

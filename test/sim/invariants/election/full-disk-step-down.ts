@@ -3,39 +3,39 @@
  * write pending. Otherwise the shard would keep rejecting writes that it could accept.
  */
 import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
-import { QuorumPace } from './quorum-latency.js';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
+import { QuorumLatency } from './quorum-latency.js';
 
 /** Detection takes two election timeouts of 1 s, possibly on a slow clock. */
 const LIMIT_MS = 3_500;
 
-export interface FullLeadersOptions {
+export interface FullDiskStepDownOptions {
   readonly full: (node: string) => boolean;
   /** True if `to` is running and receives messages from `from`. */
   readonly reaches: (from: string, to: string) => boolean;
-  readonly asleep: (node: string) => boolean;
+  readonly isPaused: (node: string) => boolean;
 }
 
-export class FullLeaders implements Invariant {
+export class FullDiskStepDown implements Invariant {
   readonly name = 'full-disk step-down';
-  readonly #options: FullLeadersOptions;
+  readonly #options: FullDiskStepDownOptions;
   /** The term of each replica's last disk-full rejection. */
-  readonly #refused = new WeakMap<Replica, number>();
+  readonly #rejectedInTerm = new WeakMap<Replica, number>();
   /**
    * Its last index at that time, if fully synced. It must append another entry to find out whether followers commit.
    */
   readonly #idleAt = new WeakMap<Replica, number>();
   readonly #since = new WeakMap<Replica, { readonly term: number; readonly sinceMs: number }>();
-  readonly #pace = new QuorumPace();
+  readonly #latency = new QuorumLatency();
 
-  constructor(options: FullLeadersOptions) {
+  constructor(options: FullDiskStepDownOptions) {
     this.#options = options;
   }
 
   /** Called when the replica rejects a proposal because its disk is full. */
-  refused(replica: Replica): void {
+  onRejected(replica: Replica): void {
     const { term, stableIndex, lastIndex, transferTo } = replica.status();
-    this.#refused.set(replica, term);
+    this.#rejectedInTerm.set(replica, term);
     if (stableIndex === lastIndex && transferTo === 0) this.#idleAt.set(replica, lastIndex);
     else this.#idleAt.delete(replica);
   }
@@ -45,26 +45,26 @@ export class FullLeaders implements Invariant {
       const { node, group, replica } = view;
       if (
         replica.isLeader &&
-        this.#refused.get(replica) === replica.term &&
+        this.#rejectedInTerm.get(replica) === replica.term &&
         this.#idleAt.get(replica) === replica.lastIndex
       )
-        return `${node} rejects writes to ${nameOf(group)} without probing whether its followers have space`;
+        return `${node} rejects writes to ${groupName(group)} without probing whether its followers have space`;
       // If the disk fills again, only a new rejection restarts the check.
-      if (!this.#options.full(node)) this.#refused.delete(replica);
+      if (!this.#options.full(node)) this.#rejectedInTerm.delete(replica);
       const known = this.#since.get(replica);
-      const slack = replica.role === 'leader' ? this.#pace.slack(replica, nowMs) : 1;
+      const slack = replica.role === 'leader' ? this.#latency.slack(replica, nowMs) : 1;
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);
       else if (known?.term !== replica.term) this.#since.set(replica, { term: replica.term, sinceMs: nowMs });
       else if (nowMs - known.sinceMs > LIMIT_MS * slack)
-        return `${node} has led ${nameOf(group)} for ${nowMs - known.sinceMs} ms with a full disk; a majority has space`;
+        return `${node} has led ${groupName(group)} for ${nowMs - known.sinceMs} ms with a full disk; a majority has space`;
     }
     return null;
   }
 
   #shouldLeave({ node, group, replica }: ReplicaView, replicas: readonly ReplicaView[]): boolean {
-    const { asleep, full, reaches } = this.#options;
-    if (replica.role !== 'leader' || this.#refused.get(replica) !== replica.term) return false;
-    if (replica.damage !== null || asleep(node) || !full(node)) return false;
+    const { isPaused, full, reaches } = this.#options;
+    if (replica.role !== 'leader' || this.#rejectedInTerm.get(replica) !== replica.term) return false;
+    if (replica.damage !== null || isPaused(node) || !full(node)) return false;
     const { voters, outgoing } = replica.conf;
     // A follower with a stalled disk does not count, since it has not synced the probe entry.
     const able = replicas.filter(

@@ -5,22 +5,22 @@
 import { type Message, MessageType, type RaftCore } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
-export class LaterTermsAreLearned implements CoreListener {
+export class HigherTermAdopted implements CoreListener {
   readonly #failed: (what: string) => void;
-  readonly #told = new WeakMap<RaftCore, number>();
+  readonly #seenTerm = new WeakMap<RaftCore, number>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, { type, term, reject }: Message): void {
+  onMessage(core: RaftCore, { type, term, reject }: Message): void {
     if (term <= core.term || type === MessageType.Vote || type === MessageType.PreVote) return;
-    if (type !== MessageType.PreVoteResponse || reject) this.#told.set(core, term);
+    if (type !== MessageType.PreVoteResponse || reject) this.#seenTerm.set(core, term);
   }
 
-  said(core: RaftCore): void {
-    const told = this.#told.get(core) ?? 0;
-    if (core.term < told)
-      this.#failed(`higher term adopted: replica ${core.id} saw term ${told} but stayed in ${core.term}`);
+  onReady(core: RaftCore): void {
+    const seenTerm = this.#seenTerm.get(core) ?? 0;
+    if (core.term < seenTerm)
+      this.#failed(`higher term adopted: replica ${core.id} saw term ${seenTerm} but stayed in ${core.term}`);
   }
 }

@@ -12,7 +12,7 @@ const REQUESTS: readonly MessageType[] = [
   MessageType.Vote,
 ];
 
-export class LaterTermsAreTold implements CoreListener {
+export class HigherTermReported implements CoreListener {
   readonly #failed: (what: string) => void;
   /** The last outdated request since the previous Ready. */
   readonly #outdated = new WeakMap<RaftCore, Message>();
@@ -21,11 +21,11 @@ export class LaterTermsAreTold implements CoreListener {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, message: Message): void {
+  onMessage(core: RaftCore, message: Message): void {
     if (message.term < core.term && REQUESTS.includes(message.type)) this.#outdated.set(core, message);
   }
 
-  said(core: RaftCore, { messages }: Ready): void {
+  onReady(core: RaftCore, { messages }: Ready): void {
     const request = this.#outdated.get(core);
     if (request === undefined) return;
     this.#outdated.delete(core);

@@ -6,30 +6,30 @@ import { type Message, MessageType, type RaftCore, type Ready } from '../../../.
 import type { CoreListener } from '../core-listener.js';
 import { isUpToDate } from './election-restriction.js';
 
-export class WorthyAreNotRefused implements CoreListener {
+export class PreVoteGranted implements CoreListener {
   readonly #failed: (what: string) => void;
   /** Candidates since the previous Ready that may legitimately be rejected. */
-  readonly #unworthy = new WeakMap<RaftCore, Set<number>>();
+  readonly #ineligible = new WeakMap<RaftCore, Set<number>>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, request: Message): void {
+  onMessage(core: RaftCore, request: Message): void {
     if (request.type !== MessageType.PreVote) return;
-    const unworthy = this.#unworthy.get(core) ?? new Set();
-    if (request.term <= core.term || !isUpToDate(core, request)) unworthy.add(request.from);
-    this.#unworthy.set(core, unworthy);
+    const ineligible = this.#ineligible.get(core) ?? new Set();
+    if (request.term <= core.term || !isUpToDate(core, request)) ineligible.add(request.from);
+    this.#ineligible.set(core, ineligible);
   }
 
-  said(core: RaftCore, { messages }: Ready): void {
-    const unworthy = this.#unworthy.get(core);
-    if (unworthy === undefined) return;
-    this.#unworthy.delete(core);
-    const refusal = messages.find(
-      ({ type, reject, to }) => type === MessageType.PreVoteResponse && reject && !unworthy.has(to),
+  onReady(core: RaftCore, { messages }: Ready): void {
+    const ineligible = this.#ineligible.get(core);
+    if (ineligible === undefined) return;
+    this.#ineligible.delete(core);
+    const rejection = messages.find(
+      ({ type, reject, to }) => type === MessageType.PreVoteResponse && reject && !ineligible.has(to),
     );
-    if (refusal !== undefined)
-      this.#failed(`pre-vote granted: replica ${core.id} rejected eligible candidate ${refusal.to}`);
+    if (rejection !== undefined)
+      this.#failed(`pre-vote granted: replica ${core.id} rejected eligible candidate ${rejection.to}`);
   }
 }

@@ -5,9 +5,9 @@
 import type { Replica } from '../../../../src/raft/index.js';
 
 const ELECTION_TIMEOUT_MS = 1_000;
-const REMEMBERED = 0.8;
+const DECAY = 0.8;
 
-interface Pace {
+interface Measurement {
   readonly term: number;
   /** The index being timed. */
   readonly last: number;
@@ -16,18 +16,18 @@ interface Pace {
   readonly tookMs: number;
 }
 
-export class QuorumPace {
-  readonly #paces = new WeakMap<Replica, Pace>();
+export class QuorumLatency {
+  readonly #measurements = new WeakMap<Replica, Measurement>();
 
   /** Returns the factor (at least 1) by which to extend the step-down limit. Must be called on every check. */
   slack(replica: Replica, nowMs: number): number {
     const { commit, lastIndex, term } = replica.status();
-    let pace = this.#paces.get(replica);
-    if (pace === undefined || pace.term !== term || commit >= pace.last) {
-      const tookMs = pace?.term === term ? Math.max(nowMs - pace.sinceMs, REMEMBERED * pace.tookMs) : 0;
-      pace = { term, last: lastIndex, sinceMs: nowMs, tookMs };
-      this.#paces.set(replica, pace);
+    let measurement = this.#measurements.get(replica);
+    if (measurement === undefined || measurement.term !== term || commit >= measurement.last) {
+      const tookMs = measurement?.term === term ? Math.max(nowMs - measurement.sinceMs, DECAY * measurement.tookMs) : 0;
+      measurement = { term, last: lastIndex, sinceMs: nowMs, tookMs };
+      this.#measurements.set(replica, measurement);
     }
-    return Math.max(1, (2 * pace.tookMs) / ELECTION_TIMEOUT_MS);
+    return Math.max(1, (2 * measurement.tookMs) / ELECTION_TIMEOUT_MS);
   }
 }

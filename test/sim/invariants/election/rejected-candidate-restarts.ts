@@ -8,12 +8,12 @@ import type { CoreListener } from '../core-listener.js';
 interface Campaign {
   readonly term: number;
   /** Whether each voter's first response was a rejection. */
-  readonly refusals: Map<number, boolean>;
+  readonly rejections: Map<number, boolean>;
   /** As of the previous Ready, because requests in the current one may predate the rejection. */
-  refused: boolean;
+  rejected: boolean;
 }
 
-export class RefusedCandidates implements CoreListener {
+export class RejectedCandidateRestarts implements CoreListener {
   readonly #failed: (what: string) => void;
   readonly #campaigns = new WeakMap<RaftCore, Campaign>();
 
@@ -21,19 +21,19 @@ export class RefusedCandidates implements CoreListener {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, { type, term, from, reject }: Message): void {
+  onMessage(core: RaftCore, { type, term, from, reject }: Message): void {
     if (type !== MessageType.VoteResponse || core.role !== 'candidate' || term !== core.term) return;
     if (this.#campaigns.get(core)?.term !== term)
-      this.#campaigns.set(core, { term, refusals: new Map(), refused: false });
-    const { refusals } = this.#campaigns.get(core)!;
-    if (!refusals.has(from)) refusals.set(from, reject);
+      this.#campaigns.set(core, { term, rejections: new Map(), rejected: false });
+    const { rejections } = this.#campaigns.get(core)!;
+    if (!rejections.has(from)) rejections.set(from, reject);
   }
 
-  said(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
+  onReady(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
     const campaign = core.role === 'candidate' ? this.#campaigns.get(core) : undefined;
     if (campaign?.term !== core.term) return;
-    if (campaign.refused && [...messages, ...messagesAfterAppend].some(({ type }) => type === MessageType.Vote))
+    if (campaign.rejected && [...messages, ...messagesAfterAppend].some(({ type }) => type === MessageType.Vote))
       this.#failed(`rejected candidate: replica ${core.id} requested votes again in term ${core.term}`);
-    campaign.refused = [...campaign.refusals.values()].includes(true);
+    campaign.rejected = [...campaign.rejections.values()].includes(true);
   }
 }

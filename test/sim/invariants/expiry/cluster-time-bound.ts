@@ -3,12 +3,12 @@
  * clock has ever been, plus the distance that a leader may keep from the median.
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 /** 500 ms from the median, plus half of a round trip of up to 500 ms. */
 const DISTANCE_MS = 750;
 
-export interface AgreedTimeOptions {
+export interface ClusterTimeBoundOptions {
   /** True Unix time. */
   readonly trueMs: () => number;
   /** Each node's wall clock, in a fixed order; null while it is down. */
@@ -17,18 +17,18 @@ export interface AgreedTimeOptions {
   readonly driftMs: () => number;
 }
 
-export class AgreedTime implements Invariant {
+export class ClusterTimeBound implements Invariant {
   readonly name = 'cluster time bound';
-  readonly #options: AgreedTimeOptions;
+  readonly #options: ClusterTimeBoundOptions;
   /** The most that each clock has ever been ahead. Past values count because peers keep a sample for a while. */
   #leadsMs: readonly number[] = [];
 
-  constructor(options: AgreedTimeOptions) {
+  constructor(options: ClusterTimeBoundOptions) {
     this.#options = options;
   }
 
   /** Samples the clocks even while no replica changes, since a clock may jump ahead and back in that time. */
-  look(): void {
+  sample(): void {
     const { clocksMs, trueMs } = this.#options;
     const nowMs = trueMs();
     this.#leadsMs = clocksMs().map((clockMs, i) => Math.max(this.#leadsMs[i] ?? 0, (clockMs ?? nowMs) - nowMs));
@@ -37,13 +37,13 @@ export class AgreedTime implements Invariant {
   check({ changed }: ClusterState): string | null {
     const { driftMs, trueMs } = this.#options;
     const nowMs = trueMs();
-    this.look();
+    this.sample();
     const [, aheadMs = 0] = [...this.#leadsMs].sort((a, b) => b - a);
-    const mostMs = nowMs + aheadMs + DISTANCE_MS + driftMs();
+    const maxMs = nowMs + aheadMs + DISTANCE_MS + driftMs();
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
-      if (machine instanceof KvStateMachine && machine.clockMs > mostMs)
-        return `${nameOf(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead; second fastest clock: ${aheadMs} ms`;
+      if (machine instanceof KvStateMachine && machine.clockMs > maxMs)
+        return `${groupName(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead; second fastest clock: ${aheadMs} ms`;
     }
     return null;
   }

@@ -10,8 +10,8 @@ import {
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { decodeMeta } from '../../../../src/kv/store/state/store-state.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimEngine } from '../../../support/sim-engine-handle.js';
-import { standIn, withStandIns } from '../../common/spy.js';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 
 type Rows = Pick<SimEngine, 'first'>;
 
@@ -34,8 +34,8 @@ export class ExpiredKeys {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         KvStateMachine.prototype,
         'listPage',
         (listPage) =>
@@ -45,7 +45,7 @@ export class ExpiredKeys {
             return page;
           },
       ),
-      standIn(
+      spyOn(
         KvStateMachine.prototype,
         'nextExpireCommand',
         (nextExpireCommand) =>
@@ -55,14 +55,14 @@ export class ExpiredKeys {
             return found;
           },
       ),
-      standIn(
+      spyOn(
         KvStateMachine.prototype,
         'mayBeDue',
         (mayBeDue) =>
           function (this: KvStateMachine, nowMs) {
-            const may = mayBeDue.call(this, nowMs);
-            if (!may) self.#nothingDue(this, nowMs);
-            return may;
+            const mayHaveExpired = mayBeDue.call(this, nowMs);
+            if (!mayHaveExpired) self.#nothingDue(this, nowMs);
+            return mayHaveExpired;
           },
       ),
     ]);

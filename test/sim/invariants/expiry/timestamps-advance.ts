@@ -3,13 +3,14 @@
  * wall clocks do. With accurate clocks, a write with a TTL must not get a timestamp in the past. cluster-time-bound.ts
  * checks the upper bound.
  */
+
 import { ProposalClock } from '../../../../src/kv/cluster/proposal-clock.js';
 import { decodeCommand, hasTtl } from '../../../../src/kv/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { before, standIn, withStandIns } from '../../common/spy.js';
-import { CLOCK_RATE_OFF } from '../../runner/cluster-shape.js';
+import { MAX_CLOCK_DRIFT } from '../../common/constants.js';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
 
-const PACE_MIN = 0.5 * (1 - CLOCK_RATE_OFF);
+const PACE_MIN = 0.5 * (1 - MAX_CLOCK_DRIFT);
 /** Timestamps are whole milliseconds. */
 const ROUNDING_MS = 2;
 /**
@@ -18,7 +19,7 @@ const ROUNDING_MS = 2;
  */
 const UNNOTICED_SLEEP_MS = 500;
 
-export interface StampsKeepTimeOptions {
+export interface TimestampsAdvanceOptions {
   /** True Unix time. */
   readonly trueMs: () => number;
   /** Total suspended time of all hosts. */
@@ -28,18 +29,18 @@ export interface StampsKeepTimeOptions {
   readonly failed: (what: string) => void;
 }
 
-export class StampsKeepTime {
-  readonly #options: StampsKeepTimeOptions;
+export class TimestampsAdvance {
+  readonly #options: TimestampsAdvanceOptions;
   readonly #last = new WeakMap<object, { readonly stampMs: number; readonly awakeMs: number }>();
 
-  constructor(options: StampsKeepTimeOptions) {
+  constructor(options: TimestampsAdvanceOptions) {
     this.#options = options;
   }
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         ProposalClock.prototype,
         'next',
         (next) =>
@@ -49,7 +50,7 @@ export class StampsKeepTime {
             return stampMs;
           },
       ),
-      before(Replica.prototype, 'propose', function (data) {
+      beforeCall(Replica.prototype, 'propose', function (data) {
         if (this.group !== 0 && this.isLeader) self.proposed(Buffer.from(data.buffer, data.byteOffset, data.length));
       }),
     ]);
@@ -58,8 +59,8 @@ export class StampsKeepTime {
   given(clock: object, stampMs: number): void {
     const { failed, sleptMs, trueMs } = this.#options;
     const awakeMs = trueMs() - sleptMs();
-    const last = this.#last.get(clock) ?? { stampMs: stampMs, awakeMs };
-    this.#last.set(clock, { stampMs: stampMs, awakeMs });
+    const last = this.#last.get(clock) ?? { stampMs, awakeMs };
+    this.#last.set(clock, { stampMs, awakeMs });
     const [grownMs, passedMs] = [stampMs - last.stampMs, awakeMs - last.awakeMs];
     if (grownMs < Math.max(0, PACE_MIN * passedMs - ROUNDING_MS))
       failed(`timestamps advanced by only ${grownMs} ms in ${passedMs.toFixed(0)} ms`);

@@ -7,45 +7,45 @@ import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store
 type WriteCommand = Extract<KvCommand, { readonly idempotency: unknown; readonly key: unknown }>;
 
 /** Matches the values that are unique to one workload operation. */
-const OWN = /^(c\d+-|h)\d+(\.*)$/;
+const UNIQUE_VALUE = /^(c\d+-|h)\d+(\.*)$/;
 
-export class OneEffect {
+export class AtMostOnce {
   /** The first fingerprint and result, by key and idempotency key. */
-  readonly #answers = new Map<string, { readonly fingerprint: string; readonly answer: string }>();
+  readonly #results = new Map<string, { readonly fingerprint: string; readonly result: string }>();
 
   /** Revisions of writes without an idempotency key, by key and value. */
   readonly #stored = new Map<string, string>();
 
-  applied(command: KvCommand, answer: KvResult): string | null {
+  applied(command: KvCommand, result: KvResult): string | null {
     if (!isWrite(command)) return null;
-    return command.idempotency === null ? this.#unkeyed(command, answer) : this.#keyed(command, answer);
+    return command.idempotency === null ? this.#unkeyed(command, result) : this.#keyed(command, result);
   }
 
-  #unkeyed(command: WriteCommand, answer: KvResult): string | null {
-    if (command.kind !== 'put' || answer.kind !== 'stored') return null;
+  #unkeyed(command: WriteCommand, result: KvResult): string | null {
+    if (command.kind !== 'put' || result.kind !== 'stored') return null;
     const value = Buffer.from(command.value).toString('latin1');
-    if (!OWN.test(value)) return null;
+    if (!UNIQUE_VALUE.test(value)) return null;
     const name = `${Buffer.from(command.key).toString('latin1')}=${value}`;
     const first = this.#stored.get(name);
-    this.#stored.set(name, `${answer.revision}`);
-    return first === undefined ? null : `at most once: ${name} was stored as ${first}, and again as ${answer.revision}`;
+    this.#stored.set(name, `${result.revision}`);
+    return first === undefined ? null : `at most once: ${name} was stored as ${first}, and again as ${result.revision}`;
   }
 
-  #keyed(command: WriteCommand, answer: KvResult): string | null {
+  #keyed(command: WriteCommand, result: KvResult): string | null {
     if (command.idempotency === null) return null;
-    if (answer.kind === 'not_serving' || answer.kind === 'malformed') return null;
+    if (result.kind === 'not_serving' || result.kind === 'malformed') return null;
     const key = Buffer.from(command.key).toString('latin1');
     const name = `${key} ${command.idempotency.key}`;
     const fingerprint = Buffer.from(command.idempotency.fingerprint).toString('hex');
-    const now = JSON.stringify(answer);
-    const first = this.#answers.get(name);
+    const now = JSON.stringify(result);
+    const first = this.#results.get(name);
     if (first === undefined) {
-      this.#answers.set(name, { fingerprint, answer: now });
+      this.#results.set(name, { fingerprint, result: now });
       return null;
     }
-    const due = first.fingerprint === fingerprint ? first.answer : '{"kind":"conflict"}';
-    return now === due
+    const expected = first.fingerprint === fingerprint ? first.result : '{"kind":"conflict"}';
+    return now === expected
       ? null
-      : `at most once: ${command.kind} of ${key} (${command.idempotency.key}) returned ${now}, expected ${due}`;
+      : `at most once: ${command.kind} of ${key} (${command.idempotency.key}) returned ${now}, expected ${expected}`;
   }
 }

@@ -6,13 +6,13 @@ import { decodeForwardReply } from '../../../../src/kv/routing/forward-codec.js'
 import { type Handler, Rpc } from '../../../../src/kv/rpc/rpc.js';
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { standIn, withStandIns } from '../../common/spy.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 
 interface Write {
   mayHaveEffect: boolean;
 }
 
-export class UnknownStaysUnknown {
+export class ForwardedOutcome {
   readonly #failed: (what: string) => void;
   /** The write whose handler is currently running. */
   #handled: Write | null = null;
@@ -23,16 +23,16 @@ export class UnknownStaysUnknown {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         Rpc.prototype,
         'handle',
         (handle) =>
           function (this: Rpc, method, handler) {
-            handle.call(this, method, method === Method.Write ? self.#judging(handler) : handler);
+            handle.call(this, method, method === Method.Write ? self.#checking(handler) : handler);
           },
       ),
-      standIn(
+      spyOn(
         Replica.prototype,
         'propose',
         (propose) =>
@@ -53,19 +53,19 @@ export class UnknownStaysUnknown {
     ]);
   }
 
-  #judging(handler: Handler): Handler {
+  #checking(handler: Handler): Handler {
     return (from, body, reply) => {
       const write: Write = { mayHaveEffect: false };
       this.#handled = write;
       try {
-        handler(from, body, (answer) => {
+        handler(from, body, (response) => {
           if (
             write.mayHaveEffect &&
-            !(answer instanceof Error) &&
-            decodeForwardReply(Buffer.from(answer)).kind === 'rejected'
+            !(response instanceof Error) &&
+            decodeForwardReply(Buffer.from(response)).kind === 'rejected'
           )
             this.#failed(`forwarded outcome: ${from} got a rejection for a write that may be in the log`);
-          reply(answer);
+          reply(response);
         });
       } finally {
         this.#handled = null;

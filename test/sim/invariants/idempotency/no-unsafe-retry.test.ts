@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { NotSent } from '../../../../src/kv/client/index.js';
-import { SentOnce } from './no-unsafe-retry.js';
+import { NoUnsafeRetry } from './no-unsafe-retry.js';
 
 const lost = new Error('timed out');
 
@@ -11,13 +11,13 @@ it.each([
   [{ 'If-None-Match': '*' }, lost, false],
   [{ 'If-Match': '"7"' }, lost, true],
   [{ 'Idempotency-Key': 'a' }, lost, true],
-])('retrying a write with %j after %s is safe: %s', async (headers, error, may) => {
+])('retrying a write with %j after %s is safe: %s', async (headers, error, valid) => {
   const failed: string[] = [];
-  const rule = new SentOnce((what) => failed.push(what));
+  const rule = new NoUnsafeRetry((what) => failed.push(what));
   for (const node of ['n1', 'n2']) {
-    const answer = Promise.reject(error);
-    rule.sent({ method: 'PUT', url: `http://${node}/v1/kv/k`, headers, body: Buffer.from('v'), timeoutMs: 1 }, answer);
-    await Promise.allSettled([answer]);
+    const result = Promise.reject(error);
+    rule.sent({ method: 'PUT', url: `http://${node}/v1/kv/k`, headers, body: Buffer.from('v'), timeoutMs: 1 }, result);
+    await Promise.allSettled([result]);
   }
-  expect(failed.length === 0).toBe(may);
+  expect(failed.length === 0).toBe(valid);
 });

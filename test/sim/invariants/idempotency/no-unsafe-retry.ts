@@ -4,7 +4,7 @@
  */
 import { type HttpRequest, NotSent } from '../../../../src/kv/client/index.js';
 
-export class SentOnce {
+export class NoUnsafeRetry {
   readonly #failed: (what: string) => void;
   readonly #inDoubt = new Set<string>();
 
@@ -12,12 +12,12 @@ export class SentOnce {
     this.#failed = failed;
   }
 
-  sent({ method, url, headers, body }: HttpRequest, answer: Promise<unknown>): void {
+  sent({ method, url, headers, body }: HttpRequest, result: Promise<unknown>): void {
     if (method !== 'PUT' || 'Idempotency-Key' in headers || (headers['If-Match'] ?? '*') !== '*') return;
     const write = `${new URL(url).pathname} ${Buffer.from(body ?? [])}`;
     if (this.#inDoubt.has(write))
       this.#failed(`unsafe retry of a write with an unknown outcome: ${write.slice(0, 60)}`);
-    answer.catch((error: unknown) => {
+    result.catch((error: unknown) => {
       if (!(error instanceof NotSent)) this.#inDoubt.add(write);
     });
   }

@@ -5,10 +5,10 @@
 import type { GroupId, ProposalRejection, ProposalWaiter } from '../../../../src/raft/index.js';
 import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { before, standIn, withStandIns } from '../../common/spy.js';
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
-interface Place {
+interface LogPosition {
   readonly group: GroupId;
   readonly index: number;
   readonly term: number;
@@ -17,23 +17,23 @@ interface Place {
 /** Returns the term of the committed entry at this index, if any. */
 export type TermAt = (group: GroupId, index: number) => number | undefined;
 
-export class RefusedForGood implements Invariant {
+export class RejectionIsFinal implements Invariant {
   readonly name = 'proposals are resolved';
-  readonly #onRefusal: (replica: Replica, reason: ProposalRejection) => void;
+  readonly #onRejection: (replica: Replica, reason: ProposalRejection) => void;
   /** Pending proposals, with their log position once appended. */
-  readonly #open = new Map<ProposalWaiter, { readonly replica: Replica; place: Place | null }>();
-  readonly #refused: Place[] = [];
+  readonly #pending = new Map<ProposalWaiter, { readonly replica: Replica; position: LogPosition | null }>();
+  readonly #rejected: LogPosition[] = [];
   /** Replicas stopped since the previous check. */
   readonly #stopped: Replica[] = [];
 
-  constructor(onRefusal: (replica: Replica, reason: ProposalRejection) => void) {
-    this.#onRefusal = onRefusal;
+  constructor(onRejection: (replica: Replica, reason: ProposalRejection) => void) {
+    this.#onRejection = onRejection;
   }
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         Replica.prototype,
         'propose',
         (propose) =>
@@ -41,16 +41,16 @@ export class RefusedForGood implements Invariant {
             propose.call(this, data, self.#listener(this, waiter));
           },
       ),
-      before(Replica.prototype, 'stop', function () {
+      beforeCall(Replica.prototype, 'stop', function () {
         self.#stopped.push(this);
       }),
-      standIn(
+      spyOn(
         PendingProposals.prototype,
         'add',
         (add) =>
           function (this: PendingProposals, index, term, waiter) {
-            const open = self.#open.get(waiter);
-            if (open !== undefined) open.place = { group: open.replica.group, index, term };
+            const open = self.#pending.get(waiter);
+            if (open !== undefined) open.position = { group: open.replica.group, index, term };
             add.call(this, index, term, waiter);
           },
       ),
@@ -60,43 +60,43 @@ export class RefusedForGood implements Invariant {
   #listener(replica: Replica, waiter: ProposalWaiter): ProposalWaiter {
     const listener: ProposalWaiter = {
       applied: (result, index) => {
-        this.#open.delete(listener);
+        this.#pending.delete(listener);
         waiter.applied(result, index);
       },
       rejected: (reason) => {
-        const place = this.#open.get(listener)?.place ?? null;
-        this.#open.delete(listener);
-        if (place !== null) this.#refused.push(place);
-        this.#onRefusal(replica, reason);
+        const position = this.#pending.get(listener)?.position ?? null;
+        this.#pending.delete(listener);
+        if (position !== null) this.#rejected.push(position);
+        this.#onRejection(replica, reason);
         waiter.rejected(reason);
       },
       unknown: () => {
-        this.#open.delete(listener);
+        this.#pending.delete(listener);
         waiter.unknown();
       },
     };
-    this.#open.set(listener, { replica, place: null });
+    this.#pending.set(listener, { replica, position: null });
     return listener;
   }
 
   check({ replicas }: ClusterState): string | null {
-    const owing = this.#stopped.splice(0).find(({ pendingProposals: unanswered }) => unanswered > 0);
-    if (owing !== undefined)
-      return `a replica of ${nameOf(owing.group)} stopped with ${owing.pendingProposals} requests pending`;
-    for (const { replica, place } of this.#open.values()) {
-      if (place === null || place.index > replica.applied || !isWhole(replica)) continue;
+    const stopped = this.#stopped.splice(0).find(({ pendingProposals: unanswered }) => unanswered > 0);
+    if (stopped !== undefined)
+      return `a replica of ${groupName(stopped.group)} stopped with ${stopped.pendingProposals} requests pending`;
+    for (const { replica, position } of this.#pending.values()) {
+      if (position === null || position.index > replica.applied || !hasUsableState(replica)) continue;
       const node = replicas.find((view) => view.replica === replica)?.node;
       if (node !== undefined)
-        return `proposal ${place.index} of ${nameOf(place.group)} is pending on ${node}, applied ${replica.applied}`;
+        return `proposal ${position.index} of ${groupName(position.group)} is pending on ${node}, applied ${replica.applied}`;
     }
     return null;
   }
 
   /** Called at the end of a run. Returns the violation, or null. */
-  fault(termAt: TermAt): string | null {
-    const wrong = this.#refused.find(({ group, index, term }) => termAt(group, index) === term);
-    return wrong === undefined
+  finalCheck(termAt: TermAt): string | null {
+    const violation = this.#rejected.find(({ group, index, term }) => termAt(group, index) === term);
+    return violation === undefined
       ? null
-      : `entry ${wrong.index} of ${nameOf(wrong.group)}, of term ${wrong.term}, is committed but was rejected`;
+      : `entry ${violation.index} of ${groupName(violation.group)}, of term ${violation.term}, is committed but was rejected`;
   }
 }

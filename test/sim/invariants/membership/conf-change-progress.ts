@@ -2,9 +2,9 @@
  * Checks that a leader in a joint or unsettled configuration has the next entry in flight. Otherwise the change would
  * wait for a client write, which an idle group may never get.
  */
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
-export class ChangesGoOn implements Invariant {
+export class ConfChangeProgress implements Invariant {
   readonly name = 'configuration change progress';
 
   check({ replicas }: ClusterState): string | null {
@@ -13,7 +13,7 @@ export class ChangesGoOn implements Invariant {
       const joint = replica.conf.outgoing.length > 0;
       // During a leadership transfer, the next step is left to the transferee.
       if ((!joint && replica.confSettled) || replica.status().transferTo !== 0) continue;
-      return `${node} leads ${nameOf(group)} and is idle in ${joint ? 'a joint' : 'an unsettled'} configuration`;
+      return `${node} leads ${groupName(group)} and is idle in ${joint ? 'a joint' : 'an unsettled'} configuration`;
     }
     return null;
   }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import { NoSecondBeginning } from './no-replica-resurrection.js';
+import { NoReplicaResurrection } from './no-replica-resurrection.js';
 
 describe('NoReplicaResurrection', () => {
   const map = { shards: [{ id: 1, members: [{ node: 'n1', replica: 1 }] }] } as unknown as ShardMap;
@@ -11,14 +11,14 @@ describe('NoReplicaResurrection', () => {
     ['accepts a new id', [1, 2], [1, 3], true],
     ['accepts a replica that is still a member', [1, 1], [1, 1], true],
     ['accepts the controller', [0, 1], [0, 1], true],
-  ] as const)('after a removal, %s', (_what, [group, id], [madeGroup, madeId], holds) => {
+  ] as const)('after a removal, %s', (_what, [group, id], [newGroup, newId], holds) => {
     const failed: string[] = [];
-    const invariant = new NoSecondBeginning(
+    const invariant = new NoReplicaResurrection(
       () => map,
       (what) => failed.push(what),
     );
     invariant.removed(group, id);
-    invariant.made(madeGroup, madeId);
+    invariant.created(newGroup, newId);
     expect(failed.length === 0).toBe(holds);
   });
 });

@@ -4,10 +4,10 @@
  */
 import { type GroupId, ReplicaHost, type ReplicaId } from '../../../../src/raft/index.js';
 import { CONTROLLER_GROUP, groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { before, withStandIns } from '../../common/spy.js';
-import { nameOf } from '../invariant.js';
+import { beforeCall, withSpies } from '../../common/spy.js';
+import { groupName } from '../invariant.js';
 
-export class NoSecondBeginning {
+export class NoReplicaResurrection {
   readonly #newestMap: () => ShardMap | null;
   readonly #failed: (what: string) => void;
   /** Keyed by group and replica id, which is never reused. */
@@ -20,13 +20,13 @@ export class NoSecondBeginning {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    function makes(this: ReplicaHost, group: GroupId, id: ReplicaId): void {
-      if (!this.has(group)) self.made(group, id);
+    function onCreate(this: ReplicaHost, group: GroupId, id: ReplicaId): void {
+      if (!this.has(group)) self.created(group, id);
     }
-    return withStandIns(run, [
-      before(ReplicaHost.prototype, 'create', makes),
-      before(ReplicaHost.prototype, 'join', makes),
-      before(ReplicaHost.prototype, 'remove', function (group) {
+    return withSpies(run, [
+      beforeCall(ReplicaHost.prototype, 'create', onCreate),
+      beforeCall(ReplicaHost.prototype, 'join', onCreate),
+      beforeCall(ReplicaHost.prototype, 'remove', function (group) {
         const replica = this.get(group);
         if (replica !== undefined) self.removed(group, replica.id);
       }),
@@ -37,13 +37,13 @@ export class NoSecondBeginning {
     this.#removed.add(`${group} ${id}`);
   }
 
-  made(group: GroupId, id: ReplicaId): void {
+  created(group: GroupId, id: ReplicaId): void {
     // A wiped initial member cannot avoid bootstrapping the controller again.
     if (group === CONTROLLER_GROUP || !this.#removed.has(`${group} ${id}`)) return;
     const map = this.#newestMap();
     const members = map === null ? [] : (groupOf(map, group)?.members ?? []);
     // The node is not at fault if the map still lists the replica.
     if (members.some(({ replica }) => replica === id)) return;
-    this.#failed(`replica resurrection: replica ${id} of ${nameOf(group)} was removed and created again`);
+    this.#failed(`replica resurrection: replica ${id} of ${groupName(group)} was removed and created again`);
   }
 }

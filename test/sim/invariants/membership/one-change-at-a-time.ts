@@ -14,14 +14,14 @@ export class OneChangeAtATime implements CoreListener {
     this.#failed = failed;
   }
 
-  tookChange({ id, confIndex }: RaftCore, seenAt: number | null): void {
+  onConfChange({ id, confIndex }: RaftCore, seenAt: number | null): void {
     if (seenAt !== null && seenAt !== confIndex)
       this.#failed(
         `one change at a time: leader ${id} at configuration ${confIndex} accepted a change based on ${seenAt}`,
       );
   }
 
-  said(core: RaftCore, { entries }: Ready): void {
+  onReady(core: RaftCore, { entries }: Ready): void {
     if (core.role !== 'leader' || !entries.some(isChange)) return;
     const open = core.entriesFrom(index(core.appliedIndex + 1), Number.POSITIVE_INFINITY).filter(isChange);
     if (open.length > 1)

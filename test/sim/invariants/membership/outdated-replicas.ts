@@ -4,7 +4,7 @@
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import { groupOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
 
 /** Allows for several lost controller requests. */
 const LIMIT_MS = 15_000;
@@ -35,7 +35,7 @@ export class OutdatedReplicas implements Invariant {
       const sinceMs = canAsk ? (this.#sinceMs.get(replica) ?? nowMs) : nowMs;
       this.#sinceMs.set(replica, sinceMs);
       if (nowMs - sinceMs > LIMIT_MS)
-        return `${node} keeps replica ${replica.id} of ${nameOf(group)} ${LIMIT_MS} ms after it was superseded`;
+        return `${node} keeps replica ${replica.id} of ${groupName(group)} ${LIMIT_MS} ms after it was superseded`;
     }
     return null;
   }

@@ -5,7 +5,11 @@
 import type { NodeId, PeerAddress, PeerEvent } from '../../../../src/raft/index.js';
 
 /** Returns the violation, or null. `known` is the node's persisted peer list. */
-export function strangeDisk(known: ReadonlyMap<NodeId, PeerAddress>, peer: NodeId, event: PeerEvent): string | null {
+export function checkPeerIncarnation(
+  known: ReadonlyMap<NodeId, PeerAddress>,
+  peer: NodeId,
+  event: PeerEvent,
+): string | null {
   const expected = known.get(peer)?.incarnation ?? null;
   if (event.kind !== 'up' || expected === null || event.incarnation === expected) return null;
   return `connected to ${peer} with incarnation ${event.incarnation}, expected ${expected}`;

@@ -3,9 +3,9 @@
  * section 4.1). Otherwise a replica that missed a membership change could never catch up from the new leader.
  */
 import { GroupPeers } from '../../../../src/raft/runtime/group-peers.js';
-import { standIn, withStandIns } from '../../common/spy.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 
-export class AnswersHaveAWay {
+export class ReplyRoute {
   readonly #failed: (what: string) => void;
 
   constructor(failed: (what: string) => void) {
@@ -14,8 +14,8 @@ export class AnswersHaveAWay {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const failed = this.#failed;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         GroupPeers.prototype,
         'acceptSender',
         (recognize) =>

@@ -3,10 +3,10 @@
  * commit. Until then, restarted replicas may fall back to the old configuration and need its voters.
  */
 import type { ConfState, Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** True if the node has persisted that the entry is committed. */
-export type Knows = (node: string, group: number, index: number) => boolean;
+export type HasCommitted = (node: string, group: number, index: number) => boolean;
 
 interface Configuration {
   /** The lowest index reported for this configuration. A restarted replica reports a later one. */
@@ -16,19 +16,19 @@ interface Configuration {
 
 export class SettledMembers implements Invariant {
   readonly name = 'settled membership';
-  readonly #knows: Knows;
+  readonly #hasCommitted: HasCommitted;
   readonly #newest = new Map<number, Configuration>();
   /** Groups whose latest change no leader has reported as settled yet. */
   readonly #unproven = new Set<number>();
   readonly #seen = new WeakMap<Replica, number>();
 
-  constructor(knows: Knows) {
-    this.#knows = knows;
+  constructor(hasCommitted: HasCommitted) {
+    this.#hasCommitted = hasCommitted;
   }
 
   check({ changed }: ClusterState): string | null {
     for (const { node, group, replica } of changed) {
-      this.#note(group, replica);
+      this.#record(group, replica);
       if (!this.#unproven.has(group) || !replica.confSettled || replica.conf.outgoing.length > 0) continue;
       if (replica.confIndex < this.#newest.get(group)!.since) continue;
       this.#unproven.delete(group);
@@ -38,9 +38,9 @@ export class SettledMembers implements Invariant {
     return null;
   }
 
-  #note(group: number, replica: Replica): void {
+  #record(group: number, replica: Replica): void {
     const { conf, confIndex: since } = replica;
-    if (this.#seen.get(replica) === since || !isWhole(replica)) return;
+    if (this.#seen.get(replica) === since || !hasUsableState(replica)) return;
     this.#seen.set(replica, since);
     const known = this.#newest.get(group);
     if (conf.outgoing.length > 0 || (known !== undefined && known.since >= since)) return;
@@ -52,9 +52,9 @@ export class SettledMembers implements Invariant {
   /** Explains why the group's latest configuration is not settled, or returns null. */
   missing(group: number): string | null {
     const { since, voters } = this.#newest.get(group) ?? { since: 0, voters: [] };
-    const know = voters.filter(({ node }) => this.#knows(node, group, since));
-    if (2 * know.length > voters.length) return null;
+    const persisted = voters.filter(({ node }) => this.#hasCommitted(node, group, since));
+    if (2 * persisted.length > voters.length) return null;
     const names = JSON.stringify(voters);
-    return `of ${nameOf(group)} ${names}, only ${know.map(({ node }) => node)} persisted commit ${since}`;
+    return `of ${groupName(group)} ${names}, only ${persisted.map(({ node }) => node)} persisted commit ${since}`;
   }
 }

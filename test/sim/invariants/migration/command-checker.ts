@@ -6,37 +6,37 @@
 import { type KvCommand, type KvResult, KvStateMachine, type LookupResult } from '../../../../src/kv/store/index.js';
 import type { Entry, StateEngine, ViewableRows } from '../../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { standIn, withStandIns } from '../../common/spy.js';
-import { nameOf } from '../invariant.js';
-import { NOWHERE, type Place } from './guards-table.js';
-import { type Counters, CountersGrow } from './monotonic-counters.js';
-import { commandOf, type MachineView, SlotReference } from './slot-model.js';
+import { spyOn, withSpies } from '../../common/spy.js';
+import { groupName } from '../invariant.js';
+import { type SlotStatus, UNOWNED } from './guards-table.js';
+import { type Counters, MonotonicCounters } from './monotonic-counters.js';
+import { commandOf, type MachineView, SlotModel } from './slot-model.js';
 
 interface Group {
   readonly number: number;
   readonly name: string;
-  readonly reference: SlotReference;
-  readonly counters: CountersGrow;
-  readonly answers: Map<number, string>;
+  readonly model: SlotModel;
+  readonly counters: MonotonicCounters;
+  readonly results: Map<number, string>;
   /** The highest index applied by any replica. */
   index: number;
 }
 
 /** Sees each command when the first replica applies it. Returns the violation, or null. */
 export interface CommandInvariant {
-  applied(command: KvCommand, answer: KvResult, group: number): string | null;
+  applied(command: KvCommand, result: KvResult, group: number): string | null;
 }
 
 /** Called for each command when the first replica applies it. */
-export type AppliedListener = (group: number, command: KvCommand, answer: KvResult) => void;
+export type AppliedListener = (group: number, command: KvCommand, result: KvResult) => void;
 
-export class Verdicts {
+export class CommandChecker {
   readonly #failed: (what: string) => void;
   readonly #invariants: readonly CommandInvariant[];
   readonly #groups = new Map<number, Group>();
   readonly #groupOf = new WeakMap<object, Group>();
   /** Number of entries checked, for tests. */
-  judged = 0;
+  checked = 0;
   #onApplied: AppliedListener = () => {};
 
   constructor(failed: (what: string) => void, invariants: readonly CommandInvariant[] = []) {
@@ -50,19 +50,19 @@ export class Verdicts {
   }
 
   /** Returns a slot's status according to the model. */
-  placeOf(group: number, slot: number): Place {
-    return this.#groups.get(group)?.reference.placeOf(slot) ?? NOWHERE;
+  statusOf(group: number, slot: number): SlotStatus {
+    return this.#groups.get(group)?.model.statusOf(slot) ?? UNOWNED;
   }
 
   /** True if the shard has no slot that is owned, moving or being purged. */
-  isBlank(group: number): boolean {
-    return this.#groups.get(group)?.reference.isBlank() ?? true;
+  isEmpty(group: number): boolean {
+    return this.#groups.get(group)?.model.isEmpty() ?? true;
   }
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         KvStateMachine.prototype,
         'open',
         (open) =>
@@ -71,7 +71,7 @@ export class Verdicts {
             return open.call(this, engine, rows);
           },
       ),
-      standIn(
+      spyOn(
         KvStateMachine.prototype,
         'apply',
         (apply) =>
@@ -79,7 +79,7 @@ export class Verdicts {
             return self.applied(this, entry, () => apply.call(this, entry));
           },
       ),
-      standIn(
+      spyOn(
         KvStateMachine.prototype,
         'lookup',
         (lookup) =>
@@ -94,13 +94,13 @@ export class Verdicts {
     const number = Number(/^g(\d+)-/.exec(engine)?.[1] ?? Number.NaN);
     if (Number.isNaN(number)) throw new Error(`engine ${JSON.stringify(engine)} belongs to no group`);
     const known = this.#groups.get(number);
-    const name = nameOf(number);
+    const name = groupName(number);
     const group = known ?? {
       number,
       name,
-      reference: new SlotReference(),
-      counters: new CountersGrow(),
-      answers: new Map(),
+      model: new SlotModel(),
+      counters: new MonotonicCounters(),
+      results: new Map(),
       index: 0,
     };
     this.#groups.set(number, group);
@@ -116,47 +116,47 @@ export class Verdicts {
   read(
     machine: Pick<MachineView, 'stateOf'> & { readonly clockMs: number },
     key: Uint8Array,
-    answer: LookupResult,
+    result: LookupResult,
   ): LookupResult {
     const slot = slotOfKey(key);
     const state = machine.stateOf(slot);
     const serves = state === SlotState.Own || state === SlotState.Exporting;
-    if (serves === (answer.kind === 'not_serving'))
-      this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${answer.kind}`);
-    const expiresMs = answer.kind === 'found' ? answer.record.expires_ms : 0;
+    if (serves === (result.kind === 'not_serving'))
+      this.#failed(`guards table: a read of slot ${slot}, which is in state ${state}, returned ${result.kind}`);
+    const expiresMs = result.kind === 'found' ? result.record.expires_ms : 0;
     if (expiresMs !== 0 && expiresMs <= machine.clockMs)
       this.#failed(`expiry: a key that expired at ${expiresMs} was read at ${machine.clockMs}`);
-    return answer;
+    return result;
   }
 
   #first(group: Group, machine: MachineView & Counters, entry: Entry, apply: () => KvResult): KvResult {
     const command = commandOf(entry.data);
     if (command === null) return apply();
-    const before = group.reference.before(command, machine);
-    const answer = apply();
+    const before = group.model.before(command, machine);
+    const result = apply();
     group.index = entry.index;
-    this.judged++;
-    if (isStep(entry)) group.answers.set(entry.index, JSON.stringify(answer));
-    const wrong = group.reference.read(command, answer, before, machine);
-    if (wrong !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${wrong}`);
-    const fallen = group.counters.applied(command, answer, machine);
-    if (fallen !== null) this.#failed(`counters: ${group.name} at index ${entry.index}: ${fallen}`);
+    this.checked++;
+    if (isStep(entry)) group.results.set(entry.index, JSON.stringify(result));
+    const violation = group.model.read(command, result, before, machine);
+    if (violation !== null) this.#failed(`guards table: ${group.name} at index ${entry.index}: ${violation}`);
+    const decrease = group.counters.applied(command, result, machine);
+    if (decrease !== null) this.#failed(`counters: ${group.name} at index ${entry.index}: ${decrease}`);
     for (const invariant of this.#invariants) {
-      const violated = invariant.applied(command, answer, group.number);
+      const violated = invariant.applied(command, result, group.number);
       if (violated !== null) this.#failed(`${violated} (${group.name} at index ${entry.index})`);
     }
-    this.#onApplied(group.number, command, answer);
-    return answer;
+    this.#onApplied(group.number, command, result);
+    return result;
   }
 
   #again(group: Group, entry: Entry, apply: () => KvResult): KvResult {
-    const answer = apply();
-    if (!isStep(entry)) return answer;
-    const before = group.answers.get(entry.index);
-    const now = JSON.stringify(answer);
+    const result = apply();
+    if (!isStep(entry)) return result;
+    const before = group.results.get(entry.index);
+    const now = JSON.stringify(result);
     if (before !== now)
       this.#failed(`guards table: ${group.name} at index ${entry.index}: returned ${now} here, ${before} elsewhere`);
-    return answer;
+    return result;
   }
 }
 

@@ -4,10 +4,10 @@ import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store
 export class DeleteAfterInstall {
   readonly #installed = new Set<number>();
 
-  applied(command: KvCommand, answer: KvResult): string | null {
+  applied(command: KvCommand, result: KvResult): string | null {
     if (isWrite(command)) return null;
-    if (command.kind === 'install' && answer.kind === 'installed') this.#installed.add(command.move);
-    if (command.kind !== 'delete' || answer.kind !== 'ok' || this.#installed.has(command.move)) return null;
+    if (command.kind === 'install' && result.kind === 'installed') this.#installed.add(command.move);
+    if (command.kind !== 'delete' || result.kind !== 'ok' || this.#installed.has(command.move)) return null;
     return `delete after install: move ${command.move} was deleted at its source but never installed`;
   }
 }

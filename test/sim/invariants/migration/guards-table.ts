@@ -4,20 +4,20 @@
  */
 import type { SlotCommand, SlotResponse } from '../../../../src/shardctrl/index.js';
 
-export type PlaceState = 'none' | 'own' | 'exporting' | 'frozen' | 'purging' | 'importing';
-export type PlaceOutcome = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
+export type SlotStateName = 'none' | 'own' | 'exporting' | 'frozen' | 'purging' | 'importing';
+export type OutcomeName = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
 
 /** A slot's migration status in one shard. */
-export interface Place {
-  readonly state: PlaceState;
+export interface SlotStatus {
+  readonly state: SlotStateName;
   readonly move: number;
   readonly floor: number;
-  readonly outcome: PlaceOutcome;
+  readonly outcome: OutcomeName;
   readonly freezeRound: number;
   readonly barredRound: number;
 }
 
-export const NOWHERE: Place = {
+export const UNOWNED: SlotStatus = {
   state: 'none',
   move: 0,
   floor: 0,
@@ -38,54 +38,54 @@ export interface Step {
 }
 
 export interface Cell {
-  readonly answer: SlotResponse['kind'];
+  readonly result: SlotResponse['kind'];
   /** null if nothing changes, because the step is rejected or is a duplicate. */
-  readonly next: Place | null;
+  readonly next: SlotStatus | null;
 }
 
 interface Row {
-  readonly accepted: (place: Place, step: Step) => boolean;
-  readonly answer: SlotResponse['kind'];
-  readonly effect: (place: Place, step: Step) => Partial<Place>;
+  readonly accepted: (status: SlotStatus, step: Step) => boolean;
+  readonly result: SlotResponse['kind'];
+  readonly effect: (status: SlotStatus, step: Step) => Partial<SlotStatus>;
   /** Results for a step that is not accepted. The first match applies. */
-  readonly otherwise: readonly (readonly [SlotResponse['kind'], (place: Place, step: Step) => boolean])[];
+  readonly otherwise: readonly (readonly [SlotResponse['kind'], (status: SlotStatus, step: Step) => boolean])[];
 }
 
-type Test = (place: Place, step: Step) => boolean;
+type Test = (status: SlotStatus, step: Step) => boolean;
 
 const always: Test = () => true;
-const isNew: Test = (place, { move }) => move > place.floor;
-const isOver: Test = (place, { move }) => move < place.floor;
-const isSeen: Test = (place, { move }) => move <= place.floor;
+const isNew: Test = (status, { move }) => move > status.floor;
+const isOver: Test = (status, { move }) => move < status.floor;
+const isSeen: Test = (status, { move }) => move <= status.floor;
 const at =
-  (...states: PlaceState[]): Test =>
+  (...states: SlotStateName[]): Test =>
   ({ state }) =>
     states.includes(state);
 const inMove =
-  (...states: PlaceState[]): Test =>
-  (place, { move }) =>
-    states.includes(place.state) && place.move === move;
+  (...states: SlotStateName[]): Test =>
+  (status, { move }) =>
+    states.includes(status.state) && status.move === move;
 const endedAs =
-  (outcome: PlaceOutcome): Test =>
-  (place, { move }) =>
-    place.floor === move && place.outcome === outcome;
+  (outcome: OutcomeName): Test =>
+  (status, { move }) =>
+    status.floor === move && status.outcome === outcome;
 const both =
   (a: Test, b: Test): Test =>
-  (place, step) =>
-    a(place, step) && b(place, step);
+  (status, step) =>
+    a(status, step) && b(status, step);
 const either =
   (a: Test, b: Test): Test =>
-  (place, step) =>
-    a(place, step) || b(place, step);
+  (status, step) =>
+    a(status, step) || b(status, step);
 
-const laterThanLast: Test = (place, { round }) => round > place.freezeRound;
-const isLast: Test = (place, { round }) => round === place.freezeRound;
-const beforeLast: Test = (place, { round }) => round < place.freezeRound;
-const notBarred: Test = (place, { round }) => round > place.barredRound;
+const laterThanLast: Test = (status, { round }) => round > status.freezeRound;
+const isLast: Test = (status, { round }) => round === status.freezeRound;
+const beforeLast: Test = (status, { round }) => round < status.freezeRound;
+const notBarred: Test = (status, { round }) => round > status.barredRound;
 
 const enters =
-  (state: PlaceState) =>
-  (_: Place, step: Step): Partial<Place> => ({
+  (state: SlotStateName) =>
+  (_: SlotStatus, step: Step): Partial<SlotStatus> => ({
     state,
     move: step.move,
     floor: step.move,
@@ -94,8 +94,8 @@ const enters =
     barredRound: 0,
   });
 const ends =
-  (state: PlaceState, outcome: PlaceOutcome) =>
-  (_: Place, step: Step): Partial<Place> => ({
+  (state: SlotStateName, outcome: OutcomeName) =>
+  (_: SlotStatus, step: Step): Partial<SlotStatus> => ({
     state,
     outcome,
     move: 0,
@@ -105,7 +105,7 @@ const ends =
 const TABLE: Readonly<Record<GuardedKind, Row>> = {
   begin_export: {
     accepted: both(at('own'), isNew),
-    answer: 'ok',
+    result: 'ok',
     effect: enters('exporting'),
     otherwise: [
       ['ok', inMove('exporting', 'frozen')],
@@ -115,9 +115,12 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
     ],
   },
   page: {
-    accepted: either((place, step) => place.state === 'none' && step.purged && isNew(place, step), inMove('importing')),
-    answer: 'ok',
-    effect: (place, step) => (place.state === 'none' ? enters('importing')(place, step) : {}),
+    accepted: either(
+      (status, step) => status.state === 'none' && step.purged && isNew(status, step),
+      inMove('importing'),
+    ),
+    result: 'ok',
+    effect: (status, step) => (status.state === 'none' ? enters('importing')(status, step) : {}),
     otherwise: [
       ['aborted', endedAs('aborted')],
       ['ok', endedAs('installed')],
@@ -127,7 +130,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   freeze: {
     accepted: both(inMove('exporting'), laterThanLast),
-    answer: 'frozen',
+    result: 'frozen',
     effect: (_, { round }) => ({ state: 'frozen', freezeRound: round }),
     otherwise: [
       ['frozen', both(inMove('frozen'), isLast)],
@@ -139,7 +142,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   /** Assumes equal digests. Otherwise the result is `mismatch` and nothing changes. */
   install: {
     accepted: both(inMove('importing'), notBarred),
-    answer: 'installed',
+    result: 'installed',
     effect: ends('own', 'installed'),
     otherwise: [
       ['installed', endedAs('installed')],
@@ -150,7 +153,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   bar: {
     accepted: both(inMove('importing'), notBarred),
-    answer: 'ok',
+    result: 'ok',
     effect: (_, { round }) => ({ barredRound: round }),
     otherwise: [
       ['ok', inMove('importing')],
@@ -161,20 +164,20 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   thaw: {
     accepted: both(inMove('frozen'), isLast),
-    answer: 'thawed',
+    result: 'thawed',
     effect: () => ({ state: 'exporting' }),
     otherwise: [
       ['thawed', both(inMove('frozen'), beforeLast)],
       [
         'thawed',
-        (place, step) => inMove('exporting')(place, step) && step.round > 0 && step.round <= place.freezeRound,
+        (status, step) => inMove('exporting')(status, step) && step.round > 0 && step.round <= status.freezeRound,
       ],
       ['stale', always],
     ],
   },
   abort_import: {
     accepted: either(inMove('importing'), both(at('none'), isNew)),
-    answer: 'aborted',
+    result: 'aborted',
     effect: ends('none', 'aborted'),
     otherwise: [
       ['aborted', endedAs('aborted')],
@@ -186,7 +189,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   unfreeze: {
     accepted: either(inMove('exporting', 'frozen'), both(at('own'), isNew)),
-    answer: 'ok',
+    result: 'ok',
     effect: ends('own', 'undone'),
     otherwise: [
       ['ok', endedAs('undone')],
@@ -197,7 +200,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
   delete: {
     accepted: inMove('frozen'),
-    answer: 'ok',
+    result: 'ok',
     effect: () => ({ state: 'purging', outcome: 'given' }),
     otherwise: [
       ['ok', endedAs('given')],
@@ -207,11 +210,11 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   },
 };
 
-export function cell(place: Place, step: Step): Cell {
+export function cell(status: SlotStatus, step: Step): Cell {
   const row = TABLE[step.kind];
-  if (row.accepted(place, step)) return { answer: row.answer, next: { ...place, ...row.effect(place, step) } };
-  for (const [answer, holds] of row.otherwise) if (holds(place, step)) return { answer, next: null };
+  if (row.accepted(status, step)) return { result: row.result, next: { ...status, ...row.effect(status, step) } };
+  for (const [result, holds] of row.otherwise) if (holds(status, step)) return { result: result, next: null };
   throw new Error(`no rule matches ${step.kind}`);
 }
 
-export const servesWrites = (place: Place): boolean => place.state === 'own' || place.state === 'exporting';
+export const servesWrites = (status: SlotStatus): boolean => status.state === 'own' || status.state === 'exporting';

@@ -1,9 +1,9 @@
 /** Checks that a reopened state machine still tracks the records left by an aborted import, so that they get purged. */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { ALL_SLOTS, containsSlot, SlotState } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
-export class KnownLeftovers implements Invariant {
+export class LeftoversTracked implements Invariant {
   readonly name = 'leftovers are tracked';
   readonly #seen = new WeakSet<object>();
 
@@ -17,7 +17,7 @@ export class KnownLeftovers implements Invariant {
         .slotStats(ALL_SLOTS)
         .find(({ slot }) => machine.stateOf(slot) === SlotState.None && !containsSlot(known, slot));
       if (lost !== undefined)
-        return `${nameOf(group)} on ${node} has records of slot ${lost.slot}, and would never purge them`;
+        return `${groupName(group)} on ${node} has records of slot ${lost.slot}, and would never purge them`;
     }
     return null;
   }

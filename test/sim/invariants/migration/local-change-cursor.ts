@@ -3,11 +3,11 @@
  * export's changes itself, so another leader's cursor could skip some.
  */
 import { KvStateMachine } from '../../../../src/kv/store/index.js';
-import { before, withStandIns } from '../../common/spy.js';
+import { beforeCall, withSpies } from '../../common/spy.js';
 
-export class OwnMarks {
+export class LocalChangeCursor {
   readonly #failed: (what: string) => void;
-  readonly #marks = new WeakMap<object, Set<number>>();
+  readonly #cursors = new WeakMap<object, Set<number>>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
@@ -15,8 +15,8 @@ export class OwnMarks {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      before(KvStateMachine.prototype, 'exportRecords', function (_slots, since) {
+    return withSpies(run, [
+      beforeCall(KvStateMachine.prototype, 'exportRecords', function (_slots, since) {
         self.copies(this, since);
       }),
     ]);
@@ -24,9 +24,9 @@ export class OwnMarks {
 
   /** `since`: null for all records, 0 for all changes. */
   copies(machine: Pick<KvStateMachine, 'changeSequence'>, since: number | null): void {
-    const marks = this.#marks.get(machine) ?? new Set([0]);
-    if (since !== null && !marks.has(since))
+    const cursors = this.#cursors.get(machine) ?? new Set([0]);
+    if (since !== null && !cursors.has(since))
       this.#failed(`local change cursor: a copy resumes from ${since}, which this state machine never issued`);
-    this.#marks.set(machine, marks.add(machine.changeSequence));
+    this.#cursors.set(machine, cursors.add(machine.changeSequence));
   }
 }

@@ -1,10 +1,16 @@
+/** Shows each migration invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
-import { OwnMarks } from './local-change-cursor.js';
+import type { SlotRanges } from '../../../../src/shardctrl/index.js';
+import type { ReplicaView } from '../invariant.js';
+import { check, view } from '../stubs.js';
+import { DeleteAfterInstall } from './delete-after-install.js';
+import { LocalChangeCursor } from './local-change-cursor.js';
 import { NoCopyWhileFrozen } from './no-copy-while-frozen.js';
-import { ServedAfterRefusal } from './thaw-after-fence.js';
+import { OneOwner } from './one-owner.js';
+import { ThawAfterFence } from './thaw-after-fence.js';
 
-const ANSWERS: Readonly<Record<string, string>> = { freeze: 'frozen', thaw: 'thawed', abort_import: 'aborted' };
+const RESULTS: Readonly<Record<string, string>> = { freeze: 'frozen', thaw: 'thawed', abort_import: 'aborted' };
 
 describe('migration ordering rules', () => {
   it.each([
@@ -15,35 +21,68 @@ describe('migration ordering rules', () => {
     ['freeze 1, bar 1, thaw 1, unfreeze', true],
     ['freeze 1, bar 1, thaw 1, freeze 2, thaw 2', false],
     ['freeze 1000000, unfreeze', true],
-  ])('ThawAfterFence: "%s" is valid: %s', (steps, may) => {
-    const rule = new ServedAfterRefusal();
-    const verdicts = steps.split(', ').map((step) => {
+  ])('ThawAfterFence: "%s" is valid: %s', (steps, valid) => {
+    const rule = new ThawAfterFence();
+    const violations = steps.split(', ').map((step) => {
       const [kind = '', round] = step.split(' ');
       return rule.applied(
         { kind, move: 7, round: Number(round) } as KvCommand,
-        { kind: ANSWERS[kind] ?? 'ok' } as KvResult,
+        { kind: RESULTS[kind] ?? 'ok' } as KvResult,
       );
     });
-    expect(verdicts.every((verdict) => verdict === null)).toBe(may);
+    expect(violations.every((violation) => violation === null)).toBe(valid);
   });
 
   it('NoCopyWhileFrozen: detects a copy between a cutover and its thaw', () => {
     const failed: string[] = [];
     const rule = new NoCopyWhileFrozen((what) => failed.push(what));
-    for (const what of ['copy', 'cut_over', 'thaw', 'copy', 'cut_over'] as const) rule.asked(what, 7);
-    rule.asked('copy', 8);
+    for (const what of ['copy', 'cut_over', 'thaw', 'copy', 'cut_over'] as const) rule.onRequest(what, 7);
+    rule.onRequest('copy', 8);
     expect(failed).toEqual([]);
-    rule.asked('copy', 7);
+    rule.onRequest('copy', 7);
     expect(failed).toHaveLength(1);
   });
 
   it('LocalChangeCursor: detects a cursor from another state machine', () => {
     const failed: string[] = [];
-    const rule = new OwnMarks((what) => failed.push(what));
+    const rule = new LocalChangeCursor((what) => failed.push(what));
     const leader = { changeSequence: 4 };
     for (const since of [null, 0, 4]) rule.copies(leader, since);
     expect(failed).toEqual([]);
     rule.copies({ changeSequence: 9 }, 4);
     expect(failed).toHaveLength(1);
+  });
+});
+
+describe('DeleteAfterInstall', () => {
+  const slots = [[0, 9]] as const;
+
+  it('accepts a delete only after the install', () => {
+    const invariant = new DeleteAfterInstall();
+    const remove: KvCommand = { kind: 'delete', move: 7, slots };
+    expect(invariant.applied(remove, { kind: 'stale' })).toBeNull();
+    expect(invariant.applied(remove, { kind: 'ok' })).toMatch(/move 7 was deleted/);
+    const sums = { keys: 0, bytes: 0, digest: '', idempotencyRecords: 0 };
+    const install: KvCommand = { kind: 'install', move: 7, slots, round: 1, digest: '', revision: 0, clock_ms: 0 };
+    expect(invariant.applied(install, { kind: 'installed', index: 3, sums })).toBeNull();
+    expect(invariant.applied(remove, { kind: 'ok' })).toBeNull();
+  });
+});
+
+describe('OneOwner', () => {
+  it('skips corrupt replicas and followers receiving a snapshot, but not leaders', () => {
+    const invariant = new OneOwner();
+    const serving = (group: number, role: string, applied: number, slots: SlotRanges, more: object = {}): ReplicaView =>
+      view(
+        { damage: null, snapshotIncoming: false, role, applied, machine: { servedSlots: () => slots }, ...more },
+        group,
+      );
+    expect(check(invariant, serving(2, 'follower', 5, [[0, 9]]))).toBeNull();
+    // Slot 3 would appear to have two owners if the first of these were skipped, or either of the next two were not.
+    expect(check(invariant, serving(2, 'leader', 6, [[5, 9]], { snapshotIncoming: true }))).toBeNull();
+    expect(check(invariant, serving(2, 'follower', 7, [[0, 9]], { snapshotIncoming: true }))).toBeNull();
+    expect(check(invariant, serving(2, 'leader', 8, [[0, 9]], { damage: 'rot' }))).toBeNull();
+    expect(check(invariant, serving(1, 'leader', 3, [[0, 4]]))).toBeNull();
+    expect(check(invariant, serving(1, 'leader', 4, [[0, 5]]))).toMatch(/slot 5 is served by s1 and by s2/);
   });
 });

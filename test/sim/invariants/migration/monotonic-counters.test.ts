@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
-import { CountersGrow } from './monotonic-counters.js';
+import { MonotonicCounters } from './monotonic-counters.js';
 
 const begin: KvCommand = { kind: 'begin_export', move: 7, slots: [[0, 60]] };
 const install: KvCommand = {
@@ -20,7 +20,7 @@ const installed: KvResult = {
 
 describe('MonotonicCounters', () => {
   it.each(['clockMs', 'revision'] as const)('detects a decrease of %s', (what) => {
-    const counters = new CountersGrow();
+    const counters = new MonotonicCounters();
     const now = { clockMs: 5, revision: 5 };
     expect(counters.applied(begin, { kind: 'ok' }, now)).toBeNull();
     expect(counters.applied(begin, { kind: 'ok' }, now)).toBeNull();
@@ -30,8 +30,8 @@ describe('MonotonicCounters', () => {
   it.each(['clockMs', 'revision'] as const)('detects an Install that leaves %s behind the source', (what) => {
     const short = { clockMs: 9, revision: 9, [what]: 8 };
     const behind = `${what} is 8 after 9, which its source had reached`;
-    expect(new CountersGrow().applied(install, installed, short)).toBe(behind);
-    expect(new CountersGrow().applied(install, { kind: 'stale' }, short)).toBeNull();
-    expect(new CountersGrow().applied(install, installed, { clockMs: 9, revision: 10 })).toBeNull();
+    expect(new MonotonicCounters().applied(install, installed, short)).toBe(behind);
+    expect(new MonotonicCounters().applied(install, { kind: 'stale' }, short)).toBeNull();
+    expect(new MonotonicCounters().applied(install, installed, { clockMs: 9, revision: 10 })).toBeNull();
   });
 });

@@ -10,21 +10,21 @@ export interface Counters {
   readonly revision: number;
 }
 
-export class CountersGrow {
+export class MonotonicCounters {
   #last: Counters = { clockMs: 0, revision: 0 };
 
   /** Returns the violation, or null. */
-  applied(command: KvCommand, answer: KvResult, { clockMs, revision }: Counters): string | null {
+  applied(command: KvCommand, result: KvResult, { clockMs, revision }: Counters): string | null {
     const before = this.#last;
     this.#last = { clockMs, revision };
-    const wrong = (what: keyof Counters, least: number): string => `${what} is ${this.#last[what]} after ${least}`;
-    if (clockMs < before.clockMs) return wrong('clockMs', before.clockMs);
-    if (revision < before.revision) return wrong('revision', before.revision);
-    if (isNew(command, answer) && !(answer.revision > before.revision))
-      return `a write was given revision ${answer.revision} after ${before.revision}`;
-    if (command.kind !== 'install' || answer.kind !== 'installed') return null;
-    if (clockMs < command.clock_ms) return `${wrong('clockMs', command.clock_ms)}, which its source had reached`;
-    if (revision < command.revision) return `${wrong('revision', command.revision)}, which its source had reached`;
+    const violation = (what: keyof Counters, least: number): string => `${what} is ${this.#last[what]} after ${least}`;
+    if (clockMs < before.clockMs) return violation('clockMs', before.clockMs);
+    if (revision < before.revision) return violation('revision', before.revision);
+    if (isNew(command, result) && !(result.revision > before.revision))
+      return `a write was given revision ${result.revision} after ${before.revision}`;
+    if (command.kind !== 'install' || result.kind !== 'installed') return null;
+    if (clockMs < command.clock_ms) return `${violation('clockMs', command.clock_ms)}, which its source had reached`;
+    if (revision < command.revision) return `${violation('revision', command.revision)}, which its source had reached`;
     return null;
   }
 }
@@ -32,7 +32,7 @@ export class CountersGrow {
 /** True for a write that certainly took effect now. With an idempotency key, the result may be an earlier one. */
 function isNew(
   command: KvCommand,
-  answer: KvResult,
-): answer is Extract<KvResult, { readonly kind: 'stored' | 'deleted' }> {
-  return (answer.kind === 'stored' || answer.kind === 'deleted') && isWrite(command) && command.idempotency === null;
+  result: KvResult,
+): result is Extract<KvResult, { readonly kind: 'stored' | 'deleted' }> {
+  return (result.kind === 'stored' || result.kind === 'deleted') && isWrite(command) && command.idempotency === null;
 }

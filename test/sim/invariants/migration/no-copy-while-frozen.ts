@@ -4,7 +4,7 @@
  */
 import { ShardPortAdapter } from '../../../../src/kv/migration/shard-port-adapter.js';
 import type { MoveId } from '../../../../src/shardctrl/index.js';
-import { before, withStandIns } from '../../common/spy.js';
+import { beforeCall, withSpies } from '../../common/spy.js';
 
 export class NoCopyWhileFrozen {
   readonly #failed: (what: string) => void;
@@ -16,16 +16,16 @@ export class NoCopyWhileFrozen {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const port = ShardPortAdapter.prototype;
-    return withStandIns(run, [
-      before(port, 'cutOver', ({ move }) => this.asked('cut_over', move)),
-      before(port, 'copy', ({ move }) => this.asked('copy', move)),
-      before(port, 'slotCommand', (_shard, command) => {
-        if (command.kind === 'thaw') this.asked('thaw', command.move);
+    return withSpies(run, [
+      beforeCall(port, 'cutOver', ({ move }) => this.onRequest('cut_over', move)),
+      beforeCall(port, 'copy', ({ move }) => this.onRequest('copy', move)),
+      beforeCall(port, 'slotCommand', (_shard, command) => {
+        if (command.kind === 'thaw') this.onRequest('thaw', command.move);
       }),
     ]);
   }
 
-  asked(what: 'cut_over' | 'thaw' | 'copy', move: MoveId): void {
+  onRequest(what: 'cut_over' | 'thaw' | 'copy', move: MoveId): void {
     if (what === 'cut_over') this.#mayBeFrozen.add(move);
     else if (what === 'thaw') this.#mayBeFrozen.delete(move);
     else if (this.#mayBeFrozen.has(move))

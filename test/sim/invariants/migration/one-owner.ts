@@ -1,21 +1,21 @@
 /** Checks that at most one shard serves a slot at any time, judging each shard by its most advanced replica. */
 import type { KvStateMachine } from '../../../../src/kv/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
-interface Word {
+interface ServedSlots {
   applied: number;
   slots: SlotRanges;
 }
 
 export class OneOwner implements Invariant {
   readonly name = 'one owner per slot';
-  readonly #furthest = new Map<number, Word>();
+  readonly #furthest = new Map<number, ServedSlots>();
 
   check(state: ClusterState): string | null {
     let moved = false;
     for (const { group, replica } of state.changed) {
-      if (group === 0 || !isWhole(replica)) continue;
+      if (group === 0 || !hasUsableState(replica)) continue;
       const applied = replica.applied;
       const known = this.#furthest.get(group);
       if (known !== undefined && known.applied >= applied) continue;
@@ -37,7 +37,7 @@ export class OneOwner implements Invariant {
     for (let i = 1; i < served.length; i++) {
       const [left, right] = [served[i - 1]!, served[i]!];
       if (right.first <= left.last)
-        return `slot ${right.first} is served by ${nameOf(left.group)} and by ${nameOf(right.group)}`;
+        return `slot ${right.first} is served by ${groupName(left.group)} and by ${groupName(right.group)}`;
     }
     return null;
   }

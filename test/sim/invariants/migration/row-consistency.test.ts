@@ -11,15 +11,15 @@ import type { EngineRow } from '../../../../src/raft/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, put, token } from '../../../kv/store/support/commands.js';
 import { Machine } from '../../../kv/store/support/machine.js';
-import { NOWHERE, type Place } from './guards-table.js';
-import { faultAtRest } from './row-consistency.js';
+import { type SlotStatus, UNOWNED } from './guards-table.js';
+import { checkRows } from './row-consistency.js';
 
-const OWNED: Place = { ...NOWHERE, state: 'own' };
+const OWNED: SlotStatus = { ...UNOWNED, state: 'own' };
 let shard: Machine;
 let rows: EngineRow[];
 
-const fault = (placeOf: (slot: number) => Place = () => OWNED): string | null =>
-  faultAtRest(rows, shard.machine, placeOf);
+const fault = (statusOf: (slot: number) => SlotStatus = () => OWNED): string | null =>
+  checkRows(rows, shard.machine, statusOf);
 const of = (table: number): EngineRow[] => rows.filter(({ key }) => key[0] === table);
 const without = (lost: EngineRow): EngineRow[] => rows.filter((row) => row !== lost);
 
@@ -88,7 +88,7 @@ describe('checkRows', () => {
 
   it('detects a slot state or round that differs from the guards table', () => {
     const slot = slotOfKey(Buffer.from('a'));
-    const at = (place: Partial<Place>) => fault((other) => (other === slot ? { ...OWNED, ...place } : OWNED));
+    const at = (place: Partial<SlotStatus>) => fault((other) => (other === slot ? { ...OWNED, ...place } : OWNED));
     expect(at({ state: 'none' })).toMatch(/the row of slot \d+ says/);
     expect(at({ barredRound: 2 })).toMatch(/the row of slot \d+ says/);
   });

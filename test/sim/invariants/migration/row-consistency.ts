@@ -30,7 +30,7 @@ import {
   type SlotTotals,
   slotOfKey,
 } from '../../../../src/shardctrl/index.js';
-import { NOWHERE, type Place, type PlaceOutcome } from './guards-table.js';
+import { type OutcomeName, type SlotStatus, UNOWNED } from './guards-table.js';
 import { STATES } from './slot-model.js';
 
 /** The part of the state machine that the check needs. */
@@ -46,7 +46,7 @@ interface Slot {
   readonly digest: Uint32Array;
 }
 
-const OUTCOMES: Readonly<Record<PlaceOutcome, MoveOutcome>> = {
+const OUTCOMES: Readonly<Record<OutcomeName, MoveOutcome>> = {
   open: MoveOutcome.Open,
   installed: MoveOutcome.Installed,
   aborted: MoveOutcome.Aborted,
@@ -56,11 +56,11 @@ const OUTCOMES: Readonly<Record<PlaceOutcome, MoveOutcome>> = {
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-class Sheet {
+class RowChecker {
   readonly #rows = new Map<number, EngineRow[]>();
   readonly #slots = new Map<number, Slot>();
   readonly #control = new SlotControl();
-  readonly #wrong: string[] = [];
+  readonly #violations: string[] = [];
 
   constructor(rows: Iterable<EngineRow>) {
     for (const row of rows) {
@@ -71,33 +71,33 @@ class Sheet {
     }
   }
 
-  read(machine: SumsView, placeOf: (slot: number) => Place): string | null {
-    this.#readControl(placeOf);
+  read(machine: SumsView, statusOf: (slot: number) => SlotStatus): string | null {
+    this.#readControl(statusOf);
     this.#readRecords();
     this.#readIdempotency();
     for (const table of [Table.DirtyKey, Table.Tombstone])
-      for (const { key } of this.#of(table)) this.#wrong.push(`row ${hex(key)} is left over from a move`);
+      for (const { key } of this.#of(table)) this.#violations.push(`row ${hex(key)} is left over from a move`);
     this.#compareSums(machine);
-    return this.#wrong[0] ?? null;
+    return this.#violations[0] ?? null;
   }
 
   #of(table: Table): readonly EngineRow[] {
     return this.#rows.get(table) ?? [];
   }
 
-  #readControl(placeOf: (slot: number) => Place): void {
+  #readControl(statusOf: (slot: number) => SlotStatus): void {
     for (const { key, value } of this.#of(Table.Control)) {
       const fault = this.#control.decodeBlock(key[1]!, value);
-      if (fault !== null) this.#wrong.push(fault);
+      if (fault !== null) this.#violations.push(fault);
     }
-    let before = NOWHERE;
+    let before = UNOWNED;
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const place = placeOf(slot);
+      const place = statusOf(slot);
       // Adjacent slots usually have the same status.
-      if (slot > 0 && place === before && this.#saysAsBefore(slot)) continue;
+      if (slot > 0 && place === before && this.#equalsPrevious(slot)) continue;
       before = place;
       const { state, outcome, move, floor, freezeRound, barredRound } = place;
-      const due = [STATES[state], OUTCOMES[outcome], move, floor, freezeRound, barredRound];
+      const expected = [STATES[state], OUTCOMES[outcome], move, floor, freezeRound, barredRound];
       const control = this.#control;
       const found = [
         control.state[slot],
@@ -107,14 +107,16 @@ class Sheet {
         control.freezeRound[slot],
         control.fencedRound[slot],
       ];
-      if (found.some((value, i) => value !== due[i])) {
-        this.#wrong.push(`the row of slot ${slot} says ${found.join(', ')}; the guards table says ${due.join(', ')}`);
+      if (found.some((value, i) => value !== expected[i])) {
+        this.#violations.push(
+          `the row of slot ${slot} says ${found.join(', ')}; the guards table says ${expected.join(', ')}`,
+        );
         return;
       }
     }
   }
 
-  #saysAsBefore(slot: number): boolean {
+  #equalsPrevious(slot: number): boolean {
     const { state, outcome, move, highestMove: floor, freezeRound, fencedRound: barredRound } = this.#control;
     return (
       state[slot] === state[slot - 1] &&
@@ -127,7 +129,8 @@ class Sheet {
   }
 
   #slot(slot: number, what: string): Slot {
-    if (this.#control.state[slot] !== SlotState.Own) this.#wrong.push(`${what} is in slot ${slot}, which is not owned`);
+    if (this.#control.state[slot] !== SlotState.Own)
+      this.#violations.push(`${what} is in slot ${slot}, which is not owned`);
     const known = this.#slots.get(slot);
     if (known !== undefined) return known;
     const fresh: Slot = { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
@@ -143,7 +146,7 @@ class Sheet {
       const number = slotOfKey(key);
       const slot = this.#slot(number, `record ${key}`);
       const fault = recordFault(key, value);
-      if (fault !== null) this.#wrong.push(fault);
+      if (fault !== null) this.#violations.push(fault);
       slot.keys++;
       slot.bytes += key.length + value.length;
       hashRecord(key, value);
@@ -169,9 +172,9 @@ class Sheet {
       const place = idOfIdempotencyRow(row);
       const { slot: number, key, token } = parseIdempotencyId(place);
       if (number !== slotOfKey(key))
-        this.#wrong.push(`idempotency record ${token} of ${key} is stored in slot ${number}`);
+        this.#violations.push(`idempotency record ${token} of ${key} is stored in slot ${number}`);
       const fault = idempotencyFault(place, value);
-      if (fault !== null) this.#wrong.push(fault);
+      if (fault !== null) this.#violations.push(fault);
       const slot = this.#slot(number, `idempotency record ${token} of ${key}`);
       slot.idempotency++;
       slot.bytes += place.length + value.length;
@@ -185,22 +188,22 @@ class Sheet {
     this.#compare('expiry row of an idempotency record', expiries, found);
   }
 
-  #compare(what: string, due: ReadonlySet<string>, found: readonly string[]): void {
+  #compare(what: string, expected: ReadonlySet<string>, found: readonly string[]): void {
     const rows = new Set(found);
-    for (const row of due) if (!rows.has(row)) this.#wrong.push(`there is no ${what} ${row}`);
-    for (const row of rows) if (!due.has(row)) this.#wrong.push(`${what} ${row} belongs to no record`);
+    for (const row of expected) if (!rows.has(row)) this.#violations.push(`there is no ${what} ${row}`);
+    for (const row of rows) if (!expected.has(row)) this.#violations.push(`${what} ${row} belongs to no record`);
   }
 
   #compareSums(machine: SumsView): void {
     const stats = new Map(machine.slotStats([[0, SLOT_COUNT - 1]]).map((stat) => [stat.slot, stat]));
     for (const slot of new Set([...stats.keys(), ...this.#slots.keys()])) {
-      const due = this.#slots.get(slot) ?? { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
+      const expected = this.#slots.get(slot) ?? { keys: 0, bytes: 0, idempotency: 0, digest: new Uint32Array(4) };
       const { keys, bytes } = stats.get(slot) ?? { keys: 0, bytes: 0 };
       const { digest, idempotencyRecords } = machine.slotTotals([[slot, slot]]);
       const found = [keys, bytes, idempotencyRecords, digest];
-      const wanted = [due.keys, due.bytes, due.idempotency, digestText(due.digest)];
+      const wanted = [expected.keys, expected.bytes, expected.idempotency, digestText(expected.digest)];
       if (found.some((value, i) => value !== wanted[i]))
-        this.#wrong.push(`sums of slot ${slot} are ${found.join(', ')}; its records come to ${wanted.join(', ')}`);
+        this.#violations.push(`sums of slot ${slot} are ${found.join(', ')}; its records come to ${wanted.join(', ')}`);
     }
   }
 }
@@ -209,8 +212,8 @@ class Sheet {
  * Returns the first violation, or null. `rows` are all rows of a replica, in any order. The shard must have no move or
  * purge in progress.
  */
-export const faultAtRest = (
+export const checkRows = (
   rows: Iterable<EngineRow>,
   machine: SumsView,
-  placeOf: (slot: number) => Place,
-): string | null => new Sheet(rows).read(machine, placeOf);
+  statusOf: (slot: number) => SlotStatus,
+): string | null => new RowChecker(rows).read(machine, statusOf);

@@ -8,10 +8,10 @@ import {
   type Cell,
   cell,
   type GuardedKind,
-  NOWHERE,
-  type Place,
-  type PlaceState,
+  type SlotStateName,
+  type SlotStatus,
   servesWrites,
+  UNOWNED,
 } from './guards-table.js';
 
 /** The part of `KvStateMachine` that the model needs. */
@@ -31,10 +31,11 @@ export interface Before {
 
 type MoveCommand = Extract<KvCommand, { readonly kind: GuardedKind; readonly slots: SlotRanges }>;
 
-type Stepless = Extract<KvCommand, { readonly kind: 'mark' | 'forget' }>;
-const stepsNoSlot = (command: KvCommand): command is Stepless => command.kind === 'mark' || command.kind === 'forget';
+type SlotlessCommand = Extract<KvCommand, { readonly kind: 'mark' | 'forget' }>;
+const touchesNoSlot = (command: KvCommand): command is SlotlessCommand =>
+  command.kind === 'mark' || command.kind === 'forget';
 
-export const STATES: Readonly<Record<PlaceState, SlotState>> = {
+export const STATES: Readonly<Record<SlotStateName, SlotState>> = {
   none: SlotState.None,
   own: SlotState.Own,
   exporting: SlotState.Exporting,
@@ -42,19 +43,19 @@ export const STATES: Readonly<Record<PlaceState, SlotState>> = {
   purging: SlotState.Purging,
   importing: SlotState.Importing,
 };
-const REFUSALS: ReadonlySet<string> = new Set(['stale', 'busy', 'round_over']);
+const REJECTIONS: ReadonlySet<string> = new Set(['stale', 'busy', 'round_over']);
 
-export class SlotReference {
-  readonly #places = new Array<Place>(SLOT_COUNT).fill(NOWHERE);
+export class SlotModel {
+  readonly #statuses = new Array<SlotStatus>(SLOT_COUNT).fill(UNOWNED);
   /** The results of each move's last accepted Freeze and Install. */
   readonly #receipts = new Map<string, string>();
 
-  placeOf(slot: number): Place {
-    return this.#places[slot] ?? NOWHERE;
+  statusOf(slot: number): SlotStatus {
+    return this.#statuses[slot] ?? UNOWNED;
   }
 
-  isBlank(): boolean {
-    return this.#places.every(({ state }) => state === 'none');
+  isEmpty(): boolean {
+    return this.#statuses.every(({ state }) => state === 'none');
   }
 
   /** Call before the command is applied. */
@@ -67,78 +68,78 @@ export class SlotReference {
   }
 
   /** Call after the command is applied. Returns the violation, or null. */
-  read(command: KvCommand, answer: KvResult, before: Before, machine: MachineView): string | null {
-    if (isWrite(command)) return this.#write(slotOfKey(command.key), answer);
-    if (answer.kind === 'malformed' || stepsNoSlot(command)) return null;
-    if (command.kind === 'expire') return this.#expire(command, answer);
-    const wrong =
+  read(command: KvCommand, result: KvResult, before: Before, machine: MachineView): string | null {
+    if (isWrite(command)) return this.#write(slotOfKey(command.key), result);
+    if (result.kind === 'malformed' || touchesNoSlot(command)) return null;
+    if (command.kind === 'expire') return this.#expire(command, result);
+    const violation =
       command.kind === 'init'
-        ? this.#init(command.slots, answer)
+        ? this.#init(command.slots, result)
         : command.kind === 'purge'
           ? null
-          : this.#step(command, answer, before);
-    if (wrong !== null) return `${describe(command)}: ${wrong}`;
+          : this.#step(command, result, before);
+    if (violation !== null) return `${describe(command)}: ${violation}`;
     const slots = command.kind === 'purge' ? slotsOf(command.parts.map(({ slot }) => slot)) : command.slots;
     if (command.kind === 'purge' || command.kind === 'delete') this.#endPurge(slots, command.move, machine);
-    const apart = this.#compare(slots, machine);
-    return apart === null ? null : `after ${describe(command)} ${apart}`;
+    const difference = this.#compare(slots, machine);
+    return difference === null ? null : `after ${describe(command)} ${difference}`;
   }
 
-  #write(slot: number, answer: KvResult): string | null {
-    const serves = servesWrites(this.placeOf(slot));
-    if (serves !== (answer.kind === 'not_serving')) return null;
-    return `a write to slot ${slot}, which is ${this.placeOf(slot).state}, returned ${answer.kind}`;
+  #write(slot: number, result: KvResult): string | null {
+    const serves = servesWrites(this.statusOf(slot));
+    if (serves !== (result.kind === 'not_serving')) return null;
+    return `a write to slot ${slot}, which is ${this.statusOf(slot).state}, returned ${result.kind}`;
   }
 
   /** Expiry must skip keys whose slots stopped being served after the scan. */
-  #expire({ keys, idempotency }: Extract<KvCommand, { kind: 'expire' }>, answer: KvResult): string | null {
-    const served = [...keys, ...idempotency].filter(({ key }) => servesWrites(this.placeOf(slotOfKey(key)))).length;
-    const gone = answer.kind === 'expired' ? answer.keys : 0;
+  #expire({ keys, idempotency }: Extract<KvCommand, { kind: 'expire' }>, result: KvResult): string | null {
+    const served = [...keys, ...idempotency].filter(({ key }) => servesWrites(this.statusOf(slotOfKey(key)))).length;
+    const gone = result.kind === 'expired' ? result.keys : 0;
     return gone <= served ? null : `${gone} keys and idempotency records expired, and only ${served} were served`;
   }
 
-  #init(slots: SlotRanges, answer: KvResult): string | null {
-    const places = each(slots).map((slot) => this.placeOf(slot));
-    const due = places.every(({ state, floor }) => state === places[0]!.state && floor === 0) ? 'ok' : 'stale';
-    if (due !== answer.kind) return `returned ${answer.kind}, expected ${due}`;
-    if (due === 'ok') {
-      const owned: Place = { ...NOWHERE, state: 'own' };
-      for (const slot of each(slots)) this.#places[slot] = owned;
+  #init(slots: SlotRanges, result: KvResult): string | null {
+    const statuses = each(slots).map((slot) => this.statusOf(slot));
+    const expected = statuses.every(({ state, floor }) => state === statuses[0]!.state && floor === 0) ? 'ok' : 'stale';
+    if (expected !== result.kind) return `returned ${result.kind}, expected ${expected}`;
+    if (expected === 'ok') {
+      const owned: SlotStatus = { ...UNOWNED, state: 'own' };
+      for (const slot of each(slots)) this.#statuses[slot] = owned;
     }
     return null;
   }
 
-  #step(command: MoveCommand, answer: KvResult, before: Before): string | null {
+  #step(command: MoveCommand, result: KvResult, before: Before): string | null {
     const cells = this.#cells(command, before);
-    const { answer: due, next } = cells[0]![1];
-    if (cells.some(([, other]) => other.answer !== due || (other.next === null) !== (next === null))) {
-      return REFUSALS.has(answer.kind)
+    const { result: expected, next } = cells[0]![1];
+    if (cells.some(([, other]) => other.result !== expected || (other.next === null) !== (next === null))) {
+      return REJECTIONS.has(result.kind)
         ? null
-        : `returned ${answer.kind} for slots in mixed states, expected a rejection`;
+        : `returned ${result.kind} for slots in mixed states, expected a rejection`;
     }
     if (next !== null && command.kind === 'install' && command.digest !== before.digest) {
-      return answer.kind === 'mismatch' ? null : `returned ${answer.kind}, but digests differ`;
+      return result.kind === 'mismatch' ? null : `returned ${result.kind}, but digests differ`;
     }
-    if (due !== answer.kind) {
+    if (expected !== result.kind) {
       const slot = cells[0]![0][0]!;
-      return `returned ${answer.kind}, expected ${due} (slot ${slot} is ${JSON.stringify(this.placeOf(slot))})`;
+      return `returned ${result.kind}, expected ${expected} (slot ${slot} is ${JSON.stringify(this.statusOf(slot))})`;
     }
-    for (const [slots, { next: place }] of cells)
-      if (place !== null) for (const slot of slots) this.#places[slot] = place;
-    return this.#receipt(command, answer, next !== null);
+    for (const [slots, { next: status }] of cells)
+      if (status !== null) for (const slot of slots) this.#statuses[slot] = status;
+    return this.#receipt(command, result, next !== null);
   }
 
   /** Looks up the table once for each run of adjacent slots with the same status. */
   #cells(command: MoveCommand, { filled }: Before): [slots: number[], cell: Cell][] {
     const round = 'round' in command ? command.round : 0;
     const cells: [slots: number[], cell: Cell][] = [];
-    let place: Place | null = null;
+    let status: SlotStatus | null = null;
     let purged = false;
     for (const slot of each(command.slots)) {
-      if (this.placeOf(slot) !== place || !filled.has(slot) !== purged) {
-        place = this.placeOf(slot);
+      if (this.statusOf(slot) !== status || !filled.has(slot) !== purged) {
+        status = this.statusOf(slot);
         purged = !filled.has(slot);
-        cells.push([[], cell(place, { kind: command.kind, move: command.move, round, purged })]);
+        cells.push([[], cell(status, { kind: command.kind, move: command.move, round, purged })]);
       }
       cells[cells.length - 1]![0].push(slot);
     }
@@ -146,10 +147,10 @@ export class SlotReference {
   }
 
   /** A duplicate must return the original receipt. */
-  #receipt(command: MoveCommand, answer: KvResult, first: boolean): string | null {
-    if (answer.kind !== 'frozen' && answer.kind !== 'installed') return null;
-    const name = `${answer.kind} ${command.move}`;
-    const text = JSON.stringify(answer);
+  #receipt(command: MoveCommand, result: KvResult, first: boolean): string | null {
+    if (result.kind !== 'frozen' && result.kind !== 'installed') return null;
+    const name = `${result.kind} ${command.move}`;
+    const text = JSON.stringify(result);
     if (first) this.#receipts.set(name, text);
     else if (this.#receipts.get(name) !== text) return `returned ${text}, originally ${this.#receipts.get(name)}`;
     return null;
@@ -158,18 +159,18 @@ export class SlotReference {
   /** A slot leaves the purging state once it is empty, and only through a command of its own move. */
   #endPurge(slots: SlotRanges, move: number, machine: MachineView): void {
     const filled = new Set(machine.slotStats(slots).map(({ slot }) => slot));
-    const ended = new Map<Place, Place>();
+    const ended = new Map<SlotStatus, SlotStatus>();
     for (const slot of each(slots)) {
-      const place = this.placeOf(slot);
-      if (place.state !== 'purging' || place.move !== move || filled.has(slot)) continue;
-      if (!ended.has(place)) ended.set(place, { ...place, state: 'none', move: 0 });
-      this.#places[slot] = ended.get(place)!;
+      const status = this.statusOf(slot);
+      if (status.state !== 'purging' || status.move !== move || filled.has(slot)) continue;
+      if (!ended.has(status)) ended.set(status, { ...status, state: 'none', move: 0 });
+      this.#statuses[slot] = ended.get(status)!;
     }
   }
 
   #compare(slots: SlotRanges, machine: MachineView): string | null {
     for (const slot of each(slots)) {
-      const { state, move, floor } = this.placeOf(slot);
+      const { state, move, floor } = this.statusOf(slot);
       if (
         machine.stateOf(slot) === STATES[state] &&
         machine.moveOf(slot) === move &&
@@ -177,8 +178,8 @@ export class SlotReference {
       )
         continue;
       const found = [machine.stateOf(slot), machine.moveOf(slot), machine.highestMoveOf(slot)];
-      const due = [STATES[state], move, floor];
-      return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${due.join(', ')}`;
+      const expected = [STATES[state], move, floor];
+      return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${expected.join(', ')}`;
     }
     return null;
   }

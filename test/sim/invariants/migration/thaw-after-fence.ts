@@ -7,21 +7,21 @@ import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/store
 /** The round in which a source freezes an orphaned move on its own. It is never installed. */
 const OWN_ROUND = 1_000_000;
 
-export class ServedAfterRefusal {
+export class ThawAfterFence {
   /** By move: the latest frozen round and the latest fenced round. */
   readonly #frozen = new Map<number, number>();
-  readonly #refused = new Map<number, number>();
+  readonly #fenced = new Map<number, number>();
 
-  applied(command: KvCommand, answer: KvResult): string | null {
+  applied(command: KvCommand, result: KvResult): string | null {
     if (isWrite(command) || !('move' in command)) return null;
     const { kind, move } = command;
-    if (kind === 'freeze' && answer.kind === 'frozen' && command.round < OWN_ROUND)
+    if (kind === 'freeze' && result.kind === 'frozen' && command.round < OWN_ROUND)
       raise(this.#frozen, move, command.round);
-    if (kind === 'bar' && answer.kind === 'ok') raise(this.#refused, move, command.round);
-    if (answer.kind === 'aborted') raise(this.#refused, move, OWN_ROUND);
-    if (answer.kind !== 'thawed' && (kind !== 'unfreeze' || answer.kind !== 'ok')) return null;
+    if (kind === 'bar' && result.kind === 'ok') raise(this.#fenced, move, command.round);
+    if (result.kind === 'aborted') raise(this.#fenced, move, OWN_ROUND);
+    if (result.kind !== 'thawed' && (kind !== 'unfreeze' || result.kind !== 'ok')) return null;
     const round = kind === 'thaw' ? command.round : (this.#frozen.get(move) ?? 0);
-    return round > (this.#refused.get(move) ?? 0)
+    return round > (this.#fenced.get(move) ?? 0)
       ? `thaw after fence: ${kind} of move ${move}, whose destination may still install round ${round}`
       : null;
   }

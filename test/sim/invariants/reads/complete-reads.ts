@@ -1,6 +1,6 @@
 /** Checks that a linearizable read is served from a state that includes every entry committed before it started. */
 import type { GroupId } from '../../../../src/raft/index.js';
-import { nameOf } from '../invariant.js';
+import { groupName } from '../invariant.js';
 
 export class CompleteReads {
   readonly #committed: (group: GroupId) => number;
@@ -12,12 +12,12 @@ export class CompleteReads {
   }
 
   /** Registers a read. Call the returned function when it is served. */
-  asked(replica: { readonly group: GroupId; readonly applied: number }): () => void {
-    const due = this.#committed(replica.group);
+  onRead(replica: { readonly group: GroupId; readonly applied: number }): () => void {
+    const expected = this.#committed(replica.group);
     return () => {
-      if (replica.applied < due)
+      if (replica.applied < expected)
         this.#failed(
-          `complete reads: ${nameOf(replica.group)} served index ${replica.applied}, but ${due} was committed`,
+          `complete reads: ${groupName(replica.group)} served index ${replica.applied}, but ${expected} was committed`,
         );
     };
   }

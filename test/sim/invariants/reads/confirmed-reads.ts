@@ -15,9 +15,9 @@ import { type CoreListener, isQuorum } from '../core-listener.js';
 type Core = Pick<RaftCore, 'id' | 'conf'>;
 
 /** State of one Raft core. Times are logical, because no simulated time may pass between events. */
-interface Knowledge {
+interface ReadState {
   /** Start time of each read, by context, or by follower and context. */
-  readonly asked: Map<number | string, number>;
+  readonly started: Map<number | string, number>;
   /** Send times of the newest heartbeat response from each member, and of the newest ReadIndex response. */
   readonly confirmed: Map<number, number>;
   answered: number;
@@ -25,39 +25,39 @@ interface Knowledge {
   conf: ConfState;
 }
 
-const isAnswer = ({ type }: Message): boolean =>
+const isResponse = ({ type }: Message): boolean =>
   type === MessageType.HeartbeatResponse || type === MessageType.ReadIndexResponse;
-const wordsOf = ({ type, from, to, term, logTerm, context }: Message): string =>
+const keyOf = ({ type, from, to, term, logTerm, context }: Message): string =>
   `${type} ${from} ${to} ${term} ${logTerm} ${context}`;
 
 export class ConfirmedReads implements CoreListener {
   readonly #failed: (what: string) => void;
-  readonly #knowledge = new WeakMap<Core, Knowledge>();
+  readonly #states = new WeakMap<Core, ReadState>();
   /** The latest send time of each response. Identical responses are indistinguishable, so the latest counts. */
   readonly #sent = new Map<string, number>();
-  #moment = 0;
+  #logicalTime = 0;
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
   }
 
   /** A retried request keeps its original start time. */
-  asked(core: Core, question: number | string): void {
-    const { asked } = this.#of(core);
-    if (!asked.has(question)) asked.set(question, ++this.#moment);
+  onRead(core: Core, read: number | string): void {
+    const { started } = this.#of(core);
+    if (!started.has(read)) started.set(read, ++this.#logicalTime);
   }
 
-  heard(core: Core, message: Message): void {
-    if (message.type === MessageType.ReadIndex) this.asked(core, `${message.from} ${message.context}`);
-    if (!isAnswer(message)) return;
+  onMessage(core: Core, message: Message): void {
+    if (message.type === MessageType.ReadIndex) this.onRead(core, `${message.from} ${message.context}`);
+    if (!isResponse(message)) return;
     const known = this.#of(core);
-    const sent = this.#sent.get(wordsOf(message)) ?? 0;
+    const sent = this.#sent.get(keyOf(message)) ?? 0;
     if (message.type === MessageType.HeartbeatResponse)
       known.confirmed.set(message.from, Math.max(sent, known.confirmed.get(message.from) ?? 0));
     else if (!message.reject) known.answered = Math.max(sent, known.answered);
   }
 
-  said(core: Core, ready: Pick<Ready, 'reads' | 'messages' | 'messagesAfterAppend'>): void {
+  onReady(core: Core, ready: Pick<Ready, 'reads' | 'messages' | 'messagesAfterAppend'>): void {
     for (const { context, index } of ready.reads) if (index !== null) this.#granted(core, context);
     for (const message of ready.messages) this.#sends(core, message);
     for (const message of ready.messagesAfterAppend) this.#sends(core, message);
@@ -65,24 +65,24 @@ export class ConfirmedReads implements CoreListener {
   }
 
   #sends(core: Core, message: Message): void {
-    if (isAnswer(message)) this.#sent.set(wordsOf(message), this.#moment);
+    if (isResponse(message)) this.#sent.set(keyOf(message), this.#logicalTime);
     if (message.type === MessageType.ReadIndexResponse && !message.reject)
       this.#granted(core, `${message.to} ${message.context}`);
   }
 
-  #granted(core: Core, question: number | string): void {
-    const { asked, confirmed, answered, conf } = this.#of(core);
-    const since = asked.get(question) ?? Number.POSITIVE_INFINITY;
-    const vouches = (id: number): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
-    if (answered < since && !isQuorum(core.conf, vouches) && !isQuorum(conf, vouches))
+  #granted(core: Core, read: number | string): void {
+    const { started, confirmed, answered, conf } = this.#of(core);
+    const since = started.get(read) ?? Number.POSITIVE_INFINITY;
+    const confirms = (id: number): boolean => id === core.id || (confirmed.get(id) ?? 0) >= since;
+    if (answered < since && !isQuorum(core.conf, confirms) && !isQuorum(conf, confirms))
       this.#failed(`confirmed reads: replica ${core.id} granted a read without a later confirmation`);
   }
 
-  #of(core: Core): Knowledge {
-    let known = this.#knowledge.get(core);
+  #of(core: Core): ReadState {
+    let known = this.#states.get(core);
     if (known === undefined) {
-      known = { asked: new Map(), confirmed: new Map(), answered: 0, conf: core.conf };
-      this.#knowledge.set(core, known);
+      known = { started: new Map(), confirmed: new Map(), answered: 0, conf: core.conf };
+      this.#states.set(core, known);
     }
     return known;
   }

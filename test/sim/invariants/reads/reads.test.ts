@@ -1,7 +1,11 @@
+/** Shows each read invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
 import { type ConfState, index, type Message, MessageType } from '../../../../src/raft/core/index.js';
+import type { ReplicaView } from '../invariant.js';
+import { view } from '../stubs.js';
 import { CompleteReads } from './complete-reads.js';
 import { ConfirmedReads } from './confirmed-reads.js';
+import { StalenessBound } from './staleness-bound.js';
 
 const { HeartbeatResponse, ReadIndex, ReadIndexResponse } = MessageType;
 const NOTHING = { reads: [], messages: [], messagesAfterAppend: [] };
@@ -22,21 +26,21 @@ function group(voters = [1, 2, 3], outgoing: number[] = []) {
   const cores = [0, 1, 2, 3, 4, 5].map((id) => ({ id, conf }));
   return {
     failed,
-    ask: (id: number) => invariant.asked(cores[id]!, 7),
-    grant: (id: number) => invariant.said(cores[id]!, { ...NOTHING, reads: [{ context: 7, index: index(9) }] }),
+    read: (id: number) => invariant.onRead(cores[id]!, 7),
+    grant: (id: number) => invariant.onReady(cores[id]!, { ...NOTHING, reads: [{ context: 7, index: index(9) }] }),
     send: (type: MessageType, from: number, to: number) => {
       const message = { type, from, to, context: 1, reject: false } as Message;
-      invariant.said(cores[from]!, { ...NOTHING, messages: [message] });
-      return { arrive: () => invariant.heard(cores[to]!, message) };
+      invariant.onReady(cores[from]!, { ...NOTHING, messages: [message] });
+      return { arrive: () => invariant.onMessage(cores[to]!, message) };
     },
   };
 }
 
 describe('ConfirmedReads', () => {
   it('accepts leader and follower reads confirmed by a later quorum', () => {
-    const { ask, send, grant, failed } = group();
-    ask(1);
-    ask(3);
+    const { read, send, grant, failed } = group();
+    read(1);
+    read(3);
     send(ReadIndex, 3, 1).arrive();
     send(HeartbeatResponse, 2, 1).arrive();
     send(ReadIndex, 3, 1).arrive();
@@ -47,17 +51,17 @@ describe('ConfirmedReads', () => {
   });
 
   it('detects confirmation by a response that was already in flight', () => {
-    const { ask, send, grant, failed } = group();
+    const { read, send, grant, failed } = group();
     const early = send(HeartbeatResponse, 2, 1);
-    ask(1);
+    read(1);
     early.arrive();
     grant(1);
     expect(failed).toEqual(UNCONFIRMED);
   });
 
   it('detects confirmation by one half of a joint configuration', () => {
-    const { ask, send, grant, failed } = group([1, 4, 5], [1, 2, 3]);
-    ask(1);
+    const { read, send, grant, failed } = group([1, 4, 5], [1, 2, 3]);
+    read(1);
     send(HeartbeatResponse, 4, 1).arrive();
     grant(1);
     expect(failed).toEqual(UNCONFIRMED);
@@ -79,11 +83,38 @@ describe('CompleteReads', () => {
       () => committed,
       (what) => failed.push(what),
     );
-    const first = invariant.asked({ group: 1, applied: 5 });
+    const first = invariant.onRead({ group: 1, applied: 5 });
     committed = 6;
     first();
     expect(failed).toEqual([]);
-    invariant.asked({ group: 1, applied: 5 })();
+    invariant.onRead({ group: 1, applied: 5 })();
     expect(failed).toEqual([expect.stringContaining('s1 served index 5, but 6 was committed')]);
+  });
+});
+
+describe('StalenessBound', () => {
+  const states = (nowMs: number, applied: number, ageMs: number, lateMs = 0): string | null => {
+    const fresh = new StalenessBound({ isPaused: () => false, lateMs: () => lateMs });
+    const at = (commit: number, more: object): ReplicaView[] => {
+      const leader = { role: 'leader', damage: null, commit, applied: commit, stalenessMs: () => 0 };
+      return [view(leader), { ...view({ ...leader, role: 'follower', snapshotIncoming: false, ...more }), node: 'n2' }];
+    };
+    const before = at(7, {});
+    expect(fresh.check({ nowMs: 1_000, replicas: before, changed: before })).toBeNull();
+    const after = at(8, { commit: 7, applied, stalenessMs: () => ageMs });
+    return fresh.check({ nowMs, replicas: after, changed: after });
+  };
+
+  it('accepts lag that is reported or within the tolerance', () => {
+    expect([states(3_000, 6, 2_500), states(2_200, 6, 0), states(3_000, 6, 0, 1_000), states(3_000, 7, 0)]).toEqual([
+      null,
+      null,
+      null,
+      null,
+    ]);
+  });
+
+  it('detects understated staleness', () => {
+    expect(states(3_000, 6, 50)).toMatch(/n2 reports s1 as 50 ms stale: applied 6, expected 7/);
   });
 });

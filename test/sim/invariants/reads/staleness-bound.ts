@@ -2,7 +2,7 @@
  * Checks the staleness that a replica reports, on which bounded stale reads rely: it must have applied everything that
  * was committed that long ago. This includes a new leader that has not yet learned the commit index.
  */
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** A deposed leader may keep reaching followers for an election timeout, and nodes sample their clocks once a tick. */
 const TOLERANCE_MS = 1_300;
@@ -14,33 +14,33 @@ interface Seen {
   readonly commit: number;
 }
 
-export interface FreshStatesOptions {
-  readonly asleep: (node: string) => boolean;
+export interface StalenessBoundOptions {
+  readonly isPaused: (node: string) => boolean;
   /** Maximum undetectable delay of a frame. */
   readonly lateMs: () => number;
 }
 
-export class FreshStates implements Invariant {
+export class StalenessBound implements Invariant {
   readonly name = 'staleness bound';
-  readonly #options: FreshStatesOptions;
+  readonly #options: StalenessBoundOptions;
   /** The history of each group's commit index, oldest first. */
   readonly #history = new Map<number, Seen[]>();
 
-  constructor(options: FreshStatesOptions) {
+  constructor(options: StalenessBoundOptions) {
     this.#options = options;
   }
 
   check({ nowMs, replicas }: ClusterState): string | null {
-    const { asleep, lateMs } = this.#options;
+    const { isPaused, lateMs } = this.#options;
     const latestMs = nowMs - lateMs() - TOLERANCE_MS;
     for (const { group, replica } of replicas) if (replica.damage === null) this.#note(group, nowMs, replica.commit);
     for (const { node, group, replica } of replicas) {
-      if (!isWhole(replica) || asleep(node)) continue;
+      if (!hasUsableState(replica) || isPaused(node)) continue;
       const ageMs = replica.stalenessMs();
       if (ageMs > OLDEST_MS) continue;
-      const due = this.#committedBy(group, latestMs - ageMs);
-      if (replica.applied < due)
-        return `${node} reports ${nameOf(group)} as ${ageMs.toFixed(0)} ms stale: applied ${replica.applied}, expected ${due}`;
+      const expected = this.#committedBy(group, latestMs - ageMs);
+      if (replica.applied < expected)
+        return `${node} reports ${groupName(group)} as ${ageMs.toFixed(0)} ms stale: applied ${replica.applied}, expected ${expected}`;
     }
     return null;
   }

@@ -8,20 +8,20 @@ export class WaitingReads {
   #reads: WaitingRead[] = [];
   #oldest = 0;
   count = 0;
-  readonly onRefused: () => void;
+  readonly onRejected: () => void;
 
-  constructor(onRefused: () => void) {
-    this.onRefused = onRefused;
+  constructor(onRejected: () => void) {
+    this.onRejected = onRejected;
   }
 
   /** Start time of the oldest waiting read, or null. */
   get oldestMs(): number | null {
-    return this.count === 0 ? null : this.#reads[this.#oldest]!.askedMs;
+    return this.count === 0 ? null : this.#reads[this.#oldest]!.startMs;
   }
 
   /** Returns a wrapper for `waiter` that calls `served` before `ready`. */
-  add(askedMs: number, waiter: Waiter, served: () => void): Waiter {
-    const read = new WaitingRead(this, askedMs, waiter, served);
+  add(startMs: number, waiter: Waiter, served: () => void): Waiter {
+    const read = new WaitingRead(this, startMs, waiter, served);
     this.#reads.push(read);
     this.count++;
     return read;
@@ -40,28 +40,28 @@ export class WaitingReads {
 }
 
 class WaitingRead {
-  readonly #among: WaitingReads;
-  readonly askedMs: number;
+  readonly #owner: WaitingReads;
+  readonly startMs: number;
   readonly #waiter: Waiter;
   readonly #served: () => void;
   waits = true;
 
-  constructor(among: WaitingReads, askedMs: number, waiter: Waiter, served: () => void) {
-    this.#among = among;
-    this.askedMs = askedMs;
+  constructor(owner: WaitingReads, startMs: number, waiter: Waiter, served: () => void) {
+    this.#owner = owner;
+    this.startMs = startMs;
     this.#waiter = waiter;
     this.#served = served;
   }
 
   ready(): void {
-    this.#among.remove(this);
+    this.#owner.remove(this);
     this.#served();
     this.#waiter.ready();
   }
 
   rejected(): void {
-    this.#among.remove(this);
-    this.#among.onRefused();
+    this.#owner.remove(this);
+    this.#owner.onRejected();
     this.#waiter.rejected();
   }
 }

@@ -5,54 +5,55 @@ import type { CoreListener } from '../core-listener.js';
 
 const LIMIT_TICKS = 5 * TICKS_PER_HEARTBEAT;
 
-interface Office {
+interface Leadership {
   readonly term: number;
   /** The leader's tick count, read from its heartbeats, so that pauses do not count. */
   now: number;
   /** The tick at which each follower last got an Append or needed none. */
-  readonly served: Map<number, number>;
+  readonly lastAppend: Map<number, number>;
   /** Overdue followers that have responded since the previous Ready. */
-  readonly due: number[];
+  readonly overdue: number[];
 }
 
-export class LaggardsAreAsked implements CoreListener {
+export class AppendRetried implements CoreListener {
   readonly #failed: (what: string) => void;
-  readonly #offices = new WeakMap<RaftCore, Office>();
+  readonly #leaderships = new WeakMap<RaftCore, Leadership>();
 
   constructor(failed: (what: string) => void) {
     this.#failed = failed;
   }
 
-  heard(core: RaftCore, { type, term, from }: Message): void {
-    const office = type === MessageType.HeartbeatResponse ? this.#offices.get(core) : undefined;
-    if (office?.term === term && isOverdue(office, from)) office.due.push(from);
+  onMessage(core: RaftCore, { type, term, from }: Message): void {
+    const leadership = type === MessageType.HeartbeatResponse ? this.#leaderships.get(core) : undefined;
+    if (leadership?.term === term && isOverdue(leadership, from)) leadership.overdue.push(from);
   }
 
-  said(core: RaftCore, { messages }: Ready): void {
+  onReady(core: RaftCore, { messages }: Ready): void {
     if (core.role !== 'leader') return;
-    const office = this.#officeOf(core);
+    const leadership = this.#leadershipOf(core);
     for (const { type, term, to, logTerm } of messages) {
-      if (term !== office.term) continue;
-      if (type === MessageType.Heartbeat) office.now = logTerm;
-      else if (type === MessageType.Append) office.served.set(to, office.now);
+      if (term !== leadership.term) continue;
+      if (type === MessageType.Heartbeat) leadership.now = logTerm;
+      else if (type === MessageType.Append) leadership.lastAppend.set(to, leadership.now);
     }
-    for (let id = office.due.pop(); id !== undefined; id = office.due.pop()) {
-      if (isOverdue(office, id) && lags(core, id))
+    for (let id = leadership.overdue.pop(); id !== undefined; id = leadership.overdue.pop()) {
+      if (isOverdue(leadership, id) && lags(core, id))
         this.#failed(`append retry: leader ${core.id} stopped sending to ${id}, which responds and lacks entries`);
-      office.served.set(id, office.now);
+      leadership.lastAppend.set(id, leadership.now);
     }
   }
 
-  #officeOf(core: RaftCore): Office {
-    const known = this.#offices.get(core);
+  #leadershipOf(core: RaftCore): Leadership {
+    const known = this.#leaderships.get(core);
     if (known?.term === core.term) return known;
-    const office: Office = { term: core.term, now: 0, served: new Map(), due: [] };
-    this.#offices.set(core, office);
-    return office;
+    const leadership: Leadership = { term: core.term, now: 0, lastAppend: new Map(), overdue: [] };
+    this.#leaderships.set(core, leadership);
+    return leadership;
   }
 }
 
-const isOverdue = ({ now, served }: Office, id: number): boolean => now - (served.get(id) ?? now) > LIMIT_TICKS;
+const isOverdue = ({ now, lastAppend }: Leadership, id: number): boolean =>
+  now - (lastAppend.get(id) ?? now) > LIMIT_TICKS;
 
 /** Excludes followers that need a snapshot. */
 const lags = (core: RaftCore, id: number): boolean =>

@@ -6,8 +6,8 @@
  */
 import { type Entry, EntryKind, index, type Progress } from '../../../../src/raft/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
-import { standIn, withStandIns } from '../../common/spy.js';
-import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
+import { spyOn, withSpies } from '../../common/spy.js';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
 import type { CompleteReads } from '../reads/complete-reads.js';
 import { WaitingReads } from '../reads/waiting-reads.js';
 
@@ -22,7 +22,7 @@ const ENTRY_OVERHEAD_BYTES = 32;
 /** The limit of `PendingReads`. */
 export const READS_MAX = 65_536;
 /** Polling is enough, because an overflowed window stays so while its follower is slow. */
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 interface Uncommitted {
   readonly term: number;
@@ -40,7 +40,9 @@ const uncommittedBytes = (replica: Replica): number =>
 function miscounted({ node, group, replica }: ReplicaView): string | null {
   const counted = replica.status().uncommittedBytes;
   const held = uncommittedBytes(replica);
-  return counted === held ? null : `${node} counts ${counted} uncommitted bytes of ${nameOf(group)}, and has ${held}`;
+  return counted === held
+    ? null
+    : `${node} counts ${counted} uncommitted bytes of ${groupName(group)}, and has ${held}`;
 }
 
 export class BoundedQueues implements Invariant {
@@ -52,7 +54,7 @@ export class BoundedQueues implements Invariant {
   #nextMs = 0;
   readonly #reads = new WeakMap<Replica, WaitingReads>();
   /** High-water marks, for tests. */
-  readonly peaks = { inflightMessages: 0, inflightBytes: 0, uncommittedBytes: 0, refusedReads: 0 };
+  readonly peaks = { inflightMessages: 0, inflightBytes: 0, uncommittedBytes: 0, rejectedReads: 0 };
 
   constructor(limits: () => QueueLimits) {
     this.#limits = limits;
@@ -60,14 +62,14 @@ export class BoundedQueues implements Invariant {
 
   check(state: ClusterState): string | null {
     for (const view of state.changed) {
-      const wrong = view.replica.role === 'leader' ? this.#uncommittedGrows(view) : null;
-      if (wrong !== null) return wrong;
+      const violation = view.replica.role === 'leader' ? this.#uncommittedGrows(view) : null;
+      if (violation !== null) return violation;
     }
     if (state.nowMs < this.#nextMs) return null;
-    this.#nextMs = state.nowMs + LOOK_MS;
+    this.#nextMs = state.nowMs + POLL_MS;
     for (const view of state.replicas) {
-      const wrong = miscounted(view) ?? (view.replica.role === 'leader' ? this.#windows(view) : null);
-      if (wrong !== null) return wrong;
+      const violation = miscounted(view) ?? (view.replica.role === 'leader' ? this.#windows(view) : null);
+      if (violation !== null) return violation;
     }
     return null;
   }
@@ -81,7 +83,7 @@ export class BoundedQueues implements Invariant {
     const before = this.#uncommitted.get(replica);
     const bytes = uncommittedBytes(replica);
     this.#uncommitted.set(replica, { term, last, bytes });
-    this.#look(group, replica);
+    this.#largestEntry(group, replica);
     this.peaks.uncommittedBytes = Math.max(this.peaks.uncommittedBytes, bytes);
     const { maxUncommittedBytes } = this.#limits();
     const grew = before !== undefined && before.term === term && before.last < last && before.bytes > 0;
@@ -89,10 +91,10 @@ export class BoundedQueues implements Invariant {
     // Configuration changes are exempt, since only one is pending at a time.
     const taken = replica.entriesFrom(index(before.last + 1), Number.POSITIVE_INFINITY);
     if (taken.every(({ kind }) => kind !== EntryKind.Command)) return null;
-    return `${node} ${nameOf(group)}: uncommitted bytes grew from ${before.bytes} to ${bytes}; the limit is ${maxUncommittedBytes}`;
+    return `${node} ${groupName(group)}: uncommitted bytes grew from ${before.bytes} to ${bytes}; the limit is ${maxUncommittedBytes}`;
   }
 
-  #look(group: number, replica: Replica): { readonly bytes: number } {
+  #largestEntry(group: number, replica: Replica): { readonly bytes: number } {
     const known = this.#biggest.get(group) ?? { bytes: 0, seen: 0 };
     this.#biggest.set(group, known);
     // Rescan above the commit index, where another leader's log may differ.
@@ -104,11 +106,11 @@ export class BoundedQueues implements Invariant {
   }
 
   #windows({ node, group, replica }: ReplicaView): string | null {
-    const biggest = this.#look(group, replica).bytes;
+    const biggest = this.#largestEntry(group, replica).bytes;
     for (const progress of replica.status().progress) {
-      const wrong = progress.state === 'replicate' ? this.#window(replica, progress, biggest) : null;
-      if (wrong !== null)
-        return `${node} leads ${nameOf(group)} and has ${wrong} in flight to ${replica.nodeOf(progress.id)}`;
+      const violation = progress.state === 'replicate' ? this.#window(replica, progress, biggest) : null;
+      if (violation !== null)
+        return `${node} leads ${groupName(group)} and has ${violation} in flight to ${replica.nodeOf(progress.id)}`;
     }
     return null;
   }
@@ -135,7 +137,7 @@ export class BoundedQueues implements Invariant {
   #readsAt(replica: Replica): WaitingReads {
     let reads = this.#reads.get(replica);
     if (reads === undefined) {
-      reads = new WaitingReads(() => this.peaks.refusedReads++);
+      reads = new WaitingReads(() => this.peaks.rejectedReads++);
       this.#reads.set(replica, reads);
     }
     return reads;
@@ -149,16 +151,16 @@ export class BoundedQueues implements Invariant {
     run: () => Promise<T>,
   ): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         Replica.prototype,
         'read',
         (read) =>
           function (this: Replica, waiter): void {
             const waiting = self.#readsAt(this);
-            read.call(this, waiting.add(nowMs(), waiter, complete.asked(this)));
+            read.call(this, waiting.add(nowMs(), waiter, complete.onRead(this)));
             if (waiting.count > READS_MAX)
-              failed(`bounded queues: ${waiting.count} reads wait at a replica of ${nameOf(this.group)}`);
+              failed(`bounded queues: ${waiting.count} reads wait at a replica of ${groupName(this.group)}`);
           },
       ),
     ]);

@@ -5,51 +5,51 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
-interface Book {
+interface CommittedEntries {
   /** By index, from 1. */
   readonly terms: number[];
-  readonly sums: number[];
+  readonly checksums: number[];
   /** The term in which the entry was seen committed first. */
   readonly committedIn: number[];
 }
 
 export class CommittedLog implements Invariant {
   readonly name = 'state machine safety and leader completeness';
-  readonly #books = new Map<number, Book>();
+  readonly #logs = new Map<number, CommittedEntries>();
   /** The last index compared for each replica instance. */
   readonly #seen = new WeakMap<Replica, number>();
   readonly #leads = new WeakMap<Replica, number>();
 
   /** Returns the last entry seen committed in the group, or null. */
   last(group: number): { readonly index: number; readonly term: number } | null {
-    const book = this.#books.get(group);
-    const last = (book?.terms.length ?? 1) - 1;
-    return last === 0 ? null : { index: last, term: book!.terms[last]! };
+    const log = this.#logs.get(group);
+    const last = (log?.terms.length ?? 1) - 1;
+    return last === 0 ? null : { index: last, term: log!.terms[last]! };
   }
 
   /** Returns the term of the committed entry at this index, if any. */
   termAt(group: number, at: number): number | undefined {
-    return this.#books.get(group)?.terms[at];
+    return this.#logs.get(group)?.terms[at];
   }
 
   check(state: ClusterState): string | null {
     for (const { node, group, replica } of state.changed) {
-      const book = this.#book(group);
-      const wrong = this.#compare(book, replica) ?? this.#complete(book, replica);
-      if (wrong !== null) return `${node} ${nameOf(group)}: ${wrong}`;
+      const log = this.#log(group);
+      const violation = this.#compare(log, replica) ?? this.#complete(log, replica);
+      if (violation !== null) return `${node} ${groupName(group)}: ${violation}`;
     }
     return null;
   }
 
-  #book(group: number): Book {
-    const book = this.#books.get(group) ?? { terms: [0], sums: [0], committedIn: [0] };
-    this.#books.set(group, book);
-    return book;
+  #log(group: number): CommittedEntries {
+    const log = this.#logs.get(group) ?? { terms: [0], checksums: [0], committedIn: [0] };
+    this.#logs.set(group, log);
+    return log;
   }
 
-  #compare(book: Book, replica: Replica): string | null {
+  #compare(log: CommittedEntries, replica: Replica): string | null {
     const commit = replica.commit;
     let at = this.#seen.get(replica) ?? 0;
     while (at < commit) {
@@ -58,13 +58,13 @@ export class CommittedLog implements Invariant {
       for (const entry of entries) {
         if (entry.index > commit) break;
         at = entry.index;
-        const sum = crc32c(entry.data);
-        if (book.terms.length === at) {
-          book.terms.push(entry.term);
-          book.sums.push(sum);
-          book.committedIn.push(replica.term);
-        } else if (book.terms[at] !== undefined && (book.terms[at] !== entry.term || book.sums[at] !== sum)) {
-          return `committed entry ${at} (term ${entry.term}) differs from another replica's (term ${book.terms[at]})`;
+        const checksum = crc32c(entry.data);
+        if (log.terms.length === at) {
+          log.terms.push(entry.term);
+          log.checksums.push(checksum);
+          log.committedIn.push(replica.term);
+        } else if (log.terms[at] !== undefined && (log.terms[at] !== entry.term || log.checksums[at] !== checksum)) {
+          return `committed entry ${at} (term ${entry.term}) differs from another replica's (term ${log.terms[at]})`;
         }
       }
     }
@@ -72,18 +72,18 @@ export class CommittedLog implements Invariant {
     return null;
   }
 
-  #complete(book: Book, replica: Replica): string | null {
+  #complete(log: CommittedEntries, replica: Replica): string | null {
     if (replica.role !== 'leader' || this.#leads.get(replica) === replica.term) return null;
     this.#leads.set(replica, replica.term);
-    let known = book.terms.length - 1;
-    while (known > 0 && book.committedIn[known]! >= replica.term) known--;
+    let known = log.terms.length - 1;
+    while (known > 0 && log.committedIn[known]! >= replica.term) known--;
     if (known === 0) return null;
     const last = index(known);
     if (replica.lastIndex < last)
       return `leads term ${replica.term} with a log up to ${replica.lastIndex}; ${last} is committed`;
     const term = replica.termAt(last);
-    if (term !== null && term !== book.terms[last]) {
-      return `leads term ${replica.term}, but its entry ${last} has term ${term}, not ${book.terms[last]}`;
+    if (term !== null && term !== log.terms[last]) {
+      return `leads term ${replica.term}, but its entry ${last} has term ${term}, not ${log.terms[last]}`;
     }
     return null;
   }

@@ -4,7 +4,7 @@
  */
 import type { Replica } from '../../../../src/raft/index.js';
 import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
-import { type ClusterState, type Invariant, isWhole, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, hasUsableState, type Invariant } from '../invariant.js';
 
 /** Number of recent indexes retained per group. Replicas further apart are not compared. */
 const KEPT = 4_000;
@@ -18,7 +18,7 @@ export class EqualState implements Invariant {
 
   check({ changed }: ClusterState): string | null {
     for (const { node, group, replica } of changed) {
-      if (!isWhole(replica)) continue;
+      if (!hasUsableState(replica)) continue;
       const states = this.#states.get(group) ?? new Map<number, { state: State; node: string }>();
       this.#states.set(group, states);
       const state = stateOf(group, replica);
@@ -28,9 +28,9 @@ export class EqualState implements Invariant {
         if (states.size > KEPT) states.delete(states.keys().next().value!);
         continue;
       }
-      const odd = Object.keys(state).find((name) => state[name] !== known.state[name]);
-      if (odd !== undefined)
-        return `${nameOf(group)} at index ${replica.applied}: ${node} has ${odd} ${state[odd]}, ${known.node} had ${known.state[odd]}`;
+      const mismatch = Object.keys(state).find((name) => state[name] !== known.state[name]);
+      if (mismatch !== undefined)
+        return `${groupName(group)} at index ${replica.applied}: ${node} has ${mismatch} ${state[mismatch]}, ${known.node} had ${known.state[mismatch]}`;
     }
     return null;
   }
@@ -38,11 +38,11 @@ export class EqualState implements Invariant {
 
 function stateOf(group: number, { machine }: Replica): State {
   const state = machine.stateHash();
-  return group === 0 ? { state, ...answersOf(machine as ControllerStateMachine) } : { state };
+  return group === 0 ? { state, ...inMemoryStateOf(machine as ControllerStateMachine) } : { state };
 }
 
-function answersOf(machine: ControllerStateMachine): State {
-  const answers = {
+function inMemoryStateOf(machine: ControllerStateMachine): State {
+  const parts = {
     settings: machine.settings(),
     map: machine.map(),
     plan: machine.latestPlan(),
@@ -50,5 +50,5 @@ function answersOf(machine: ControllerStateMachine): State {
     changes: machine.changes().sort((a, b) => a.id - b.id),
     retired: machine.retired(),
   };
-  return Object.fromEntries(Object.entries(answers).map(([name, answer]) => [name, JSON.stringify(answer)]));
+  return Object.fromEntries(Object.entries(parts).map(([name, part]) => [name, JSON.stringify(part)]));
 }

@@ -1,6 +1,6 @@
 /** Checks that a leader never overwrites or removes entries in its log (Raft dissertation, figure 3.2). */
 import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 interface Seen {
   readonly term: number;
@@ -15,8 +15,8 @@ export class LeaderAppendOnly implements Invariant {
   check(state: ClusterState): string | null {
     for (const { node, group, replica } of state.changed) {
       if (replica.role !== 'leader') continue;
-      const wrong = this.#compare(replica);
-      if (wrong !== null) return `${node} ${nameOf(group)}: ${wrong}`;
+      const violation = this.#compare(replica);
+      if (violation !== null) return `${node} ${groupName(group)}: ${violation}`;
     }
     return null;
   }

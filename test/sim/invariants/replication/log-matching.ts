@@ -3,7 +3,7 @@
  * Compares the uncompacted overlap, from the end backwards.
  */
 import { index, type Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 export class LogMatching implements Invariant {
   readonly name = 'log matching';
@@ -12,8 +12,8 @@ export class LogMatching implements Invariant {
     for (const one of state.changed) {
       for (const other of state.replicas) {
         if (other.group !== one.group || other === one) continue;
-        const wrong = differ(one.replica, other.replica);
-        if (wrong !== null) return `${nameOf(one.group)}: ${one.node} and ${other.node} ${wrong}`;
+        const violation = differ(one.replica, other.replica);
+        if (violation !== null) return `${groupName(one.group)}: ${one.node} and ${other.node} ${violation}`;
       }
     }
     return null;

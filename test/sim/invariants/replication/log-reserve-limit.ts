@@ -3,9 +3,9 @@
  * it fits, since a denial costs the follower another snapshot. Usage is summed independently.
  */
 import { LogReserve } from '../../../../src/raft/runtime/snapshot/log-reserve.js';
-import { before, standIn, withStandIns } from '../../common/spy.js';
+import { beforeCall, spyOn, withSpies } from '../../common/spy.js';
 
-export class ReserveIsUsed {
+export class LogReserveLimit {
   readonly #limitBytes: number;
   readonly #failed: (what: string) => void;
   /** Granted bytes by reserve and holder. */
@@ -18,8 +18,8 @@ export class ReserveIsUsed {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
-    return withStandIns(run, [
-      standIn(
+    return withSpies(run, [
+      spyOn(
         LogReserve.prototype,
         'take',
         (take) =>
@@ -29,7 +29,7 @@ export class ReserveIsUsed {
             return granted;
           },
       ),
-      before(LogReserve.prototype, 'release', function (holder) {
+      beforeCall(LogReserve.prototype, 'release', function (holder) {
         self.#keptBytes.get(this)?.delete(holder);
       }),
     ]);

@@ -3,26 +3,26 @@
  * follower is exempt only until a heartbeat carries a commit index beyond its log, which must expose the rollback.
  */
 import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf, type ReplicaView } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant, type ReplicaView } from '../invariant.js';
 
 /** Checks with recent leader contact after which a rollback must have been detected. */
-const LOOKS = 8;
-const HEARD_MS = 150;
+const MAX_CHECKS = 8;
+const RECENT_CONTACT_MS = 150;
 
-export interface ConfirmedIsHeldOptions {
+export interface MatchIndexHeldOptions {
   /** True if the node's disk was rolled back. */
-  readonly forgetful: (node: string) => boolean;
+  readonly isRolledBack: (node: string) => boolean;
   /** True if the node's disk is corrupt or wiped. */
   readonly lost: (node: string) => boolean;
 }
 
-export class ConfirmedIsHeld implements Invariant {
+export class MatchIndexHeld implements Invariant {
   readonly name = 'match index is held';
-  readonly #options: ConfirmedIsHeldOptions;
+  readonly #options: MatchIndexHeldOptions;
   /** By follower: the number of checks that found it behind its match index. */
-  readonly #looks = new WeakMap<Replica, number>();
+  readonly #checks = new WeakMap<Replica, number>();
 
-  constructor(options: ConfirmedIsHeldOptions) {
+  constructor(options: MatchIndexHeldOptions) {
     this.#options = options;
   }
 
@@ -32,21 +32,21 @@ export class ConfirmedIsHeld implements Invariant {
       for (const { id, match } of leader.replica.status().progress) {
         const node = leader.replica.nodeOf(id);
         const follower = state.replicas.find((view) => view.group === leader.group && view.node === node);
-        if (follower === undefined || !this.#forgot(leader, follower, match)) continue;
-        return `${leader.node} has match ${match} for ${nameOf(leader.group)} on ${node}, whose log ends at ${follower.replica.lastIndex}`;
+        if (follower === undefined || !this.#lostEntries(leader, follower, match)) continue;
+        return `${leader.node} has match ${match} for ${groupName(leader.group)} on ${node}, whose log ends at ${follower.replica.lastIndex}`;
       }
     }
     return null;
   }
 
-  #forgot(leader: ReplicaView, { node, replica }: ReplicaView, match: number): boolean {
+  #lostEntries(leader: ReplicaView, { node, replica }: ReplicaView, match: number): boolean {
     const { damage, lastIndex, term } = replica;
     if (damage !== null || term !== leader.replica.term || match <= lastIndex || this.#options.lost(node)) return false;
-    if (!this.#options.forgetful(node)) return true;
+    if (!this.#options.isRolledBack(node)) return true;
     // The follower can only notice once it receives a commit index beyond its log.
-    if (leader.replica.commit <= lastIndex || replica.leaderAgeMs() > HEARD_MS) return false;
-    const looks = (this.#looks.get(replica) ?? 0) + 1;
-    this.#looks.set(replica, looks);
-    return looks >= LOOKS;
+    if (leader.replica.commit <= lastIndex || replica.leaderAgeMs() > RECENT_CONTACT_MS) return false;
+    const checks = (this.#checks.get(replica) ?? 0) + 1;
+    this.#checks.set(replica, checks);
+    return checks >= MAX_CHECKS;
   }
 }

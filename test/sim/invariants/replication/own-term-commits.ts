@@ -3,7 +3,7 @@
  * 3.6.2). Actually losing an entry that way takes three more elections (figure 3.7).
  */
 import type { Replica } from '../../../../src/raft/index.js';
-import { type ClusterState, type Invariant, nameOf } from '../invariant.js';
+import { type ClusterState, groupName, type Invariant } from '../invariant.js';
 
 export class OwnTermCommits implements Invariant {
   readonly name = 'leaders commit in their own term';
@@ -19,7 +19,7 @@ export class OwnTermCommits implements Invariant {
       if (before?.term !== term || commit === before.commit) continue;
       const of = replica.termAt(commit);
       if (of !== null && of !== term)
-        return `${node} leads ${nameOf(group)} in term ${term}, and has committed up to entry ${commit} of term ${of}`;
+        return `${node} leads ${groupName(group)} in term ${term}, and has committed up to entry ${commit} of term ${of}`;
     }
     return null;
   }

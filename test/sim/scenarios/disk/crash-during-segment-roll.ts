@@ -5,54 +5,54 @@
 
 import type { SimRandom } from '../../../support/random.js';
 import { SEGMENT_BYTES } from '../../../support/sim-log.js';
-import type { Death, SimNode } from '../../cluster/sim-node.js';
+import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 import { leaderOf } from '../../invariants/invariant.js';
-import { carryOut, put, remove, send, shardsAtHand } from '../helpers/direct-requests.js';
-import { awaitOrder } from '../helpers/membership.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
+import { awaitSettled } from '../helpers/membership.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** The leader resends the entry, so the follower starts the segment again in each round. */
 const ROUNDS = 3;
 /** Disk operations from creating a segment until part of it is durable (3), or until it is in use (7). */
 const ROLL_CHANGES = [3, 3, 3, 7] as const;
 /** Disk operations from its removal. The second one makes the removal durable. */
-const CLEARING_CHANGES = [1, 1, 1, 1, 0, 2] as const;
+const CLEANUP_CHANGES = [1, 1, 1, 1, 0, 2] as const;
 /** Allows for reconnecting and several 150 ms syncs. */
-const DEATH_MS = 2_000;
+const CRASH_TIMEOUT_MS = 2_000;
 const POWER_CUTS = 3;
 
-export const deathsAmidARoll: Epilogue = { name: 'deaths amid a roll', likelihood: 0.1, play };
+export const crashDuringSegmentRoll: Scenario = { randomLabel: 'deaths amid a roll', probability: 0.1, play };
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster } = stage;
-  const shards = shardsAtHand(stage).filter(({ members }) => members.length > 1);
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { cluster } = context;
+  const shards = shardsWithKeys(context).filter(({ members }) => members.length > 1);
   if (shards.length === 0) return;
   const { id, key, members } = random.pick(shards);
   const leader = cluster.node(leaderOf(cluster.replicas(), id)!.node);
   const node = random.pick(members.filter((member) => member !== leader));
   // Too large for the current segment.
   void send(leader, put(key, SEGMENT_BYTES));
-  for (let round = 0; round < ROUNDS; round++) if (!(await dieTwice(stage, node, random))) break;
-  if (await awaitOrder(stage, `${node.id} crashed during a segment roll`))
-    await carryOut(stage, node, [remove(key)], 'after the crashes');
+  for (let round = 0; round < ROUNDS; round++) if (!(await crashTwice(context, node, random))) break;
+  if (await awaitSettled(context, `${node.id} crashed during a segment roll`))
+    await sendAll(context, node, [remove(key)], 'after the crashes');
 }
 
 /** Leaves the node running. Returns false if it started no segment. */
-async function dieTwice({ until }: Stage, node: SimNode, random: SimRandom): Promise<boolean> {
-  node.dieAmid(death('power-cut', random.int(1, random.pick(ROLL_CHANGES))));
-  const died = await until(() => !node.up, DEATH_MS);
-  node.dieAmid(death('kill', random.pick(CLEARING_CHANGES)));
+async function crashTwice({ until }: ScenarioContext, node: SimNode, random: SimRandom): Promise<boolean> {
+  node.crashAt(crashPoint('power-cut', random.int(1, random.pick(ROLL_CHANGES))));
+  const died = await until(() => !node.up, CRASH_TIMEOUT_MS);
+  node.crashAt(crashPoint('kill', random.pick(CLEANUP_CHANGES)));
   node.start();
   const diedAgain = !node.up;
-  node.dieAmid(null);
+  node.crashAt(null);
   if (!diedAgain) return died;
   node.start();
   // Let the log take its first step, before the entry arrives again.
   await until(() => false, 0.01);
-  for (let cut = 0; cut < POWER_CUTS; cut++) node.imaginePowerCut(random);
+  for (let cut = 0; cut < POWER_CUTS; cut++) node.checkPowerCutOnCopy(random);
   return true;
 }
 
-function death(kind: Death['kind'], after: number): Death {
-  return { amid: 'segments', after, continuations: null, kind, died: () => {} };
+function crashPoint(kind: CrashPoint['kind'], after: number): CrashPoint {
+  return { unit: 'segments', after, continuations: null, kind, died: () => {} };
 }

@@ -9,53 +9,57 @@ import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js'
 import type { DiskCopy } from '../../../support/disk.js';
 import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom, SEGMENT_BYTES } from '../../../support/sim-log.js';
-import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { isBatchAt } from '../../invariants/durability/synced-offset.js';
 import { leaderOf } from '../../invariants/invariant.js';
-import { carryOut, put, remove, type ShardAtHand, send, shardsAtHand } from '../helpers/direct-requests.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { put, remove, type ShardWithKeys, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** Below this range an idle shard has too little to copy in several steps; above it a busy shard never compacts. */
 const LOG_BYTES = { min: 4_000, max: 20_000 };
 const FLOOD_SEGMENTS = 7;
 /** One such entry fills a small copy step. */
-const SLEEPER_BYTES = 1_024;
+const IDLE_ENTRY_BYTES = 1_024;
 /** The log may waste three segments; three more allow for zero fill and partly live records. */
 const WASTED_SEGMENTS = 6;
 /** Maximum batch and record overhead of an entry. */
-const AROUND_BYTES = 128;
+const ENTRY_OVERHEAD_BYTES = 128;
 /** Allows for many 150 ms syncs. */
-const TIDY_MS = 5_000;
+const CLEANUP_MS = 5_000;
 /** Time for followers to apply the writes, so that the next write can compact them. */
 const SETTLE_MS = 200;
 
-export const busyAndIdle: Epilogue = { name: 'busy and idle', likelihood: 0.25, play };
+export const logSpaceReclaimed: Scenario = { randomLabel: 'busy and idle', probability: 0.25, play };
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const [busy, sleeper] = random.shuffle(shardsAtHand(stage));
-  if (busy === undefined || sleeper === undefined) return;
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const [busy, idle] = random.shuffle(shardsWithKeys(context));
+  if (busy === undefined || idle === undefined) return;
   const { key, members } = busy;
-  const node = members.find((member) => sleeper.members.includes(member));
+  const node = members.find((member) => idle.members.includes(member));
   if (node === undefined || node.raft.snapshotLogBytes < LOG_BYTES.min || node.raft.snapshotLogBytes > LOG_BYTES.max)
     return;
-  await lull(stage, sleeper, random);
+  await prepareIdleShard(context, idle, random);
   const flood = Array.from({ length: FLOOD_SEGMENTS }, () => put(key, SEGMENT_BYTES));
   // A compaction is persisted with the following write.
-  const done = await inRounds(stage, random.pick(members), [flood, [put(key, 10)], [remove(key)]]);
-  for (const member of sleeper.members) {
-    member.logTap = null;
-    member.slowLogDown(0);
+  const done = await inRounds(context, random.pick(members), [flood, [put(key, 10)], [remove(key)]]);
+  for (const member of idle.members) {
+    member.onLogWrite = null;
+    member.setLogStepDelay(0);
   }
-  if (!done || !(await carryOut(stage, node, [remove(sleeper.key)], 'in calm'))) return;
-  await givesSpaceBack(stage, node, random);
-  node.imaginePowerCut(random);
+  if (!done || !(await sendAll(context, node, [remove(idle.key)], 'without faults'))) return;
+  await checkSpaceReclaimed(context, node, random);
+  node.checkPowerCutOnCopy(random);
 }
 
-async function inRounds(stage: Stage, node: SimNode, rounds: readonly (readonly KvRequest[])[]): Promise<boolean> {
+async function inRounds(
+  context: ScenarioContext,
+  node: SimNode,
+  rounds: readonly (readonly KvRequest[])[],
+): Promise<boolean> {
   for (const requests of rounds) {
-    if (!(await carryOut(stage, node, requests, 'in calm'))) return false;
-    await stage.until(() => false, SETTLE_MS);
+    if (!(await sendAll(context, node, requests, 'without faults'))) return false;
+    await context.until(() => false, SETTLE_MS);
   }
   return true;
 }
@@ -64,25 +68,29 @@ async function inRounds(stage: Stage, node: SimNode, rounds: readonly (readonly 
  * Leaves small entries in the shard's log, next to a controller entry that keeps their segment alive. When a log copies
  * the first of them, slows that log down and triggers a compaction of the shard.
  */
-async function lull(stage: Stage, { id, key, members }: ShardAtHand, random: SimRandom): Promise<void> {
-  const asked = random.pick(members);
-  const compacting = put(key, 2 * asked.raft.snapshotLogBytes);
-  const count = Math.min(8, Math.floor(asked.raft.snapshotLogBytes / (SLEEPER_BYTES + AROUND_BYTES)));
-  const small = Array.from({ length: count }, () => put(key, SLEEPER_BYTES));
-  if (!(await inRounds(stage, asked, [[compacting], [put(key, 10)], small]))) return;
-  const controller = leaderOf(stage.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
+async function prepareIdleShard(
+  context: ScenarioContext,
+  { id, key, members }: ShardWithKeys,
+  random: SimRandom,
+): Promise<void> {
+  const entryNode = random.pick(members);
+  const compacting = put(key, 2 * entryNode.raft.snapshotLogBytes);
+  const count = Math.min(8, Math.floor(entryNode.raft.snapshotLogBytes / (IDLE_ENTRY_BYTES + ENTRY_OVERHEAD_BYTES)));
+  const small = Array.from({ length: count }, () => put(key, IDLE_ENTRY_BYTES));
+  if (!(await inRounds(context, entryNode, [[compacting], [put(key, 10)], small]))) return;
+  const controller = leaderOf(context.cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
   if (controller === undefined) return;
   const { rebuildAfter_ms: rebuildAfterMs } = controller.settings();
-  await ask(stage, (admin) => [
+  await submitAdmin(context, (admin) => [
     admin.changeSettings({ rebuild_after: rebuildAfterMs === null ? null : `${rebuildAfterMs}ms` }, TIMEOUT_MS),
   ]);
   for (const node of members) {
-    node.logTap = (bytes, offset) => {
+    node.onLogWrite = (bytes, offset) => {
       if (!isBatchAt(bytes, offset) || copiesOf(id, bytes) !== 1) return;
-      for (const member of members) member.logTap = null;
+      for (const member of members) member.onLogWrite = null;
       // A follower may not learn of the commit until the next heartbeat.
-      node.slowLogDown(random.between(30, 60));
-      stage.scheduler.after(0, () => void send(asked, compacting));
+      node.setLogStepDelay(random.between(30, 60));
+      context.scheduler.after(0, () => void send(entryNode, compacting));
     };
   }
 }
@@ -93,8 +101,8 @@ function copiesOf(group: number, batch: Uint8Array): number {
   return records.filter((record) => record.type === RecordType.Moved && record.group === group).length;
 }
 
-async function givesSpaceBack({ fail, until }: Stage, node: SimNode, random: SimRandom): Promise<void> {
-  if (!(await until(() => waste(node.logFiles(), random) === null, TIDY_MS)))
+async function checkSpaceReclaimed({ fail, until }: ScenarioContext, node: SimNode, random: SimRandom): Promise<void> {
+  if (!(await until(() => waste(node.logFiles(), random) === null, CLEANUP_MS)))
     fail(`the log of ${node.id} ${waste(node.logFiles(), random)}`);
 }
 
@@ -104,7 +112,7 @@ function waste(files: DiskCopy, random: SimRandom): string | null {
   const beyondBytes = usedBytes - WASTED_SEGMENTS * SEGMENT_BYTES;
   if (beyondBytes <= 0) return null;
   const entries = [...recoverFrom(files, random).values()].flatMap((group) => group.entries);
-  const neededBytes = entries.reduce((sum, { data }) => sum + data.length + AROUND_BYTES, 0);
+  const neededBytes = entries.reduce((sum, { data }) => sum + data.length + ENTRY_OVERHEAD_BYTES, 0);
   if (beyondBytes <= 2 * neededBytes) return null;
   return `takes ${usedBytes} bytes of its disk, and its groups need ${neededBytes}`;
 }

@@ -3,43 +3,47 @@
  * truncated in the middle of that batch (Raft dissertation, section 3.5) and must still recover.
  */
 import { MessageType } from '../../../../src/raft/core/index.js';
-import { without } from '../../../support/raft-frames.js';
 import type { SimRandom } from '../../../support/random.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { nameOf } from '../../invariants/invariant.js';
-import { overtake } from '../helpers/depose-leader.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { groupName } from '../../invariants/invariant.js';
+import { writeAtSuccessor } from '../helpers/depose-leader.js';
 import { put, send } from '../helpers/direct-requests.js';
-import { wholeShards } from '../helpers/healthy-shards.js';
-import { awaitOrder } from '../helpers/membership.js';
+import { healthyShards } from '../helpers/healthy-shards.js';
+import { awaitSettled } from '../helpers/membership.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const halfABatch: Epilogue = { name: 'half a batch is kept', likelihood: 0.1, play };
+export const truncatedBatch: Scenario = { randomLabel: 'half a batch is kept', probability: 0.1, play };
 
 /** Each entry has to fill a message. */
 const MESSAGE_BYTES_MAX = 5_000;
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster, fail, network, until } = stage;
-  const shards = wholeShards(stage, 3);
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { cluster, fail, network, until } = context;
+  const shards = healthyShards(context, 3);
   if (shards.length === 0) return;
   const { id, slots, leader } = random.pick(shards);
   const node = cluster.node(leader.node);
-  const writer = SlotWriter.into(stage, slots, random);
+  const writer = SlotWriter.into(context, slots, random);
   if (writer === null || node.raft.maxMessageBytes > MESSAGE_BYTES_MAX) return;
   const { lastIndex } = leader.replica;
   network.filterRaft((frame, from, to) => {
     if (from !== node.id && to !== node.id) return frame;
-    return without(frame, id, ({ type, index }) => to === node.id || type !== MessageType.Append || index > lastIndex);
+    return dropMessages(
+      frame,
+      id,
+      ({ type, index }) => to === node.id || type !== MessageType.Append || index > lastIndex,
+    );
   });
   for (let i = random.int(2, 4); i > 0; i--)
     void send(node, put(Buffer.from(writer.key(`batch/${i}`)), node.raft.maxMessageBytes));
-  const commit = (await overtake(stage, leader, writer, 'instead'))?.replica.commit ?? 0;
+  const commit = (await writeAtSuccessor(context, leader, writer, 'instead'))?.replica.commit ?? 0;
   network.filterRaft(null);
   // The replica stops if the controller has replaced it in the meantime.
-  if (!(await until(() => leader.replica.applied >= commit || leader.replica.stopped, CALM_LIMIT_MS)))
-    return fail(`former leader ${node.id} did not catch up with ${nameOf(id)}: ${cluster.describe()}`);
+  if (!(await until(() => leader.replica.applied >= commit || leader.replica.stopped, RECOVERY_TIMEOUT_MS)))
+    return fail(`former leader ${node.id} did not catch up with ${groupName(id)}: ${cluster.describe()}`);
   node.crash(random.pick(['kill', 'power-cut'] as const));
   node.start();
-  await awaitOrder(stage, `${node.id} restarted with a truncated log`);
+  await awaitSettled(context, `${node.id} restarted with a truncated log`);
 }

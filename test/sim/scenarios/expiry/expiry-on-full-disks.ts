@@ -6,8 +6,8 @@ import type { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { SIM_EPOCH_MS } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
-import { awaited, carryOut, contextOf, get, put, remove, send, shardsAtHand } from '../helpers/direct-requests.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { awaited, contextOf, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** Longer than the write takes on disks with 150 ms syncs. */
 const TTL_MS = 600;
@@ -19,39 +19,41 @@ const CLOCKS_OFF_MS = 100;
 const FILLER_BYTES = 10_000;
 const TIMEOUT_MS = 200;
 
-export const overdueOnFullDisks: Epilogue = { name: 'overdue on full disks', likelihood: 0.1, play };
+export const expiryOnFullDisks: Scenario = { randomLabel: 'overdue on full disks', probability: 0.1, play };
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const shards = shardsAtHand(stage);
-  if (shards.length === 0 || !keepsTime(stage)) return;
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const shards = shardsWithKeys(context);
+  if (shards.length === 0 || !clocksAreAccurate(context)) return;
   const { key, members, otherKey } = random.pick(shards);
-  const asked = random.pick(members);
-  if (!(await carryOut(stage, asked, [put(key, 10, TTL_MS)], 'in calm'))) return;
+  const entryNode = random.pick(members);
+  if (!(await sendAll(context, entryNode, [put(key, 10, TTL_MS)], 'without faults'))) return;
   // Only a write reveals the leader's timestamps.
-  if (!keepsTime(stage)) return;
+  if (!clocksAreAccurate(context)) return;
   // Keep the disk full even if the log frees space.
   for (const node of members) node.limitDisk(Number.NEGATIVE_INFINITY);
-  void send(asked, put(otherKey, FILLER_BYTES), TIMEOUT_MS);
-  await stage.until(() => false, TTL_MS + GONE_MS + 3 * CLOCKS_OFF_MS);
-  const told = keepsTime(stage) ? await awaited(stage, Promise.all(members.map((node) => toldAt(node, key)))) : null;
-  for (const how of told?.flat() ?? []) stage.fail(`a key was ${how} more than ${GONE_MS} ms after it expired`);
+  void send(entryNode, put(otherKey, FILLER_BYTES), TIMEOUT_MS);
+  await context.until(() => false, TTL_MS + GONE_MS + 3 * CLOCKS_OFF_MS);
+  const sightings = clocksAreAccurate(context)
+    ? await awaited(context, Promise.all(members.map((node) => sightingsAt(node, key))))
+    : null;
+  for (const how of sightings?.flat() ?? []) context.fail(`a key was ${how} more than ${GONE_MS} ms after it expired`);
   for (const node of members) node.limitDisk(Number.POSITIVE_INFINITY);
-  await carryOut(stage, asked, [remove(otherKey), get(key)], 'after freeing space');
+  await sendAll(context, entryNode, [remove(otherKey), get(key)], 'after freeing space');
 }
 
 /** True if all wall clocks are accurate and no shard's clock is ahead. */
-function keepsTime({ cluster, scheduler }: Stage): boolean {
+function clocksAreAccurate({ cluster, scheduler }: ScenarioContext): boolean {
   const trueMs = SIM_EPOCH_MS + scheduler.nowMs;
-  const isTrue = ({ clock }: SimNode): boolean => Math.abs((clock?.wallMs() ?? trueMs) - trueMs) <= CLOCKS_OFF_MS;
+  const isAccurate = ({ clock }: SimNode): boolean => Math.abs((clock?.wallMs() ?? trueMs) - trueMs) <= CLOCKS_OFF_MS;
   const shards = cluster.replicas().flatMap(({ group, replica }) => (group === 0 ? [] : [replica.machine]));
   return (
-    cluster.nodes.every(isTrue) &&
+    cluster.nodes.every(isAccurate) &&
     shards.every((machine) => (machine as KvStateMachine).clockMs <= trueMs + CLOCKS_OFF_MS)
   );
 }
 
 /** Describes the requests to this node that return the key. */
-async function toldAt(node: SimNode, key: Buffer): Promise<readonly string[]> {
+async function sightingsAt(node: SimNode, key: Buffer): Promise<readonly string[]> {
   const range = { start: key, end: Buffer.concat([key, Buffer.alloc(1)]), limit: 1, keysOnly: true };
   const [read, list] = await Promise.all([
     send(node, get(key), TIMEOUT_MS),

@@ -2,18 +2,18 @@
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
 import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { CALM_LIMIT_MS, type Run } from '../../cluster/run-context.js';
-import type { Stage } from '../scenario.js';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
+import type { ScenarioContext } from '../scenario.js';
 
 /** Enough for several elections. */
-export const PATIENCE_MS = 20_000;
+export const REQUEST_TIMEOUT_MS = 20_000;
 /** Enough candidates for a shard with 5% of the slots to own a dozen. */
 const NAMES = 300;
 
 export const endpointsOf = ({ nodes }: ShardMap): string[] => nodes.map(({ id }) => `http://${id}:80`);
 
-export const clientOf = ({ http }: Stage, map: ShardMap, random: SimRandom): QuorateClient =>
-  http.client({ endpoints: endpointsOf(map), timeoutMs: PATIENCE_MS, direct: false, random });
+export const clientOf = ({ http }: ScenarioContext, map: ShardMap, random: SimRandom): QuorateClient =>
+  http.client({ endpoints: endpointsOf(map), timeoutMs: REQUEST_TIMEOUT_MS, direct: false, random });
 
 /** Returns `count` keys that the shard owns, or fewer if it has very few slots. */
 export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, count: number): string[] {
@@ -24,12 +24,12 @@ export function keysOf({ slots }: Pick<ShardEntry, 'slots'>, prefix: string, cou
 }
 
 /** Advances time until `work` resolves. Fails the run and returns undefined if it rejects or times out. */
-export async function done<T>({ until, fail }: Run, what: string, work: Promise<T>): Promise<T | undefined> {
+export async function complete<T>({ until, fail }: RunContext, what: string, work: Promise<T>): Promise<T | undefined> {
   const results: T[] = [];
   work.then(
     (result) => results.push(result),
     (error: Error) => fail(`${what} failed: ${error.message}`),
   );
-  if (!(await until(() => results.length > 0, CALM_LIMIT_MS))) fail(`${what} timed out`);
+  if (!(await until(() => results.length > 0, RECOVERY_TIMEOUT_MS))) fail(`${what} timed out`);
   return results[0];
 }

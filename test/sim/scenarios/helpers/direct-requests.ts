@@ -1,12 +1,12 @@
 /** Sends key requests directly to a node's service, bypassing the client and HTTP. */
 import type { KvOutcome, KvRequest } from '../../../../src/kv/api/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { Run } from '../../cluster/run-context.js';
+import type { RunContext } from '../../cluster/run-context.js';
 import type { SimNode } from '../../cluster/sim-node.js';
-import { done } from './client-requests.js';
-import { unharmedMap } from './healthy-map.js';
+import { complete } from './client-requests.js';
+import { healthyMap } from './healthy-map.js';
 
-export interface ShardAtHand {
+export interface ShardWithKeys {
   readonly id: number;
   readonly members: readonly SimNode[];
   /** Keys that the workload does not use. */
@@ -15,13 +15,13 @@ export interface ShardAtHand {
 }
 
 /** Several elections on disks with 150 ms syncs. */
-export const PATIENCE_MS = 10_000;
+export const REQUEST_TIMEOUT_MS = 10_000;
 const KEYS = Array.from({ length: 100 }, (_, i) => Buffer.from(`at-hand/${i}`));
 
 /** Returns each shard with two of its keys, or nothing if any node is unhealthy. */
-export function shardsAtHand(run: Run): readonly ShardAtHand[] {
+export function shardsWithKeys(run: RunContext): readonly ShardWithKeys[] {
   const { cluster } = run;
-  const shards = unharmedMap(run)?.shards ?? [];
+  const shards = healthyMap(run)?.shards ?? [];
   return shards.flatMap(({ id, members, slots }) => {
     const [key, otherKey] = KEYS.filter((one) => containsSlot(slots, slotOfKey(one)));
     if (key === undefined || otherKey === undefined) return [];
@@ -44,23 +44,23 @@ export const get = (key: Buffer): KvRequest => ({
   maxStalenessMs: null,
 });
 
-export const contextOf = (timeoutMs: number) => ({ timeoutMs, noForward: false, requestId: 'epilogue' });
+export const contextOf = (timeoutMs: number) => ({ timeoutMs, noForward: false, requestId: 'scenario' });
 
 /** Never settles if the node dies. */
-export function send(node: SimNode, request: KvRequest, timeoutMs = PATIENCE_MS): Promise<KvOutcome> {
+export function send(node: SimNode, request: KvRequest, timeoutMs = REQUEST_TIMEOUT_MS): Promise<KvOutcome> {
   return new Promise((resolve) => node.clock!.run(() => node.node!.kv.execute(request, contextOf(timeoutMs), resolve)));
 }
 
 /** Advances time until the promise resolves. Returns null if the run fails. */
-export const awaited = async <T>(run: Run, answer: Promise<T>): Promise<T | null> =>
-  (await done(run, 'a scenario request', answer)) ?? null;
+export const awaited = async <T>(run: RunContext, result: Promise<T>): Promise<T | null> =>
+  (await complete(run, 'a scenario request', result)) ?? null;
 
 /**
  * Sends the requests in order, retrying an unknown outcome once because leadership can change even without faults.
  * Returns false if the run fails.
  */
-export async function carryOut(
-  run: Run,
+export async function sendAll(
+  run: RunContext,
   node: SimNode,
   requests: readonly KvRequest[],
   when: string,

@@ -6,39 +6,39 @@ import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
 import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { requestedMethod } from '../../../support/rpc-frames.js';
+import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { CALM_LIMIT_MS, type Run } from '../../cluster/run-context.js';
-import { isAllWell, MEMBERS_MIN, mapOf, order } from './membership.js';
+import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
+import { isFaultTolerant, MEMBERS_MIN, mapOf, tryAdmin } from './membership.js';
 
-const LEARNS_LATE = 0.6;
+const DELAY_PROBABILITY = 0.6;
 /** Longer than the 1 s interval at which the driver checks whether the node can be removed. */
 const LATE_MS = 1_500;
 
 /** True if every group can keep its size with one node fewer. */
-export function canSpareANode(run: Run): boolean {
+export function canSpareANode(run: RunContext): boolean {
   const { nodes, shards } = mapOf(run);
-  return isAllWell(run) && nodes.length > Math.max(MEMBERS_MIN, ...shards.map(({ members }) => members.length));
+  return isFaultTolerant(run) && nodes.length > Math.max(MEMBERS_MIN, ...shards.map(({ members }) => members.length));
 }
 
 /** Calls `watch` repeatedly during the drain. */
-export async function drain(run: Run, id: NodeId, random: SimRandom, watch = (): void => {}): Promise<void> {
+export async function drain(run: RunContext, id: NodeId, random: SimRandom, watch = (): void => {}): Promise<void> {
   const { cluster, fail, network, until } = run;
-  if ((await order(run, (admin) => admin.removeNode({ id }, TIMEOUT_MS))) === null) return;
-  const forget = random.chance(LEARNS_LATE) ? holdUpLastWord(run, id) : () => {};
+  if ((await tryAdmin(run, (admin) => admin.removeNode({ id }, TIMEOUT_MS))) === null) return;
+  const unsubscribe = random.chance(DELAY_PROBABILITY) ? delayRemovalCheck(run, id) : () => {};
   const hasLeft = await until(() => {
     watch();
-    return cluster.gone().includes(id);
-  }, CALM_LIMIT_MS);
-  forget();
+    return cluster.removedNodes().includes(id);
+  }, RECOVERY_TIMEOUT_MS);
+  unsubscribe();
   network.clearRpcDelays();
   if (!hasLeft) return fail(`the drain of ${id} did not finish: ${cluster.describe()}`);
-  if (!(await until(() => cluster.node(id).engines.length === 0, CALM_LIMIT_MS)))
+  if (!(await until(() => cluster.node(id).engines.length === 0, RECOVERY_TIMEOUT_MS)))
     fail(`${id} was removed with ${cluster.node(id).engines.join(', ')} still on its disk`);
 }
 
 /** Delays controller requests as soon as any map shows the node without replicas. Returns a cancel function. */
-function holdUpLastWord({ cluster, network }: Run, id: NodeId): () => void {
+function delayRemovalCheck({ cluster, network }: RunContext, id: NodeId): () => void {
   const isEmptied = (map: ShardMap): boolean =>
     groupsOf(map).every(([, { members }]) => members.every(({ node }) => node !== id));
   let held = false;
@@ -50,6 +50,6 @@ function holdUpLastWord({ cluster, network }: Run, id: NodeId): () => void {
     }),
   );
   return () => {
-    for (const forget of listeners) forget?.();
+    for (const unsubscribe of listeners) unsubscribe?.();
   };
 }

@@ -1,17 +1,17 @@
 /** Finds shards with all members running, for scenarios that take one member away. */
 import type { ShardMap } from '../../../../src/shardctrl/index.js';
-import type { Run } from '../../cluster/run-context.js';
+import type { RunContext } from '../../cluster/run-context.js';
 import { newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';
-import { unharmedMap } from './healthy-map.js';
+import { healthyMap } from './healthy-map.js';
 
-export interface WholeShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
+export interface HealthyShard extends Pick<ShardMap['shards'][number], 'id' | 'slots'> {
   readonly leader: ReplicaView;
   readonly followers: readonly ReplicaView[];
 }
 
 /** Returns the shards that have slots, a leader and enough members, or nothing if any node is unhealthy. */
-export function wholeShards(run: Run, membersMin: number): readonly WholeShard[] {
-  const shards = unharmedMap(run)?.shards ?? [];
+export function healthyShards(run: RunContext, membersMin: number): readonly HealthyShard[] {
+  const shards = healthyMap(run)?.shards ?? [];
   const views = run.cluster.replicas();
   return shards.flatMap(({ id, slots, members }) => {
     const leader = newestLeaderOf(views, id);

@@ -2,42 +2,42 @@
 import type { HttpSend } from '../../../../src/kv/client/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/store/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import type { Stage } from '../scenario.js';
+import type { ScenarioContext } from '../scenario.js';
 
 /**
  * Simulates suspending all hosts for longer than idempotency records live, and returns the duration. Only the wall
  * clocks jump, so no simulated time passes. A node started afterwards does not get the jump.
  */
-export function sleepLong({ cluster }: Stage, random: SimRandom): number {
+export function suspendAllHosts({ cluster }: ScenarioContext, random: SimRandom): number {
   const sleptMs = Math.round(IDEMPOTENCY_TTL_MS * random.between(1.2, 6));
   for (const { clock } of cluster.nodes) clock?.jumpWall(sleptMs);
   return sleptMs;
 }
 
 /** A client connection that withholds the first successful response to a PUT. */
-export class HangingLine {
-  readonly #http: Stage['http'];
-  #breakOff: ((error: Error) => void) | null = null;
+export class HangingConnection {
+  readonly #http: ScenarioContext['http'];
+  #reset: ((error: Error) => void) | null = null;
 
-  constructor(http: Stage['http']) {
+  constructor(http: ScenarioContext['http']) {
     this.#http = http;
   }
 
   /** True once the write was applied. */
   get hasHung(): boolean {
-    return this.#breakOff !== null;
+    return this.#reset !== null;
   }
 
   readonly send: HttpSend = async (request) => {
     const response = await this.#http.send(request);
     if (this.hasHung || request.method !== 'PUT' || response.status >= 300) return response;
     return new Promise((_, reject) => {
-      this.#breakOff = reject;
+      this.#reset = reject;
     });
   };
 
   /** Fails the withheld request. */
-  breakOff(): void {
-    this.#breakOff?.(new Error('connection reset'));
+  reset(): void {
+    this.#reset?.(new Error('connection reset'));
   }
 }

@@ -2,7 +2,7 @@
 import type { PutOptions } from '../../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import type { Stage } from '../scenario.js';
+import type { ScenarioContext } from '../scenario.js';
 
 /** Ample for disks with 150 ms syncs. */
 const TIMEOUT_MS = 2_000;
@@ -11,19 +11,19 @@ const TAGS: readonly string[] = Array.from({ length: 300 }, (_, i) => `{scene${i
 
 export class SlotWriter {
   readonly slot: number;
-  readonly #stage: Stage;
+  readonly #context: ScenarioContext;
   readonly #random: SimRandom;
   readonly #tag: string;
 
   /** Returns a writer for one of the slots, or null if no hash tag maps to them. */
-  static into(stage: Stage, slots: SlotRanges, random: SimRandom): SlotWriter | null {
+  static into(context: ScenarioContext, slots: SlotRanges, random: SimRandom): SlotWriter | null {
     const tag = TAGS.find((name) => containsSlot(slots, slotOfKey(Buffer.from(name))));
-    return tag === undefined ? null : new SlotWriter(stage, tag, random);
+    return tag === undefined ? null : new SlotWriter(context, tag, random);
   }
 
-  private constructor(stage: Stage, tag: string, random: SimRandom) {
+  private constructor(context: ScenarioContext, tag: string, random: SimRandom) {
     this.slot = slotOfKey(Buffer.from(tag));
-    this.#stage = stage;
+    this.#context = context;
     this.#random = random;
     this.#tag = tag;
   }
@@ -33,10 +33,10 @@ export class SlotWriter {
   }
 
   /** Returns false if the write is not acknowledged, for example during a leader change. */
-  async put(asked: string, name: string, sizeBytes: number, options: PutOptions = {}): Promise<boolean> {
-    const { http, until } = this.#stage;
+  async put(entryNode: string, name: string, sizeBytes: number, options: PutOptions = {}): Promise<boolean> {
+    const { http, until } = this.#context;
     const random = this.#random;
-    const client = http.client({ endpoints: [`http://${asked}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
+    const client = http.client({ endpoints: [`http://${entryNode}:80`], timeoutMs: TIMEOUT_MS, direct: false, random });
     const outcomes: boolean[] = [];
     client.put(this.key(name), Buffer.alloc(sizeBytes, random.int(0, 255)), options).then(
       () => outcomes.push(true),

@@ -7,13 +7,13 @@ import {
   shardName,
   WEIGHT_MIN,
 } from '../../../../src/shardctrl/index.js';
-import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
-import type { Stage } from '../scenario.js';
+import type { ScenarioContext } from '../scenario.js';
 
-export const controllerOf = ({ cluster }: Stage): ControllerStateMachine | undefined =>
+export const controllerOf = ({ cluster }: ScenarioContext): ControllerStateMachine | undefined =>
   newestLeaderOf(cluster.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
 
 const namesBySize = ({ shards }: ShardMap): string[] =>
@@ -21,25 +21,36 @@ const namesBySize = ({ shards }: ShardMap): string[] =>
 
 export const largestShard = (map: ShardMap): string => namesBySize(map)[0]!;
 
-export const bystanders = (map: ShardMap): string[] => namesBySize(map).slice(1);
+export const allButLargest = (map: ShardMap): string[] => namesBySize(map).slice(1);
 
 /** Adds `count` small shards. Returns false if that is rejected or the run fails. */
-export async function splitOff(stage: Stage, map: ShardMap, count: number, maxPauseMs: number): Promise<boolean> {
-  const retired = controllerOf(stage)?.retired();
+export async function splitOff(
+  context: ScenarioContext,
+  map: ShardMap,
+  count: number,
+  maxPauseMs: number,
+): Promise<boolean> {
+  const retired = controllerOf(context)?.retired();
   if (retired === undefined) return false;
   const next = Math.max(...retired, ...map.shards.map(({ id }) => id)) + 1;
   const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), WEIGHT_MIN]));
   const shards = map.shards.length + count;
-  return reshard(stage, { shards, weights, exclude_shards: bystanders(map), max_pause_ms: maxPauseMs, dry_run: false });
+  return reshard(context, {
+    shards,
+    weights,
+    exclude_shards: allButLargest(map),
+    max_pause_ms: maxPauseMs,
+    dry_run: false,
+  });
 }
 
 /** Runs a reshard to completion. Returns false if it is rejected or the run fails. */
-export async function reshard(stage: Stage, request: ReshardRequest): Promise<boolean> {
-  const { cluster, fail, until } = stage;
-  if (!(await ask(stage, (admin) => [admin.reshard(request, TIMEOUT_MS)]))) return false;
+export async function reshard(context: ScenarioContext, request: ReshardRequest): Promise<boolean> {
+  const { cluster, fail, until } = context;
+  if (!(await submitAdmin(context, (admin) => [admin.reshard(request, TIMEOUT_MS)]))) return false;
   const isDone = (): boolean =>
-    newestMap(cluster.nodes)!.shards.length === request.shards && cluster.planOver() && cluster.inOrder();
-  if (await until(isDone, CALM_LIMIT_MS)) return true;
+    newestMap(cluster.nodes)!.shards.length === request.shards && cluster.isControllerIdle() && cluster.isSettled();
+  if (await until(isDone, RECOVERY_TIMEOUT_MS)) return true;
   fail(`reshard to ${request.shards} by ${request.by ?? 'slots'} did not complete: ${cluster.describe()}`);
   return false;
 }

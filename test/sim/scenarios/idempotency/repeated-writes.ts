@@ -3,9 +3,9 @@
  * changed. Each must return its original response.
  */
 import { type QuorateClient, QuorateError } from '../../../../src/kv/client/index.js';
-import { clientOf, done } from '../helpers/client-requests.js';
-import { unharmedMap } from '../helpers/healthy-map.js';
-import type { Epilogue } from '../scenario.js';
+import { clientOf, complete } from '../helpers/client-requests.js';
+import { healthyMap } from '../helpers/healthy-map.js';
+import type { Scenario } from '../scenario.js';
 
 const KEY = 'repeated/key';
 const NO_REVISION = '999999999';
@@ -22,31 +22,31 @@ const WRITES: Readonly<Record<string, Write>> = {
   replacement: (client, idempotencyKey) => client.put(KEY, 'e', { idempotencyKey }),
 };
 
-export const repeatedWrites: Epilogue = {
-  name: 'repeated writes',
-  likelihood: 0.25,
-  async play(stage, random) {
-    const map = unharmedMap(stage);
+export const repeatedWrites: Scenario = {
+  randomLabel: 'repeated writes',
+  probability: 0.25,
+  async play(context, random) {
+    const map = healthyMap(context);
     if (map === null) return;
-    const client = clientOf(stage, map, random);
-    const first = await done(stage, 'a write of each outcome', answersOf(client));
-    const again = first && (await done(stage, 'repeating these writes', answersOf(client)));
+    const client = clientOf(context, map, random);
+    const first = await complete(context, 'a write of each outcome', runWrites(client));
+    const again = first && (await complete(context, 'repeating these writes', runWrites(client)));
     client.close();
-    const other = again?.findIndex((answer, i) => answer !== first?.[i]) ?? -1;
-    if (other >= 0) stage.fail(`a repeated write returned ${again?.[other]}, originally ${first?.[other]}`);
+    const other = again?.findIndex((result, i) => result !== first?.[i]) ?? -1;
+    if (other >= 0) context.fail(`a repeated write returned ${again?.[other]}, originally ${first?.[other]}`);
   },
 };
 
-async function answersOf(client: QuorateClient): Promise<string[]> {
-  const answers: string[] = [];
+async function runWrites(client: QuorateClient): Promise<string[]> {
+  const results: string[] = [];
   for (const [name, write] of Object.entries(WRITES)) {
-    const answer = await write(client, name).catch((error: unknown) => {
+    const result = await write(client, name).catch((error: unknown) => {
       if (error instanceof QuorateError && error.code === 'precondition_failed')
         return { found: error.problem.revision };
       throw error;
     });
     // The slot may have moved in between.
-    answers.push(`${name}: ${JSON.stringify(answer, (field, value) => (field === 'shard' ? undefined : value))}`);
+    results.push(`${name}: ${JSON.stringify(result, (field, value) => (field === 'shard' ? undefined : value))}`);
   }
-  return answers;
+  return results;
 }

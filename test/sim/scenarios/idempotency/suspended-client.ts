@@ -3,47 +3,47 @@
  * client overwrites the key. The first client must not retry its write when it resumes.
  */
 import { type ClientClock, OutcomeUnknown, QuorateClient } from '../../../../src/kv/client/index.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { clientOf, done, endpointsOf, PATIENCE_MS } from '../helpers/client-requests.js';
-import { unharmedMap } from '../helpers/healthy-map.js';
-import { HangingLine, sleepLong } from '../helpers/long-suspend.js';
-import type { Epilogue } from '../scenario.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { clientOf, complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
+import { healthyMap } from '../helpers/healthy-map.js';
+import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.js';
+import type { Scenario } from '../scenario.js';
 
 /** Probability of a host suspend. Otherwise the process is paused and its monotonic clock advances. */
-const SLEEPS = 0.8;
+const SUSPEND_PROBABILITY = 0.8;
 
-export const sleepingClient: Epilogue = {
-  name: 'sleeping client',
-  likelihood: 0.05,
-  async play(stage, random) {
-    const { fail, http, scheduler, until } = stage;
-    const map = unharmedMap(stage);
+export const suspendedClient: Scenario = {
+  randomLabel: 'sleeping client',
+  probability: 0.05,
+  async play(context, random) {
+    const { fail, http, scheduler, until } = context;
+    const map = healthyMap(context);
     if (map === null) return;
-    const sleeps = random.chance(SLEEPS);
+    const suspends = random.chance(SUSPEND_PROBABILITY);
     let missedMs = 0;
     const clock: ClientClock = {
-      monotonicMs: () => scheduler.nowMs + (sleeps ? 0 : missedMs),
+      monotonicMs: () => scheduler.nowMs + (suspends ? 0 : missedMs),
       wallMs: () => scheduler.nowMs + missedMs,
       after: (delayMs, run) => scheduler.after(delayMs, run),
     };
-    const line = new HangingLine(http);
-    const options = { endpoints: endpointsOf(map), timeoutMs: 3 * PATIENCE_MS, direct: false };
-    const sleeper = new QuorateClient({ ...options, send: line.send, clock, random });
-    const other = clientOf(stage, map, random);
+    const connection = new HangingConnection(http);
+    const options = { endpoints: endpointsOf(map), timeoutMs: 3 * REQUEST_TIMEOUT_MS, direct: false };
+    const suspended = new QuorateClient({ ...options, send: connection.send, clock, random });
+    const other = clientOf(context, map, random);
     const key = `asleep/${random.int(0, 999)}`;
 
-    const first = sleeper.put(key, 'first').catch((error: Error) => {
+    const first = suspended.put(key, 'first').catch((error: Error) => {
       if (!(error instanceof OutcomeUnknown)) fail(`a write with an unknown outcome failed with: ${error.message}`);
     });
-    if (!(await until(() => line.hasHung, CALM_LIMIT_MS))) return fail(`the write of ${key} timed out`);
-    missedMs = sleepLong(stage, random);
-    await done(stage, 'a write after a long suspend', other.put(key, 'second'));
-    line.breakOff();
+    if (!(await until(() => connection.hasHung, RECOVERY_TIMEOUT_MS))) return fail(`the write of ${key} timed out`);
+    missedMs = suspendAllHosts(context, random);
+    await complete(context, 'a write after a long suspend', other.put(key, 'second'));
+    connection.reset();
     const read = first.then(() => other.get(key));
-    const found = await done(stage, 'a read after a long suspend', read);
+    const found = await complete(context, 'a read after a long suspend', read);
     if (found !== undefined && `${found?.value}` !== 'second')
       fail(`${key} is "${found?.value}": a client suspended for ${missedMs} ms overwrote a later write`);
-    sleeper.close();
+    suspended.close();
     other.close();
   },
 };

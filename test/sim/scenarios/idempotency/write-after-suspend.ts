@@ -5,38 +5,43 @@
 import { QuorateClient } from '../../../../src/kv/client/index.js';
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import { SimClock } from '../../../support/clock.js';
-import { requestedMethod } from '../../../support/rpc-frames.js';
-import { done, endpointsOf, PATIENCE_MS } from '../helpers/client-requests.js';
-import { unharmedMap } from '../helpers/healthy-map.js';
-import { HangingLine, sleepLong } from '../helpers/long-suspend.js';
-import type { Epilogue } from '../scenario.js';
+import { requestedMethod } from '../../../support/transport/rpc-frames.js';
+import { complete, endpointsOf, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
+import { healthyMap } from '../helpers/healthy-map.js';
+import { HangingConnection, suspendAllHosts } from '../helpers/long-suspend.js';
+import type { Scenario } from '../scenario.js';
 
 /** How long node heartbeats, which carry the clock samples, are delayed. */
-const UNASKED_MS = [300, 1_000] as const;
+const HEARTBEAT_DELAY_MS = [300, 1_000] as const;
 /** Longer than the 1 s node heartbeat interval. */
-const GREETED_MS = 1_100;
+const HEARTBEAT_MS = 1_100;
 
-export const writeUponWaking: Epilogue = {
-  name: 'write upon waking',
-  likelihood: 0.05,
-  async play(stage, random) {
-    const { fail, http, network, scheduler } = stage;
-    const map = unharmedMap(stage);
+export const writeAfterSuspend: Scenario = {
+  randomLabel: 'write upon waking',
+  probability: 0.05,
+  async play(context, random) {
+    const { fail, http, network, scheduler } = context;
+    const map = healthyMap(context);
     if (map === null) return;
-    const unaskedMs = random.between(...UNASKED_MS);
-    const knownMs = scheduler.nowMs + unaskedMs + GREETED_MS;
-    network.delayRpc((frame) => requestedMethod(frame) === Method.Hello, unaskedMs);
-    sleepLong(stage, random);
+    const delayMs = random.between(...HEARTBEAT_DELAY_MS);
+    const knownMs = scheduler.nowMs + delayMs + HEARTBEAT_MS;
+    network.delayRpc((frame) => requestedMethod(frame) === Method.Hello, delayMs);
+    suspendAllHosts(context, random);
 
-    const line = new HangingLine(http);
-    const ports = { send: line.send, clock: new SimClock(scheduler), random };
-    const client = new QuorateClient({ ...ports, endpoints: endpointsOf(map), timeoutMs: PATIENCE_MS, direct: false });
-    const key = `waking/${random.int(0, 999)}`;
-    scheduler.at(knownMs, function breakOff() {
-      if (line.hasHung) line.breakOff();
-      else scheduler.after(GREETED_MS, breakOff);
+    const connection = new HangingConnection(http);
+    const ports = { send: connection.send, clock: new SimClock(scheduler), random };
+    const client = new QuorateClient({
+      ...ports,
+      endpoints: endpointsOf(map),
+      timeoutMs: REQUEST_TIMEOUT_MS,
+      direct: false,
     });
-    const stored = await done(stage, 'a write after a long suspend', client.put(key, 'once'));
+    const key = `waking/${random.int(0, 999)}`;
+    scheduler.at(knownMs, function reset() {
+      if (connection.hasHung) connection.reset();
+      else scheduler.after(HEARTBEAT_MS, reset);
+    });
+    const stored = await complete(context, 'a write after a long suspend', client.put(key, 'once'));
     client.close();
     if (stored !== undefined && stored.version !== 1)
       fail(`${key} has version ${stored.version} after one retried write`);

@@ -6,61 +6,61 @@
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { groupOf, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { nameOf } from '../../invariants/invariant.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { groupName } from '../../invariants/invariant.js';
 import { canSpareANode, drain } from '../helpers/drain.js';
-import { change, mapOf, membersOf, strangersTo } from '../helpers/membership.js';
+import { change, mapOf, membersOf, nonMembersOf } from '../helpers/membership.js';
 import { controllerOf } from '../helpers/small-reshards.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const drainAmongNeighbours: Epilogue = { name: 'a drain among neighbours', likelihood: 0.11, play };
+export const drainAcrossZones: Scenario = { randomLabel: 'a drain among neighbours', probability: 0.11, play };
 
 type Label = 'host' | 'zone';
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  if (!canSpareANode(stage)) return;
-  const shard = mapOf(stage).shards[0]!.id;
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  if (!canSpareANode(context)) return;
+  const shard = mapOf(context).shards[0]!.id;
   // The planner needs at least two destinations to choose from.
-  if (strangersTo(stage, shard).length < 2) {
-    if (!(await change(stage, shard, [], [byLoad(stage, membersOf(stage, shard))[0]!]))) return;
+  if (nonMembersOf(context, shard).length < 2) {
+    if (!(await change(context, shard, [], [byLoad(context, membersOf(context, shard))[0]!]))) return;
   }
-  const leaving = random.pick(membersOf(stage, shard));
+  const leaving = random.pick(membersOf(context, shard));
   const label = random.pick<Label>(['host', 'zone']);
-  if (!(await part(stage, label, [leaving, byLoad(stage, strangersTo(stage, shard)).at(-1)!]))) return;
+  if (!(await relabelNodes(context, label, [leaving, byLoad(context, nonMembersOf(context, shard)).at(-1)!]))) return;
   // Changes already in progress may predate the new labels.
-  const judged = new Set(changesOf(stage).map(({ id }) => id));
-  await drain(stage, leaving, random, () => {
-    for (const begun of changesOf(stage).filter(({ id }) => !judged.has(id))) {
-      judged.add(begun.id);
-      const wrong = placeFault(mapOf(stage), label, begun, leaving);
-      if (wrong !== null) stage.fail(wrong);
+  const checked = new Set(changesOf(context).map(({ id }) => id));
+  await drain(context, leaving, random, () => {
+    for (const begun of changesOf(context).filter(({ id }) => !checked.has(id))) {
+      checked.add(begun.id);
+      const violation = checkPlacement(mapOf(context), label, begun, leaving);
+      if (violation !== null) context.fail(violation);
     }
   });
 }
 
 /** Sorts nodes by ascending number of shard replicas. */
-function byLoad(stage: Stage, nodes: readonly NodeId[]): readonly NodeId[] {
-  const shards: readonly GroupId[] = mapOf(stage).shards.map(({ id }) => id);
-  const load = (node: NodeId): number => shards.filter((id) => membersOf(stage, id).includes(node)).length;
+function byLoad(context: ScenarioContext, nodes: readonly NodeId[]): readonly NodeId[] {
+  const shards: readonly GroupId[] = mapOf(context).shards.map(({ id }) => id);
+  const load = (node: NodeId): number => shards.filter((id) => membersOf(context, id).includes(node)).length;
   return [...nodes].sort((a, b) => load(a) - load(b));
 }
 
 /** Restarts all nodes, giving `some` a different label value from the rest. Returns true once the map shows it. */
-async function part(stage: Stage, label: Label, some: readonly NodeId[]): Promise<boolean> {
-  const { cluster, fail, until } = stage;
-  const placeOf = (id: NodeId): string => (some.includes(id) ? 'here' : 'there');
-  for (const { id } of mapOf(stage).nodes) cluster.node(id).relabel({ [label]: placeOf(id) });
+async function relabelNodes(context: ScenarioContext, label: Label, some: readonly NodeId[]): Promise<boolean> {
+  const { cluster, fail, until } = context;
+  const domainOf = (id: NodeId): string => (some.includes(id) ? 'here' : 'there');
+  for (const { id } of mapOf(context).nodes) cluster.node(id).relabel({ [label]: domainOf(id) });
   const isKnown = (): boolean =>
-    mapOf(stage).nodes.every(({ id, labels }) => cluster.node(id).node !== null && labels[label] === placeOf(id));
-  const known = await until(() => cluster.nodes.some(({ node }) => node?.maps.map) && isKnown(), CALM_LIMIT_MS);
+    mapOf(context).nodes.every(({ id, labels }) => cluster.node(id).node !== null && labels[label] === domainOf(id));
+  const known = await until(() => cluster.nodes.some(({ node }) => node?.maps.map) && isKnown(), RECOVERY_TIMEOUT_MS);
   if (!known) fail(`the map did not pick up the new labels: ${cluster.describe()}`);
   return known;
 }
 
-const changesOf = (stage: Stage): readonly MemberChange[] => controllerOf(stage)?.changes() ?? [];
+const changesOf = (context: ScenarioContext): readonly MemberChange[] => controllerOf(context)?.changes() ?? [];
 
 /** Checks the destination of a replica that moves off `leaving`. Assumes that all nodes are up. */
-function placeFault(
+function checkPlacement(
   map: ShardMap,
   label: Label,
   { group, before, target }: MemberChange,
@@ -69,11 +69,13 @@ function placeFault(
   const [were, willBe] = [before.map(({ node }) => node), target.map(({ node }) => node)];
   const successor = willBe.find((node) => !were.includes(node));
   if (successor === undefined || !were.includes(leaving) || willBe.includes(leaving)) return null;
-  const placeOf = (node: NodeId): string | undefined => map.nodes.find(({ id }) => id === node)?.labels[label];
-  const beside = (node: NodeId): readonly NodeId[] =>
-    were.filter((other) => other !== leaving && placeOf(other) === placeOf(node));
-  const barred = [...were, ...(groupOf(map, group)?.avoids ?? [])];
-  const better = map.nodes.find(({ id }) => !barred.includes(id) && beside(id).length < beside(successor).length);
+  const domainOf = (node: NodeId): string | undefined => map.nodes.find(({ id }) => id === node)?.labels[label];
+  const sameDomain = (node: NodeId): readonly NodeId[] =>
+    were.filter((other) => other !== leaving && domainOf(other) === domainOf(node));
+  const excluded = [...were, ...(groupOf(map, group)?.avoids ?? [])];
+  const better = map.nodes.find(
+    ({ id }) => !excluded.includes(id) && sameDomain(id).length < sameDomain(successor).length,
+  );
   if (better === undefined) return null;
-  return `${nameOf(group)} moves to ${successor}, in the ${label} of ${beside(successor)}, instead of ${better.id}`;
+  return `${groupName(group)} moves to ${successor}, in the ${label} of ${sameDomain(successor)}, instead of ${better.id}`;
 }

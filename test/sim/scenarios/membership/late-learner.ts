@@ -7,44 +7,53 @@ import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { bodyOf, requestedMethod } from '../../../support/rpc-frames.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
-import { beginOffice, withPatience } from '../helpers/controller-leader.js';
-import { beginChange, change, findNewcomer, isAllWell, leaderNodeOf, mapOf, membersOf } from '../helpers/membership.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.js';
+import {
+  beginChange,
+  change,
+  findNonMember,
+  isFaultTolerant,
+  leaderNodeOf,
+  mapOf,
+  membersOf,
+} from '../helpers/membership.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const lateLearner: Epilogue = { name: 'a learner comes late', likelihood: 0.04, play };
+export const lateLearner: Scenario = { randomLabel: 'a learner comes late', probability: 0.04, play };
 
-const PATIENCE_MS = 1_000;
+const LEARNER_TIMEOUT_MS = 1_000;
 /** The driver waits 2 s for a response and aborts at its next poll. */
 const LATE_MS = 3_000;
 const ARRIVAL_MS = 50;
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster, fail, until } = stage;
-  if (!isAllWell(stage)) return;
-  const { id, members } = random.pick(mapOf(stage).shards);
-  const newcomer = await findNewcomer(stage, id, random);
-  if (newcomer === null) return;
-  await withPatience(stage, PATIENCE_MS, async () => {
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { cluster, fail, until } = context;
+  if (!isFaultTolerant(context)) return;
+  const { id, members } = random.pick(mapOf(context).shards);
+  const learner = await findNonMember(context, id, random);
+  if (learner === null) return;
+  await withLearnerTimeout(context, LEARNER_TIMEOUT_MS, async () => {
     // Local calls cannot be delayed.
-    if (await beginOffice(stage, [newcomer, leaderNodeOf(stage, id)])) await orderInVain(stage, id, newcomer);
+    if (await restartDrivers(context, [learner, leaderNodeOf(context, id)]))
+      await delayAddLearner(context, id, learner);
   });
-  cluster.node(newcomer).start();
+  cluster.node(learner).start();
   const learners = () => newestLeaderOf(cluster.replicas(), id)?.replica.conf.learners;
-  if (!(await until(() => learners()?.length === 0 && cluster.inOrder(), CALM_LIMIT_MS)))
+  if (!(await until(() => learners()?.length === 0 && cluster.isSettled(), RECOVERY_TIMEOUT_MS)))
     return fail(`${shardName(id)} keeps learners ${JSON.stringify(learners())}: ${cluster.describe()}`);
-  if (membersOf(stage, id).length < members.length) await change(stage, id, [newcomer], []);
+  if (membersOf(context, id).length < members.length) await change(context, id, [learner], []);
 }
 
-async function orderInVain(stage: Stage, shard: GroupId, newcomer: NodeId): Promise<void> {
-  const { cluster, network, until } = stage;
+async function delayAddLearner(context: ScenarioContext, shard: GroupId, learner: NodeId): Promise<void> {
+  const { cluster, network, until } = context;
   // An operation that the controller has started in the meantime may need the node.
-  if (!cluster.planOver()) return;
-  cluster.node(newcomer).crash('kill');
+  if (!cluster.isControllerIdle()) return;
+  cluster.node(learner).crash('kill');
   network.delayRpc(isStep, LATE_MS);
-  if (await beginChange(stage, shard, [newcomer], [])) await until(() => false, LATE_MS + ARRIVAL_MS);
+  if (await beginChange(context, shard, [learner], [])) await until(() => false, LATE_MS + ARRIVAL_MS);
   network.clearRpcDelays();
 }
 

@@ -5,34 +5,45 @@ import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { awaitOrder, beginChange, isAllWell, MEMBERS_MIN, mapOf, membersOf, order } from '../helpers/membership.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import {
+  awaitSettled,
+  beginChange,
+  isFaultTolerant,
+  MEMBERS_MIN,
+  mapOf,
+  membersOf,
+  tryAdmin,
+} from '../helpers/membership.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const namedLeader: Epilogue = { name: 'a leader is named amid a change', likelihood: 0.04, play };
+export const pinnedLeader: Scenario = { randomLabel: 'a leader is named amid a change', probability: 0.04, play };
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { id, members } = random.pick(mapOf(stage).shards);
-  if (!isAllWell(stage) || members.length < MEMBERS_MIN) return;
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { id, members } = random.pick(mapOf(context).shards);
+  if (!isFaultTolerant(context) || members.length < MEMBERS_MIN) return;
   const { node } = random.pick(members);
-  if (await nameAmid(stage, id, [], [node], random)) await nameAmid(stage, id, [node], [], random);
+  if (await pinDuringChange(context, id, [], [node], random)) await pinDuringChange(context, id, [node], [], random);
 }
 
 /** Returns false if the change did not complete. */
-async function nameAmid(
-  stage: Stage,
+async function pinDuringChange(
+  context: ScenarioContext,
   shard: GroupId,
   add: NodeId[],
   remove: NodeId[],
   random: SimRandom,
 ): Promise<boolean> {
-  const [, ...others] = membersOf(stage, shard).filter((node) => !remove.includes(node));
-  const named = random.pick(others);
-  if (!(await beginChange(stage, shard, add, remove))) return false;
-  const led = await order(stage, (admin) => admin.transferLeader({ id: shardName(shard), to: named }, TIMEOUT_MS));
-  if (!(await awaitOrder(stage, `pinning ${named} as leader of ${shardName(shard)} during a change`))) return false;
-  const { members, pinned } = groupOf(mapOf(stage), shard)!;
-  const place = members.findIndex(({ node }) => node === named);
-  if (led !== null && (place > 0 || (place === 0 && !pinned)))
-    stage.fail(`the map lost ${named} as the pinned leader of ${shardName(shard)}`);
+  const [, ...others] = membersOf(context, shard).filter((node) => !remove.includes(node));
+  const preferred = random.pick(others);
+  if (!(await beginChange(context, shard, add, remove))) return false;
+  const led = await tryAdmin(context, (admin) =>
+    admin.transferLeader({ id: shardName(shard), to: preferred }, TIMEOUT_MS),
+  );
+  if (!(await awaitSettled(context, `pinning ${preferred} as leader of ${shardName(shard)} during a change`)))
+    return false;
+  const { members, pinned } = groupOf(mapOf(context), shard)!;
+  const position = members.findIndex(({ node }) => node === preferred);
+  if (led !== null && (position > 0 || (position === 0 && !pinned)))
+    context.fail(`the map lost ${preferred} as the pinned leader of ${shardName(shard)}`);
   return true;
 }

@@ -6,47 +6,47 @@ import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { requestedMethod } from '../../../support/rpc-frames.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { beginOffice, withPatience } from '../helpers/controller-leader.js';
-import { deafen } from '../helpers/depose-leader.js';
-import { beginChange, findNewcomer, isAllWell, mapOf, membersOf } from '../helpers/membership.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { requestedMethod } from '../../../support/transport/rpc-frames.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.js';
+import { dropInbound } from '../helpers/depose-leader.js';
+import { beginChange, findNonMember, isFaultTolerant, mapOf, membersOf } from '../helpers/membership.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const slowNewcomer: Epilogue = { name: 'a slow newcomer misses a question', likelihood: 0.04, play };
+export const slowLearner: Scenario = { randomLabel: 'a slow newcomer misses a question', probability: 0.04, play };
 
 /** Long enough to create a replica on a slow disk. */
-const PATIENCE_MS = 2_500;
+const LEARNER_TIMEOUT_MS = 2_500;
 /** A request sent after this times out just as the learner timeout would, if wrongly counted from the start. */
-const ANSWERS_MS = 1_000;
+const RESPONSIVE_MS = 1_000;
 /** Which status request to delay. The earlier ones show that the learner is reachable. */
 const MISSED = 3;
 /** Long enough for the request to time out. */
 const UNANSWERED_MS = DRIVER_DEFAULTS.callTimeoutMs + 700;
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  if (!isAllWell(stage)) return;
-  const { id } = random.pick(mapOf(stage).shards);
-  const newcomer = await findNewcomer(stage, id, random);
-  if (newcomer === null) return;
-  await withPatience(stage, PATIENCE_MS, async () => {
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  if (!isFaultTolerant(context)) return;
+  const { id } = random.pick(mapOf(context).shards);
+  const learner = await findNonMember(context, id, random);
+  if (learner === null) return;
+  await withLearnerTimeout(context, LEARNER_TIMEOUT_MS, async () => {
     // Local calls cannot be delayed.
-    if (await beginOffice(stage, [newcomer])) await joinSlowly(stage, id, newcomer);
+    if (await restartDrivers(context, [learner])) await joinSlowly(context, id, learner);
   });
 }
 
-async function joinSlowly(stage: Stage, shard: GroupId, newcomer: NodeId): Promise<void> {
-  const { cluster, fail, network, until } = stage;
-  if (!(await beginChange(stage, shard, [newcomer], []))) return;
-  deafen(stage, newcomer, shard);
-  await until(() => false, ANSWERS_MS);
-  const isThere = cluster.node(newcomer).node?.host.get(shard) !== undefined;
-  let questions = 0;
-  if (isThere)
-    network.delayRpc((frame) => requestedMethod(frame) === Method.NodeStatus && ++questions === MISSED, UNANSWERED_MS);
+async function joinSlowly(context: ScenarioContext, shard: GroupId, learner: NodeId): Promise<void> {
+  const { cluster, fail, network, until } = context;
+  if (!(await beginChange(context, shard, [learner], []))) return;
+  dropInbound(context, learner, shard);
+  await until(() => false, RESPONSIVE_MS);
+  const hasReplica = cluster.node(learner).node?.host.get(shard) !== undefined;
+  let requests = 0;
+  if (hasReplica)
+    network.delayRpc((frame) => requestedMethod(frame) === Method.NodeStatus && ++requests === MISSED, UNANSWERED_MS);
   await until(() => false, UNANSWERED_MS);
   network.filterRaft(null);
-  const isOver = await until(() => groupOf(mapOf(stage), shard)!.joining.length === 0, CALM_LIMIT_MS);
-  if (!isOver || (isThere && !membersOf(stage, shard).includes(newcomer)))
-    fail(`${newcomer} did not join ${shardName(shard)} after missing one status request`);
+  const isOver = await until(() => groupOf(mapOf(context), shard)!.joining.length === 0, RECOVERY_TIMEOUT_MS);
+  if (!isOver || (hasReplica && !membersOf(context, shard).includes(learner)))
+    fail(`${learner} did not join ${shardName(shard)} after missing one status request`);
 }

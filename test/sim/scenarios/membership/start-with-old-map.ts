@@ -5,40 +5,40 @@
 
 import { MessageType } from '../../../../src/raft/core/index.js';
 import { CONTROLLER_GROUP } from '../../../../src/shardctrl/index.js';
-import { without } from '../../../support/raft-frames.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { newestMap } from '../../cluster/newest-map.js';
-import { dismiss } from '../../final-checks/final-admin-operation.js';
-import { nameOf } from '../../invariants/invariant.js';
-import { wholeShards } from '../helpers/healthy-shards.js';
-import { awaitOrder } from '../helpers/membership.js';
-import type { Epilogue } from '../scenario.js';
+import { removeMember } from '../../final-checks/final-admin-operation.js';
+import { groupName } from '../../invariants/invariant.js';
+import { healthyShards } from '../helpers/healthy-shards.js';
+import { awaitSettled } from '../helpers/membership.js';
+import type { Scenario } from '../scenario.js';
 
 /** The node polls the map every second and then confirms the removal. */
 const REMOVAL_MS = 3_000;
 /** Long enough to start and create a replica. */
 const START_MS = 500;
 
-export const startWithOldMap: Epilogue = {
-  name: 'start with an old map',
-  likelihood: 0.05,
-  async play(stage, random) {
-    const { cluster, network, until } = stage;
+export const startWithOldMap: Scenario = {
+  randomLabel: 'start with an old map',
+  probability: 0.05,
+  async play(context, random) {
+    const { cluster, network, until } = context;
     const { members } = newestMap(cluster.nodes)!.controller;
     const follows = (id: string): boolean => cluster.node(id).node?.host.get(CONTROLLER_GROUP)?.role === 'follower';
-    const places = wholeShards(stage, 3).flatMap(({ followers }) => followers.filter(({ node }) => follows(node)));
+    const places = healthyShards(context, 3).flatMap(({ followers }) => followers.filter(({ node }) => follows(node)));
     if (places.length === 0 || members.length < 3) return;
     const { node: id, group } = random.pick(places);
     const node = cluster.node(id);
     network.filterRaft((frame, _from, to) =>
-      to === id ? without(frame, CONTROLLER_GROUP, ({ type }) => type === MessageType.Append) : frame,
+      to === id ? dropMessages(frame, CONTROLLER_GROUP, ({ type }) => type === MessageType.Append) : frame,
     );
-    await dismiss(stage, group, id);
+    await removeMember(context, group, id);
     if (await until(() => node.node?.host.has(group) === false, REMOVAL_MS)) {
       node.crash(random.pick(['kill', 'power-cut'] as const));
       node.start();
       await until(() => false, START_MS);
     }
     network.filterRaft(null);
-    await awaitOrder(stage, `${id} restarted with a map that still assigns it ${nameOf(group)}`);
+    await awaitSettled(context, `${id} restarted with a map that still assigns it ${groupName(group)}`);
   },
 };

@@ -5,12 +5,12 @@
 
 import type { KvStateMachine } from '../../../../src/kv/store/index.js';
 import { SlotState } from '../../../../src/shardctrl/index.js';
-import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
 import { beginMove, prepareMove, untilMoved } from '../helpers/slot-move.js';
 import { controllerOf } from '../helpers/small-reshards.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** The minimum rate, at which the copy takes seconds. */
 const SLOW_BYTES = 1_024;
@@ -19,26 +19,26 @@ const VALUE_BYTES = 2_000;
 /** Disks may need 150 ms for each sync. */
 const FIRST_PAGE_MS = 2_000;
 
-export const cancelledSlowCopy: Epilogue = {
-  name: 'cancelled slow copy',
-  likelihood: 0.06,
-  async play(stage, random) {
-    const { cluster, until, fail } = stage;
-    const move = await prepareMove(stage, random, random.int(1, 3), VALUE_BYTES);
-    if (move === null || !(await beginMove(stage, move, SLOW_BYTES))) return;
+export const cancelledSlowCopy: Scenario = {
+  randomLabel: 'cancelled slow copy',
+  probability: 0.06,
+  async play(context, random) {
+    const { cluster, until, fail } = context;
+    const move = await prepareMove(context, random, random.int(1, 3), VALUE_BYTES);
+    if (move === null || !(await beginMove(context, move, SLOW_BYTES))) return;
     const destination = (): KvStateMachine | undefined =>
       newestLeaderOf(cluster.replicas(), move.to)?.replica.machine as KvStateMachine | undefined;
     await until(() => destination()?.stateOf(move.slot) === SlotState.Importing, FIRST_PAGE_MS);
-    await cancel(stage);
-    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+    await cancel(context);
+    if (!(await until(() => cluster.isSettled(), RECOVERY_TIMEOUT_MS)))
       return fail(`a plan cancelled during a slow copy did not end: ${cluster.describe()}`);
     // The cancellation may have been too late or rejected.
     if (destination()?.stateOf(move.slot) !== SlotState.None) return;
-    if (await beginMove(stage, move, FAST_BYTES)) await untilMoved(stage, move);
+    if (await beginMove(context, move, FAST_BYTES)) await untilMoved(context, move);
   },
 };
 
-async function cancel(stage: Stage): Promise<void> {
-  const plan = controllerOf(stage)?.runningPlan() ?? null;
-  if (plan !== null) await ask(stage, (admin) => [admin.cancelPlan({ id: plan.id }, TIMEOUT_MS)]);
+async function cancel(context: ScenarioContext): Promise<void> {
+  const plan = controllerOf(context)?.runningPlan() ?? null;
+  if (plan !== null) await submitAdmin(context, (admin) => [admin.cancelPlan({ id: plan.id }, TIMEOUT_MS)]);
 }

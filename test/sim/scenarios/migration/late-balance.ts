@@ -2,6 +2,7 @@
  * Delays a balance request until one of its slots has moved elsewhere. No resulting plan may take slots from a shard
  * that does not own them, which the accounting invariant checks.
  */
+
 import type { PlanView } from '../../../../src/kv/api/index.js';
 import { Method } from '../../../../src/kv/rpc/typed-rpc.js';
 import {
@@ -12,14 +13,14 @@ import {
   slotOfKey,
 } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { bodyOf, requestedMethod } from '../../../support/rpc-frames.js';
+import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { SHOWN_ONLY_PAUSE_MS } from '../../invariants/controller/accounting.js';
-import { awaitOrder, isAllWell, leaderNodeOf, mapOf, order } from '../helpers/membership.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
+import { awaitSettled, isFaultTolerant, leaderNodeOf, mapOf, tryAdmin } from '../helpers/membership.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const lateBalance: Epilogue = { name: 'a balance comes late', likelihood: 0.05, play };
+export const lateBalance: Scenario = { randomLabel: 'a balance comes late', probability: 0.05, play };
 
 const HOT_KEYS = 16;
 const NAMES = 300;
@@ -32,15 +33,17 @@ const READS_MS = 50;
 const LATE_MS = 1_500;
 const LIMITS = { dry_run: false, max_pause_ms: TIMEOUT_MS };
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { cluster, fail, network, until } = stage;
-  const owners = mapOf(stage).shards.filter(({ slots }) => slots.length > 0);
-  if (!isAllWell(stage) || owners.length < 2) return;
-  const shown = await overload(stage, random.pick(owners));
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { cluster, fail, network, until } = context;
+  const owners = mapOf(context).shards.filter(({ slots }) => slots.length > 0);
+  if (!isFaultTolerant(context) || owners.length < 2) return;
+  const shown = await overload(context, random.pick(owners));
   const move = shown?.moves.find(({ slot_count }) => slot_count > 1);
   if (move === undefined) return;
-  const asked = random.pick(mapOf(stage).nodes.filter(({ id }) => id !== leaderNodeOf(stage, CONTROLLER_GROUP)));
-  const { clock, node } = cluster.node(asked.id);
+  const entryNode = random.pick(
+    mapOf(context).nodes.filter(({ id }) => id !== leaderNodeOf(context, CONTROLLER_GROUP)),
+  );
+  const { clock, node } = cluster.node(entryNode.id);
   let [proposed, answered] = [false, false];
   network.delayRpc((frame) => {
     proposed ||= proposesBalance(frame);
@@ -50,27 +53,29 @@ async function play(stage: Stage, random: SimRandom): Promise<void> {
     await node!.admin.startBalance(LIMITS, TIMEOUT_MS);
     answered = true;
   });
-  await until(() => proposed || answered, CALM_LIMIT_MS);
+  await until(() => proposed || answered, RECOVERY_TIMEOUT_MS);
   const slots = `${Number.parseInt(move.slots, 10)}`;
-  await order(stage, (admin) => admin.move({ slots, to: move.to, ...LIMITS }, TIMEOUT_MS));
-  if (!(await until(() => answered, CALM_LIMIT_MS))) fail('the delayed balance request timed out');
+  await tryAdmin(context, (admin) => admin.move({ slots, to: move.to, ...LIMITS }, TIMEOUT_MS));
+  if (!(await until(() => answered, RECOVERY_TIMEOUT_MS))) fail('the delayed balance request timed out');
   network.clearRpcDelays();
-  await awaitOrder(stage, 'a delayed balance request');
+  await awaitSettled(context, 'a delayed balance request');
 }
 
 /** Overloads the shard and returns the resulting balance dry run, or null. */
-async function overload(stage: Stage, { id, slots, members }: ShardEntry): Promise<PlanView | null> {
+async function overload(context: ScenarioContext, { id, slots, members }: ShardEntry): Promise<PlanView | null> {
   const keys = Array.from({ length: NAMES }, (_, i) => Buffer.from(`hot/${i}`))
     .filter((key) => containsSlot(slots, slotOfKey(key)))
     .slice(0, HOT_KEYS);
   if (keys.length === 0) return null;
-  const { clock, node } = stage.cluster.node(leaderNodeOf(stage, id) ?? members[0]!.node);
+  const { clock, node } = context.cluster.node(leaderNodeOf(context, id) ?? members[0]!.node);
   clock!.run(() => {
     for (let i = 0; i < READS; i++) node!.kv.execute({ ...READ, key: keys[i % keys.length]! }, CONTEXT, () => {});
   });
-  await stage.until(() => false, READS_MS);
-  await order(stage, (admin) => admin.setBalance({ limit_percent: LIMIT_PERCENT_MIN }, TIMEOUT_MS));
-  return order(stage, (admin) => admin.startBalance({ dry_run: true, max_pause_ms: SHOWN_ONLY_PAUSE_MS }, TIMEOUT_MS));
+  await context.until(() => false, READS_MS);
+  await tryAdmin(context, (admin) => admin.setBalance({ limit_percent: LIMIT_PERCENT_MIN }, TIMEOUT_MS));
+  return tryAdmin(context, (admin) =>
+    admin.startBalance({ dry_run: true, max_pause_ms: DRY_RUN_PAUSE_MS }, TIMEOUT_MS),
+  );
 }
 
 const proposesBalance = (frame: Uint8Array): boolean =>

@@ -5,54 +5,55 @@
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
 import { firstSlots, formatSlots, includesSlots, shardName } from '../../../../src/shardctrl/index.js';
-import { without } from '../../../support/raft-frames.js';
 import type { SimRandom } from '../../../support/random.js';
-import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
-import { PATIENCE_MS } from '../helpers/client-requests.js';
-import { atFirstCutOver } from '../helpers/cutover-trigger.js';
-import { unharmedMap } from '../helpers/healthy-map.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import { REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
+import { atFirstCutover } from '../helpers/cutover-trigger.js';
+import { healthyMap } from '../helpers/healthy-map.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 const SLOTS_MAX = 20;
-const HANDS_OVER = 0.8;
+const TRANSFER_PROBABILITY = 0.8;
 /** A transfer times out after one election timeout, and a leader steps down within two. */
-const UNHEARD_MS = [1_500, 2_500] as const;
+const DROP_MS = [1_500, 2_500] as const;
 
-export const vacantSource: Epilogue = {
-  name: 'vacant source',
-  likelihood: 0.05,
-  async play(stage, random) {
-    const { cluster, fail, network, until } = stage;
-    const [from, to] = random.shuffle(unharmedMap(stage)?.shards.filter(({ slots }) => slots.length > 0) ?? []);
+export const leaderlessSource: Scenario = {
+  randomLabel: 'vacant source',
+  probability: 0.05,
+  async play(context, random) {
+    const { cluster, fail, network, until } = context;
+    const [from, to] = random.shuffle(healthyMap(context)?.shards.filter(({ slots }) => slots.length > 0) ?? []);
     if (from === undefined || to === undefined) return;
     const slots = firstSlots(from.slots, random.int(1, SLOTS_MAX));
     const move = { slots: formatSlots(slots), to: shardName(to.id), dry_run: false, max_pause_ms: TIMEOUT_MS };
     const hasArrived = (): boolean =>
       newestMap(cluster.nodes)!.shards.some((shard) => shard.id === to.id && includesSlots(shard.slots, slots));
-    await atFirstCutOver(
-      () => vacate(stage, from.id, random),
+    await atFirstCutover(
+      () => disruptLeader(context, from.id, random),
       async () => {
-        if (!(await ask(stage, (admin) => [admin.move(move, TIMEOUT_MS)]))) return;
-        if (!(await until(hasArrived, PATIENCE_MS)))
+        if (!(await submitAdmin(context, (admin) => [admin.move(move, TIMEOUT_MS)]))) return;
+        if (!(await until(hasArrived, REQUEST_TIMEOUT_MS)))
           fail(`move is stuck although ${shardName(from.id)} has recovered: ${cluster.describe()}`);
-        if (!(await until(() => cluster.planOver(), CALM_LIMIT_MS))) fail(`move did not finish: ${cluster.describe()}`);
+        if (!(await until(() => cluster.isControllerIdle(), RECOVERY_TIMEOUT_MS)))
+          fail(`move did not finish: ${cluster.describe()}`);
       },
     );
     network.filterRaft(null);
   },
 };
 
-function vacate({ cluster, network, scheduler }: Stage, group: number, random: SimRandom): void {
+function disruptLeader({ cluster, network, scheduler }: ScenarioContext, group: number, random: SimRandom): void {
   const leader = newestLeaderOf(cluster.replicas(), group);
   if (leader === undefined) return;
-  const handsOver = random.chance(HANDS_OVER);
-  const isLost = ({ type }: Message): boolean => !handsOver || type === MessageType.TimeoutNow;
-  const endMs = scheduler.nowMs + random.between(...UNHEARD_MS);
-  network.filterRaft((frame) => (scheduler.nowMs < endMs ? without(frame, group, isLost) : frame));
-  if (!handsOver) return;
-  const heir = random.pick(leader.replica.conf.voters.filter(({ node }) => node !== leader.node));
-  cluster.node(leader.node).clock!.run(() => leader.replica.transferLeader(heir.node));
+  const transfers = random.chance(TRANSFER_PROBABILITY);
+  const isLost = ({ type }: Message): boolean => !transfers || type === MessageType.TimeoutNow;
+  const endMs = scheduler.nowMs + random.between(...DROP_MS);
+  network.filterRaft((frame) => (scheduler.nowMs < endMs ? dropMessages(frame, group, isLost) : frame));
+  if (!transfers) return;
+  const transferee = random.pick(leader.replica.conf.voters.filter(({ node }) => node !== leader.node));
+  cluster.node(leader.node).clock!.run(() => leader.replica.transferLeader(transferee.node));
 }

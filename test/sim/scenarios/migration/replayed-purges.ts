@@ -4,46 +4,46 @@
  */
 import { encodeCommand, type KvStateMachine, type PurgeCommand } from '../../../../src/kv/store/index.js';
 import { PurgeScan } from '../../../../src/kv/store/migration/purge-scan.js';
-import { type StandIn, standIn, withStandIns } from '../../common/spy.js';
-import { nameOf, newestLeaderOf } from '../../invariants/invariant.js';
+import { type Spy, spyOn, withSpies } from '../../common/spy.js';
+import { groupName, newestLeaderOf } from '../../invariants/invariant.js';
 import { beginMove, prepareMove, type SlotMove, untilMoved } from '../helpers/slot-move.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** Disks may need 150 ms for each sync. */
 const COMMIT_MS = 1_000;
-const AGAIN_MAX = 3;
+const MAX_REPLAYS = 3;
 
-export const latePurges: Epilogue = {
-  name: 'late purges',
-  likelihood: 0.06,
-  async play(stage, random) {
-    const move = await prepareMove(stage, random, random.int(3, 5), 20);
+export const replayedPurges: Scenario = {
+  randomLabel: 'late purges',
+  probability: 0.06,
+  async play(context, random) {
+    const move = await prepareMove(context, random, random.int(3, 5), 20);
     if (move === null) return;
-    const pieces: PurgeCommand[] = [];
-    const moved = await withStandIns(
-      async () => (await beginMove(stage, move, null)) && untilMoved(stage, move),
-      [smallPieces(random.int(2, 4), pieces)],
+    const purges: PurgeCommand[] = [];
+    const moved = await withSpies(
+      async () => (await beginMove(context, move, null)) && untilMoved(context, move),
+      [limitPurgeSize(random.int(2, 4), purges)],
     );
-    if (moved) for (const piece of random.shuffle(pieces).slice(0, AGAIN_MAX)) await comeAgain(stage, move, piece);
+    if (moved) for (const purge of random.shuffle(purges).slice(0, MAX_REPLAYS)) await replay(context, move, purge);
   },
 };
 
-const smallPieces = (records: number, found: PurgeCommand[]): StandIn =>
-  standIn(
+const limitPurgeSize = (records: number, found: PurgeCommand[]): Spy =>
+  spyOn(
     PurgeScan.prototype,
     'next',
     (next) =>
       async function (this: PurgeScan) {
-        const piece = await next.call(this, records);
-        if (piece !== null) found.push(piece);
-        return piece;
+        const purge = await next.call(this, records);
+        if (purge !== null) found.push(purge);
+        return purge;
       },
   );
 
-async function comeAgain(
-  { cluster, until, fail }: Stage,
+async function replay(
+  { cluster, until, fail }: ScenarioContext,
   { slot, from }: SlotMove,
-  piece: PurgeCommand,
+  purge: PurgeCommand,
 ): Promise<void> {
   const leader = newestLeaderOf(cluster.replicas(), from);
   if (leader === undefined) return;
@@ -51,16 +51,17 @@ async function comeAgain(
   const sums = (): string => JSON.stringify(machine.slotTotals([[slot, slot]]));
   const before = sums();
   let answered = false;
-  const over = (): void => {
+  const finish = (): void => {
     answered = true;
   };
   const applied = (): void => {
-    over();
-    if (sums() !== before) fail(`a replayed purge changed slot ${slot} of ${nameOf(from)} from ${before} to ${sums()}`);
+    finish();
+    if (sums() !== before)
+      fail(`a replayed purge changed slot ${slot} of ${groupName(from)} from ${before} to ${sums()}`);
   };
-  const command = encodeCommand(piece, machine.clockMs);
+  const command = encodeCommand(purge, machine.clockMs);
   cluster
     .node(leader.node)
-    .clock!.run(() => leader.replica.propose(command, { applied, rejected: over, unknown: over }));
+    .clock!.run(() => leader.replica.propose(command, { applied, rejected: finish, unknown: finish }));
   await until(() => answered, COMMIT_MS);
 }

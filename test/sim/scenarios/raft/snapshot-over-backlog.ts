@@ -5,14 +5,14 @@
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
-import { without } from '../../../support/raft-frames.js';
-import type { SimEngine } from '../../../support/sim-engine-handle.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
-import { type StandIn, withStandIns } from '../../common/spy.js';
-import { nameOf, type ReplicaView } from '../../invariants/invariant.js';
-import { wholeShards } from '../helpers/healthy-shards.js';
+import type { SimEngine } from '../../../support/engine/sim-engine-handle.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
+import { type Spy, withSpies } from '../../common/spy.js';
+import { groupName, type ReplicaView } from '../../invariants/invariant.js';
+import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** A leader retains about twice its log limit, so this many writes of half the limit force a snapshot. */
 const WRITES_MAX = 10;
@@ -22,40 +22,42 @@ const STEP_MS = 1_500;
 /** Invariants compare the states of replicas every 100 ms. */
 const COMPARED_MS = 150;
 
-export const snapshotOverBacklog: Epilogue = {
-  name: 'snapshot over backlog',
-  likelihood: 0.1,
-  async play(stage, random) {
-    const { cluster, until, fail } = stage;
-    const shards = wholeShards(stage, 3);
+export const snapshotOverBacklog: Scenario = {
+  randomLabel: 'snapshot over backlog',
+  probability: 0.1,
+  async play(context, random) {
+    const { cluster, until, fail } = context;
+    const shards = healthyShards(context, 3);
     if (shards.length === 0) return;
     const { id, slots, leader, followers } = random.pick(shards);
-    const writer = SlotWriter.into(stage, slots, random);
+    const writer = SlotWriter.into(context, slots, random);
     if (writer === null || cluster.node(leader.node).raft.snapshotLogBytes > LOG_BYTES_MAX) return;
     const follower = random.pick(followers);
     const { replica } = follower;
     const engine = replica.engine as SimEngine;
     engine.stall();
-    await withStandIns(async () => {
+    await withSpies(async () => {
       // Idempotency keys would hide a second application.
       for (let writes = random.int(1, 3); writes > 0; writes--)
         await writer.put(leader.node, 'backlog', 10, { idempotencyKey: false });
       const { commit } = leader.replica;
       await until(() => replica.commit >= commit, STEP_MS);
-      if (await leaveBehind(stage, leader, follower, writer)) await until(() => replica.engine !== engine, STEP_MS);
+      if (await leaveBehind(context, leader, follower, writer)) await until(() => replica.engine !== engine, STEP_MS);
     }, [saturate(engine)]);
     engine.resume();
     await writer.put(leader.node, 'backlog', 10);
     const { commit } = leader.replica;
-    if (!(await until(() => replica.applied >= commit, CALM_LIMIT_MS)))
-      fail(`${follower.node} has applied ${replica.applied} of ${nameOf(id)} since its engine stalled, not ${commit}`);
+    if (!(await until(() => replica.applied >= commit, RECOVERY_TIMEOUT_MS)))
+      fail(
+        `${follower.node} has applied ${replica.applied} of ${groupName(id)} since its engine stalled, not ${commit}`,
+      );
     await until(() => false, COMPARED_MS);
   },
 };
 
 /** Drops Appends to the follower and writes until it needs a snapshot. Returns true on success. */
 async function leaveBehind(
-  { cluster, network }: Stage,
+  { cluster, network }: ScenarioContext,
   leader: ReplicaView,
   { node, group, replica }: ReplicaView,
   writer: SlotWriter,
@@ -63,7 +65,7 @@ async function leaveBehind(
   const sizeBytes = Math.ceil(cluster.node(leader.node).raft.snapshotLogBytes / 2);
   const isBehind = (): boolean => leader.replica.termAt(replica.lastIndex) === null;
   network.filterRaft((frame, _from, to) =>
-    to === node ? without(frame, group, ({ type }) => type === MessageType.Append) : frame,
+    to === node ? dropMessages(frame, group, ({ type }) => type === MessageType.Append) : frame,
   );
   for (let writes = 0; writes < WRITES_MAX && !isBehind(); writes++)
     if (!(await writer.put(leader.node, 'backlog', sizeBytes))) break;
@@ -71,7 +73,7 @@ async function leaveBehind(
   return isBehind();
 }
 
-function saturate(engine: StateEngine): StandIn {
+function saturate(engine: StateEngine): Spy {
   const { prototype } = AppliedState;
   const original = Object.getOwnPropertyDescriptor(prototype, 'saturated')!;
   Object.defineProperty(prototype, 'saturated', {

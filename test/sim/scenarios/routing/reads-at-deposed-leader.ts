@@ -4,41 +4,41 @@
  */
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
 import type { SimRandom } from '../../../support/random.js';
-import { done, PATIENCE_MS } from '../helpers/client-requests.js';
-import { overtake, standStill } from '../helpers/depose-leader.js';
-import { wholeShards } from '../helpers/healthy-shards.js';
+import { complete, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
+import { pauseLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
+import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
-import type { Epilogue, Stage } from '../scenario.js';
+import type { Scenario, ScenarioContext } from '../scenario.js';
 
-export const deposedLeaderIsAsked: Epilogue = { name: 'a deposed leader is asked', likelihood: 0.1, play };
+export const readsAtDeposedLeader: Scenario = { randomLabel: 'a deposed leader is asked', probability: 0.1, play };
 
 const NAME = 'news';
 /** Long enough to respond from local state, too short to step down. */
-const UNTOLD_MS = 200;
+const ISOLATION_MS = 200;
 
-async function play(stage: Stage, random: SimRandom): Promise<void> {
-  const { fail, http, network, scheduler } = stage;
-  const shards = wholeShards(stage, 3);
+async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
+  const { fail, http, network, scheduler } = context;
+  const shards = healthyShards(context, 3);
   if (shards.length === 0) return;
   const shard = random.pick(shards);
-  const writer = SlotWriter.into(stage, shard.slots, random);
+  const writer = SlotWriter.into(context, shard.slots, random);
   if (writer === null) return;
-  const { absent, end } = standStill(stage, shard);
-  const successor = await overtake(stage, absent, writer, NAME);
+  const { deposed, end } = pauseLeader(context, shard);
+  const successor = await writeAtSuccessor(context, deposed, writer, NAME);
   const client = http.client({
-    endpoints: [`http://${absent.node}:80`],
-    timeoutMs: PATIENCE_MS,
+    endpoints: [`http://${deposed.node}:80`],
+    timeoutMs: REQUEST_TIMEOUT_MS,
     direct: false,
     random,
   });
   end();
   const missed = successor === null ? Promise.resolve([]) : misses(client, writer.key(NAME));
-  const told = scheduler.after(UNTOLD_MS, () => network.filterRaft(null));
-  const [miss] = (await done(stage, `a read at deposed leader ${absent.node}`, missed)) ?? [];
-  told.cancel();
+  const healTimer = scheduler.after(ISOLATION_MS, () => network.filterRaft(null));
+  const [miss] = (await complete(context, `a read at deposed leader ${deposed.node}`, missed)) ?? [];
+  healTimer.cancel();
   network.filterRaft(null);
   client.close();
-  if (miss !== undefined) fail(`${writer.key(NAME)} was acknowledged, and ${miss} at ${absent.node} lacks it`);
+  if (miss !== undefined) fail(`${writer.key(NAME)} was acknowledged, and ${miss} at ${deposed.node} lacks it`);
 }
 
 /** Reads and lists the key concurrently. Returns descriptions of the requests that missed it. */

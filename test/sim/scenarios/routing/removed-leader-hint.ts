@@ -3,30 +3,34 @@
  * has cached it as the leader must find the new one on its own.
  */
 import { shardName } from '../../../../src/shardctrl/index.js';
-import { ask, TIMEOUT_MS } from '../../cluster/admin-calls.js';
-import { CALM_LIMIT_MS } from '../../cluster/run-context.js';
+import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
 import { keysOf } from '../helpers/client-requests.js';
-import { askOnce, drawOutsider } from '../helpers/non-member.js';
-import type { Epilogue } from '../scenario.js';
+import { pickNonMember, requestOnce } from '../helpers/non-member.js';
+import type { Scenario } from '../scenario.js';
 
-export const dismissedLeader: Epilogue = {
-  name: 'dismissed leader',
-  likelihood: 0.15,
-  async play(stage, random) {
-    const { cluster, fail, until } = stage;
-    const outsider = drawOutsider(stage, random);
-    if (outsider === null) return;
-    const { node, shard } = outsider;
+export const removedLeaderHint: Scenario = {
+  randomLabel: 'dismissed leader',
+  probability: 0.15,
+  async play(context, random) {
+    const { cluster, fail, until } = context;
+    const nonMember = pickNonMember(context, random);
+    if (nonMember === null) return;
+    const { node, shard } = nonMember;
     const keys = keysOf(shard, 'hearsay', random.int(1, 3));
-    if (!(await askOnce(stage, node, 'PUT', keys, 'in calm'))) return;
+    if (!(await requestOnce(context, node, 'PUT', keys, 'at first'))) return;
     const leader = newestLeaderOf(cluster.replicas(), shard.id)?.node;
     if (leader === undefined) return;
     const name = shardName(shard.id);
-    if (!(await ask(stage, (admin) => [admin.changeMembers({ id: name, add: [], remove: [leader] }, TIMEOUT_MS)])))
+    if (
+      !(await submitAdmin(context, (admin) => [
+        admin.changeMembers({ id: name, add: [], remove: [leader] }, TIMEOUT_MS),
+      ]))
+    )
       return;
-    if (!(await until(() => cluster.inOrder(), CALM_LIMIT_MS)))
+    if (!(await until(() => cluster.isSettled(), RECOVERY_TIMEOUT_MS)))
       return fail(`${leader} was not removed from ${name}: ${cluster.describe()}`);
-    await askOnce(stage, node, 'PUT', keys, `after ${leader} has left it`);
+    await requestOnce(context, node, 'PUT', keys, `after ${leader} has left it`);
   },
 };

@@ -2,9 +2,9 @@
  * A simulated TCP connection that carries frames in one direction. The two ends notice a close at different times, and
  * behind a partition only when the sender times out.
  */
-import { Channel, type Timer } from '../../src/raft/index.js';
-import { DEFAULT_LIMITS, type Identity } from '../../src/raft/transport/index.js';
-import type { Direction, SimNetwork } from './network.js';
+import { Channel, type Timer } from '../../../src/raft/index.js';
+import { DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
+import type { Direction, SimNetwork } from '../network.js';
 import type { SimTransport } from './sim-transport.js';
 
 const FRAME_OVERHEAD_BYTES = 64;

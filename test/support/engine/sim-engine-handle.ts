@@ -1,8 +1,8 @@
 /** An open simulated engine. Orders and delays operations on its `SimEngineDisk`, and dies with its process. */
-import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
-import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../src/raft/index.js';
+import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
+import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine } from '../../../src/raft/index.js';
+import { ProcessGone } from '../process-gone.js';
 import type { OrderedRows } from './ordered-rows.js';
-import { ProcessGone } from './process-gone.js';
 import type { OwnOp, SimEngineDisk } from './sim-engine-disk.js';
 
 export type SimEngineOperation = 'open' | 'write' | 'flush' | 'read' | 'reclaim' | 'remove';

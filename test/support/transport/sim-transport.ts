@@ -11,17 +11,17 @@ import type {
   Random,
   Timer,
   Transport,
-} from '../../src/raft/index.js';
+} from '../../../src/raft/index.js';
 import {
   checkIdentity,
   checkTarget,
   clusterIdStillMatches,
   formatRejection,
   type Rejection,
-} from '../../src/raft/transport/handshake.js';
-import { DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../src/raft/transport/index.js';
-import type { SimClock } from './clock.js';
-import type { SimNetwork } from './network.js';
+} from '../../../src/raft/transport/handshake.js';
+import { DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
+import type { SimClock } from '../clock.js';
+import type { SimNetwork } from '../network.js';
 import { SimConnection } from './sim-connection.js';
 
 export type { SimConnection } from './sim-connection.js';

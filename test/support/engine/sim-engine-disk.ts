@@ -1,5 +1,5 @@
 /** The persistent part of a simulated engine: its rows, and an undo log of unflushed batches. */
-import type { Random } from '../../src/raft/index.js';
+import type { Random } from '../../../src/raft/index.js';
 import { OrderedRows } from './ordered-rows.js';
 
 /** A write operation with private copies of its buffers. */

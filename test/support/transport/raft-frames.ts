@@ -1,9 +1,13 @@
 /** Filters the messages in a Raft frame, for faults that drop only some of them. */
-import type { GroupId, Message } from '../../src/raft/index.js';
-import { decodeMessages, encodeMessages, type GroupMessage } from '../../src/raft/transport/index.js';
+import type { GroupId, Message } from '../../../src/raft/index.js';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
 
 /** Removes the group's matching messages from the frame. Returns null if no message remains. */
-export function without(frame: Uint8Array, group: GroupId, isLost: (message: Message) => boolean): Uint8Array | null {
+export function dropMessages(
+  frame: Uint8Array,
+  group: GroupId,
+  isLost: (message: Message) => boolean,
+): Uint8Array | null {
   const kept: GroupMessage[] = [];
   let lost = 0;
   decodeMessages(Buffer.from(frame), (of, message) => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../random.js';
 import { OrderedRows } from './ordered-rows.js';
-import { SimRandom } from './random.js';
 
 describe('OrderedRows', () => {
   it('finds every row after the leftmost leaves are emptied and refilled', () => {

@@ -1,0 +1,76 @@
+/** Shows each idempotency invariant a violation, to prove that it can fail. */
+import { describe, expect, it } from 'vitest';
+import type { KvCommand, KvResult } from '../../../../src/kv/store/index.js';
+import type { ProposalWaiter } from '../../../../src/raft/index.js';
+import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
+import { Replica } from '../../../../src/raft/runtime/replica.js';
+import { AtMostOnce } from './at-most-once.js';
+import { RejectionIsFinal } from './rejection-is-final.js';
+
+describe('AtMostOnce', () => {
+  const write = (token: string, fingerprint: number): KvCommand => ({
+    kind: 'put',
+    key: Buffer.from('k'),
+    value: Buffer.from('v'),
+    contentType: '',
+    ttlMs: 0,
+    condition: { kind: 'none' },
+    idempotency: { key: token, fingerprint: Buffer.alloc(16, fingerprint) },
+  });
+  const stored = (revision: number): KvResult => ({ kind: 'stored', created: true, revision, version: 1 });
+
+  it('detects a repeated write without an idempotency key', () => {
+    const invariant = new AtMostOnce();
+    const own = { ...write('', 1), value: Buffer.from('c1-7..'), idempotency: null } as KvCommand;
+    expect(invariant.applied(own, { kind: 'precondition_failed' } as KvResult)).toBeNull();
+    expect(invariant.applied(own, stored(5))).toBeNull();
+    expect(invariant.applied(own, stored(9))).toMatch(/k=c1-7.. was stored as 5, and again as 9/);
+  });
+
+  it('accepts a replayed result, a conflict and an unserved slot', () => {
+    const invariant = new AtMostOnce();
+    const all: [KvCommand, KvResult][] = [
+      [write('t', 1), { kind: 'not_serving', slot: 1, state: 3, move: 7 }],
+      [write('t', 1), stored(5)],
+      [write('t', 1), stored(5)],
+      [write('t', 2), { kind: 'conflict' }],
+      [write('u', 1), stored(6)],
+    ];
+    expect(all.map(([command, result]) => invariant.applied(command, result))).toEqual(all.map(() => null));
+  });
+
+  it('detects a second effect and a result replayed for a different write', () => {
+    const invariant = new AtMostOnce();
+    invariant.applied(write('t', 1), stored(5));
+    expect(invariant.applied(write('t', 1), stored(6))).toMatch(
+      /at most once: put of k .*"revision":6.* expected .*"revision":5/,
+    );
+    expect(invariant.applied(write('t', 2), stored(5))).toMatch(/expected \{"kind":"conflict"\}/);
+  });
+});
+
+describe('RejectionIsFinal', () => {
+  it('detects a rejected proposal that is committed', async () => {
+    const refused = new RejectionIsFinal(() => {});
+    const { propose } = Replica.prototype;
+    const reasons: string[] = [];
+    Replica.prototype.propose = function (this: Replica, _data, waiter) {
+      const pending = new PendingProposals();
+      pending.add(7 as never, 3 as never, waiter);
+      pending.committed(7 as never, 4 as never, null);
+    };
+    try {
+      await refused.during(async () => {
+        const waiter = { rejected: (reason: string) => reasons.push(reason) } as unknown as ProposalWaiter;
+        Replica.prototype.propose.call({ group: 1 } as unknown as Replica, Buffer.alloc(0), waiter);
+      });
+    } finally {
+      Replica.prototype.propose = propose;
+    }
+    expect(reasons).toEqual(['superseded']);
+    expect([refused.finalCheck(() => undefined), refused.finalCheck(() => 4)]).toEqual([null, null]);
+    expect(refused.finalCheck((group, index) => (group === 1 && index === 7 ? 3 : undefined))).toMatch(
+      /entry 7 of s1, of term 3, is committed/,
+    );
+  });
+});

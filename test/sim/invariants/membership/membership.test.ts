@@ -1,0 +1,194 @@
+/** Shows each membership invariant a violation, to prove that it can fail. */
+import { describe, expect, it } from 'vitest';
+import type { Replica } from '../../../../src/raft/runtime/replica.js';
+import type { ShardMap } from '../../../../src/shardctrl/index.js';
+import type { ReplicaView } from '../invariant.js';
+import { check, view } from '../stubs.js';
+import { ConfChangeProgress } from './conf-change-progress.js';
+import { DowntimeBound } from './downtime-bound.js';
+import { OutdatedReplicas } from './outdated-replicas.js';
+import { checkPeerIncarnation } from './peer-incarnation.js';
+import { Promotions } from './promotions.js';
+import { ReplicaIds } from './replica-ids.js';
+import { SettledMembers } from './settled-members.js';
+
+describe('OutdatedReplicas', () => {
+  const map = { shards: [{ id: 1, joining: [{ node: 'n1', replica: 17 }] }] } as unknown as ShardMap;
+  const afterLong = (id: number, reached: boolean, gone = false): string | null => {
+    const invariant = new OutdatedReplicas({
+      mapOf: (node) => (node === 'n1' ? map : null),
+      reaches: () => reached,
+      isGone: () => gone,
+    });
+    const replicas = [view({ id }), { ...view({ leads: true }, 0), node: 'n2' }];
+    expect(invariant.check({ nowMs: 0, replicas, changed: [] })).toBeNull();
+    return invariant.check({ nowMs: 16_000, replicas, changed: [] });
+  };
+
+  it('accepts the current replica, and an outdated one while the controller is unreachable', () => {
+    expect(afterLong(17, true)).toBeNull();
+    expect(afterLong(3, false)).toBeNull();
+  });
+
+  it('ignores a removed node', () => {
+    expect(afterLong(3, true, true)).toBeNull();
+  });
+
+  it('detects an outdated replica that stays', () => {
+    expect(afterLong(3, true)).toMatch(/n1 keeps replica 3 of s1/);
+  });
+});
+
+describe('ReplicaIds', () => {
+  const conf = (confIndex: number, ...members: readonly (readonly [id: number, node: string])[]) =>
+    view({
+      damage: null,
+      snapshotIncoming: false,
+      commit: 100,
+      confIndex,
+      members: members.map(([id, node]) => ({ id, node })),
+    });
+
+  it('accepts removed and new ids', () => {
+    const invariant = new ReplicaIds();
+    expect(check(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
+    expect(check(invariant, conf(5, [1, 'n1']))).toBeNull();
+    // A lagging replica still has the earlier configuration.
+    expect(check(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
+    expect(check(invariant, conf(9, [1, 'n1'], [33, 'n2']))).toBeNull();
+  });
+
+  it('detects an id that returns or moves to another node', () => {
+    const invariant = new ReplicaIds();
+    expect(check(invariant, conf(1, [1, 'n1'], [2, 'n2']))).toBeNull();
+    expect(check(invariant, conf(5, [1, 'n1']))).toBeNull();
+    expect(check(invariant, conf(9, [1, 'n1'], [2, 'n2']))).toMatch(/replica 2 of s1 had left by entry 5/);
+    expect(check(invariant, conf(9, [1, 'n3']))).toMatch(/replica 1 of s1 is on n3 .* it was on n1/);
+  });
+});
+
+describe('SettledMembers', () => {
+  const conf = (confIndex: number, voters: readonly string[], outgoing: readonly string[] = []): ReplicaView => {
+    const members = (nodes: readonly string[]) => nodes.map((node) => ({ id: Number(node.slice(1)), node }));
+    return view({
+      damage: null,
+      snapshotIncoming: false,
+      role: 'follower',
+      confIndex,
+      conf: { voters: members(voters), outgoing: members(outgoing) },
+    });
+  };
+
+  it('requires a majority of the new members to have persisted the commit', () => {
+    const durable = new Map([['n2', 4]]);
+    const settled = new SettledMembers((node, _group, index) => (durable.get(node) ?? 0) >= index);
+    check(settled, conf(1, ['n1', 'n2', 'n3']));
+    check(settled, conf(5, ['n2', 'n3', 'n4'], ['n1', 'n2', 'n3']));
+    check(settled, conf(6, ['n2', 'n3', 'n4']));
+    durable.set('n2', 6);
+    expect(settled.missing(1)).toMatch(/of s1 .*, only n2 persisted commit 6/);
+    durable.set('n4', 6);
+    expect(settled.missing(1)).toBeNull();
+  });
+
+  it('stays settled when restarted members report a later configuration index', () => {
+    const settled = new SettledMembers((_node, _group, index) => index <= 6);
+    check(settled, conf(6, ['n2', 'n3', 'n4']));
+    check(settled, conf(9, ['n2', 'n3', 'n4']));
+    expect(settled.missing(1)).toBeNull();
+    // A lagging replica still has the earlier configuration.
+    check(settled, conf(1, ['n1', 'n2', 'n3']));
+    expect(settled.missing(1)).toBeNull();
+  });
+});
+
+describe('Promotions', () => {
+  const [n1, n2] = [
+    { id: 1, node: 'n1' },
+    { id: 2, node: 'n2' },
+  ];
+  const lead = {
+    damage: null,
+    snapshotIncoming: false,
+    role: 'leader',
+    commit: 50,
+    lastIndex: 50,
+    confIndex: 1,
+    conf: { voters: [n1], learners: [n2], outgoing: [] },
+    nodeOf: (id: number) => `n${id}`,
+  };
+
+  /** Steps a leader through the promotion of n2, whose log ends at `endsAt`. */
+  function promote(endsAt: number, learners: readonly object[]): string | null {
+    const replica = { ...lead, conf: { ...lead.conf, learners } };
+    const seen: ReplicaView = { node: 'n1', group: 1, replica: replica as unknown as Replica };
+    const learner: ReplicaView = {
+      node: 'n2',
+      group: 1,
+      replica: { lastIndex: endsAt, damage: null } as unknown as Replica,
+    };
+    const invariant = new Promotions();
+    const at = (nowMs: number): string | null => invariant.check({ nowMs, replicas: [seen, learner], changed: [seen] });
+    expect(at(0)).toBeNull();
+    Object.assign(replica, { commit: 60, lastIndex: 60 });
+    expect(at(100)).toBeNull();
+    Object.assign(replica, { lastIndex: 61 });
+    expect(at(5_000)).toBeNull();
+    Object.assign(replica, { confIndex: 61, commit: 61, conf: { voters: [n1, n2], learners: [], outgoing: [] } });
+    return at(5_050);
+  }
+
+  it('detects a new voter that lags or was never a learner', () => {
+    expect(promote(60, [n2])).toBeNull();
+    expect(promote(59, [n2])).toMatch(/n2 became a voter of s1 at 61 with a log up to 59, expected 60/);
+    expect(promote(60, [])).toMatch(/n2 is a voter of s1 and was never a learner/);
+  });
+});
+
+describe('ConfChangeProgress', () => {
+  const checkAt = (how: object, transferTo = 0): string | null => {
+    const replica = { leads: true, applied: 9, lastIndex: 9, conf: { outgoing: [] }, confSettled: true, ...how };
+    return check(new ConfChangeProgress(), view({ ...replica, status: () => ({ transferTo }) }));
+  };
+  const joint = { conf: { outgoing: [{ id: 1, node: 'n1' }] }, confSettled: false };
+
+  it('accepts a change that is finished, in flight or waiting for a transfer', () => {
+    expect(checkAt({})).toBeNull();
+    expect(checkAt({ ...joint, lastIndex: 10 })).toBeNull();
+    expect(checkAt(joint, 2)).toBeNull();
+    expect(checkAt({ ...joint, leads: false })).toBeNull();
+  });
+
+  it('detects an idle leader with an unfinished change', () => {
+    expect(checkAt(joint)).toMatch(/n1 leads s1 and is idle in a joint configuration/);
+    expect(checkAt({ confSettled: false })).toMatch(/idle in an unsettled configuration/);
+  });
+});
+
+describe('DowntimeBound', () => {
+  it.each([
+    [5_000, true],
+    [9_000, false],
+  ])('reporting %i ms of downtime for a peer seen 5 s ago is valid: %s', (downMs, valid) => {
+    const failed: string[] = [];
+    let nowMs = 60_000;
+    const observer = { downForMs: () => (nowMs === 60_000 ? null : downMs) };
+    const invariant = new DowntimeBound(
+      () => nowMs,
+      (what) => failed.push(what),
+    );
+    invariant.onHeartbeat(observer, 'n2');
+    nowMs += 5_000;
+    invariant.onHeartbeat(observer, 'n2');
+    expect(failed.length === 0).toBe(valid);
+  });
+});
+
+describe('checkPeerIncarnation', () => {
+  it('detects a known peer with a different incarnation', () => {
+    const known = new Map([['n2', { address: 'n2:1', incarnation: 'first' }]]);
+    expect(checkPeerIncarnation(known, 'n2', { kind: 'up', incarnation: 'first' })).toBeNull();
+    expect(checkPeerIncarnation(known, 'n3', { kind: 'up', incarnation: 'second' })).toBeNull();
+    expect(checkPeerIncarnation(known, 'n2', { kind: 'up', incarnation: 'second' })).toContain('expected first');
+  });
+});
