@@ -1,26 +1,19 @@
 /**
- * The cluster as it is now, put together from what each node says of its own replicas when it is asked. A node that does
- * not answer in time is shown as what it was last heard of; nothing here waits for it longer than the deadline.
+ * Builds the response of `GET /v1/cluster` by polling every node for the state of its replicas. Replicas of a node that
+ * does not respond in time are shown as down.
  */
 
 import * as z from 'zod';
-import type { GroupId, NodeId, Replica } from '../../raft/index.js';
-import {
-  CONTROLLER_GROUP,
-  countSlots,
-  formatSlots,
-  type ShardEntry,
-  type ShardMap,
-  shardName,
-} from '../../shardctrl/index.js';
+import { type GroupId, type NodeId, type Replica } from '../../raft/index.js';
+import { CONTROLLER_GROUP, countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import type { BalanceLine, ClusterView } from '../api/index.js';
-import type { PlanShards } from '../cluster/controller-methods.js';
+import { type BalanceLine, type ClusterView } from '../api/index.js';
+import { type PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
-import type { AdminContext } from './admin-context.js';
+import { type AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
 
@@ -34,27 +27,24 @@ const replicaSchema = z.object({
   state: z.enum(['ok', 'damaged', 'snapshot']),
   keys: z.number().nullable(),
   bytes: z.number().nullable(),
-  /** Requests a second that this replica carries out; nodes of earlier builds do not say. */
+  /** Requests per second served by this replica. Absent in reports from older versions. */
   reads_per_s: z.number().default(0),
   writes_per_s: z.number().default(0),
-  /** Of the controller's leader. */
+  /** Set only by the controller's leader. */
   balance: balanceSummary.nullable().default(null),
 });
 type ReplicaReport = z.infer<typeof replicaSchema>;
 const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
 type NodeReport = readonly ReplicaReport[];
 
-/** The role of a replica that does not run. */
+/** The role of a replica that is not running. */
 const UNKNOWN = 'unknown';
-/** A report that takes longer is left out; the rest is shown. */
-const ASK_MS = 1_000;
-/** Left for the way back of an answer. */
-const SPARE_MS = 100;
-/**
- * Between two rounds of questions, for each node that is asked: so every node is asked a hundred times a second at most, however many
- * clients there are.
- */
-const REST_MS = 10;
+/** Reports that take longer are left out. */
+const REPORT_TIMEOUT_MS = 1_000;
+/** Reserved for sending the response. */
+const RESPONSE_MARGIN_MS = 100;
+/** Minimum interval between polls, per node in the cluster. Limits each node to about 100 reports per second. */
+const POLL_INTERVAL_MS = 10;
 
 const nodeReportMethod = defineMethod(Method.NodeReport, z.object({}), reportSchema);
 
@@ -63,16 +53,16 @@ type MemberView = ShardView['members'][number];
 
 export class ClusterReporter {
   readonly #context: AdminContext;
-  #askedMs = Number.NEGATIVE_INFINITY;
-  /** Of the next round of questions, which has not begun: whoever asks meanwhile shares it. */
+  #lastPollMs = Number.NEGATIVE_INFINITY;
+  /** The next poll, shared by all requests that arrive before it starts. */
   #next: Promise<ClusterView> | null = null;
 
   constructor(context: AdminContext) {
     this.#context = context;
-    context.rpc.serve(nodeReportMethod, () => this.#own());
+    context.rpc.serve(nodeReportMethod, () => this.#localReport());
   }
 
-  #own(): NodeReport {
+  #localReport(): NodeReport {
     const { host } = this.#context;
     const hosted = host.groups().flatMap((group) => {
       const replica = host.get(group);
@@ -83,53 +73,53 @@ export class ClusterReporter {
 
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
     const { maps, meter, balance } = this.#context;
-    const standing = group === CONTROLLER_GROUP && replica.isReadyLeader ? balance.lastStatus : null;
+    const status = group === CONTROLLER_GROUP && replica.isReadyLeader ? balance.lastStatus : null;
     const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
     return {
       reads_per_s: reads,
       writes_per_s: writes,
-      balance: standing === null ? null : balanceLine(standing),
+      balance: status === null ? null : balanceLine(status),
     };
   }
 
   /**
-   * All that it says was so after it was asked for. Each client asks as soon as it hears of a new epoch or misses a leader, and during a
-   * plan that is twice a second: were all nodes asked for each of them, a thousand clients would leave them no time for anything else.
+   * Returns a view collected after this call. Concurrent calls share a poll: every client refreshes on each new epoch,
+   * twice a second during a plan, and one poll per client would overload the nodes.
    */
   report(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const restMs = this.#askedMs + REST_MS * map.nodes.length - this.#context.clock.monotonicMs();
-    if (restMs <= 0 || timeoutMs < restMs + ASK_MS + SPARE_MS) return this.#ask(map, timeoutMs);
-    this.#next ??= this.#askLater(map, restMs);
+    const waitMs = this.#lastPollMs + POLL_INTERVAL_MS * map.nodes.length - this.#context.clock.monotonicMs();
+    if (waitMs <= 0 || timeoutMs < waitMs + REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS) return this.#poll(map, timeoutMs);
+    this.#next ??= this.#pollLater(map, waitMs);
     return this.#next;
   }
 
-  async #askLater(map: ShardMap, restMs: number): Promise<ClusterView> {
+  async #pollLater(map: ShardMap, waitMs: number): Promise<ClusterView> {
     const { clock, maps } = this.#context;
-    await delay(clock, restMs);
+    await delay(clock, waitMs);
     this.#next = null;
-    return this.#ask(maps.map ?? map, ASK_MS + SPARE_MS);
+    return this.#poll(maps.map ?? map, REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS);
   }
 
-  async #ask(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
+  async #poll(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
     const { self, rpc, hello, controller, clock } = this.#context;
-    this.#askedMs = clock.monotonicMs();
-    const askMs = Math.max(1, Math.min(ASK_MS, timeoutMs - SPARE_MS));
+    this.#lastPollMs = clock.monotonicMs();
+    const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
     const reports = new Map<NodeId, NodeReport>();
-    const asked = controller.planShards(askMs);
+    const pendingPlan = controller.planShards(reportTimeoutMs);
     const missing = anyDown(map, hello, self);
-    const wanted = missing ? controller.members(askMs) : null;
+    const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
     await Promise.all(
       map.nodes.map(async ({ id }) => {
         if (id === self) {
-          reports.set(id, this.#own());
+          reports.set(id, this.#localReport());
           return;
         }
         if (hello.state(id) === 'down') return;
-        const called = await rpc.request(id, nodeReportMethod, {}, askMs);
-        if (called.kind === 'reply') reports.set(id, called.value);
+        const response = await rpc.request(id, nodeReportMethod, {}, reportTimeoutMs);
+        if (response.kind === 'reply') reports.set(id, response.value);
       }),
     );
-    const plan = await asked;
+    const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const { balance, ...controllerView } = this.#controller(reports);
     return {
@@ -140,7 +130,7 @@ export class ClusterReporter {
       shards,
       controller: controllerView,
       balance,
-      missing_replicas: missing ? missingReplicas(map, await wanted, plan, hello, self) : [],
+      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, hello, self) : [],
     };
   }
 
@@ -149,22 +139,22 @@ export class ClusterReporter {
     return new Map(
       map.nodes.map((node) => {
         const { id, state } = nodeView(node, map, hello, self);
-        if (hello.relaysTo(id).length > 0) return [id, `out of reach for ${self}, not for others`];
+        if (hello.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
         return [id, state === 'healthy' && room.isNearlyFull(id) ? 'short of disk space' : state];
       }),
     );
   }
 
   #shard(shard: ShardEntry, reports: ReadonlyMap<NodeId, NodeReport>, plan: PlanShards | null): ShardView {
-    const of = (node: NodeId): ReplicaReport | undefined =>
+    const reportFrom = (node: NodeId): ReplicaReport | undefined =>
       reports.get(node)?.find((report) => report.group === shard.id);
     const all = [...shard.members, ...shard.joining];
-    const said = all.map((member) => ({ node: member.node, report: of(member.node) }));
-    const leading = said
+    const replicas = all.map((member) => ({ node: member.node, report: reportFrom(member.node) }));
+    const leading = replicas
       .filter(({ report }) => report?.role === 'leader')
       .sort((a, b) => b.report!.term - a.report!.term)[0];
     const last = leading?.report?.last ?? null;
-    const members = said.map(({ node, report }) => memberView(node, report, last));
+    const members = replicas.map(({ node, report }) => memberView(node, report, last));
     const up = members.slice(0, shard.members.length).filter((member) => member.state === 'ok').length;
     return {
       id: shardName(shard.id),
@@ -178,8 +168,8 @@ export class ClusterReporter {
       bytes: leading?.report?.bytes ?? null,
       weight: shard.weight,
       // Followers serve reads as well.
-      reads_per_s: leading === undefined ? null : sumOf(said, 'reads_per_s'),
-      writes_per_s: leading === undefined ? null : sumOf(said, 'writes_per_s'),
+      reads_per_s: leading === undefined ? null : sumOf(replicas, 'reads_per_s'),
+      writes_per_s: leading === undefined ? null : sumOf(replicas, 'writes_per_s'),
     };
   }
 
@@ -190,8 +180,9 @@ export class ClusterReporter {
     let term: number | null = null;
     let balance: BalanceLine | null = null;
     for (const [node, report] of reports) {
-      const own = report.find(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader');
-      if (own !== undefined && own.term > (term ?? -1)) [leader, term, balance] = [node, own.term, own.balance];
+      const leaderReport = report.find(({ group, role }) => group === CONTROLLER_GROUP && role === 'leader');
+      if (leaderReport !== undefined && leaderReport.term > (term ?? -1))
+        [leader, term, balance] = [node, leaderReport.term, leaderReport.balance];
     }
     return { leader, term, members: this.#context.controllerNodes(), balance };
   }
@@ -213,7 +204,7 @@ function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_
   };
 }
 
-/** Damage that is found as a node starts is the same to whoever asks as damage that is found later. */
+/** Reports a replica that was found corrupt at startup, like one found corrupt later. */
 const unopenedReport = (group: GroupId): ReplicaReport => ({
   group,
   role: UNKNOWN,
@@ -229,20 +220,20 @@ const unopenedReport = (group: GroupId): ReplicaReport => ({
   balance: null,
 });
 
-/** A shard that a plan makes or retires is told so as long as nothing worse can be said. */
-function stateOf(shard: ShardEntry, led: boolean, up: number, plan: PlanShards | null): string {
+/** Failures take precedence over `creating` and `retiring`, except that a new shard may lack a leader. */
+function stateOf(shard: ShardEntry, hasLeader: boolean, up: number, plan: PlanShards | null): string {
   const running = plan !== null && (plan.status === 'running' || plan.status === 'paused');
-  const made = running && plan.newShards.some(({ id }) => id === shard.id) && shard.slots.length === 0;
-  if (!led) return made ? 'creating' : 'no_leader';
+  const creating = running && plan.newShards.some(({ id }) => id === shard.id) && shard.slots.length === 0;
+  if (!hasLeader) return creating ? 'creating' : 'no_leader';
   if (up < shard.members.length) return 'degraded';
-  if (made) return 'creating';
+  if (creating) return 'creating';
   return running && plan.retiring.includes(shard.id) ? 'retiring' : 'ok';
 }
 
 type LoadField = 'reads_per_s' | 'writes_per_s';
 
-function sumOf(said: readonly { readonly report: ReplicaReport | undefined }[], field: LoadField): number {
-  return roundedRate(said.reduce((sum, { report }) => sum + (report?.[field] ?? 0), 0));
+function sumOf(replicas: readonly { readonly report: ReplicaReport | undefined }[], field: LoadField): number {
+  return roundedRate(replicas.reduce((sum, { report }) => sum + (report?.[field] ?? 0), 0));
 }
 
 function memberView(node: NodeId, report: ReplicaReport | undefined, last: number | null): MemberView {
@@ -253,33 +244,28 @@ function memberView(node: NodeId, report: ReplicaReport | undefined, last: numbe
   return { node, role: report.role, applied: report.applied, lag, state: report.state };
 }
 
-/** One sentence for a person. */
+/** Summarizes the cluster's health in one line. */
 function healthOf(
   map: ShardMap,
   shards: readonly ShardView[],
   nodes: ReadonlyMap<NodeId, string>,
   controllerLeader: NodeId | null,
 ): string {
-  const away = [...nodes].filter(([, state]) => state !== 'healthy').map(([node, state]) => `${node} is ${state}`);
-  const without = shards.filter((shard) => shard.state === 'no_leader').map((shard) => shard.id);
-  const degraded = shards.filter((shard) => shard.state === 'degraded').map((shard) => shard.id);
-  const small = map.shards.filter((shard) => shard.members.length === 2).map((shard) => shardName(shard.id));
+  const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
+  const leaderless = inState('no_leader');
+  const pairs = map.shards.filter((shard) => shard.members.length === 2).map((shard) => shardName(shard.id));
   const parts: string[] = [];
-  if (without.length > 0)
-    parts.push(`${without.join(', ')} ${without.length === 1 ? 'has' : 'have'} no leader and cannot serve`);
-  if (degraded.length > 0)
-    parts.push(
-      `${degraded.join(', ')} ${degraded.length === 1 ? 'lacks' : 'lack'} a replica but ${degraded.length === 1 ? 'serves' : 'serve'}`,
-    );
+  const add = (ids: readonly string[], singular: string, plural: string): void => {
+    if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
+  };
+  add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
+  add(inState('degraded'), 'lacks a replica but serves', 'lack a replica but serve');
   if (controllerLeader === null) {
-    const served = without.length === 0 ? 'keys are served, ' : '';
+    const served = leaderless.length === 0 ? 'keys are served, ' : '';
     parts.push(`the controller has no leader: ${served}the map cannot change`);
   }
-  parts.push(...away);
-  if (small.length > 0)
-    parts.push(
-      `${small.join(', ')} ${small.length === 1 ? 'has' : 'have'} two replicas: no writes as soon as one node is away`,
-    );
+  for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
+  add(pairs, 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
   if (parts.length === 0) {
     const serving = shards.length === 1 ? 'the only shard serves' : `all ${shards.length} shards serve`;
     return `${serving} on ${nodes.size} healthy nodes`;

@@ -1,4 +1,4 @@
-/** A node in the JSON shape of http-api.md, as this node sees it. */
+/** Converts a node of the shard map to its API form, with its health as seen from this node. */
 import type { NodeId } from '../../raft/index.js';
 import type { NodeEntry, ShardMap } from '../../shardctrl/index.js';
 import type { NodeView } from '../api/index.js';
@@ -7,7 +7,7 @@ import type { NodeLiveness } from '../peers/node-liveness.js';
 export function nodeView(node: NodeEntry, map: ShardMap, hello: NodeLiveness, self: NodeId): NodeView {
   const { id, http, peer, labels } = node;
   const health = id === self ? 'healthy' : hello.state(id);
-  // Of a node that is away that is what matters, drained or not.
+  // `suspect` and `down` take precedence over `draining`.
   const state = health === 'healthy' && map.draining.includes(id) ? 'draining' : health;
   return { id, http, peer, labels, state, since: new Date(hello.stateSinceMs(id)).toISOString() };
 }

@@ -1,6 +1,6 @@
 /**
- * What becomes of each move of a plan that is cancelled, or has failed: what the destination had installed goes forward, all
- * else is rolled back. The controller's log knows which is which.
+ * Reports where the slots of a cancelled or failed plan end up: installed slots stay at the destination, and the rest
+ * are rolled back.
  */
 import {
   type Batch,
@@ -16,15 +16,15 @@ import {
 } from '../../shardctrl/index.js';
 import type { MoveEndingView } from '../api/index.js';
 
-const some = (slots: SlotRanges) => ({ slots: formatSlots(slots), slot_count: countSlots(slots) });
+const slotSet = (slots: SlotRanges) => ({ slots: formatSlots(slots), slot_count: countSlots(slots) });
 
-/** Also one that was to be ended when it was too late for that. */
-const isEnded = ({ ending, status, reason }: PlanState): boolean =>
+/** Includes a plan that completed because it was cancelled too late. */
+const wasStopped = ({ ending, status, reason }: PlanState): boolean =>
   ending !== null || status === 'cancelled' || status === 'failed' || (status === 'done' && reason !== null);
 
-/** null: nobody has ended the plan. `batches`: of this move, in flight. */
+/** Returns null unless the plan was cancelled or failed. `batches` are the move's batches in flight. */
 export function endingOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): MoveEndingView | null {
-  if (!isEnded(plan)) return null;
+  if (!wasStopped(plan)) return null;
   const undoing = batches
     .filter(({ phase }) => phase !== 'published')
     .reduce((slots, batch) => unionSlots(slots, batch.slots), NO_SLOTS);
@@ -32,11 +32,11 @@ export function endingOf(plan: PlanState, move: PlanMove, batches: readonly Batc
   const untouched = subtractSlots(kept, move.undone);
   return {
     outcome: undoing.length > 0 ? 'undoing' : move.moved.length > 0 ? 'forward' : 'undone',
-    forward: some(move.moved),
-    undoing: some(undoing),
-    undone: some(move.undone),
-    not_begun: some(untouched),
-    why: whyOf(move, { undoing, untouched, purging: batches.some(({ phase }) => phase === 'published') }),
+    forward: slotSet(move.moved),
+    undoing: slotSet(undoing),
+    undone: slotSet(move.undone),
+    not_begun: slotSet(untouched),
+    why: explain(move, { undoing, untouched, purging: batches.some(({ phase }) => phase === 'published') }),
   };
 }
 
@@ -48,19 +48,19 @@ const plural = (slots: SlotRanges): string => {
 interface Parts {
   readonly undoing: SlotRanges;
   readonly untouched: SlotRanges;
-  /** The source still has data of slots that it has given away. */
+  /** The source is still deleting the data of moved slots. */
   readonly purging: boolean;
 }
 
-function whyOf(move: PlanMove, { undoing, untouched, purging }: Parts): string {
+function explain(move: PlanMove, { undoing, untouched, purging }: Parts): string {
   const [from, to] = [shardName(move.from), shardName(move.to)];
   const parts: string[] = [];
   if (undoing.length > 0) {
-    parts.push(`${plural(undoing)} on the way go back to ${from}, unless ${to} turns out to have installed them`);
+    parts.push(`${plural(undoing)} in flight will roll back to ${from}, unless ${to} has already installed them`);
   }
   if (move.moved.length > 0) {
-    const late = move.forward.length > 0 ? `, ${countSlots(move.forward)} of them as the plan was being ended` : '';
-    const rest = purging ? `; ${from} is deleting what it has of them` : '';
+    const late = move.forward.length > 0 ? `, ${countSlots(move.forward)} of them while the plan was stopping` : '';
+    const rest = purging ? `; ${from} is deleting its copy` : '';
     parts.push(`${plural(move.moved)} had been installed and stay at ${to}${late}${rest}`);
   }
   if (move.undone.length > 0) parts.push(`${plural(move.undone)} not installed yet were rolled back to ${from}`);

@@ -1,4 +1,4 @@
-/** What a plan would bring, in the JSON shape of the API: shares before and after, where new shards are placed, how long it takes. */
+/** Converts a plan's expected results to their API form: shard sizes, replica placement and duration. */
 import {
   type GroupMembers,
   type PlacedShard,
@@ -32,7 +32,7 @@ export const newShardView = (shard: Pick<PlacedShard, 'id' | 'members'>): NewSha
   members: membersOf(shard),
 });
 
-/** With the labels of the nodes: the first one is to lead. */
+/** Includes the zone and host of each member. The first member is the preferred leader. */
 export function placedShardView(shard: PlacedShard, map: ShardMap): NewShardView {
   const placement = membersOf(shard).map((node, i) => {
     const labels = map.nodes.find(({ id }) => id === node)?.labels;
@@ -43,24 +43,24 @@ export function placedShardView(shard: PlacedShard, map: ShardMap): NewShardView
 
 const MIB = 1024 * 1024;
 
-/** `forecast` null: it is not known what the slots hold. */
+/** @param forecast null if slot statistics are unavailable */
 export function predictedView(
   forecast: PlanForecast | null,
-  pace: PlanThroughput,
+  throughput: PlanThroughput,
   { maxRate }: Pick<PlanLimits, 'maxRate'>,
 ): PredictedView {
-  const held = maxRate === null ? '' : `; copies are held to ${(maxRate / MIB).toFixed(1)} MiB/s`;
-  const source = `${sourceOf(pace)}${held}`;
-  const basis = pace.plan === null ? 'defaults' : 'measured';
+  const rateLimit = maxRate === null ? '' : `; copying is limited to ${(maxRate / MIB).toFixed(1)} MiB/s`;
+  const source = `${sourceOf(throughput)}${rateLimit}`;
+  const basis = throughput.plan === null ? 'defaults' : 'measured';
   if (forecast === null) {
-    const from = `not known: some shards did not tell what their slots hold; ${source}`;
+    const from = `unknown: some shards did not report slot statistics; ${source}`;
     return { time_ms: null, pause_ms: null, pause_ms_max: null, batches: null, basis, from };
   }
-  const { durationMs: timeMs, medianPauseMs: pauseMs, maxPauseMs: pause_ms_max, batches } = forecast;
+  const { durationMs, medianPauseMs, maxPauseMs, batches } = forecast;
   return {
-    time_ms: timeMs,
-    pause_ms: Math.round(pauseMs),
-    pause_ms_max: Math.round(pause_ms_max),
+    time_ms: durationMs,
+    pause_ms: Math.round(medianPauseMs),
+    pause_ms_max: Math.round(maxPauseMs),
     batches,
     basis,
     from: source,
@@ -70,20 +70,20 @@ export function predictedView(
 function sourceOf({
   plan,
   batches,
-  around_ms: aroundMs,
+  around_ms: overheadMs,
   batch_ms: batchMs,
   keys_per_s: keysPerSecond,
   bytes_per_s: bytesPerSecond,
 }: PlanThroughput): string {
   const rates = [
-    `${Math.round(batchMs)} ms a batch`,
+    `${Math.round(batchMs)} ms per batch`,
     `${Math.round(keysPerSecond)} keys/s`,
     `${(bytesPerSecond / MIB).toFixed(1)} MiB/s`,
-    `${(aroundMs / 1_000).toFixed(1)} s before and after`,
+    `${(overheadMs / 1_000).toFixed(1)} s for setup and cleanup`,
   ];
-  const whose =
+  const origin =
     plan === null
-      ? 'defaults, as no plan has moved enough yet to go by'
-      : `as plan ${plan} went, by its ${batches} receipts`;
-  return `${whose}: ${rates.join(', ')}`;
+      ? 'defaults, because no plan has moved enough yet to measure'
+      : `measured from the ${batches} receipts of plan ${plan}`;
+  return `${origin}: ${rates.join(', ')}`;
 }

@@ -1,4 +1,4 @@
-/** Plans in the JSON shape of http-api.md. */
+/** Converts plans, dry runs and receipts to their API form. */
 
 import {
   type Batch,
@@ -21,7 +21,7 @@ import { endingOf } from './plan-ending.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
 
 export function planView(plan: PlanState, batches: readonly Batch[], nowMs: number): PlanView {
-  // Also while it is being wound up.
+  // A plan that is still stopping has its reason in `ending`.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
   return {
     id: plan.id,
@@ -35,23 +35,22 @@ export function planView(plan: PlanState, batches: readonly Batch[], nowMs: numb
     shares: sharesOf(plan.shares),
     new_shards: plan.newShards.map(newShardView),
     retired_shards: plan.retiring.map(shardName),
-    warnings: plan.forgotten ? ['it is so old that its moves and receipts are no longer kept'] : plan.warnings,
-    ...outlookOf(plan),
+    warnings: plan.forgotten ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
+    ...commonFields(plan),
   };
 }
 
-/** What is known beside the draft itself. */
-export interface DraftContext {
+interface DraftContext {
   readonly map: ShardMap;
   readonly sizes: SlotSizes;
   readonly throughput: PlanThroughput;
   readonly limits: PlanLimits;
-  /** null: it is not known what the slots hold. */
+  /** Null if slot statistics are unavailable. */
   readonly forecast: PlanForecast | null;
   readonly nowMs: number;
 }
 
-/** A dry run: what the plan would be if it were started now. */
+/** Converts the result of a dry run. */
 export function draftView(
   draft: PlanDraft,
   { map, sizes, throughput, limits, forecast, nowMs }: DraftContext,
@@ -78,13 +77,12 @@ export function draftView(
     new_shards: draft.newShards.map((shard) => placedShardView(shard, map)),
     retired_shards: draft.retiring.map(shardName),
     warnings: draft.warnings,
-    ...outlookOf(draft),
+    ...commonFields(draft),
     predicted: predictedView(forecast, throughput, limits),
   };
 }
 
-/** What a draft and a plan have in common beside their moves. */
-const outlookOf = ({ by, excludedShards, excludedNodes, balance }: PlanState | PlanDraft) => ({
+const commonFields = ({ by, excludedShards, excludedNodes, balance }: PlanState | PlanDraft) => ({
   by,
   excluded_shards: excludedShards.map(shardName),
   excluded_nodes: excludedNodes,
@@ -95,14 +93,14 @@ const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string
   Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));
 
 function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], nowMs: number): PlanMoveView {
-  const own = batches.filter((batch) => batch.plan === plan.id && batch.planMove === move.id);
-  const phase = phaseOf(plan, move, own);
+  const moveBatches = batches.filter((batch) => batch.plan === plan.id && batch.planMove === move.id);
+  const phase = phaseOf(plan, move, moveBatches);
   const slotCount = countSlots(move.slots);
   const movedCount = countSlots(move.moved);
   const running = phase !== 'done' && move.started_ms !== null && plan.status === 'running';
   const elapsedMs = move.started_ms === null ? 0 : (running ? nowMs : (move.published_ms ?? nowMs)) - move.started_ms;
   const timed = running && elapsedMs > 0 && movedCount > 0;
-  const ending = endingOf(plan, move, own);
+  const ending = endingOf(plan, move, moveBatches);
   return {
     id: move.id,
     slots: formatSlots(move.slots),
@@ -113,7 +111,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
     keys: move.keys,
     bytes: move.bytes,
     rate: timed ? Math.round((move.keys * 1000) / elapsedMs) : null,
-    // What a plan that is being ended has not moved stays.
+    // A plan that is stopping will not move the remaining slots.
     eta_ms: timed && plan.ending === null ? Math.round((elapsedMs * (slotCount - movedCount)) / movedCount) : null,
     pause_ms: move.pause_ms === null ? null : Math.round(move.pause_ms),
     checksum: movedCount === 0 ? null : move.digest,
@@ -121,7 +119,7 @@ function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], no
   };
 }
 
-/** `next`: where to ask on; not there where these are all so far. */
+/** Converts one page of receipts. `after` is the number of receipts before the page. */
 export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[], after: number): ReceiptsView {
   const moves = new Map(plan.moves.map((move) => [move.id, move]));
   const last = after + receipts.length;
@@ -129,7 +127,8 @@ export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[]
     id: plan.id,
     receipts: receipts.map((receipt, i) => {
       const move = moves.get(receipt.planMove);
-      if (move === undefined) throw new Error(`invariant: plan ${plan.id} has a receipt of ${receipt.planMove}`);
+      if (move === undefined)
+        throw new Error(`invariant: plan ${plan.id} has a receipt for unknown move ${receipt.planMove}`);
       return {
         number: after + i + 1,
         move: receipt.planMove,

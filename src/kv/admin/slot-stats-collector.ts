@@ -1,6 +1,6 @@
 /**
- * What all slots hold, asked of the shards' leaders. A piece at a time: the answer about all slots of a shard at once would
- * hold up the event loops of both sides.
+ * Collects the key and byte counts of all slots from the shard leaders. Requests are paged, because one response for a
+ * whole shard would block the event loop on both sides.
  */
 import type { Clock } from '../../raft/index.js';
 import {
@@ -18,36 +18,36 @@ import {
   unionSlots,
 } from '../../shardctrl/index.js';
 
-const PIECE_SLOTS = 2_048;
+const PAGE_SLOTS = 2_048;
 
-export interface CensusOptions {
+interface CollectorOptions {
   readonly clock: Clock;
   readonly shards: Pick<ShardPort, 'slotStats'>;
 }
 
-/** By the owners that `map` names. Slots of shards that do not tell in time are `unknown`. */
+/** Queries the owners in `map`. The slots of shards that do not respond in time are returned as `unknown`. */
 export async function collectSlotStats(
-  { clock, shards }: CensusOptions,
+  { clock, shards }: CollectorOptions,
   map: ShardMap,
   timeoutMs: number,
 ): Promise<SlotStatsSnapshot> {
   const deadlineMs = clock.monotonicMs() + timeoutMs;
-  const told: SlotStats[] = [];
+  const collected: SlotStats[] = [];
   let unknown = NO_SLOTS;
-  const ask = async ({ id, slots }: ShardEntry): Promise<void> => {
+  const collect = async ({ id, slots }: ShardEntry): Promise<void> => {
     const stats: SlotStats[] = [];
     try {
       for (let left = slots; countSlots(left) > 0; ) {
-        const piece = firstSlots(left, PIECE_SLOTS);
-        stats.push(...(await shards.slotStats(id, piece, Math.max(1, deadlineMs - clock.monotonicMs()))));
-        left = subtractSlots(left, piece);
+        const page = firstSlots(left, PAGE_SLOTS);
+        stats.push(...(await shards.slotStats(id, page, Math.max(1, deadlineMs - clock.monotonicMs()))));
+        left = subtractSlots(left, page);
       }
-      told.push(...stats);
+      collected.push(...stats);
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
       unknown = unionSlots(unknown, slots);
     }
   };
-  await Promise.all(map.shards.map(ask));
-  return snapshotSlotStats(map.epoch, told, unknown);
+  await Promise.all(map.shards.map(collect));
+  return snapshotSlotStats(map.epoch, collected, unknown);
 }

@@ -1,10 +1,7 @@
-/**
- * What the API needs of its surroundings beside the services: somewhere to log and something that counts. Both are small
- * enough that pino and an OpenTelemetry meter fit without this room knowing either SDK.
- */
+/** The logging and metrics interfaces of the HTTP server, which keep it independent of pino and OpenTelemetry. */
 import type { KvRequest } from './keys.js';
 
-/** A pino logger fits as it is. */
+/** A subset of the pino logger. */
 export interface RequestLog {
   isLevelEnabled(level: string): boolean;
   debug(fields: object, message: string): void;
@@ -12,10 +9,10 @@ export interface RequestLog {
   error(fields: object, message: string): void;
 }
 
-/** What a request was, as metrics and logs name it. */
+/** The `operation` label of request metrics. */
 export type ApiOperation = KvRequest['kind'] | 'head' | 'list' | 'admin' | 'probe' | 'invalid';
 
 export interface ApiMetrics {
-  /** Called once per answered request, on the hot path: must be cheap and must not throw. */
+  /** Called once per response, on the hot path. Must be cheap and must not throw. */
   recordRequest(operation: ApiOperation, status: number, durationMs: number): void;
 }

@@ -52,7 +52,7 @@ describe('its end', () => {
   });
 
   it('is not there while the shard waits for something', () => {
-    expect(endOf(change, seen('n1 n2 n3', 'asked for by an operator: n4 to catch up'))).toBeNull();
+    expect(endOf(change, seen('n1 n2 n3', 'requested by an operator: n4 to catch up'))).toBeNull();
   });
 
   it('is what the members are then, also where the next change has begun by itself', () => {

@@ -9,7 +9,7 @@ import type { FaultSpan } from '../journal.js';
 import { askAnyone, type DeedPorts } from './deed.js';
 
 /** How the product calls a change that somebody asked for. */
-const BY_HAND = 'asked for by an operator';
+const BY_HAND = 'requested by an operator';
 
 export interface Change {
   readonly add: readonly string[];

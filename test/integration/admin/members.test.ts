@@ -1,10 +1,11 @@
+/** Tests joining, draining, membership changes and leadership transfer on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
-import type { MembersView } from '../../../src/kv/node/index.js';
+import { type MembersView } from '../../../src/kv/node/index.js';
 import { groupsOf } from '../../../src/shardctrl/index.js';
 import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-const even = (cluster: SimCluster, replicas: Readonly<Record<string, number>>): Promise<number> =>
+const untilReplicaCounts = (cluster: SimCluster, replicas: Readonly<Record<string, number>>): Promise<number> =>
   cluster.until(
     () => {
       if (cluster.leaderOf(0) === null || cluster.controller().changes().length > 0) return false;
@@ -16,13 +17,13 @@ const even = (cluster: SimCluster, replicas: Readonly<Record<string, number>>): 
     `replicas ${JSON.stringify(replicas)}`,
   );
 
-describe('LateJoiner: a node that joins a running cluster', () => {
-  it('takes replicas, all data reaches it, and drain takes them off again', async () => {
+describe('a joining node', () => {
+  it('receives replicas and data, and loses them when drained', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 4 });
     await fill(cluster, 'n1');
     await cluster.join('n4', ['n2']);
     await joined(cluster, 'n4');
-    await even(cluster, { n1: 3, n2: 3, n3: 3, n4: 3 });
+    await untilReplicaCounts(cluster, { n1: 3, n2: 3, n3: 3, n4: 3 });
     await expectSettled(cluster);
     await expectAll(cluster, 'n4');
     unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n4' }, 5_000)));
@@ -34,18 +35,18 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     expect(cluster.errors.filter((text) => !text.includes('has left this cluster'))).toEqual([]);
   });
 
-  it('finds the cluster again after a restart, where it was told to look nobody is any more', async () => {
+  it('rejoins after a restart although its seed is down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.join('n4', ['n3']);
     await joined(cluster, 'n4');
-    await even(cluster, { n4: 1 });
+    await untilReplicaCounts(cluster, { n4: 1 });
     cluster.kill('n4');
     cluster.kill('n3');
     await cluster.start('n4');
     await cluster.until(() => cluster.node('n4').admin.readiness().ready, 'n4 to be ready again');
   });
 
-  it('makes two replicas three, and two members of the controller three, where that was the wish', async () => {
+  it('raises groups from two members to the default of three', async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 2, replicas: null });
     await fill(cluster, 'n1');
     expect(membersOf(cluster, 1)).toEqual(['n1', 'n2']);
@@ -61,7 +62,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     await expectAll(cluster, 'n3');
   });
 
-  it('that slept while the controller moved to others finds it again', async () => {
+  it('finds the controller after it moved during an outage', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     for (const id of ['n4', 'n5', 'n6']) {
       await cluster.join(id, ['n1', 'n2']);
@@ -71,28 +72,31 @@ describe('LateJoiner: a node that joins a running cluster', () => {
       () => cluster.controller().changes().length === 0 && membersOf(cluster, 0).length === 5,
       'five',
     );
-    const sleeper = membersOf(cluster, 0).find(
+    const offline = membersOf(cluster, 0).find(
       (id) => !membersOf(cluster, 1).includes(id) && id !== cluster.leaderOf(0),
     )!;
-    cluster.kill(sleeper);
+    cluster.kill(offline);
     for (const id of ['n7', 'n8', 'n9']) {
       await cluster.join(id, ['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
       await joined(cluster, id);
     }
-    const founders = membersOf(cluster, 0).filter((id) => id !== sleeper);
-    for (const id of founders) {
+    const oldMembers = membersOf(cluster, 0).filter((id) => id !== offline);
+    for (const id of oldMembers) {
       unwrap(await cluster.settle(cluster.node('n9').admin.removeNode({ id }, 8_000)));
       await left(cluster, id);
       cluster.kill(id);
     }
-    await cluster.start(sleeper);
-    await cluster.until(() => cluster.node(sleeper).maps.epoch === mapOf(cluster).epoch, 'the sleeper to know the map');
+    await cluster.start(offline);
+    await cluster.until(
+      () => cluster.node(offline).maps.epoch === mapOf(cluster).epoch,
+      'the restarted node to get the map',
+    );
   });
 
   it.each([
-    ['where it was', false],
-    ['elsewhere, and its configuration says where they are', true],
-  ])('that was away while all others were replaced comes back to those who came: %s', async (_, moves) => {
+    ['at the same address', false],
+    ['at a new address, with updated seeds', true],
+  ])('rejoins after all other nodes were replaced, %s', async (_, moves) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
     cluster.kill('n1');
@@ -111,12 +115,15 @@ describe('LateJoiner: a node that joins a running cluster', () => {
       cluster.bootstrap.nodes = new Map(['n1', 'n4', 'n5'].map((id) => [id, cluster.machine(id).address]));
     }
     await cluster.start('n1');
-    await cluster.until(() => cluster.node('n1').maps.epoch === mapOf(cluster).epoch, 'the sleeper to know the map');
+    await cluster.until(
+      () => cluster.node('n1').maps.epoch === mapOf(cluster).epoch,
+      'the restarted node to get the map',
+    );
     await expectSettled(cluster);
     expect(cluster.errors).toEqual([]);
   });
 
-  it('F24, F25: is refused under a name that is used, or was', async () => {
+  it('is rejected if its id is or was in use', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     cluster.kill('n3');
     cluster.wipe('n3', 'everything');
@@ -129,7 +136,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     expect(mapOf(cluster).nodes.map((node) => node.id)).toEqual(['n1', 'n2']);
   });
 
-  it('is let in by an operator who knows its address', async () => {
+  it('can be added by its peer address', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.join('n4', ['nowhere']);
     await cluster.scheduler.runFor(3_000);
@@ -138,13 +145,13 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     expect(node).toMatchObject({ id: 'n4', peer: 'n4:7101', http: 'n4:80' });
     const again = unwrap(await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n4:7101' }, 8_000)));
     expect(again.id).toBe('n4');
-    // Whoever was refused and has become another one is let in.
+    // A rejected node is accepted once it has a new incarnation.
     await cluster.join('n5', ['nowhere']);
     cluster.kill('n5');
     cluster.machine('n5').incarnation = cluster.machine('n4').incarnation;
     await cluster.start('n5');
-    const twin = await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n5:7101' }, 8_000));
-    expect(errorOf(twin)).toMatchObject({ code: 'conflict', detail: expect.stringContaining('copy') });
+    const duplicate = await cluster.settle(cluster.node('n1').admin.addNode({ peer: 'n5:7101' }, 8_000));
+    expect(errorOf(duplicate)).toMatchObject({ code: 'conflict', detail: expect.stringContaining('copy') });
     cluster.kill('n5');
     cluster.machine('n5').incarnation = 'its own';
     await cluster.start('n5');
@@ -153,7 +160,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
     expect(errorOf(nobody)).toMatchObject({ code: 'unavailable', detail: expect.stringContaining('n9:7101') });
   });
 
-  it('may have been let in or not where the controller does not answer in time', async () => {
+  it('has an unknown outcome if the controller times out', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.join('n4', ['nowhere']);
     for (const id of ['n2', 'n3']) cluster.kill(id);
@@ -162,7 +169,7 @@ describe('LateJoiner: a node that joins a running cluster', () => {
   });
 });
 
-describe('a node with a label that the cluster cannot keep', () => {
+describe('node labels', () => {
   const labels = { zone: 'z'.repeat(256) };
   const writtenIn = async (cluster: SimCluster, timeMs: number): Promise<number> => {
     const { applied } = cluster.replica(cluster.leaderOf(0)!, 0);
@@ -170,7 +177,7 @@ describe('a node with a label that the cluster cannot keep', () => {
     return cluster.replica(cluster.leaderOf(0)!, 0).applied - applied;
   };
 
-  it('that is a member stays what it was, and the log is not filled with what it says', async () => {
+  it('ignores an oversized label of a member without filling the log', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const id = ['n1', 'n2', 'n3'].find((node) => node !== cluster.leaderOf(0))!;
     cluster.kill(id);
@@ -182,24 +189,24 @@ describe('a node with a label that the cluster cannot keep', () => {
     expect(mapOf(cluster).nodes.find((node) => node.id === id)!.labels).toEqual({});
   });
 
-  it('that has other labels since keeps them under a leader of the controller that has not heard it since', async () => {
+  it("keeps new labels when the controller's new leader has stale ones", async () => {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1 });
     const leader = cluster.leaderOf(0)!;
-    const [node, deaf] = [...cluster.machines.keys()].filter((id) => id !== leader) as [string, string];
-    cluster.network.partition(node, deaf);
+    const [node, partitioned] = [...cluster.machines.keys()].filter((id) => id !== leader) as [string, string];
+    cluster.network.partition(node, partitioned);
     cluster.kill(node);
     cluster.machine(node).labels = { zone: 'b' };
     await cluster.start(node);
     const zone = (): string | undefined => mapOf(cluster).nodes.find(({ id }) => id === node)!.labels['zone'];
     await cluster.until(() => zone() === 'b', 'the new label');
     await cluster.scheduler.runFor(10_000);
-    cluster.replica(leader, 0).transferLeader(deaf);
-    await cluster.until(() => cluster.leaderOf(0) === deaf, `${deaf} to lead the controller`);
+    cluster.replica(leader, 0).transferLeader(partitioned);
+    await cluster.until(() => cluster.leaderOf(0) === partitioned, `${partitioned} to lead the controller`);
     await cluster.scheduler.runFor(5_000);
     expect(zone()).toBe('b');
   });
 
-  it('that wants to join is not let in, and an operator is told why', async () => {
+  it('rejects a joining node with an oversized label', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.join('n4', ['nowhere']);
     cluster.kill('n4');
@@ -210,8 +217,8 @@ describe('a node with a label that the cluster cannot keep', () => {
   });
 });
 
-describe('a node that is drained', () => {
-  it('gives everything to another one, also what it leads, while clients write', async () => {
+describe('draining a node', () => {
+  it('moves its replicas and leaderships without failing writes', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 3 });
     await fill(cluster, 'n2');
     const victim = cluster.leaderOf(0)!;
@@ -234,10 +241,10 @@ describe('a node that is drained', () => {
     );
   });
 
-  it('is refused where too few would be left, and says how many are missing', async () => {
+  it('is rejected if too few nodes would remain', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    const refused = await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n2' }, 5_000));
-    expect(errorOf(refused)).toMatchObject({
+    const rejected = await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n2' }, 5_000));
+    expect(errorOf(rejected)).toMatchObject({
       code: 'plan_impossible',
       detail: expect.stringMatching(/s1, s2 have 3 replicas, and only 2 nodes would be left: add 1 more node first/),
     });
@@ -245,13 +252,13 @@ describe('a node that is drained', () => {
     expect(errorOf(unknown).code).toBe('not_found');
   });
 
-  it('is not said to have left by one that does not know it yet', async () => {
+  it('works through a node that has no map yet', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const all = [...cluster.machines.keys()];
     for (const id of all) cluster.kill(id);
     for (const id of all) await cluster.start(id);
     await cluster.until(() => cluster.leaderOf(0) !== null, 'a leader');
-    // It hosts no replica of the controller, and has not been told of a map.
+    // n4 has no controller replica and has not received a map.
     const { admin, maps } = cluster.node('n4');
     expect(maps.map).toBeNull();
     const drained = unwrap(await cluster.settle(admin.removeNode({ id: 'n3' }, 8_000)));
@@ -261,7 +268,7 @@ describe('a node that is drained', () => {
     expect(errorOf(await cluster.settle(admin.removeNode({ id: 'n3' }, 8_000))).code).toBe('not_found');
   });
 
-  it('keeps what would leave a group without a majority, until that is better', async () => {
+  it('waits while a group would lose its majority', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     const free = ['n1', 'n2', 'n3'].find((id) => !membersOf(cluster, 1).includes(id))!;
     const [dead, asked] = membersOf(cluster, 1) as [string, string];
@@ -275,7 +282,7 @@ describe('a node that is drained', () => {
     await left(cluster, free);
   });
 
-  it('hands nothing to one that cannot take it', async () => {
+  it('does not transfer leadership to a corrupt replica', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     await fill(cluster, 'n1');
     const leader = cluster.leaderOf(1)!;
@@ -287,7 +294,7 @@ describe('a node that is drained', () => {
     for (let i = 0; i < 20; i++) expect((await cluster.put(other, `then-${i}`, 'v')).kind).toBe('stored');
   });
 
-  it('gives its shards away also where the controller cannot do without it, since another replica is damaged', async () => {
+  it('moves its shards even if the controller needs it for a quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, replicas: 2 });
     const leader = cluster.leaderOf(0)!;
     const [damaged, drained] = ['n1', 'n2', 'n3'].filter((id) => id !== leader) as [string, string];
@@ -300,7 +307,7 @@ describe('a node that is drained', () => {
     expect(isOn(0)).toBe(true);
   });
 
-  it('may be dead: its replicas are made anew elsewhere', async () => {
+  it('rebuilds the replicas of a dead node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await fill(cluster, 'n1');
     cluster.kill('n3');
@@ -324,21 +331,21 @@ const writeOf = (i: number) => ({
   idempotency: null,
 });
 
-describe('leaderships', () => {
-  it('come back to a node some time after it has', async () => {
+describe('leader balancing', () => {
+  it('returns leadership to a restarted node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const first = (group: number): string => mapOf(cluster).shards.find(({ id }) => id === group)!.members[0]!.node;
-    const as = (): boolean => [1, 2, 3].every((group) => cluster.leaderOf(group) === first(group));
-    await cluster.until(as, 'everybody to lead who should');
+    const preferredLead = (): boolean => [1, 2, 3].every((group) => cluster.leaderOf(group) === first(group));
+    await cluster.until(preferredLead, 'the preferred leaders');
     expect(new Set([1, 2, 3].map(first)).size).toBe(3);
     const gone = first(2);
     cluster.kill(gone);
     await cluster.until(() => cluster.leaderOf(2) !== null && cluster.leaderOf(2) !== gone, 'another leader of s2');
     await cluster.start(gone);
-    await cluster.until(as, 'everybody to lead again who should');
+    await cluster.until(preferredLead, 'the preferred leaders again');
   });
 
-  it('are spread over a node that has joined', async () => {
+  it('gives leaderships to a new node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 8 });
     await cluster.join('n4', ['n1']);
     await joined(cluster, 'n4');
@@ -352,41 +359,41 @@ describe('leaderships', () => {
   });
 });
 
-describe('the members of a shard', () => {
+describe('shard membership', () => {
   const done = async (cluster: SimCluster, shard: string): Promise<MembersView> => {
-    const ask = async (): Promise<MembersView> =>
+    const fetchMembers = async (): Promise<MembersView> =>
       unwrap(await cluster.settle(cluster.node('n1').admin.members({ id: shard }, 5_000)));
     for (;;) {
-      const view = await ask();
+      const view = await fetchMembers();
       if (view.waits_for === null) return view;
       await cluster.scheduler.runFor(50);
     }
   };
 
-  it('are added and removed in one step, and stay as the operator wanted them', async () => {
+  it('adds and removes members in one change, and keeps the result', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     await fill(cluster, 'n1');
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     const remove = [cluster.leaderOf(1)!];
-    const begun = unwrap(
+    const started = unwrap(
       await cluster.settle(cluster.node('n2').admin.changeMembers({ id: 's1', add, remove }, 5_000)),
     );
-    expect(begun).toMatchObject({ id: 's1', joining: add, leaving: remove });
+    expect(started).toMatchObject({ id: 's1', joining: add, leaving: remove });
     const ended = await done(cluster, 's1');
     const after = [...before.filter((id) => !remove.includes(id)), ...add].sort();
     expect([...ended.members].sort()).toEqual(after);
     await expectSettled(cluster);
     expect(cluster.node(remove[0]!).host.has(1)).toBe(false);
     await expectAll(cluster, remove[0]!);
-    // Two are fewer than the shard was made with, but what was asked for.
+    // The requested count replaces the shard's initial count of three.
     unwrap(await cluster.settle(cluster.node('n2').admin.changeMembers({ id: 's1', add: [], remove: add }, 5_000)));
     await done(cluster, 's1');
     await cluster.scheduler.runFor(5_000);
     expect(membersOf(cluster, 1)).toHaveLength(2);
   });
 
-  it('are no fewer in the end where one is removed as soon as another one has been added', async () => {
+  it('keeps the replica count when a removal directly follows an addition', async () => {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1 });
     const { admin } = cluster.node('n1');
     const out = membersOf(cluster, 1)[0]!;
@@ -394,10 +401,10 @@ describe('the members of a shard', () => {
     unwrap(await cluster.settle(admin.changeMembers({ id: 's1', add: [into], remove: [] }, 5_000)));
     let removed = false;
     const remove = async (): Promise<void> => {
-      const answer = await admin.changeMembers({ id: 's1', add: [], remove: [out] }, 5_000);
-      if (answer.ok) removed = true;
+      const result = await admin.changeMembers({ id: 's1', add: [], remove: [out] }, 5_000);
+      if (result.ok) removed = true;
     };
-    // Refused until the newcomer is a member.
+    // Rejected until the learner is promoted.
     await cluster.until(() => {
       if (!removed) void remove();
       return removed && cluster.controller().changes().length === 0;
@@ -408,7 +415,7 @@ describe('the members of a shard', () => {
     expect(membersOf(cluster, 1)).toHaveLength(3);
   });
 
-  it('may all be replaced at once', async () => {
+  it('replaces all members at once', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 1 });
     await fill(cluster, 'n1');
     const remove = membersOf(cluster, 1);
@@ -420,7 +427,7 @@ describe('the members of a shard', () => {
     await expectAll(cluster, remove[0]!);
   });
 
-  it('F24: come back under a new replica id', async () => {
+  it('gives a returning member a new replica id', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await fill(cluster, 'n1');
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add: [], remove: ['n3'] }, 5_000)));
@@ -437,26 +444,31 @@ describe('the members of a shard', () => {
     [{ add: [], remove: ['n9'] }, 'not_found', /there is no node n9/],
     [{ add: ['n1'], remove: [] }, 'plan_impossible', /n1 is already a member of s1/],
     [{ add: [], remove: ['n2', 'n3'] }, 'plan_impossible', /s1 needs at least 2 replicas and would be left with 1/],
-  ])('cannot become what cannot be: %o', async (request, code, detail) => {
+  ])('rejects the impossible change %o', async (request, code, detail) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const refused = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', ...request }, 5_000));
-    expect(errorOf(refused)).toMatchObject({ code, detail: expect.stringMatching(detail) });
+    const rejected = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', ...request }, 5_000));
+    expect(errorOf(rejected)).toMatchObject({ code, detail: expect.stringMatching(detail) });
     const nowhere = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's7', ...request }, 5_000));
     expect(errorOf(nowhere).code).toBe('not_found');
   });
 
-  it('F41: of a group of two that has lost one cannot be changed, and it says why', async () => {
+  it('rejects a change of a two-replica shard with one node down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, replicas: 2 });
     const [first, second] = membersOf(cluster, 1) as [string, string];
     const others = ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== first && id !== second);
     cluster.kill(second);
     await cluster.scheduler.runFor(15_000);
     const request = { add: [others[0]!], remove: [second] };
-    const refused = await cluster.settle(cluster.node(others[1]!).admin.changeMembers({ id: 's1', ...request }, 8_000));
-    expect(errorOf(refused)).toMatchObject({ code: 'no_leader', detail: expect.stringContaining(`${second} is down`) });
+    const rejected = await cluster.settle(
+      cluster.node(others[1]!).admin.changeMembers({ id: 's1', ...request }, 8_000),
+    );
+    expect(errorOf(rejected)).toMatchObject({
+      code: 'no_leader',
+      detail: expect.stringContaining(`${second} is down`),
+    });
   });
 
-  it('are those of before where a newcomer does not come', async () => {
+  it('rolls back if the new node is down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
@@ -467,63 +479,63 @@ describe('the members of a shard', () => {
     );
     const twice = await cluster.settle(cluster.node(asked).admin.changeMembers({ id: 's1', add, remove: [] }, 5_000));
     expect(errorOf(twice).code).toBe('conflict');
-    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
+    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be aborted', 120_000);
     expect(membersOf(cluster, 1)).toEqual(before);
     await cluster.start(add[0]!);
     await expectSettled(cluster);
   });
 
-  it('are those of before where the newcomer is there, but its replica does not come to be', async () => {
+  it('rolls back if the learner is corrupt', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     await fill(cluster, 'n1');
     const before = membersOf(cluster, 1);
     const add = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id));
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add, remove: [] }, 5_000)));
-    await cluster.until(() => cluster.node(add[0]!).host.get(1) !== undefined, 'the replica to be made');
+    await cluster.until(() => cluster.node(add[0]!).host.get(1) !== undefined, 'the replica to be created');
     cluster.replica(add[0]!, 1).reportReadError(new Error('this row is not what was written'));
-    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 120_000);
+    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be aborted', 120_000);
     expect(membersOf(cluster, 1)).toEqual(before);
-    // What was wished for came with it, and goes with it.
+    // The desired replica count is rolled back too.
     await cluster.scheduler.runFor(10_000);
     expect(membersOf(cluster, 1)).toEqual(before);
-    // Another attempt is another replica.
+    // A retry creates a new replica.
     unwrap(await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', add, remove: [] }, 5_000)));
     await done(cluster, 's1');
     expect(membersOf(cluster, 1)).toEqual([...before, ...add].sort());
   });
 
-  it('are those of before where the newcomer is there, but the shard’s leader does not get through to it', async () => {
+  it('rolls back if the leader cannot reach the learner', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await cluster.until(() => cluster.leaderOf(1) !== null && cluster.leaderOf(2) !== null, 'leaders');
-    // Whoever watches the newcomer gets through to it.
+    // The controller's leader can still reach the learner.
     const shard = [1, 2].find((id) => cluster.leaderOf(id) !== cluster.leaderOf(0))!;
     const before = membersOf(cluster, shard);
-    const [newcomer] = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id)) as [string];
+    const [learner] = ['n1', 'n2', 'n3', 'n4'].filter((id) => !before.includes(id)) as [string];
     const leader = cluster.leaderOf(shard)!;
-    cluster.network.partition(leader, newcomer);
-    const request = { add: [newcomer], remove: [] };
+    cluster.network.partition(leader, learner);
+    const request = { add: [learner], remove: [] };
     unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: `s${shard}`, ...request }, 5_000)));
     await cluster.until(() => cluster.controller().changes().length > 0, 'the change');
-    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up', 240_000);
+    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be aborted', 240_000);
     expect(membersOf(cluster, shard)).toEqual(before);
     expect(cluster.warnings.join()).toContain('membership change aborted');
     cluster.heal();
     await expectSettled(cluster);
   });
 
-  it('cannot become so few that those left would be no majority', async () => {
+  it('rejects a removal that leaves no reachable majority', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n3');
     await cluster.scheduler.runFor(15_000);
     const leader = cluster.leaderOf(1)!;
     const other = ['n1', 'n2'].find((id) => id !== leader)!;
-    const refused = await cluster.settle(
+    const rejected = await cluster.settle(
       cluster.node(leader).admin.changeMembers({ id: 's1', add: [], remove: [other] }, 5_000),
     );
-    expect(errorOf(refused)).toMatchObject({ code: 'plan_impossible', detail: expect.stringContaining('n3 is down') });
+    expect(errorOf(rejected)).toMatchObject({ code: 'plan_impossible', detail: expect.stringContaining('n3 is down') });
   });
 
-  it('are those of before where one that would be left has a damaged replica', async () => {
+  it('rolls back a removal if a remaining replica is corrupt', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const before = membersOf(cluster, 1);
@@ -532,7 +544,7 @@ describe('the members of a shard', () => {
     await cluster.scheduler.runFor(5_000);
     const request = { add: [], remove: [other] };
     unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: 's1', ...request }, 5_000)));
-    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be given up');
+    await cluster.until(() => cluster.controller().changes().length === 0, 'the change to be aborted');
     expect(membersOf(cluster, 1)).toEqual(before);
     const instead = { add: [], remove: [damaged] };
     unwrap(await cluster.settle(cluster.node(leader).admin.changeMembers({ id: 's1', ...instead }, 5_000)));
@@ -540,7 +552,7 @@ describe('the members of a shard', () => {
     expect(membersOf(cluster, 1)).toEqual([leader, other].sort());
   });
 
-  it('give the leadership to whom they are told, for good', async () => {
+  it('transfers leadership permanently', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const to = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
     const view = unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to }, 5_000)));
@@ -551,7 +563,7 @@ describe('the members of a shard', () => {
     expect(errorOf(wrong)).toMatchObject({ code: 'not_found', detail: expect.stringMatching(/there is no node n9/) });
   });
 
-  it('give it later to one that is away, and say so', async () => {
+  it('completes a transfer to an unreachable member when it returns', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const leader = cluster.leaderOf(1)!;
     const to = ['n1', 'n2', 'n3'].find((id) => id !== leader && id !== cluster.leaderOf(0))!;
@@ -561,17 +573,17 @@ describe('the members of a shard', () => {
     await cluster.until(() => cluster.leaderOf(1) === to, 'it to lead');
     expect(errorOf(asked)).toMatchObject({
       code: 'outcome_unknown',
-      detail: expect.stringContaining(`${to} is to lead`),
+      detail: expect.stringContaining(`${to} will lead`),
     });
   });
 
-  it('give no leadership to a node that is none of them', async () => {
+  it('rejects a transfer to a non-member', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const other = ['n1', 'n2', 'n3', 'n4'].find((id) => !membersOf(cluster, 1).includes(id))!;
     const wrong = await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to: other }, 5_000));
     expect(errorOf(wrong)).toMatchObject({
       code: 'invalid_argument',
-      detail: `to: ${other} is no voting member of s1`,
+      detail: `to: ${other} is not a voting member of s1`,
     });
   });
 });

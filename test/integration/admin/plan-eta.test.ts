@@ -1,11 +1,11 @@
-/** What a plan still takes is told alike by all nodes, whatever their wall clocks say, and whatever has held it up. */
+/** Tests the time estimates and pause times of running plans. */
 import { expect, it } from 'vitest';
 import { planView } from '../../../src/kv/admin/plan-view.js';
 import { MemoryController, receiptOf } from '../../shardctrl/support/memory-controller.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-/** Moves s1 to s2, some ten seconds' work, until two batches are there. */
-async function underWay(cluster: SimCluster): Promise<string> {
+/** Starts a move of all of s1 that takes about 10 s, and waits for two batches. */
+async function startMove(cluster: SimCluster): Promise<string> {
   for (const id of cluster.machines.keys()) await cluster.start(id);
   await cluster.untilHealthy();
   for (let i = 0; i < 60; i++) await cluster.put('n1', `key-${i}`, 'v'.repeat(100_000));
@@ -14,8 +14,8 @@ async function underWay(cluster: SimCluster): Promise<string> {
     .maps.shard(1)!
     .slots.map(([a, b]) => `${a}-${b}`)
     .join();
-  const order = { slots, to: 's2', dry_run: false, max_rate_bytes: 500_000 };
-  const { id } = unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+  const request = { slots, to: 's2', dry_run: false, max_rate_bytes: 500_000 };
+  const { id } = unwrap(await cluster.settle(cluster.node('n1').admin.move(request, 5_000)));
   await batches(cluster, id, 2);
   return id;
 }
@@ -26,16 +26,16 @@ const batches = (cluster: SimCluster, id: string, count: number): Promise<unknow
 const etaAt = async (cluster: SimCluster, node: string, id: string): Promise<number | null> =>
   unwrap(await cluster.settle(cluster.node(node).admin.plan({ id }, 5_000))).moves[0]!.eta_ms;
 
-it('is told alike by a node whose wall clock is three hours ahead', async () => {
+it('estimates correctly on a node whose wall clock is three hours ahead', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
   cluster.machine('n3').wallOffsetMs = 3 * 3_600_000;
-  const id = await underWay(cluster);
+  const id = await startMove(cluster);
   for (const node of ['n1', 'n3']) expect(await etaAt(cluster, node, id)).toBeLessThan(60_000);
 });
 
-it('does not count how long the plan was paused', async () => {
+it('excludes paused time from the estimate', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
-  const id = await underWay(cluster);
+  const id = await startMove(cluster);
   const control = async (action: 'pause' | 'resume'): Promise<void> => {
     unwrap(await cluster.settle(cluster.node('n1').admin[`${action}Plan`]({ id }, 5_000)));
   };
@@ -46,15 +46,15 @@ it('does not count how long the plan was paused', async () => {
   expect(await etaAt(cluster, 'n1', id)).toBeLessThan(60_000);
 });
 
-it('tells pauses in whole milliseconds, as the API describes them', async () => {
+it('reports pauses in whole milliseconds', async () => {
   const cluster = new SimCluster({ nodes: 3, shards: 2 });
-  const id = await underWay(cluster);
+  const id = await startMove(cluster);
   const { pause_ms: pauseMs } = unwrap(await cluster.settle(cluster.node('n1').admin.plan({ id }, 5_000))).moves[0]!;
   expect(pauseMs).toBeGreaterThan(0);
   expect(pauseMs).toBe(Math.round(pauseMs!));
 });
 
-it('is told of no slots that a cancelled plan will not move', async () => {
+it('gives no estimate for a cancelled plan', async () => {
   const controller = await MemoryController.cluster(3, 2);
   controller.apply({ kind: 'move', slots: [[0, 99]], to: 2 }, 10_000);
   for (const [slots, atMs] of [

@@ -1,14 +1,14 @@
-/** Nodes that stay away: what they held is rebuilt elsewhere, if operators allow it; and what is said of it. */
+/** Tests automatic rebuilds of replicas on dead nodes, their reporting, and the `rebuild_after` setting. */
 import { describe, expect, it } from 'vitest';
 import type { MissingReplicaView } from '../../../src/kv/api/index.js';
 import { expectAll, expectSettled, fill, joined, left, mapOf, membersOf } from '../../support/membership.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const MINUTE_MS = 60_000;
-/** Silence for 10 s makes a node down. */
+/** A node counts as down after 10 s without a heartbeat. */
 const DOWN_MS = 12_000;
 
-const allow = async (cluster: SimCluster, by: string, rebuildAfterMs: number | null): Promise<void> => {
+const setRebuildAfter = async (cluster: SimCluster, by: string, rebuildAfterMs: number | null): Promise<void> => {
   const view = unwrap(
     await cluster.settle(
       cluster
@@ -22,19 +22,19 @@ const allow = async (cluster: SimCluster, by: string, rebuildAfterMs: number | n
 const missing = async (cluster: SimCluster, by: string): Promise<readonly MissingReplicaView[]> =>
   unwrap(await cluster.settle(cluster.node(by).admin.cluster({}, 2_000))).missing_replicas;
 
-const isNamed = (cluster: SimCluster, node: string): boolean =>
+const isMember = (cluster: SimCluster, node: string): boolean =>
   cluster.leaderOf(0) !== null &&
   [0, ...mapOf(cluster).shards.map(({ id }) => id)].some((group) => membersOf(cluster, group).includes(node));
 
 const replaced = (cluster: SimCluster, node: string): Promise<number> =>
   cluster.until(
-    () => cluster.leaderOf(0) !== null && !isNamed(cluster, node) && cluster.controller().changes().length === 0,
+    () => cluster.leaderOf(0) !== null && !isMember(cluster, node) && cluster.controller().changes().length === 0,
     `${node} to be replaced`,
     240_000,
   );
 
-describe('a node that stays away', () => {
-  it('keeps its replicas, until operators allow others to take them; then nothing is lost, and the files of the old ones go', async () => {
+describe('a node that stays down', () => {
+  it('is replaced only once rebuilds are enabled, and deletes its old replicas on return', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await fill(cluster, 'n1');
     await cluster.join('n4', ['n1']);
@@ -43,25 +43,25 @@ describe('a node that stays away', () => {
     await cluster.until(() => spread() && cluster.controller().changes().length === 0, 'n4 to have its share');
     await expectSettled(cluster);
     const gone = membersOf(cluster, 1)[0]!;
-    const asked = ['n1', 'n2', 'n3', 'n4'].find((id) => id !== gone)!;
+    const via = ['n1', 'n2', 'n3', 'n4'].find((id) => id !== gone)!;
     cluster.kill(gone);
     await cluster.scheduler.runFor(5 * MINUTE_MS);
-    expect(isNamed(cluster, gone)).toBe(true);
+    expect(isMember(cluster, gone)).toBe(true);
     const held = [0, 1, 2].filter((group) => membersOf(cluster, group).includes(gone));
-    expect(await missing(cluster, asked)).toEqual(
+    expect(await missing(cluster, via)).toEqual(
       held.map((group) => ({
         group: group === 0 ? 'controller' : `s${group}`,
         node: gone,
         since: expect.stringMatching(/^\d{4}-\d\d-\d\dT/),
         state: 'blocked',
-        reason: expect.stringContaining('rebuild is not allowed'),
+        reason: expect.stringContaining('rebuilds are disabled'),
       })),
     );
-    await allow(cluster, asked, 10_000);
+    await setRebuildAfter(cluster, via, 10_000);
     await replaced(cluster, gone);
-    expect(await missing(cluster, asked)).toEqual([]);
+    expect(await missing(cluster, via)).toEqual([]);
     await expectSettled(cluster);
-    await expectAll(cluster, asked);
+    await expectAll(cluster, via);
     await cluster.start(gone);
     await expectSettled(cluster);
     for (const group of [0, 1, 2]) {
@@ -75,12 +75,12 @@ describe('a node that stays away', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('is replaced while clients write, and loses nothing where it comes back amid', async () => {
+  it('loses no data if it returns during the rebuild', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 3, seed: 2 });
     await fill(cluster, 'n2');
     const gone = cluster.leaderOf(1)!;
-    const asked = ['n1', 'n2', 'n3', 'n4'].find((id) => id !== gone)!;
-    await allow(cluster, asked, 2_000);
+    const via = ['n1', 'n2', 'n3', 'n4'].find((id) => id !== gone)!;
+    await setRebuildAfter(cluster, via, 2_000);
     cluster.kill(gone);
     await cluster.until(
       () =>
@@ -95,13 +95,13 @@ describe('a node that stays away', () => {
       .controller()
       .changes()
       .map(({ group }) => group);
-    const said = (await missing(cluster, asked)).filter(({ state }) => state === 'rebuilding');
-    for (const { group, reason } of said) {
+    const reported = (await missing(cluster, via)).filter(({ state }) => state === 'rebuilding');
+    for (const { group, reason } of reported) {
       expect(rebuilding.map((id) => (id === 0 ? 'controller' : `s${id}`))).toContain(group);
       expect(reason).toMatch(/^it is being rebuilt on n\d$/);
     }
     await cluster.start(gone);
-    for (let i = 0; i < 40; i++) expect((await cluster.put(asked, `amid-${i}`, 'v')).kind).toBe('stored');
+    for (let i = 0; i < 40; i++) expect((await cluster.put(via, `amid-${i}`, 'v')).kind).toBe('stored');
     await expectSettled(cluster);
     await cluster.until(() => cluster.node(gone).admin.readiness().ready, `${gone} to be ready again`);
     await expectAll(cluster, gone);
@@ -109,11 +109,11 @@ describe('a node that stays away', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('finds the controller when it is back, though nobody is left of those who were it, and its leader ends just then', async () => {
+  it('finds a fully replaced controller on return, despite a leader change', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n1');
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
-    await allow(cluster, 'n2', 10_000);
+    await setRebuildAfter(cluster, 'n2', 10_000);
     for (const id of ['n4', 'n5', 'n6']) {
       await cluster.join(id, ['n2', 'n3']);
       await joined(cluster, id);
@@ -130,53 +130,53 @@ describe('a node that stays away', () => {
     cluster.kill(leader);
     await cluster.scheduler.runFor(5_000);
     await cluster.start(leader);
-    // No new map comes that would tell it where to ask.
+    // No further map update tells n1 where the controller is.
     await cluster.until(() => cluster.node('n1').host.groups().length === 0, 'n1 to remove what it held');
     await expectSettled(cluster);
     expect(cluster.errors).toEqual([]);
   });
 
-  it('F41: of a pair is not replaced, and it says why', async () => {
+  it('is not replaced in a two-replica shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1, replicas: 2 });
     const [stays, gone] = membersOf(cluster, 1) as [string, string];
-    await allow(cluster, 'n1', 1_000);
+    await setRebuildAfter(cluster, 'n1', 1_000);
     cluster.kill(gone);
     await cluster.scheduler.runFor(MINUTE_MS);
     expect(membersOf(cluster, 1)).toEqual([stays, gone].sort());
-    const said = await missing(cluster, stays);
-    expect(said.find(({ group }) => group === 's1')).toMatchObject({
+    const reported = await missing(cluster, stays);
+    expect(reported.find(({ group }) => group === 's1')).toMatchObject({
       node: gone,
       state: 'blocked',
-      reason: 'it cannot be rebuilt: to agree on it takes 2 members, and 1 is there',
+      reason: 'cannot rebuild without a majority: 1 of 2 required members reachable',
     });
-    // Nor does the controller wait for it, where that had a member there.
+    // Its controller replica, if any, is replaced regardless.
     expect(membersOf(cluster, 0)).not.toContain(gone);
   });
 
-  it('waits for a place, and says so', async () => {
+  it('is replaced only when another node can take its replicas', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    await allow(cluster, 'n2', 1_000);
+    await setRebuildAfter(cluster, 'n2', 1_000);
     cluster.kill('n3');
     await cluster.scheduler.runFor(MINUTE_MS);
     for (const { state, reason } of await missing(cluster, 'n1')) {
-      expect([state, reason]).toEqual(['blocked', expect.stringContaining('no node to take it')]);
+      expect([state, reason]).toEqual(['blocked', expect.stringContaining('no node can take it')]);
     }
-    await allow(cluster, 'n2', 10 * MINUTE_MS);
+    await setRebuildAfter(cluster, 'n2', 10 * MINUTE_MS);
     await cluster.join('n4', ['n1']);
     await joined(cluster, 'n4');
     await cluster.scheduler.runFor(2_000);
     for (const { state, reason } of await missing(cluster, 'n1')) {
-      expect([state, reason]).toEqual(['waiting', 'it is rebuilt elsewhere once the node has been down for 10m']);
+      expect([state, reason]).toEqual(['waiting', 'it will be rebuilt once the node has been down for 10m']);
     }
-    await allow(cluster, 'n2', 1_000);
+    await setRebuildAfter(cluster, 'n2', 1_000);
     await replaced(cluster, 'n3');
     await expectSettled(cluster);
   });
 
-  it('is replaced also where a plan that takes long retires the shard, as long as that has slots', async () => {
+  it('is replaced in a retiring shard that still has slots', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await fill(cluster, 'n1');
-    await allow(cluster, 'n1', 10_000);
+    await setRebuildAfter(cluster, 'n1', 10_000);
     const slow = { shards: 1, dry_run: false, max_rate_bytes: 1 };
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard(slow, 8_000)));
     const [retiring] = cluster.controller().runningPlan()!.retiring as [number];
@@ -187,13 +187,13 @@ describe('a node that stays away', () => {
     expect(membersOf(cluster, retiring)).toHaveLength(3);
   });
 
-  it('has not stayed away because those who watch it have slept', async () => {
+  it('is not replaced after all processes were paused', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    await allow(cluster, 'n1', 20_000);
+    await setRebuildAfter(cluster, 'n1', 20_000);
     const before = [0, 1, 2].map((group) => membersOf(cluster, group));
     for (const machine of cluster.machines.values()) machine.clock!.pause();
     await cluster.scheduler.runFor(10 * MINUTE_MS);
-    // The last one wakes up a moment later.
+    // One node resumes later than the others.
     const late = membersOf(cluster, 1).find((id) => id !== cluster.leaderOf(0))!;
     for (const machine of cluster.machines.values()) if (machine.id !== late) machine.clock!.resume();
     await cluster.scheduler.runFor(5_000);
@@ -203,21 +203,25 @@ describe('a node that stays away', () => {
     expect([0, 1, 2].map((group) => membersOf(cluster, group))).toEqual(before);
   });
 
-  it('is not replaced without the controller, and that is said, too', async () => {
+  it('is not replaced while the controller has no quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1, seed: 4 });
-    await allow(cluster, 'n1', 1_000);
-    // Five members: three away, and of s1 at most one.
+    await setRebuildAfter(cluster, 'n1', 1_000);
+    // Kill three of the five controller members, but only one member of s1.
     const members = membersOf(cluster, 1);
     const others = ['n1', 'n2', 'n3', 'n4', 'n5'].filter((id) => !members.includes(id));
     for (const id of [...others, members[0]!]) cluster.kill(id);
     await cluster.scheduler.runFor(DOWN_MS + 10_000);
-    const said = (await missing(cluster, members[1]!)).find(({ group }) => group === 's1');
-    expect(said).toMatchObject({ node: members[0], state: 'blocked', reason: expect.stringContaining('controller') });
+    const reported = (await missing(cluster, members[1]!)).find(({ group }) => group === 's1');
+    expect(reported).toMatchObject({
+      node: members[0],
+      state: 'blocked',
+      reason: expect.stringContaining('controller'),
+    });
   });
 });
 
-describe('settings of the cluster', () => {
-  it('are the same at every node, and outlive leaders and a restart of all', async () => {
+describe('cluster settings', () => {
+  it('are the same on every node and survive failover and a full restart', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const shown = async (id: string) => unwrap(await cluster.settle(cluster.node(id).admin.settings({}, 8_000)));
     expect(await shown('n4')).toEqual({ rebuild_after: null });
@@ -236,7 +240,7 @@ describe('settings of the cluster', () => {
     expect(await shown('n3')).toEqual({ rebuild_after: '1h' });
   });
 
-  it('cannot be what cannot be, and wait for the controller in vain where it is away', async () => {
+  it('reject invalid values, and time out without a controller quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const { admin } = cluster.node('n1');
     expect(errorOf(await cluster.settle(admin.changeSettings({ rebuild_after: '5ms' }, 3_000))).code).toBe(

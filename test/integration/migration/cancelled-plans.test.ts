@@ -134,7 +134,7 @@ describe('a plan that is cancelled', () => {
     expect(world.states()[1]).toBe(SlotState.Importing);
     expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
     expect(answer.moves[0]!.ending!.why).toBe(
-      '100 slots on the way go back to s1, unless s2 turns out to have installed them',
+      '100 slots in flight will roll back to s1, unless s2 has already installed them',
     );
     expect(await ended(world)).toEqual({
       ...CANCELLED,
@@ -157,7 +157,7 @@ describe('a plan that is cancelled', () => {
       ...NOTHING,
       outcome: 'forward',
       forward: 100,
-      why: '100 slots had been installed and stay at s2, 100 of them as the plan was being ended',
+      why: '100 slots had been installed and stay at s2, 100 of them while the plan was stopping',
     });
   });
 
@@ -166,9 +166,7 @@ describe('a plan that is cancelled', () => {
     await world.cluster.until(() => world.batch()?.phase === 'published', 'the publication');
     const answer = await cancel(world);
     expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'forward', forward: 100 });
-    expect(answer.moves[0]!.ending!.why).toBe(
-      '100 slots had been installed and stay at s2; s1 is deleting what it has of them',
-    );
+    expect(answer.moves[0]!.ending!.why).toBe('100 slots had been installed and stay at s2; s1 is deleting its copy');
     expect(await ended(world)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
   });
 

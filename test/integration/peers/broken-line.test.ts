@@ -85,7 +85,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
   it('says that all is served', async () => {
     const { cluster, leader, asked } = await broken(0);
     const view = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
-    expect(view.health).toBe(`${leader} is out of reach for ${asked}, not for others`);
+    expect(view.health).toBe(`${leader} is unreachable from ${asked} but reachable from other nodes`);
     expect([view.controller.leader, view.missing_replicas]).toEqual([leader, []]);
     expect(view.shards.map(({ state }) => state)).toEqual(['ok', 'ok', 'ok']);
   }, 60_000);

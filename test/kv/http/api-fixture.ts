@@ -1,4 +1,4 @@
-/** A real server on a free port over fake services, a client that changes nothing of a path, and a bare socket. */
+/** Runs the real HTTP server over fake services, with an HTTP client that sends paths verbatim and a raw socket. */
 
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
@@ -26,8 +26,8 @@ export class ApiFixture {
   readonly kv = new FakeKv();
   readonly admin = new FakeAdmin();
   readonly logged: LogLine[] = [];
-  readonly answered: { operation: string; status: number; durationMs: number }[] = [];
-  /** The server's side of them, in the order they came. */
+  readonly recorded: { operation: string; status: number; durationMs: number }[] = [];
+  /** Server-side sockets, in the order accepted. */
   readonly connections: Socket[] = [];
   readonly api: HttpApi;
   debug = false;
@@ -46,7 +46,7 @@ export class ApiFixture {
       config: { valueBytes: VALUE_BYTES, inflightBytes: 64 * VALUE_BYTES, cors: null, ...config },
       log: { isLevelEnabled: () => this.debug, debug: line('debug'), info: line('info'), error: line('error') },
       metrics: {
-        recordRequest: (operation, status, durationMs) => this.answered.push({ operation, status, durationMs }),
+        recordRequest: (operation, status, durationMs) => this.recorded.push({ operation, status, durationMs }),
       },
       ...(prometheus === undefined ? {} : { prometheus }),
     });
@@ -104,7 +104,7 @@ export class ApiFixture {
     return new RawSocket(socket);
   }
 
-  /** One request line with nothing normalised, on a connection of its own. */
+  /** Sends one request line verbatim on a new connection. */
   async raw(method: string, target: string): Promise<RawReply> {
     const socket = await this.socket();
     socket.write(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
@@ -138,7 +138,7 @@ export class RawSocket {
       this.received += chunk;
       this.#wake();
     });
-    // A reset shows as what was received until then.
+    // Treat a reset like a normal close.
     socket.on('error', () => {});
     socket.on('close', () => {
       this.closed = true;
@@ -150,7 +150,7 @@ export class RawSocket {
     this.socket.write(typeof data === 'string' ? Buffer.from(data, 'latin1') : data);
   }
 
-  /** Also ends when the server closes. */
+  /** Resolves when the condition holds or the connection closes. */
   async until(what: (received: string) => boolean): Promise<string> {
     while (!what(this.received) && !this.closed) {
       await new Promise<void>((resolve) => {

@@ -1,4 +1,4 @@
-/** The API without a socket, what is counted, what is logged as slow. */
+/** Tests the key API without sockets, request metrics and the slow request log. */
 import {
   AggregationTemporality,
   InMemoryMetricExporter,
@@ -14,7 +14,7 @@ import { FakeKv } from './fake-services.js';
 const NOTHING = Buffer.alloc(0);
 
 describe('handleKv', () => {
-  it('answers at once, as far as the service does, with header names in any case', () => {
+  it('responds synchronously and accepts header names in any case', () => {
     const kv = new FakeKv();
     const replies: ExchangeResponse[] = [];
     const done = (reply: ExchangeResponse): void => {
@@ -32,7 +32,7 @@ describe('handleKv', () => {
     expect(replies.map(({ body }) => body.toString()).slice(2, 4)).toEqual(['v', '']);
   });
 
-  it('refuses a value beyond the limit before the service sees it (F43)', async () => {
+  it('rejects an oversized value before calling the service', async () => {
     const kv = new FakeKv();
     const exchange = { method: 'PUT', url: '/v1/kv/a', headers: {}, body: Buffer.alloc(5) };
     expect((await handleApi(kv, exchange, { valueBytes: 5 })).status).toBe(201);
@@ -42,7 +42,7 @@ describe('handleKv', () => {
 });
 
 describe('createOtelApiMetrics', () => {
-  it('counts every answer and records durations', async () => {
+  it('counts every response and records durations', async () => {
     const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE);
     const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
     const provider = new MeterProvider({ readers: [reader] });
@@ -68,18 +68,20 @@ describe('createOtelApiMetrics', () => {
 });
 
 describe('log', () => {
-  it('has slow requests at info', async () => {
+  it('logs slow requests at info level', async () => {
     const api = await new ApiFixture().start();
     api.kv.held = [];
     const reply = api.call('GET', '/v1/kv/a', { headers: { 'X-Request-Id': 'slow-1' } });
     const pause = () => new Promise((resolve) => setTimeout(resolve, 20));
     while (api.kv.held.length === 0) await pause();
-    // Only from here on: the request may have come late.
+    // Measure from the request's arrival.
     const heldMs = performance.now();
     while (performance.now() - heldMs <= 1_000) await pause();
     for (const release of api.kv.held.splice(0)) release();
     await reply;
-    expect(api.logged).toMatchObject([{ level: 'info', fields: { request_id: 'slow-1', status: 404 } }]);
+    expect(api.logged).toMatchObject([
+      { level: 'info', fields: { request_id: 'slow-1', status: 404, took_ms: expect.any(Number) } },
+    ]);
     await api.stop();
   });
 });

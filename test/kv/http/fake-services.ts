@@ -1,7 +1,4 @@
-/**
- * A node's services over an in-memory map: enough of the store's rules to see what the API asks of it and what it makes of
- * the answers. Not a model of the store: no shards, no log, no clock of its own.
- */
+/** In-memory fakes of a node's key and admin services, which record the calls made by the HTTP layer. */
 import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
 import type {
   AdminService,
@@ -28,17 +25,16 @@ interface Stored {
 
 export class FakeKv implements KvService {
   readonly records = new Map<string, Stored>();
-  /** Everything that was asked, in order. */
   readonly requests: { request: KvRequest; context: RequestContext }[] = [];
   readonly lists: { request: ListRangeRequest; context: RequestContext }[] = [];
-  /** Answers instead of the map, once set. */
+  /** If set, the outcome of every request. */
   scripted: KvOutcome | null = null;
-  /** Set: requests wait here until the test lets them go. */
+  /** If set, requests wait here until the test releases them. */
   held: (() => void)[] | null = null;
   throws: Error | null = null;
   mapEpoch = 7;
-  /** Set: keys belong to the shard of their first byte. */
-  several = false;
+  /** If true, a key's first byte is its shard. */
+  sharded = false;
   #revision = 0;
 
   epoch(): number {
@@ -46,15 +42,15 @@ export class FakeKv implements KvService {
   }
 
   shardOf(key: Buffer): number | null {
-    return this.several ? key[0]! : null;
+    return this.sharded ? key[0]! : null;
   }
 
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void {
     this.requests.push({ request, context });
     if (this.throws !== null) throw this.throws;
-    const answer = (): void => done(this.scripted ?? this.#apply(request));
-    if (this.held !== null) this.held.push(answer);
-    else answer();
+    const respond = (): void => done(this.scripted ?? this.#apply(request));
+    if (this.held !== null) this.held.push(respond);
+    else respond();
   }
 
   #apply(request: KvRequest): KvOutcome {

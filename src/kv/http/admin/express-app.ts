@@ -1,6 +1,6 @@
 /**
- * Express for everything beside `/v1/kv`: it routes; what is answered is decided by the table of `admin-routes.ts`. Nothing it
- * would say of its own (HTML, stacks, `X-Powered-By`) reaches a client.
+ * Serves every path outside `/v1/kv` with Express. Express only routes: its own responses and headers (HTML errors,
+ * stack traces, `X-Powered-By`) never reach a client.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import express, {
@@ -28,7 +28,6 @@ export interface ExpressAppOptions {
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
 
-/** Plans are small; anything near this is a mistake. */
 const JSON_BYTES_MAX = 65_536;
 
 export function createExpressApp(options: ExpressAppOptions): Express {
@@ -37,9 +36,9 @@ export function createExpressApp(options: ExpressAppOptions): Express {
   app.disable('x-powered-by');
   app.disable('etag');
   app.enable('case sensitive routing');
-  // A slash at the end makes another path, and there is none.
+  // A trailing slash is a 404.
   app.enable('strict routing');
-  // Queries are parsed here, strictly, from the raw target.
+  // `parseQuery` is used instead.
   app.set('query parser', false);
   app.use(beginCall(options));
   const endpoints = createEndpoints(options.admin, () => kv.epoch());
@@ -58,7 +57,7 @@ interface Locals {
   requestId?: string;
 }
 
-/** Before Express looks at the path: it answers a malformed escape with HTML. */
+/** Records the start time and request id, and rejects malformed escapes before Express responds to them with HTML. */
 function beginCall({ kv, responder }: ExpressAppOptions): RequestHandler {
   return (req, res, next) => {
     const locals: Locals = res.locals;
@@ -87,12 +86,12 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
   };
 }
 
-/** What is read is parsed and let go at once. */
+/** JSON bodies are parsed and released at once, so they need no shared budget. */
 const JSON_LIMITS = { valueBytes: JSON_BYTES_MAX, budget: new BodyBudget(Number.POSITIVE_INFINITY), shard: null };
 
 /**
- * JSON whatever the `Content-Type` says: `curl -d` calls it a form. Express's own reader believes that header where it names a
- * charset, and calls a body too large only after it has read all of it.
+ * Reads the body as JSON regardless of `Content-Type`, which `curl -d` sets to a form type. `express.json` would honour
+ * the header's charset, and rejects an oversized body only after reading all of it.
  */
 function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
   const rejection = (detail: string): HttpResponse => rejectionResponse(fail('invalid_body', detail), kv.epoch());
@@ -121,11 +120,11 @@ function readJson({ kv, responder }: ExpressAppOptions): RequestHandler {
   };
 }
 
-/** Null: it is none. Who sends nothing says nothing: the schemas name what is missing. */
+/** Returns null for invalid JSON. An empty body counts as `{}`, so that validation names the missing fields. */
 function parseJson(body: Buffer): { readonly value: unknown } | null {
   if (body.length === 0) return { value: {} };
   try {
-    // Unlike `toString` it passes over the mark that some editors begin a file with.
+    // Unlike `toString`, TextDecoder skips a byte order mark.
     return { value: JSON.parse(new TextDecoder().decode(body)) as unknown };
   } catch {
     return null;
@@ -174,7 +173,7 @@ function mountMetrics(
   app.route('/metrics').get(handle).all(rejectMethod('GET, HEAD', options));
 }
 
-/** What comes here is a defect. */
+/** Logs an unexpected exception and responds with 500. */
 function errorHandler({ kv, responder }: ExpressAppOptions): ErrorRequestHandler {
   return (error: unknown, req, res, _next) => {
     const call = callOf(res, req);
@@ -183,7 +182,7 @@ function errorHandler({ kv, responder }: ExpressAppOptions): ErrorRequestHandler
       res.destroy();
       return;
     }
-    const detail = 'this node failed; its log has the request id';
+    const detail = 'internal error; search the node log for the request id';
     responder.send(call, problemResponse({ code: 'internal', detail }, kv.epoch()));
   };
 }

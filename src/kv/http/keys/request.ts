@@ -4,7 +4,7 @@
 
 import { createHash } from 'node:crypto';
 import type * as z from 'zod';
-import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import type { KvRequest, RequestContext } from '../../api/index.js';
 import type { Condition, Idempotency, ReadMode } from '../../api/keys.js';
 import type { ApiOperation } from '../../api/request-observers.js';
@@ -17,7 +17,6 @@ import {
   pathEnd,
   type Query,
   TIMEOUT_MS_DEFAULT,
-  TTL_MS_MAX,
   textParameter,
   timeoutParameter,
 } from '../server/query.js';
@@ -131,7 +130,7 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
   if (query.size === 0) return LINEARIZABLE;
   const level = textParameter(query, 'consistency');
   if (!level.ok) return level;
-  const staleness = durationParameter(query, 'max_staleness', TTL_MS_MAX, '36500d');
+  const staleness = durationParameter(query, 'max_staleness', DURATION_MS_MAX, '36500d');
   if (!staleness.ok) return staleness;
   switch (level.value) {
     case 'stale':
@@ -185,7 +184,7 @@ function parseWrite(
 ): KvHead | Rejection {
   const rejection = operation.hasBody ? checkBodyHeaders(headers) : null;
   if (rejection !== null) return rejection;
-  const ttl = durationParameter(query, 'ttl', TTL_MS_MAX, '36500d');
+  const ttl = durationParameter(query, 'ttl', DURATION_MS_MAX, '36500d');
   if (!ttl.ok) return ttl;
   const condition = parseCondition(headers);
   if (!condition.ok) return condition;

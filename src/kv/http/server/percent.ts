@@ -1,5 +1,5 @@
 /**
- * Percent-encoding of bytes (RFC 3986 section 2.1). `decodeURIComponent` is unsuitable because keys need not be UTF-8.
+ * Percent-decodes to bytes (RFC 3986 section 2.1). `decodeURIComponent` is unsuitable because keys need not be UTF-8.
  * Node.js delivers the request target as Latin-1, one character per byte.
  */
 const PERCENT = 0x25;
@@ -35,22 +35,4 @@ export function decodePercent(text: string, from: number, to: number, plusIsSpac
     out[length++] = code;
   }
   return length === out.length ? out : out.subarray(0, length);
-}
-
-const HEX = '0123456789ABCDEF';
-
-function isUnreserved(code: number): boolean {
-  if (code >= 0x30 && code <= 0x39) return true;
-  const lower = code | 0x20;
-  if (lower >= 0x61 && lower <= 0x7a) return true;
-  return code === 0x2d || code === 0x2e || code === 0x5f || code === 0x7e;
-}
-
-/** Escapes all but the unreserved characters of RFC 3986, so the result is valid in a path or a query. */
-export function encodePercent(bytes: Uint8Array): string {
-  let text = '';
-  for (const byte of bytes) {
-    text += isUnreserved(byte) ? String.fromCharCode(byte) : `%${HEX[byte >> 4]}${HEX[byte & 15]}`;
-  }
-  return text;
 }

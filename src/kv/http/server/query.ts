@@ -1,33 +1,34 @@
 /**
- * Query strings, strictly: a parameter that the call does not know, or one given twice, is 400 `invalid_argument`. A
- * misspelt `tll=5s` that were passed over would store a key that never expires.
+ * Parses query strings. Unknown and repeated parameters are rejected: ignoring a misspelled `tll=5s` would store a key
+ * that never expires.
  */
 import { parseDuration } from '../../api/duration.js';
 import { fail } from '../../api/result.js';
 import { decodePercent } from './percent.js';
 import type { Rejection } from './response.js';
 
-/** A hundred years; a time of expiry stays far below 2^53. */
-export const TTL_MS_MAX = 36_500 * 86_400_000;
 export const TIMEOUT_MS_DEFAULT = 8_000;
-export const TIMEOUT_MS_MAX = 60_000;
+const TIMEOUT_MS_MAX = 60_000;
 
 export type Parsed<T> = { readonly ok: true; readonly value: T } | Rejection;
 
-/** Values still percent-encoded, by name; null where a name stands without `=`. */
+/** Percent-encoded values by name. The value is null for a name without `=`. */
 export type Query = ReadonlyMap<string, string | null>;
 
 const NO_QUERY: Query = new Map();
 const EMPTY: Parsed<Query> = { ok: true, value: NO_QUERY };
 const NOT_GIVEN: Parsed<null> = { ok: true, value: null };
 
-/** Where the path of a request target ends. */
+/** Returns the index of the `?`, or the length of the target if it has no query. */
 export function pathEnd(target: string): number {
   const mark = target.indexOf('?');
   return mark < 0 ? target.length : mark;
 }
 
-/** `from`: index of the `?`, or the end of the target where it has none. `known` null: any name is let through. */
+/**
+ * @param from the result of `pathEnd`
+ * @param known the accepted names, or null to accept all
+ */
 export function parseQuery(target: string, from: number, known: ReadonlySet<string> | null): Parsed<Query> {
   if (from + 1 >= target.length) return EMPTY;
   const values = new Map<string, string | null>();
@@ -38,10 +39,7 @@ export function parseQuery(target: string, from: number, known: ReadonlySet<stri
     if (name === null) return fail('invalid_argument', 'a query parameter has a malformed name');
     if (known !== null && !known.has(name)) {
       const names = [...known].join(', ');
-      return fail(
-        'invalid_argument',
-        `unknown query parameter ${JSON.stringify(name)}; this call knows ${names || 'none'}`,
-      );
+      return fail('invalid_argument', `unknown query parameter ${JSON.stringify(name)}; accepted: ${names || 'none'}`);
     }
     if (values.has(name)) return fail('invalid_argument', `query parameter ${JSON.stringify(name)} is given twice`);
     values.set(name, equals < 0 ? null : pair.slice(equals + 1));
@@ -54,7 +52,7 @@ function decodeText(raw: string): string | null {
   return bytes === null ? null : bytes.toString('utf8');
 }
 
-/** null: not given. */
+/** Decodes a parameter as UTF-8. The value is null if the parameter is absent. */
 export function textParameter(query: Query, name: string): Parsed<string | null> {
   const raw = query.get(name);
   if (raw === undefined) return { ok: true, value: null };
@@ -69,9 +67,9 @@ export function durationParameter(query: Query, name: string, maxMs: number, max
   if (text.value === null) return NOT_GIVEN;
   const durationMs = parseDuration(text.value);
   if (durationMs === null) {
-    return fail('invalid_argument', `${name} is a whole number from 1 on with ms, s, m, h or d, such as 500ms or 8s`);
+    return fail('invalid_argument', `${name} must be a positive integer with ms, s, m, h or d, such as 500ms or 8s`);
   }
-  if (durationMs > maxMs) return fail('invalid_argument', `${name} is at most ${maxText}`);
+  if (durationMs > maxMs) return fail('invalid_argument', `${name} must be at most ${maxText}`);
   return { ok: true, value: durationMs };
 }
 
@@ -83,18 +81,18 @@ export function timeoutParameter(query: Query): Parsed<number> {
 /** Parses a decimal integer without sign or leading zeros. Returns NaN for anything else. */
 export const parseInteger = (text: string): number => (/^(0|[1-9][0-9]*)$/.test(text) ? Number(text) : Number.NaN);
 
-/** A whole number between the bounds, or null where it is not given. */
+/** Parses an integer within inclusive bounds. The value is null if the parameter is absent. */
 export function integerParameter(query: Query, name: string, min: number, max: number): Parsed<number | null> {
   const text = textParameter(query, name);
   if (!text.ok) return text;
   if (text.value === null) return NOT_GIVEN;
   const number = parseInteger(text.value);
   if (!(number >= min && number <= max))
-    return fail('invalid_argument', `${name} is a whole number from ${min} to ${max}`);
+    return fail('invalid_argument', `${name} must be an integer from ${min} to ${max}`);
   return { ok: true, value: number };
 }
 
-/** Given without a value, or as `true` or `1`: true. */
+/** Parses a boolean. A name without a value is true; an absent one is false. */
 export function flagParameter(query: Query, name: string): Parsed<boolean> {
   const text = textParameter(query, name);
   if (!text.ok) return text;
@@ -108,19 +106,19 @@ export function flagParameter(query: Query, name: string): Parsed<boolean> {
     case '1':
       return { ok: true, value: true };
     default:
-      return fail('invalid_argument', `${name} is true or false`);
+      return fail('invalid_argument', `${name} must be true or false`);
   }
 }
 
-/** Without the parameters of these names that stand there as `name=`. */
+/** Drops those of `names` that have an empty value (`name=`). */
 export function withoutEmpty(query: Query, names: ReadonlySet<string>): Query {
   return new Map([...query].filter(([name, raw]) => raw !== '' || !names.has(name)));
 }
 
-/** `enc=b64url`: keys are base64url. */
+/** The value is true if keys are base64url (`enc=b64url`). */
 export function encodingParameter(query: Query): Parsed<boolean> {
   const raw = query.get('enc');
   if (raw === undefined) return { ok: true, value: false };
   if (raw === 'b64url') return { ok: true, value: true };
-  return fail('invalid_argument', 'enc is b64url or not given');
+  return fail('invalid_argument', 'enc must be b64url');
 }

@@ -1,4 +1,4 @@
-/** Everything beside `/v1/kv`: shapes, codes, strict bodies, probes, CORS. */
+/** Tests the probes, unknown paths and methods, reserved routes and CORS. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ApiFixture } from '../api-fixture.js';
 
@@ -28,14 +28,14 @@ it('logs an exception without revealing it to the client', async () => {
 });
 
 describe('probes', () => {
-  it('/livez and /readyz, also with parameters that probes add', async () => {
+  it('/livez and /readyz ignore unknown parameters', async () => {
     expect((await api.call('GET', '/livez?x=1&x=2')).status).toBe(400);
     expect((await api.call('GET', '/livez?x=1')).json()).toEqual({ status: 'ok' });
     expect((await api.call('GET', '/readyz')).json()).toEqual({ ready: true });
     expect((await api.call('GET', '/readyz?verbose')).json()).toEqual(api.admin.readiness);
   });
 
-  it('/readyz is 503 and says why', async () => {
+  it('/readyz returns 503 with the failing checks', async () => {
     const checks = [
       { name: 'map', ok: true, detail: 'epoch 7' },
       { name: 'shard s1', ok: false, detail: 'no leader' },
@@ -50,7 +50,7 @@ describe('probes', () => {
     });
   });
 
-  it('/metrics is the given handler’s, else 404', async () => {
+  it('/metrics uses the configured handler, or is 404', async () => {
     await expectCode('GET', '/metrics', 404, 'not_found');
     await api.stop();
     api = await new ApiFixture({}, (_req, res) => {
@@ -62,13 +62,13 @@ describe('probes', () => {
     await expectCode('POST', '/metrics', 405, 'method_not_allowed', '');
   });
 
-  it('/openapi.json describes what is answered', async () => {
+  it('serves /openapi.json', async () => {
     const document = (await api.call('GET', '/openapi.json')).json();
     expect(document).toMatchObject({ openapi: '3.1.0', info: { title: 'Quorate' } });
   });
 });
 
-describe('the rest', () => {
+describe('routing', () => {
   it.each([
     ['POST', '/v1/batch'],
     ['POST', '/v1/txn'],
@@ -78,10 +78,10 @@ describe('the rest', () => {
   });
 
   it.each([
-    ['no JSON', 'not json'],
-    ['more than any call of the administration takes', `{"ops":"${'x'.repeat(100_000)}"}`],
-    ['of megabytes', 'x'.repeat(3_000_000)],
-  ])('what is not implemented says so also where the body is %s, and the connection goes on', async (_, body) => {
+    ['not JSON', 'not json'],
+    ['over the admin limit', `{"ops":"${'x'.repeat(100_000)}"}`],
+    ['several megabytes', 'x'.repeat(3_000_000)],
+  ])('returns 501 and keeps the connection if the body is %s', async (_, body) => {
     await expectCode('POST', '/v1/batch', 501, 'not_implemented', body);
     await expectCode('POST', '/v1/txn', 501, 'not_implemented', body);
     expect((await api.call('GET', '/v1/cluster')).status).toBe(200);
@@ -102,7 +102,7 @@ describe('the rest', () => {
     '/livez/',
     '/readyz/',
     '/openapi.json/',
-  ])('%s is another path, and none: 404', async (path) => {
+  ])('%s with its trailing slash is 404', async (path) => {
     await expectCode('GET', path, 404, 'not_found');
     expect(api.admin.calls).toEqual([]);
   });
@@ -136,7 +136,7 @@ describe('CORS', () => {
     expect((await api.call('OPTIONS', '/v1/kv/a', { headers })).status).toBe(405);
   });
 
-  it('answers preflights and exposes headers to listed origins only', async () => {
+  it('allows only the listed origins', async () => {
     await api.stop();
     api = await new ApiFixture({ cors: { origins: [origin] } }).start();
     const asks = { 'Access-Control-Request-Method': 'PUT', 'Access-Control-Request-Headers': 'if-match' };
@@ -160,7 +160,7 @@ describe('CORS', () => {
     expect(refused.status).toBe(405);
   });
 
-  it('* lets all in', async () => {
+  it('allows every origin with *', async () => {
     await api.stop();
     api = await new ApiFixture({ cors: { origins: ['*'] } }).start();
     const reply = await api.call('GET', '/v1/kv/a', { headers: { Origin: origin } });

@@ -1,8 +1,8 @@
-/** `/v1/kv/{key}` over a real server: the rows of http-api.md's table, conditions, errors. */
+/** Tests `/v1/kv/{key}` against docs/api.md: methods, conditions, idempotency keys and errors. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { ERRORS } from '../../../src/kv/api/errors.js';
-import type { ApiError, ErrorCode, KvRequest } from '../../../src/kv/api/index.js';
-import { ApiFixture } from './api-fixture.js';
+import { ERRORS } from '../../../../src/kv/api/errors.js';
+import type { ApiError, ErrorCode, KvRequest } from '../../../../src/kv/api/index.js';
+import { ApiFixture } from '../api-fixture.js';
 
 let api: ApiFixture;
 beforeEach(async () => {
@@ -31,7 +31,7 @@ function lastRequest(): KvRequest {
 }
 
 describe('PUT', () => {
-  it('answers 201 for a new key and 200 for a replaced one', async () => {
+  it('returns 201 for a new key and 200 for a replaced one', async () => {
     const created = await api.call('PUT', '/v1/kv/users/42', {
       body: 'one',
       headers: { 'Content-Type': 'text/plain' },
@@ -61,13 +61,13 @@ describe('PUT', () => {
     ['2m', 120_000],
     ['3h', 10_800_000],
     ['36500d', 3_153_600_000_000],
-  ])('takes ttl=%s', async (ttl, ttlMs) => {
+  ])('accepts ttl=%s', async (ttl, ttlMs) => {
     expect((await api.call('PUT', `/v1/kv/a?ttl=${ttl}`, { body: 'x' })).status).toBe(201);
     expect(lastRequest()).toMatchObject({ kind: 'put', ttlMs });
   });
 
   it.each(['', '0s', '5', 's', '-1s', '1.5s', '05s', '5S', '5 s', '36501d', '99999999999999999999d', '%zz'])(
-    'refuses ttl=%s',
+    'rejects ttl=%s',
     async (ttl) => {
       await expectProblem(
         await api.call('PUT', `/v1/kv/a?ttl=${encodeURI(ttl)}`, { body: 'x' }),
@@ -78,19 +78,19 @@ describe('PUT', () => {
     },
   );
 
-  it.each(['tll=5s', 'ttl=5s&ttl=6s', 'consistency=stale', 'ttl=5s&x'])('refuses the query ?%s', async (query) => {
+  it.each(['tll=5s', 'ttl=5s&ttl=6s', 'consistency=stale', 'ttl=5s&x'])('rejects the query ?%s', async (query) => {
     await expectProblem(await api.call('PUT', `/v1/kv/a?${query}`, { body: 'x' }), 400, 'invalid_argument');
     expect(api.kv.requests).toEqual([]);
   });
 
-  it('a PUT without ttl clears an expiry', async () => {
+  it('clears the expiry if ttl is omitted', async () => {
     await api.call('PUT', '/v1/kv/a?ttl=5s', { body: 'x' });
     expect((await api.call('GET', '/v1/kv/a')).headers['x-quorate-expires-in']).toBe('5000');
     await api.call('PUT', '/v1/kv/a', { body: 'x' });
     expect((await api.call('GET', '/v1/kv/a')).headers['x-quorate-expires-in']).toBeUndefined();
   });
 
-  it('refuses a Content-Type that no header could give back', async () => {
+  it('rejects an overlong or non-ASCII Content-Type', async () => {
     const reply = await api.call('PUT', '/v1/kv/a', { body: 'x', headers: { 'Content-Type': `a/${'b'.repeat(300)}` } });
     await expectProblem(reply, 400, 'invalid_argument');
     const socket = await api.socket();
@@ -100,7 +100,7 @@ describe('PUT', () => {
     expect(await socket.untilClosed()).toMatch(/^HTTP\/1.1 400/);
   });
 
-  it('refuses a part of a value (curl -C): it would be stored as the whole', async () => {
+  it('rejects Content-Range', async () => {
     const reply = await api.call('PUT', '/v1/kv/a', { body: 'lo', headers: { 'Content-Range': 'bytes 3-4/5' } });
     expect([reply.status, reply.json()]).toMatchObject([
       400,
@@ -109,11 +109,11 @@ describe('PUT', () => {
     expect(api.kv.requests).toEqual([]);
   });
 
-  it('refuses a Content-Encoding, which it could not give back', async () => {
+  it('rejects Content-Encoding', async () => {
     const reply = await api.call('PUT', '/v1/kv/a', { body: 'x', headers: { 'Content-Encoding': 'gzip' } });
     expect([reply.status, reply.json(), reply.headers['accept-encoding']]).toMatchObject([
       415,
-      { status: 415, code: 'invalid_argument', detail: expect.stringContaining('without this header') },
+      { status: 415, code: 'invalid_argument', detail: expect.stringContaining('omit the header') },
       'identity',
     ]);
     expect(api.kv.requests).toEqual([]);
@@ -123,7 +123,7 @@ describe('PUT', () => {
 });
 
 describe('GET and HEAD', () => {
-  it('give back bytes, type, revision and version', async () => {
+  it('return the value, content type, revision and version', async () => {
     const value = Buffer.from([0, 255, 13, 10, 128]);
     await api.call('PUT', '/v1/kv/a', { body: value, headers: { 'Content-Type': 'image/x-odd; q=1' } });
     const got = await api.call('GET', '/v1/kv/a');
@@ -148,7 +148,7 @@ describe('GET and HEAD', () => {
     expect((await api.call('GET', '/v1/kv/a')).headers['content-type']).toBe('application/octet-stream');
   });
 
-  it('values of every size come back whole', async () => {
+  it('return values of every size intact', async () => {
     for (const size of [1, 2_047, 2_048, 2_049, 65_536, 1_048_576]) {
       const value = Buffer.alloc(size, 'aé\xff');
       expect((await api.call('PUT', '/v1/kv/a', { body: value })).status).toBeLessThan(202);
@@ -157,19 +157,19 @@ describe('GET and HEAD', () => {
     }
   });
 
-  it('keep stored HTML from running with the rights of the API', async () => {
+  it('sandbox stored HTML', async () => {
     await api.call('PUT', '/v1/kv/a', { body: '<script>', headers: { 'Content-Type': 'text/html' } });
     expect((await api.call('GET', '/v1/kv/a')).headers['content-security-policy']).toContain('sandbox');
   });
 
-  it('404 for a missing key, HEAD without a body', async () => {
+  it('return 404 for a missing key', async () => {
     const body = await expectProblem(await api.call('GET', '/v1/kv/nope'), 404, 'key_not_found');
     expect(body['shard']).toBe('s1');
     const head = await api.call('HEAD', '/v1/kv/nope');
     expect([head.status, head.body.length]).toEqual([404, 0]);
   });
 
-  it('304 where If-None-Match holds', async () => {
+  it('return 304 if If-None-Match matches', async () => {
     await api.call('PUT', '/v1/kv/a', { body: 'x' });
     for (const tag of ['"1"', 'W/"1"', '*', '"0", "1"']) {
       const reply = await api.call('GET', '/v1/kv/a', { headers: { 'If-None-Match': tag } });
@@ -179,7 +179,7 @@ describe('GET and HEAD', () => {
     expect((await api.call('GET', '/v1/kv/none', { headers: { 'If-None-Match': '*' } })).status).toBe(404);
   });
 
-  it('are asked for anew by caches on the way, which might else tell what was there before a write', async () => {
+  it('require caches to revalidate', async () => {
     await api.call('PUT', '/v1/kv/a', { body: 'x' });
     const etag = { headers: { 'If-None-Match': '"1"' } };
     const replies = [await api.call('GET', '/v1/kv/a'), await api.call('GET', '/v1/kv/a', etag)];
@@ -189,7 +189,7 @@ describe('GET and HEAD', () => {
     );
   });
 
-  it('pass on consistency and staleness', async () => {
+  it('pass consistency and staleness to the service', async () => {
     await api.call('GET', '/v1/kv/a');
     expect(lastRequest()).toMatchObject({ consistency: 'linearizable', maxStalenessMs: null });
     await api.call('GET', '/v1/kv/a?consistency=stale&max_staleness=500ms&timeout=2s');
@@ -207,13 +207,13 @@ describe('GET and HEAD', () => {
     ['timeout=0s', 400, 'invalid_argument'],
     ['enc=hex', 400, 'invalid_argument'],
     ['ttl=5s', 400, 'invalid_argument'],
-  ] as const)('?%s answers %d %s', async (query, status, code) => {
+  ] as const)('?%s returns %d %s', async (query, status, code) => {
     await expectProblem(await api.call('GET', `/v1/kv/a?${query}`), status, code);
   });
 });
 
 describe('DELETE', () => {
-  it('removes, and answers 404 where there was none', async () => {
+  it('deletes a key, and returns 404 if it is missing', async () => {
     await api.call('PUT', '/v1/kv/a', { body: 'x' });
     const reply = await api.call('DELETE', '/v1/kv/a');
     expect(reply.status).toBe(200);
@@ -221,7 +221,7 @@ describe('DELETE', () => {
     await expectProblem(await api.call('DELETE', '/v1/kv/a'), 404, 'key_not_found');
   });
 
-  it('412 under a condition on a missing key, without an ETag', async () => {
+  it('returns 412 without an ETag for a condition on a missing key', async () => {
     const reply = await api.call('DELETE', '/v1/kv/a', { headers: { 'If-Match': '"1"' } });
     await expectProblem(reply, 412, 'precondition_failed');
     expect(reply.headers.etag).toBeUndefined();
@@ -288,7 +288,7 @@ describe('Idempotency-Key', () => {
     expect(lastRequest()).toMatchObject({ idempotency: null });
   });
 
-  it('tells requests apart by method, ttl, condition, type and body, and by nothing else', async () => {
+  it('fingerprints exactly the method, ttl, condition, content type and body', async () => {
     const same = [
       await fingerprint('PUT', '/v1/kv/a', {}, 'x'),
       await fingerprint('PUT', '/v1/kv/a?timeout=3s', {}, 'x'),
@@ -313,8 +313,8 @@ describe('Idempotency-Key', () => {
   });
 });
 
-describe('errors of the service', () => {
-  it.each(Object.keys(ERRORS) as ErrorCode[])('%s keeps its members', async (code) => {
+describe('service errors', () => {
+  it.each(Object.keys(ERRORS) as ErrorCode[])('%s keeps its fields', async (code) => {
     const error: ApiError = { code, detail: 'why', shard: 's2', slot: 9, epoch: 6, leader: 'n3', phase: 'copy' };
     api.kv.scripted = { kind: 'failed', error };
     const reply = await api.call('GET', '/v1/kv/a');
@@ -324,7 +324,7 @@ describe('errors of the service', () => {
     expect(reply.headers['x-request-id']).toMatch(/./);
   });
 
-  it('statuses are those of the contract', () => {
+  it('have the documented statuses', () => {
     const statuses = Object.fromEntries(Object.entries(ERRORS).map(([code, { status }]) => [code, status]));
     expect(statuses).toEqual({
       key_not_found: 404,
@@ -352,7 +352,7 @@ describe('errors of the service', () => {
     });
   });
 
-  it('a defect in the service is a 500 that tells nothing of it, and a log line that does', async () => {
+  it('logs an exception and returns a 500 without its details', async () => {
     api.kv.throws = new Error('secret innards');
     for (const path of ['/v1/kv/a', '/v1/kv']) {
       const reply = await api.call('GET', path);
@@ -366,7 +366,7 @@ describe('errors of the service', () => {
 });
 
 describe('request context', () => {
-  it('has the no-forward mark, the default timeout and the client’s request id', async () => {
+  it('carries the no-forward flag, the default timeout and the request id', async () => {
     const reply = await api.call('GET', '/v1/kv/a', {
       headers: { 'X-Quorate-No-Forward': '1', 'X-Request-Id': 'abc-1' },
     });
@@ -374,7 +374,7 @@ describe('request context', () => {
     expect(reply.headers['x-request-id']).toBe('abc-1');
   });
 
-  it('makes ids of its own, each different, also where the client’s is unfit', async () => {
+  it('generates a unique id if the request has no valid one', async () => {
     await api.call('GET', '/v1/kv/a');
     await api.call('GET', '/v1/kv/a', { headers: { 'X-Request-Id': 'not fit' } });
     const ids = api.kv.requests.map(({ context }) => context.requestId);
@@ -391,12 +391,12 @@ describe('request context', () => {
     expect((await api.call('PUT', '/v1/kv', { body: 'x' })).headers.allow).toBe('GET, HEAD');
   });
 
-  it('counts every answer once', async () => {
+  it('counts every response once', async () => {
     await api.call('PUT', '/v1/kv/a', { body: 'x' });
     await api.call('GET', '/v1/kv/b');
     await api.call('GET', '/v1/kv/a?x=1');
     await api.call('GET', '/v1/kv');
-    expect(api.answered.map(({ operation, status }) => `${operation} ${status}`)).toEqual([
+    expect(api.recorded.map(({ operation, status }) => `${operation} ${status}`)).toEqual([
       'put 201',
       'get 404',
       'invalid 400',

@@ -1,23 +1,23 @@
-/** Plans by what slots hold, weights and exclusions, asked of a whole cluster: what a dry run shows, and what is kept. */
+/** Tests dry runs, resharding by size, weights and exclusions on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../src/kv/api/index.js';
 import { countSlots, slotOfKey } from '../../../src/shardctrl/index.js';
 import { membersOf } from '../../support/membership.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-type Wish = Omit<ReshardRequest, 'dry_run'>;
+type Spec = Omit<ReshardRequest, 'dry_run'>;
 
-const ask = (cluster: SimCluster, wish: Wish, dry_run: boolean, at = 'n4') =>
-  cluster.settle(cluster.node(at).admin.reshard({ ...wish, dry_run }, 8_000));
-const dryRun = async (cluster: SimCluster, wish: Wish, at?: string): Promise<PlanView> =>
-  unwrap(await ask(cluster, wish, true, at));
-async function carriedOut(cluster: SimCluster, wish: Wish): Promise<PlanView> {
-  const { id } = unwrap(await ask(cluster, wish, false));
+const reshard = (cluster: SimCluster, spec: Spec, dry_run: boolean, at = 'n4') =>
+  cluster.settle(cluster.node(at).admin.reshard({ ...spec, dry_run }, 8_000));
+const dryRun = async (cluster: SimCluster, spec: Spec, at?: string): Promise<PlanView> =>
+  unwrap(await reshard(cluster, spec, true, at));
+async function runPlan(cluster: SimCluster, spec: Spec): Promise<PlanView> {
+  const { id } = unwrap(await reshard(cluster, spec, false));
   await cluster.untilPlanEnds();
   return unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id }, 3_000)));
 }
 
-/** Twenty tags, each of a slot of its own, all of them in the first shard's half; the second has next to nothing. */
+/** Twenty hash tags in distinct slots, all owned by the first of two shards. */
 const TAGS = Array.from({ length: 1_000 }, (_, i) => `tag${i}`)
   .filter((tag) => slotOfKey(Buffer.from(tag)) < 8_192)
   .slice(0, 20);
@@ -30,15 +30,15 @@ async function skewed(): Promise<SimCluster> {
   return cluster;
 }
 
-/** A node is away, and with it the majority of every shard of two replicas that it is a member of. */
-async function partlySilent() {
+/** Kills one node, so that the two-replica shards on it lose their quorum. */
+async function withUnavailableShards() {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 3, replicas: 2, seed: 5 });
   for (const tag of TAGS) await cluster.put('n1', `{${tag}}`, 'v');
   const { shards } = cluster.controller().map()!;
-  const away = shards[2]!.members.map(({ node }) => node).find((node) => node !== cluster.leaderOf(0))!;
-  cluster.kill(away);
-  const names = shards.filter(({ members }) => members.some(({ node }) => node === away)).map(({ id }) => `s${id}`);
-  return { cluster, names, at: ['n2', 'n3', 'n4'].find((node) => node !== away)! };
+  const dead = shards[2]!.members.map(({ node }) => node).find((node) => node !== cluster.leaderOf(0))!;
+  cluster.kill(dead);
+  const names = shards.filter(({ members }) => members.some(({ node }) => node === dead)).map(({ id }) => `s${id}`);
+  return { cluster, names, at: ['n2', 'n3', 'n4'].find((node) => node !== dead)! };
 }
 
 const totals = (cluster: SimCluster, what: 'keys' | 'bytes'): number[] =>
@@ -48,7 +48,7 @@ const totals = (cluster: SimCluster, what: 'keys' | 'bytes'): number[] =>
     .shards.map(({ id }) => cluster.shard(id).servedTotals()[what]);
 
 describe('a dry run', () => {
-  it('shows slots, keys and bytes of each move and shard, the time and the pause, and starts nothing', async () => {
+  it('reports sizes and estimates without starting a plan', async () => {
     const cluster = await skewed();
     const [keys, bytes] = [totals(cluster, 'keys'), totals(cluster, 'bytes')];
     for (const at of ['n1', 'n4']) {
@@ -92,7 +92,7 @@ describe('a dry run', () => {
     }
     expect(keys).toEqual([60, 0]);
     expect(cluster.controller().latestPlan()).toBeNull();
-    // By slots all is even already; the figures are shown all the same.
+    // Slot counts are already even, but the statistics are still reported.
     const still = await dryRun(cluster, { shards: 2 });
     expect([still.moves, still.by, still.balance![0]!.keys_before]).toEqual([[], 'slots', 60]);
     const byHand = unwrap(
@@ -102,22 +102,22 @@ describe('a dry run', () => {
     expect(byHand.balance!.map(({ keys_after }) => keys_after)).toEqual([0, 60]);
   });
 
-  it('goes by what the last plan took, once there was one', async () => {
+  it('bases its estimates on the previous plan', async () => {
     const cluster = await skewed();
-    // Of fewer than a thousand it would tell nothing.
+    // A plan that moves fewer than 1,000 keys is not measured.
     await cluster.settle(
       Promise.all(Array.from({ length: 4_000 }, (_, i) => cluster.send('n1', put(`more-${i}`, 'v')))),
     );
-    const done = await carriedOut(cluster, { shards: 3, by: 'bytes' });
+    const done = await runPlan(cluster, { shards: 3, by: 'bytes' });
     const next = await dryRun(cluster, { shards: 2 });
     expect(next.predicted).toMatchObject({ basis: 'measured' });
-    expect(next.predicted!.from).toContain(`as plan ${done.id} went`);
+    expect(next.predicted!.from).toContain(`receipts of plan ${done.id}`);
     expect(next.predicted!.pause_ms_max).toBe(
       Math.round(Math.max(...done.moves.map(({ pause_ms: pauseMs }) => pauseMs!))),
     );
   });
 
-  it('says where each new shard is placed, and who leads it', async () => {
+  it('reports the placement and leader of each new shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const plan = await dryRun(cluster, { shards: 3, exclude_nodes: ['n2'] });
     const [shard] = plan.new_shards!;
@@ -127,20 +127,20 @@ describe('a dry run', () => {
     expect(plan.excluded_nodes).toEqual(['n2']);
   });
 
-  it('does without the figures of shards that do not tell, and says so', async () => {
-    const { cluster, at, names } = await partlySilent();
+  it('omits the statistics of unresponsive shards', async () => {
+    const { cluster, at, names } = await withUnavailableShards();
     const plan = await dryRun(cluster, { shards: 4 }, at);
     expect(plan.moves).toHaveLength(3);
     for (const { shard, keys_before } of plan.balance!) {
       if (names.includes(shard)) expect([shard, keys_before]).toEqual([shard, null]);
     }
     expect(plan.predicted).toMatchObject({ time_ms: null, pause_ms: null, batches: null });
-    expect(plan.predicted!.from).toContain('not known: some shards did not tell');
+    expect(plan.predicted!.from).toContain('unknown: some shards did not report');
   });
 });
 
 describe('a reshard while nodes are down', () => {
-  /** Of five nodes two have gone for good, one after the other, and what they held was rebuilt. */
+  /** Kills two of five nodes in turn, waiting each time until the replicas are rebuilt. */
   async function twoLost() {
     const cluster = await SimCluster.healthy({ nodes: 5, shards: 1, seed: 3 });
     unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: '2s' }, 8_000)));
@@ -162,50 +162,52 @@ describe('a reshard while nodes are down', () => {
     return { cluster, lost, up: names.filter((id) => !lost.includes(id)) };
   }
 
-  it('makes new shards on those that are there, as the dry run says, and ends', async () => {
+  it('places new shards on live nodes, as in the dry run', async () => {
     const { cluster, lost, up } = await twoLost();
     const planned = await dryRun(cluster, { shards: 3 }, up[0]);
     for (const { members } of planned.new_shards!) expect([...members].sort()).toEqual(up);
-    const { id } = unwrap(await ask(cluster, { shards: 3 }, false, up[1]));
+    const { id } = unwrap(await reshard(cluster, { shards: 3 }, false, up[1]));
     await cluster.untilPlanEnds();
     const done = unwrap(await cluster.settle(cluster.node(up[2]!).admin.plan({ id }, 3_000)));
     expect(done.state).toBe('done');
     expect(done.new_shards!.map(({ members }) => members)).toEqual(planned.new_shards!.map(({ members }) => members));
-    // Nobody has asked to keep away from them once they are back.
+    // The nodes are eligible again if they return.
     for (const { avoids } of cluster.controller().map()!.shards) expect(avoids).toEqual([]);
     for (const gone of lost) expect(membersOf(cluster, 2)).not.toContain(gone);
   });
 
-  it('is refused where a new shard would have no majority, and says what is missing', async () => {
+  it('is rejected if a new shard would have no majority', async () => {
     const { cluster, lost, up } = await twoLost();
-    const are = `${[...lost].sort().join(', ')} are down`;
+    const downText = `${[...lost].sort().join(', ')} are down`;
     for (const dry of [true, false]) {
-      const refused = errorOf(await ask(cluster, { shards: 3, exclude_nodes: up.slice(1) }, dry, up[0]));
-      expect(refused).toMatchObject({ code: 'plan_impossible' });
-      expect(refused.detail).toContain(`a new shard of 3 replicas needs 2 nodes that are up, and there is 1: ${are}`);
+      const rejection = errorOf(await reshard(cluster, { shards: 3, exclude_nodes: up.slice(1) }, dry, up[0]));
+      expect(rejection).toMatchObject({ code: 'plan_impossible' });
+      expect(rejection.detail).toContain(
+        `a new shard of 3 replicas needs 2 nodes that are up, and there is 1: ${downText}`,
+      );
     }
     expect(cluster.controller().latestPlan()).toBeNull();
   });
 
-  it('or a move says which shards have to wait for them', async () => {
-    const { cluster, at, names } = await partlySilent();
+  it('warns about shards without a majority, as does a move', async () => {
+    const { cluster, at, names } = await withUnavailableShards();
     await cluster.scheduler.runFor(15_000);
-    const said = `${names.join(', ')} ${names.length === 1 ? 'has' : 'have'} no majority while`;
+    const warning = `${names.join(', ')} ${names.length === 1 ? 'has' : 'have'} no majority while`;
     const to = names[0]!;
     const move = (dry_run: boolean) => cluster.node(at).admin.move({ slots: '0-16383', to, dry_run }, 8_000);
-    expect(unwrap(await cluster.settle(move(true))).warnings![0]).toContain(said);
-    expect((await dryRun(cluster, { shards: 4 }, at)).warnings!.join('; ')).toContain(said);
-    expect(unwrap(await cluster.settle(move(false))).warnings![0]).toContain(said);
+    expect(unwrap(await cluster.settle(move(true))).warnings![0]).toContain(warning);
+    expect((await dryRun(cluster, { shards: 4 }, at)).warnings!.join('; ')).toContain(warning);
+    expect(unwrap(await cluster.settle(move(false))).warnings![0]).toContain(warning);
   });
 });
 
 describe('a reshard by bytes', () => {
-  it('evens out what the shards hold, and keeps the figures that it went by', async () => {
+  it('evens out shard sizes and stores its statistics', async () => {
     const cluster = await skewed();
     const before = totals(cluster, 'bytes');
     const total = before.reduce((a, b) => a + b, 0);
     const planned = await dryRun(cluster, { shards: 3, by: 'bytes' });
-    const done = await carriedOut(cluster, { shards: 3, by: 'bytes' });
+    const done = await runPlan(cluster, { shards: 3, by: 'bytes' });
     expect(done).toMatchObject({ state: 'done', by: 'bytes', balance: planned.balance });
     expect(done.moves.map(({ slots }) => slots)).toEqual(planned.moves.map(({ slots }) => slots));
     const largest = Math.max(...cluster.controller().slotStats(done.id)!.bytes);
@@ -214,52 +216,53 @@ describe('a reshard by bytes', () => {
     for (const tag of TAGS) expect(await cluster.value('n3', `{${tag}}0`)).not.toBeNull();
   });
 
-  it('is refused where shards that take part do not tell what their slots hold; without them, it goes', async () => {
-    const { cluster, at, names } = await partlySilent();
+  it('is rejected unless unresponsive shards are excluded', async () => {
+    const { cluster, at, names } = await withUnavailableShards();
     for (const dry of [true, false]) {
-      expect(errorOf(await ask(cluster, { shards: 3, by: 'bytes' }, dry, at))).toMatchObject({
+      expect(errorOf(await reshard(cluster, { shards: 3, by: 'bytes' }, dry, at))).toMatchObject({
         code: 'unavailable',
         shard: names[0],
-        detail: expect.stringContaining(`${names.join(', ')} did not tell in time how many bytes each slot holds`),
+        detail: expect.stringContaining(`${names.join(', ')} did not report bytes per slot in time`),
       });
     }
-    const without = await ask(cluster, { shards: 3, by: 'bytes', exclude_shards: names }, true, at);
+    const without = await reshard(cluster, { shards: 3, by: 'bytes', exclude_shards: names }, true, at);
     expect(unwrap(without).excluded_shards).toEqual(names);
   });
 
-  it('is refused at once where it cannot be, and says what is missing', async () => {
+  it('is rejected with the reason if it is impossible', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     for (const dry of [true, false]) {
-      const refused = async (wish: Wish) => errorOf(await ask(cluster, wish, dry));
-      expect(await refused({ shards: 3, exclude_nodes: ['n1', 'n2'] })).toMatchObject({
+      const rejection = async (spec: Spec) => errorOf(await reshard(cluster, spec, dry));
+      expect(await rejection({ shards: 3, exclude_nodes: ['n1', 'n2'] })).toMatchObject({
         code: 'plan_impossible',
         detail: expect.stringContaining('1 more node needed'),
       });
-      expect(await refused({ shards: 1, exclude_shards: ['s1'] })).toMatchObject({ code: 'plan_impossible' });
-      expect(await refused({ shards: 2, exclude_shards: ['s7'] })).toMatchObject({
+      expect(await rejection({ shards: 1, exclude_shards: ['s1'] })).toMatchObject({ code: 'plan_impossible' });
+      expect(await rejection({ shards: 2, exclude_shards: ['s7'] })).toMatchObject({
         code: 'plan_impossible',
         detail: 's7 cannot be excluded: there is no such shard; there are s1, s2',
       });
-      expect(await refused({ shards: 2, exclude_nodes: ['n9'] })).toMatchObject({ code: 'plan_impossible' });
-      expect(await refused({ shards: 2, weights: { s7: 2 } })).toMatchObject({ code: 'plan_impossible' });
-      expect(await refused({ shards: 2, weights: { seven: 2 } })).toMatchObject({ code: 'invalid_argument' });
-      expect(await refused({ shards: 2, exclude_shards: ['seven'] })).toMatchObject({ code: 'invalid_argument' });
+      expect(await rejection({ shards: 2, exclude_nodes: ['n9'] })).toMatchObject({ code: 'plan_impossible' });
+      expect(await rejection({ shards: 2, weights: { s7: 2 } })).toMatchObject({ code: 'plan_impossible' });
+      expect(await rejection({ shards: 2, weights: { seven: 2 } })).toMatchObject({ code: 'invalid_argument' });
+      expect(await rejection({ shards: 2, exclude_shards: ['seven'] })).toMatchObject({ code: 'invalid_argument' });
     }
   });
 });
 
 describe('weights and exclusions', () => {
-  it('are kept: in the map, in the cluster’s view and over a restart of everything, until they are changed', async () => {
+  it('keeps weights across a full restart until they are changed', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
-    await carriedOut(cluster, { shards: 2, weights: { s1: 3 } });
+    await runPlan(cluster, { shards: 2, weights: { s1: 3 } });
     const weights = async (at: string) => {
       const map = unwrap(await cluster.settle(cluster.node(at).admin.map({}, 3_000)));
       const view = unwrap(await cluster.settle(cluster.node(at).admin.cluster({}, 3_000)));
       return [map.shards.map(({ weight }) => weight), view.shards.map(({ weight }) => weight)];
     };
-    const heard = (at: string) => cluster.until(() => cluster.node(at).maps.map?.shards[0]?.weight === 3, 'the weight');
+    const untilWeighted = (at: string) =>
+      cluster.until(() => cluster.node(at).maps.map?.shards[0]?.weight === 3, 'the weight');
     for (const at of ['n1', 'n4']) {
-      await heard(at);
+      await untilWeighted(at);
       expect(await weights(at)).toEqual([
         [3, 1],
         [3, 1],
@@ -274,15 +277,15 @@ describe('weights and exclusions', () => {
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
     await cluster.untilHealthy();
     expect((await dryRun(cluster, { shards: 2 })).moves).toEqual([]);
-    await carriedOut(cluster, { shards: 2, weights: { s1: 1 } });
+    await runPlan(cluster, { shards: 2, weights: { s1: 1 } });
     await cluster.until(() => cluster.node('n4').maps.map?.shards[0]?.weight === 1, 'the weight');
     expect((await weights('n4'))[0]).toEqual([1, 1]);
   });
 
-  it('keep an excluded shard as it is, and the replicas of new shards away from an excluded node for good', async () => {
+  it('leaves excluded shards unchanged and keeps new shards off excluded nodes', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, replicas: 2 });
     const owned = cluster.controller().map()!.shards[0]!.slots;
-    await carriedOut(cluster, { shards: 4, replicas: 2, exclude_shards: ['s1'], exclude_nodes: ['n4'] });
+    await runPlan(cluster, { shards: 4, replicas: 2, exclude_shards: ['s1'], exclude_nodes: ['n4'] });
     const spread = (): void => {
       const shards = cluster.controller().map()!.shards;
       expect(shards[0]!.slots).toEqual(owned);
@@ -291,7 +294,7 @@ describe('weights and exclusions', () => {
       }
     };
     spread();
-    // So long replicas would spread over the nodes.
+    // Long enough for replica rebalancing to run.
     await cluster.scheduler.runFor(30_000);
     spread();
     const map = unwrap(await cluster.settle(cluster.node('n1').admin.map({}, 3_000)));

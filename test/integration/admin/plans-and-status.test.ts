@@ -1,21 +1,22 @@
+/** Tests plan control, cluster status and readiness on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
 import type { PlanAction } from '../../../src/kv/api/index.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const move = (slots: string, to: string, dry_run = false) => ({ slots, to, dry_run });
 
-describe('plans', () => {
-  it.each(['n1', 'n4'])('are refused by what is wrong with them, asked at %s', async (id) => {
+describe('starting a plan', () => {
+  it.each(['n1', 'n4'])('rejects invalid requests on %s', async (id) => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const { admin } = cluster.node(id);
     for (const dry of [true, false]) {
-      const refused = async (slots: string, to: string) =>
+      const rejection = async (slots: string, to: string) =>
         errorOf(await cluster.settle(admin.move(move(slots, to, dry), 3_000)));
-      expect((await refused('0-99', 's9')).code).toBe('not_found');
-      expect((await refused('0-99', 'nine')).code).toBe('invalid_argument');
-      expect((await refused('0-99999', 's1')).code).toBe('invalid_argument');
-      expect((await refused('99-0', 's1')).code).toBe('invalid_argument');
-      expect((await refused('x', 's1')).code).toBe('invalid_argument');
+      expect((await rejection('0-99', 's9')).code).toBe('not_found');
+      expect((await rejection('0-99', 'nine')).code).toBe('invalid_argument');
+      expect((await rejection('0-99999', 's1')).code).toBe('invalid_argument');
+      expect((await rejection('99-0', 's1')).code).toBe('invalid_argument');
+      expect((await rejection('x', 's1')).code).toBe('invalid_argument');
       const tooMany = await cluster.settle(admin.reshard({ shards: 4, replicas: 9, dry_run: dry }, 3_000));
       expect(errorOf(tooMany)).toMatchObject({ code: 'plan_impossible' });
     }
@@ -23,42 +24,41 @@ describe('plans', () => {
     expect(errorOf(await cluster.settle(admin.latestPlan({}, 1_000))).code).toBe('not_found');
   });
 
-  it('take slots in any order, and answer with the plan that was started', async () => {
+  it('accepts slots in any order and returns the started plan', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const started = unwrap(await cluster.settle(cluster.node('n4').admin.move(move('7,0-3,2', 's2'), 3_000)));
     expect(started.moves).toMatchObject([{ slots: '0-3,7', from: 's1', to: 's2' }]);
-    // Where nobody says how long slots may be frozen.
+    // The default.
     expect(started.max_pause_ms).toBe(50);
-    const asked = unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id: started.id }, 3_000)));
-    expect(asked.id).toBe(started.id);
+    const fetched = unwrap(await cluster.settle(cluster.node('n2').admin.plan({ id: started.id }, 3_000)));
+    expect(fetched.id).toBe(started.id);
     await cluster.untilPlanEnds();
     const done = unwrap(await cluster.settle(cluster.node('n4').admin.latestPlan({}, 3_000)));
     expect(done).toMatchObject({ id: started.id, state: 'done', history: [{ id: started.id, state: 'done' }] });
   });
 
-  it('one at a time: the second is a conflict (F58)', async () => {
+  it('accepts only one of several concurrent plans', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    const ask = (id: string) => cluster.node(id).admin.reshard({ shards: 3, dry_run: false }, 5_000);
-    const answers = await cluster.settle(Promise.all([ask('n1'), ask('n2'), ask('n3')]));
-    expect(answers.filter((answer) => answer.ok)).toHaveLength(1);
-    for (const answer of answers) if (!answer.ok) expect(errorOf(answer).code).toBe('conflict');
+    const call = (id: string) => cluster.node(id).admin.reshard({ shards: 3, dry_run: false }, 5_000);
+    const results = await cluster.settle(Promise.all([call('n1'), call('n2'), call('n3')]));
+    expect(results.filter((result) => result.ok)).toHaveLength(1);
+    for (const result of results) if (!result.ok) expect(errorOf(result).code).toBe('conflict');
     await cluster.untilPlanEnds();
   });
 });
 
-describe('plans of pairs', () => {
-  it('F41: are accepted with a plain warning, in a dry run and when they start', async () => {
+describe('a plan with two replicas per shard', () => {
+  it('warns in the dry run, the plan and the log', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
-    const ask = (shards: number, replicas: number | undefined, dry_run: boolean) => {
+    const call = (shards: number, replicas: number | undefined, dry_run: boolean) => {
       const request = { shards, dry_run, ...(replicas === undefined ? {} : { replicas }) };
       return cluster.settle(cluster.node('n4').admin.reshard(request, 3_000));
     };
     const warning = expect.stringContaining('two replicas take no writes as soon as one of their nodes is away');
-    expect(unwrap(await ask(2, 2, true)).warnings).toContainEqual(warning);
-    expect(unwrap(await ask(2, undefined, true)).warnings).not.toContainEqual(warning);
-    expect(unwrap(await ask(2, 2, false)).warnings).toContainEqual(warning);
+    expect(unwrap(await call(2, 2, true)).warnings).toContainEqual(warning);
+    expect(unwrap(await call(2, undefined, true)).warnings).not.toContainEqual(warning);
+    expect(unwrap(await call(2, 2, false)).warnings).toContainEqual(warning);
     await cluster.untilPlanEnds();
-    // Whoever looks later is told, too; and so are the nodes that host the pair.
     expect(unwrap(await cluster.settle(cluster.node('n1').admin.latestPlan({}, 3_000))).warnings).toContainEqual(
       warning,
     );
@@ -72,7 +72,7 @@ describe('plans of pairs', () => {
   });
 });
 
-describe('a plan that runs', () => {
+describe('a running plan', () => {
   const states = (cluster: SimCluster) =>
     cluster
       .controller()
@@ -81,35 +81,35 @@ describe('a plan that runs', () => {
   const running = async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 3_000)));
-    const steer = (action: PlanAction, by = 'n4') =>
+    const control = (action: PlanAction, by = 'n4') =>
       cluster.settle(cluster.node(by).admin[`${action}Plan`]({ id }, 3_000));
-    return { cluster, id, steer };
+    return { cluster, id, steer: control };
   };
 
-  it('is paused at any node, begins nothing then, and goes on when it is resumed', async () => {
-    const { cluster, steer } = await running();
-    expect(unwrap(await steer('pause')).state).toBe('paused');
+  it('can be paused and resumed from any node', async () => {
+    const { cluster, steer: control } = await running();
+    expect(unwrap(await control('pause')).state).toBe('paused');
     await cluster.scheduler.runFor(5_000);
     expect(cluster.controller().batches()).toEqual([]);
     const before = states(cluster);
     await cluster.scheduler.runFor(20_000);
     expect(states(cluster)).toEqual(before);
     expect(before).toContain(false);
-    expect(unwrap(await steer('pause', 'n1')).state).toBe('paused');
-    expect(unwrap(await steer('resume', 'n2')).state).toBe('running');
+    expect(unwrap(await control('pause', 'n1')).state).toBe('paused');
+    expect(unwrap(await control('resume', 'n2')).state).toBe('running');
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
-  it('is cancelled for good, also while it is paused; the next one may start', async () => {
-    const { cluster, id, steer } = await running();
-    await steer('pause');
-    expect(unwrap(await steer('cancel')).reason).toBe('cancelled by request');
+  it('can be cancelled while paused, after which another can start', async () => {
+    const { cluster, id, steer: control } = await running();
+    await control('pause');
+    expect(unwrap(await control('cancel')).reason).toBe('cancelled by request');
     await cluster.untilPlanEnds();
     const ended = unwrap(await cluster.settle(cluster.node('n1').admin.plan({ id }, 3_000)));
     expect(ended).toMatchObject({ state: 'cancelled', reason: 'cancelled by request' });
     for (const action of ['pause', 'resume', 'cancel'] as const) {
-      expect(errorOf(await steer(action))).toMatchObject({
+      expect(errorOf(await control(action))).toMatchObject({
         code: 'conflict',
         detail: expect.stringContaining('has already finished'),
       });
@@ -119,7 +119,7 @@ describe('a plan that runs', () => {
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
-  it('is steered by its id only', async () => {
+  it('is not affected by requests for another id', async () => {
     const { cluster } = await running();
     const { admin } = cluster.node('n3');
     expect(errorOf(await cluster.settle(admin.cancelPlan({ id: 'p9' }, 3_000)))).toEqual({
@@ -133,8 +133,8 @@ describe('a plan that runs', () => {
   });
 });
 
-describe('without a majority of the controller', () => {
-  it('every call is answered by its deadline, with what is known', async () => {
+describe('without a controller quorum', () => {
+  it('completes every call by its deadline', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     for (const id of ['n1', 'n2', 'n3']) if (id !== 'n1') cluster.kill(id);
     await cluster.scheduler.runFor(5_000);
@@ -142,9 +142,9 @@ describe('without a majority of the controller', () => {
       const { admin } = cluster.node(id);
       const within = async <T>(call: Promise<T>): Promise<T> => {
         const fromMs = cluster.scheduler.nowMs;
-        const answer = await cluster.settle(call);
+        const result = await cluster.settle(call);
         expect(cluster.scheduler.nowMs - fromMs).toBeLessThanOrEqual(1_100);
-        return answer;
+        return result;
       };
       expect(errorOf(await within(admin.reshard({ shards: 3, dry_run: false }, 1_000))).code).toMatch(
         /^(no_leader|outcome_unknown)$/,
@@ -175,7 +175,7 @@ describe('without a majority of the controller', () => {
     }
   });
 
-  it('maps of old epochs are still given where they are known', async () => {
+  it('serves old maps from the local replica', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     unwrap(await cluster.settle(cluster.node('n1').admin.move(move('0-3', 's2'), 3_000)));
     await cluster.untilPlanEnds();
@@ -187,18 +187,18 @@ describe('without a majority of the controller', () => {
   });
 });
 
-describe('the cluster as it is', () => {
+describe('cluster status', () => {
   const view = async (cluster: SimCluster, id: string) =>
     unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000)));
 
-  it('speaks of one shard as of one', async () => {
+  it('uses the singular for one shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.put('n1', 'k', 'value');
     await cluster.scheduler.runFor(2_000);
     expect((await view(cluster, 'n2')).health).toBe('the only shard serves on 3 healthy nodes');
   });
 
-  it('shows who leads, what the shards hold, and that all is well', async () => {
+  it('shows leaders, key counts and health', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'value');
     for (const id of ['n1', 'n2', 'n3']) {
@@ -214,20 +214,20 @@ describe('the cluster as it is', () => {
     }
   });
 
-  it('is asked of all nodes once for a crowd of clients, and is never older than the question', async () => {
+  it('shares polls between concurrent requests without returning stale data', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin } = cluster.node('n2');
-    const ask = () => Array.from({ length: 200 }, () => admin.cluster({}, 8_000));
-    const early = ask();
+    const call = () => Array.from({ length: 200 }, () => admin.cluster({}, 8_000));
+    const early = call();
     await cluster.put('n1', 'k', 'value');
-    const late = ask();
+    const late = call();
     const [first, ...others] = (await cluster.settle(Promise.all([...early, ...late]))).map(unwrap);
     expect(new Set([first, ...others]).size).toBeLessThanOrEqual(4);
     const keysOf = ({ shards }: (typeof others)[number]) => shards.reduce((keys, shard) => keys + (shard.keys ?? 0), 0);
     expect(others.slice(-late.length).map(keysOf)).toEqual(late.map(() => 1));
   });
 
-  it('calls a node that is silent suspect, then down, and says what that means for the shards', async () => {
+  it('marks a dead node suspect, then down, and degrades its shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n3');
     await cluster.scheduler.runFor(4_500);
@@ -249,7 +249,7 @@ describe('the cluster as it is', () => {
     expect(cluster.node('n1').admin.readiness().ready).toBe(false);
   });
 
-  it('does not call anybody down when it has just started itself', async () => {
+  it('marks no node down just after a restart', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n1');
     const again = await cluster.start('n1');
@@ -258,7 +258,7 @@ describe('the cluster as it is', () => {
     expect(seen.nodes.map(({ state }) => state)).not.toContain('down');
   });
 
-  it('says which shards a plan is making or retiring', async () => {
+  it('shows shards that are being created or retired', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const seen = new Set<string>();
     const watch = async (shards: number): Promise<void> => {
@@ -277,12 +277,12 @@ describe('the cluster as it is', () => {
 
   it('warns of shards with two replicas', async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, replicas: 2 });
-    expect((await view(cluster, 'n1')).health).toContain('s1 has two replicas: no writes as soon as one node is away');
+    expect((await view(cluster, 'n1')).health).toContain('s1 has two replicas: writes stop if one node fails');
   });
 });
 
 describe('readiness', () => {
-  it('is given when every replica here knows its leader and the node has the map', async () => {
+  it('requires the map and a known leader for every local replica', async () => {
     const cluster = new SimCluster({ nodes: 4, shards: 2 });
     const lone = await cluster.start('n1');
     expect(lone.admin.readiness()).toMatchObject({ ready: false });

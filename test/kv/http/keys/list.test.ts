@@ -1,10 +1,10 @@
-/** `GET /v1/kv`: bounds in bytes, cursors that belong to their bounds, the shape of items. */
+/** Tests `GET /v1/kv`: items, bounds, cursors and parameters. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ListedItem } from '../../../src/kv/api/index.js';
-import { handleApi } from '../../../src/kv/http/keys/exchange.js';
-import { encodePercent } from '../../../src/kv/http/server/percent.js';
-import { FakeKv } from './fake-services.js';
+import type { ListedItem } from '../../../../src/kv/api/index.js';
+import { encodeBytes } from '../../../../src/kv/client/key-path.js';
+import { handleApi } from '../../../../src/kv/http/keys/exchange.js';
+import { FakeKv } from '../fake-services.js';
 
 interface Page {
   items: Record<string, unknown>[];
@@ -20,19 +20,19 @@ async function call(kv: FakeKv, query: string): Promise<{ status: number; body: 
 }
 
 async function put(kv: FakeKv, key: Uint8Array | string, value: string | Buffer, query = ''): Promise<void> {
-  const url = `/v1/kv/${encodePercent(Buffer.from(key))}${query}`;
+  const url = `/v1/kv/${encodeBytes(Buffer.from(key))}${query}`;
   const body = Buffer.from(value);
   const reply = await handleApi(kv, { method: 'PUT', url, headers: { 'Content-Type': 'text/plain' }, body });
   expect(reply.status).toBe(201);
 }
 
-function asked(kv: FakeKv): { start: string; end: string | null } {
+function lastBounds(kv: FakeKv): { start: string; end: string | null } {
   const { start, end } = kv.lists.at(-1)!.request;
   return { start: start.toString('latin1'), end: end === null ? null : end.toString('latin1') };
 }
 
 describe('items', () => {
-  it('have the contract’s members, keys and values as text or base64', async () => {
+  it('encode keys and values as text or base64', async () => {
     const kv = new FakeKv();
     await put(kv, 'a"b', 'é', '?ttl=5s');
     await put(kv, Buffer.from([0xff]), Buffer.from([0x80, 1]));
@@ -56,7 +56,7 @@ describe('items', () => {
     expect(kv.lists[0]!.request.keysOnly).toBe(true);
   });
 
-  it('a page ends at 4 MiB, with at least one item, and goes on behind it', async () => {
+  it('are split into pages of at most 4 MiB', async () => {
     const kv = new FakeKv();
     const big = Buffer.alloc(1_048_576, 'v');
     for (const key of ['a', 'b', 'c', 'd', 'e']) await put(kv, key, big);
@@ -92,10 +92,10 @@ describe('bounds', () => {
     const { status, body } = await call(kv, query);
     expect([status, body]).toEqual([200, { items: [] }]);
     if (bounds === null) expect(kv.lists).toEqual([]);
-    else expect(asked(kv)).toEqual(bounds);
+    else expect(lastBounds(kv)).toEqual(bounds);
   });
 
-  it('hold exactly the keys with the prefix', async () => {
+  it('select exactly the keys with the prefix', async () => {
     const bytes = fc
       .uint8Array({ minLength: 1, maxLength: 4, max: 255 })
       .map((a) => a.map((b) => (b > 128 ? 255 : b % 3)));
@@ -103,7 +103,7 @@ describe('bounds', () => {
       fc.asyncProperty(fc.uniqueArray(bytes, { selector: (b) => b.join() }), bytes, async (keys, prefix) => {
         const kv = new FakeKv();
         for (const key of keys) await put(kv, key, 'v');
-        const { body } = await call(kv, `keys_only&limit=1000&prefix=${encodePercent(prefix)}`);
+        const { body } = await call(kv, `keys_only&limit=1000&prefix=${encodeBytes(prefix)}`);
         const wanted = keys.filter((key) => Buffer.from(key).subarray(0, prefix.length).equals(prefix));
         expect(body.items).toHaveLength(wanted.length);
       }),
@@ -111,7 +111,7 @@ describe('bounds', () => {
     );
   });
 
-  it('take the successor of the longest key, and nothing longer', async () => {
+  it('may be one byte longer than the longest key', async () => {
     const kv = new FakeKv();
     expect((await call(kv, `start=${'a'.repeat(1_025)}`)).status).toBe(200);
     expect((await call(kv, `start=${'a'.repeat(1_026)}`)).body).toMatchObject({ status: 414, code: 'key_too_large' });
@@ -137,7 +137,7 @@ describe('cursors', () => {
     expect(keys).toEqual(Array.from({ length: 25 }, (_, i) => `k${String(i).padStart(2, '0')}`));
   });
 
-  it('with other bounds, of another making or bent are 400', async () => {
+  it('are rejected if malformed or used with other bounds', async () => {
     const kv = await filled();
     const cursor = (await call(kv, 'prefix=k&limit=2')).body.cursor!;
     expect((await call(kv, `start=k&end=l&limit=5&cursor=${cursor}`)).status).toBe(200);
@@ -175,7 +175,7 @@ describe('parameters', () => {
     });
   });
 
-  it('of which any may be left empty, as the contract writes the call down', async () => {
+  it('treats empty values as absent', async () => {
     const kv = new FakeKv();
     await put(kv, 'a', 'v');
     const { status, body } = await call(kv, 'prefix=&start=&end=&limit=&cursor=&keys_only=');
@@ -198,13 +198,13 @@ describe('parameters', () => {
     expect(kv.lists).toEqual([]);
   });
 
-  it('a failure of the service keeps its code', async () => {
+  it('returns the error code of the service', async () => {
     const kv = new FakeKv();
     kv.scripted = { kind: 'failed', error: { code: 'no_leader', detail: 'shard s2 has no leader', shard: 's2' } };
     expect((await call(kv, '')).body).toMatchObject({ status: 503, code: 'no_leader', shard: 's2', retryable: true });
   });
 
-  it('a next page that the service begins is kept', async () => {
+  it('uses the next key of the service as the cursor', async () => {
     const kv = new FakeKv();
     const item: ListedItem = {
       key: Buffer.from('a'),

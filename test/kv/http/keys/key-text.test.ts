@@ -1,10 +1,11 @@
-/** Keys as bytes: what a socket may carry in a request line, and what must never happen to it. */
+/** Tests how keys of arbitrary bytes are decoded from the request target. */
 import fc from 'fast-check';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { handleApi } from '../../../src/kv/http/keys/exchange.js';
-import { decodePercent, encodePercent } from '../../../src/kv/http/server/percent.js';
-import { ApiFixture } from './api-fixture.js';
-import { FakeKv } from './fake-services.js';
+import { encodeBytes } from '../../../../src/kv/client/key-path.js';
+import { handleApi } from '../../../../src/kv/http/keys/exchange.js';
+import { decodePercent } from '../../../../src/kv/http/server/percent.js';
+import { ApiFixture } from '../api-fixture.js';
+import { FakeKv } from '../fake-services.js';
 
 let api: ApiFixture;
 beforeAll(async () => {
@@ -15,7 +16,7 @@ beforeEach(() => {
 });
 afterAll(() => api.stop());
 
-function askedKey(): string {
+function lastKey(): string {
   return Buffer.from(api.kv.requests.at(-1)!.request.key).toString('latin1');
 }
 
@@ -51,7 +52,7 @@ describe('paths are taken literally', () => {
     ['/v1/kv/YWFh?enc=b64url', 'aaa'],
   ])('%j is the key %j', async (target, key) => {
     const reply = await api.raw('GET', target);
-    expect([reply.status, askedKey()]).toEqual([404, key]);
+    expect([reply.status, lastKey()]).toEqual([404, key]);
   });
 
   it.each([
@@ -99,13 +100,13 @@ describe('paths are taken literally', () => {
     expect([reply.status, JSON.parse(reply.body).code]).toEqual([404, 'not_found']);
   });
 
-  it('a key of 1,024 bytes is the longest, however it is written', async () => {
+  it('limits keys to 1,024 bytes in every encoding', async () => {
     const padded = `${'YWFh'.repeat(341)}YQ==`;
     const escaped = padded.replace(/./g, (c) => `%${c.charCodeAt(0).toString(16)}`);
     const base64url = [padded.slice(0, -2), padded, escaped].map((text) => `${text}?enc=b64url`);
     for (const key of ['a'.repeat(1_024), '%FF'.repeat(1_024), ...base64url]) {
       expect((await api.raw('GET', `/v1/kv/${key}`)).status).toBe(404);
-      expect(askedKey()).toHaveLength(1_024);
+      expect(lastKey()).toHaveLength(1_024);
     }
     const tooLong = ['a'.repeat(1_025), '%FF'.repeat(1_025), `${'YWFh'.repeat(341)}YWE?enc=b64url`, 'a'.repeat(9_000)];
     for (const key of [...tooLong, 'a'.repeat(50_000)]) {
@@ -114,7 +115,7 @@ describe('paths are taken literally', () => {
     }
   });
 
-  it('shows a key that is no UTF-8 as base64', async () => {
+  it('returns a key that is not UTF-8 as base64', async () => {
     const reply = await api.call('PUT', '/v1/kv/%FF%00', { body: 'x' });
     expect(reply.json()).toMatchObject({ key: '/wA=', key_encoding: 'base64' });
     const bom = await api.call('PUT', '/v1/kv/%EF%BB%BFx', { body: 'x' });
@@ -125,10 +126,10 @@ describe('paths are taken literally', () => {
 describe('properties', () => {
   const key = fc.uint8Array({ minLength: 1, maxLength: 1_024 });
 
-  it('any key survives encoder and decoder', () => {
+  it('percent-encoding round-trips any key', () => {
     fc.assert(
       fc.property(key, (bytes) => {
-        const text = encodePercent(bytes);
+        const text = encodeBytes(bytes);
         expect(decodePercent(text, 0, text.length, false)).toEqual(Buffer.from(bytes));
         expect(decodePercent(text, 0, text.length, true)).toEqual(Buffer.from(bytes));
       }),
@@ -136,13 +137,13 @@ describe('properties', () => {
     );
   });
 
-  it('any key reaches the service as it is, by path and by base64url', async () => {
+  it('any key reaches the service unchanged, in either encoding', async () => {
     const kv = new FakeKv();
     await fc.assert(
       fc.asyncProperty(key, async (bytes) => {
         const base64url = Buffer.from(bytes).toString('base64url');
         const padded = base64url.padEnd(Math.ceil(base64url.length / 4) * 4, '=');
-        for (const path of [encodePercent(bytes), `${base64url}?enc=b64url`, `${padded}?enc=b64url`]) {
+        for (const path of [encodeBytes(bytes), `${base64url}?enc=b64url`, `${padded}?enc=b64url`]) {
           await handleApi(kv, { method: 'GET', url: `/v1/kv/${path}`, headers: {}, body: Buffer.alloc(0) });
           expect(Buffer.from(kv.requests.at(-1)!.request.key)).toEqual(Buffer.from(bytes));
         }
@@ -151,7 +152,7 @@ describe('properties', () => {
     );
   });
 
-  it('any bytes in a request target are answered below 500 (but 501), as JSON where they are refused', async () => {
+  it('no request target causes an internal error', async () => {
     const visible = fc.integer({ min: 0x21, max: 0xff }).filter((code) => code !== 0x7f);
     const piece = fc.oneof(
       visible.map((code) => String.fromCharCode(code)),

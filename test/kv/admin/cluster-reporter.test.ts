@@ -1,7 +1,4 @@
-/**
- * `GET /v1/cluster`, which every client asks for every few seconds, has the controller say whether a plan runs. What goes
- * over the wire for it must not grow with all the plans that there have ever been, nor with the shards of the last one.
- */
+/** Tests the controller traffic caused by `GET /v1/cluster`, which clients call every few seconds. */
 
 import { expect, it } from 'vitest';
 import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
@@ -14,7 +11,7 @@ import { MemoryController } from '../../shardctrl/support/memory-controller.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 
-/** Bytes that the controller's leader n1 sends to n2, which is asked for the state of the cluster. */
+/** Returns the bytes that the controller's leader n1 sends to n2 for one report. */
 async function bytesFor(controller: MemoryController): Promise<number> {
   let bytes = 0;
   const handlers = new Map<Method, Handler>();
@@ -62,9 +59,9 @@ async function bytesFor(controller: MemoryController): Promise<number> {
   return bytes;
 }
 
-it('what the controller sends for the state of the cluster does not grow with the plans of the past', async () => {
+it('keeps controller traffic independent of the plan history', async () => {
   const controller = await MemoryController.cluster(3, 64);
-  // A script that asks for "64 shards" every few minutes, for some days.
+  // Simulates a script that repeats the same reshard.
   for (let i = 0; i < 2; i++) controller.apply({ kind: 'reshard', shards: 64 });
   const before = await bytesFor(controller);
   for (let i = 0; i < 1_000; i++) controller.apply({ kind: 'reshard', shards: 64 });

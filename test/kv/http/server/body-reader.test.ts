@@ -1,9 +1,9 @@
-/** What bodies take is counted by their bytes (F42); how they are cut into pieces is up to the client. */
+/** Tests that the memory used by a body does not depend on how the client chunks it. */
 
 import { afterEach, expect, it } from 'vitest';
-import { until } from '../../e2e/support/until.js';
-import { collectGarbage } from '../../support/collect-garbage.js';
-import { ApiFixture } from './api-fixture.js';
+import { until } from '../../../e2e/support/until.js';
+import { collectGarbage } from '../../../support/collect-garbage.js';
+import { ApiFixture } from '../api-fixture.js';
 
 const BURST = 16_384;
 const BURSTS = 16;
@@ -11,7 +11,7 @@ const BURSTS = 16;
 let api: ApiFixture;
 afterEach(() => api.stop());
 
-it('F42: a body takes about as much memory as it has bytes, also where it comes in pieces of one byte', async () => {
+it('bounds the memory of a body sent in one-byte chunks', async () => {
   api = await new ApiFixture().start();
   const socket = await api.socket();
   const pieces = Buffer.from('1\r\nx\r\n'.repeat(BURST));
@@ -23,7 +23,7 @@ it('F42: a body takes about as much memory as it has bytes, also where it comes 
     await until('all pieces to be counted', 10_000, async () => api.api.inflightBytes() === i * BURST);
   }
   collectGarbage();
-  // Some 48 MiB for a quarter of one, when each piece was kept as it came.
+  // Keeping every chunk separately would take about 48 MiB.
   expect(process.memoryUsage().heapUsed - before).toBeLessThan(8 * 1_048_576);
   socket.write('3\r\nend\r\n0\r\n\r\n');
   await socket.until((text) => text.includes('201 Created'));

@@ -1,9 +1,9 @@
-/** Bodies of every length and framing, overload, aborts, pipelining, garbage, shutdown: what happens on the wire. */
+/** Tests the HTTP server at the socket level: body limits, pipelining, malformed messages and shutdown. */
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { ApiFixture, parseRaw, VALUE_BYTES } from './api-fixture.js';
+import { ApiFixture, parseRaw, VALUE_BYTES } from '../api-fixture.js';
 
 let api: ApiFixture;
 afterEach(() => api.stop());
@@ -20,7 +20,7 @@ function chunk(bytes: number): string {
   return `${bytes.toString(16)}\r\n${'x'.repeat(bytes)}\r\n`;
 }
 
-/** Of the event loop: time for what must not happen. */
+/** Runs the event loop, to give unwanted events a chance to occur. */
 async function turns(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve));
 }
@@ -31,15 +31,15 @@ const put = (key: string, value: string): string =>
 const statusesIn = (received: string): number[] =>
   [...received.matchAll(/HTTP\/1\.1 (\d{3})/g)].map((match) => Number(match[1]));
 
-describe('a value is 0 to 1,048,576 bytes (F43)', () => {
-  it.each([false, true])('the longest is stored, chunked: %s', async (chunked) => {
+describe('value size limit', () => {
+  it.each([false, true])('stores a value of the maximum size, chunked: %s', async (chunked) => {
     await start();
     const body = Buffer.alloc(VALUE_BYTES, 'v');
     expect((await api.call('PUT', '/v1/kv/a', { body, chunked })).status).toBe(201);
     expect((await api.call('GET', '/v1/kv/a')).body.equals(body)).toBe(true);
   });
 
-  it.each([false, true])('one byte more is 413 and never reaches the service, chunked: %s (F43)', async (chunked) => {
+  it.each([false, true])('rejects one byte more before calling the service, chunked: %s', async (chunked) => {
     await start();
     const reply = await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(VALUE_BYTES + 1), chunked });
     expect([reply.status, reply.json()['code']]).toEqual([413, 'value_too_large']);
@@ -49,13 +49,13 @@ describe('a value is 0 to 1,048,576 bytes (F43)', () => {
     expect((await api.call('PUT', '/v1/kv/a', { body: 'x' })).status).toBe(201);
   });
 
-  it('a giant is answered while it is still being sent, and the client sees the answer', async () => {
+  it('delivers the 413 while a huge body is still being sent', async () => {
     await start();
     const reply = await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(32 * VALUE_BYTES) });
     expect([reply.status, reply.headers.connection]).toEqual([413, 'close']);
   });
 
-  it('an endless chunked body is refused at the limit', async () => {
+  it('rejects an endless chunked body at the limit', async () => {
     await start();
     const socket = await api.socket();
     socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n');
@@ -65,7 +65,7 @@ describe('a value is 0 to 1,048,576 bytes (F43)', () => {
     socket.socket.destroy();
   });
 
-  it('pieces, chunked or not, become one value', async () => {
+  it('assembles a body that arrives in parts', async () => {
     await start();
     const socket = await api.socket();
     socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\nab');
@@ -85,11 +85,11 @@ describe('a value is 0 to 1,048,576 bytes (F43)', () => {
   });
 });
 
-describe('a body of the administration that is too large', () => {
+describe('an oversized admin body', () => {
   it.each([
     ['declared', 'Content-Length: 5000000000', 'x'],
     ['chunked', 'Transfer-Encoding: chunked', chunk(65_537)],
-  ])('is refused while it is still being sent, %s', async (_, framing, part) => {
+  ])('is rejected while it is still being sent, %s', async (_, framing, part) => {
     await start();
     const socket = await api.socket();
     socket.write(`POST /v1/admin/reshard HTTP/1.1\r\nHost: x\r\n${framing}\r\n\r\n${part}`);
@@ -101,7 +101,7 @@ describe('a body of the administration that is too large', () => {
 });
 
 describe('Expect: 100-continue', () => {
-  it('asks for the body where it is wanted', async () => {
+  it('requests the body of a valid PUT', async () => {
     await start();
     const socket = await api.socket();
     socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n');
@@ -118,7 +118,7 @@ describe('Expect: 100-continue', () => {
     ['PUT', '/v1/kv/%zz', 3, 400],
     ['POST', '/v1/admin/reshard', 65_537, 400],
     ['POST', '/v1/nowhere', 3, 404],
-  ])('%s %s with %d bytes is refused without asking for it', async (method, path, length, status) => {
+  ])('rejects %s %s with %d bytes without requesting the body', async (method, path, length, status) => {
     await start();
     const socket = await api.socket();
     socket.write(`${method} ${path} HTTP/1.1\r\nHost: x\r\nContent-Length: ${length}\r\nExpect: 100-continue\r\n\r\n`);
@@ -127,7 +127,7 @@ describe('Expect: 100-continue', () => {
     expect(parseRaw(text).status).toBe(status);
   });
 
-  it('serves the administration as well', async () => {
+  it('requests the body of an admin call', async () => {
     await start();
     const socket = await api.socket();
     const head = 'POST /v1/admin/reshard HTTP/1.1\r\nHost: x\r\nContent-Length: 12\r\nExpect: 100-continue\r\n\r\n';
@@ -138,22 +138,22 @@ describe('Expect: 100-continue', () => {
     socket.socket.destroy();
   });
 
-  it('refuses other expectations', async () => {
+  it('rejects other expectations', async () => {
     await start();
     const reply = await api.call('GET', '/v1/kv/a', { headers: { Expect: 'wonders' } });
     expect([reply.status, reply.json()['code']]).toEqual([400, 'invalid_argument']);
   });
 });
 
-describe('bodies in flight', () => {
-  it('beyond the limit are 429, and room comes back with the answers', async () => {
+describe('body budget', () => {
+  it('returns 429 when exhausted, and is released by responses', async () => {
     await start({ inflightBytes: 10 });
     api.kv.held = [];
     const first = api.call('PUT', '/v1/kv/a', { body: '12345678' });
     await eventually(() => api.kv.requests.length === 1);
     for (const chunked of [false, true]) {
-      const refused = await api.call('PUT', '/v1/kv/b', { body: '123', chunked });
-      expect([refused.status, refused.json()]).toMatchObject([429, { code: 'overloaded', retryable: true }]);
+      const rejected = await api.call('PUT', '/v1/kv/b', { body: '123', chunked });
+      expect([rejected.status, rejected.json()]).toMatchObject([429, { code: 'overloaded', retryable: true }]);
     }
     expect(api.kv.requests).toHaveLength(1);
     expect(api.api.inflightBytes()).toBe(8);
@@ -164,25 +164,22 @@ describe('bodies in flight', () => {
     expect((await api.call('PUT', '/v1/kv/b', { body: '123' })).status).toBe(201);
   });
 
-  it.each([false, true])(
-    'for a shard that answers nothing leave room to others while they still come, chunked: %s (F44)',
-    async (chunked) => {
-      await start({ inflightBytes: 40 });
-      api.kv.several = true;
-      const sockets = await Promise.all(Array.from({ length: 10 }, () => api.socket()));
-      const framing = chunked ? 'Transfer-Encoding: chunked' : 'Content-Length: 9';
-      const part = chunked ? chunk(8) : '12345678';
-      for (const socket of sockets) socket.write(`PUT /v1/kv/dead HTTP/1.1\r\nHost: x\r\n${framing}\r\n\r\n${part}`);
-      await eventually(() => api.answered.length === (chunked ? 7 : 8));
-      expect(api.api.inflightBytes()).toBe(chunked ? 24 : 16);
-      expect((await api.call('PUT', '/v1/kv/well', { body: 'x'.repeat(10), chunked })).status).toBe(201);
-      for (const socket of sockets) socket.socket.destroy();
-      await eventually(() => api.api.inflightBytes() === 0);
-      expect((await api.call('PUT', '/v1/kv/dead', { body: 'x'.repeat(20), chunked })).status).toBe(201);
-    },
-  );
+  it.each([false, true])('does not let one shard starve the others, chunked: %s', async (chunked) => {
+    await start({ inflightBytes: 40 });
+    api.kv.sharded = true;
+    const sockets = await Promise.all(Array.from({ length: 10 }, () => api.socket()));
+    const framing = chunked ? 'Transfer-Encoding: chunked' : 'Content-Length: 9';
+    const part = chunked ? chunk(8) : '12345678';
+    for (const socket of sockets) socket.write(`PUT /v1/kv/dead HTTP/1.1\r\nHost: x\r\n${framing}\r\n\r\n${part}`);
+    await eventually(() => api.recorded.length === (chunked ? 7 : 8));
+    expect(api.api.inflightBytes()).toBe(chunked ? 24 : 16);
+    expect((await api.call('PUT', '/v1/kv/well', { body: 'x'.repeat(10), chunked })).status).toBe(201);
+    for (const socket of sockets) socket.socket.destroy();
+    await eventually(() => api.api.inflightBytes() === 0);
+    expect((await api.call('PUT', '/v1/kv/dead', { body: 'x'.repeat(20), chunked })).status).toBe(201);
+  });
 
-  it('that have stalled give way to others once there is no room, and only then', async () => {
+  it('evicts stalled uploads only when exhausted', async () => {
     await start({ inflightBytes: 10 });
     const stalled = await api.socket();
     stalled.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n12345678');
@@ -203,11 +200,11 @@ describe('bodies in flight', () => {
   });
 
   it.each([
-    ['where that makes room for nobody', 'new', 30],
-    ['to a shard that holds more than theirs (F44)', 'dead', 5],
-  ])('that have stalled do not give way %s', async (_, key, length) => {
+    ['if the new body still would not fit', 'new', 30],
+    ['for a shard that holds more than theirs', 'dead', 5],
+  ])('does not evict stalled uploads %s', async (_, key, length) => {
     await start({ inflightBytes: 40 });
-    api.kv.several = true;
+    api.kv.sharded = true;
     const slow = await api.socket();
     slow.write('PUT /v1/kv/well HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1234');
     await eventually(() => api.api.inflightBytes() === 4);
@@ -228,7 +225,7 @@ describe('bodies in flight', () => {
     slow.socket.destroy();
   });
 
-  it('that go on after they have stalled, and do not fit any more, are given back once', async () => {
+  it('releases an upload that evicts itself exactly once', async () => {
     await start({ inflightBytes: 10 });
     const socket = await api.socket();
     socket.write(`PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n${chunk(8)}`);
@@ -242,7 +239,7 @@ describe('bodies in flight', () => {
     socket.socket.destroy();
   });
 
-  it('of a client that goes away are given back and not stored', async () => {
+  it('releases and discards an aborted upload', async () => {
     await start();
     const socket = await api.socket();
     socket.write('PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\nab');
@@ -252,7 +249,7 @@ describe('bodies in flight', () => {
     expect(api.kv.requests).toEqual([]);
   });
 
-  it('of a client that goes away before the answer are given back with it', async () => {
+  it('releases a complete body whose client has disconnected', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -266,7 +263,7 @@ describe('bodies in flight', () => {
 });
 
 describe('connections', () => {
-  it('pipelined requests are begun one after the other, each when the one before is answered', async () => {
+  it('runs pipelined requests one at a time', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -285,7 +282,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('a pipelined request of the administration waits as well', async () => {
+  it('queues pipelined admin requests too', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -300,7 +297,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('a pipelined body that is longer than one read waits too, and is stored whole', async () => {
+  it('stores a large pipelined body intact', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -316,7 +313,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('a connection whose requests wait is not read any further', async () => {
+  it('stops reading while requests are queued', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -327,7 +324,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('what is pipelined behind the last answer of a connection is not carried out', async () => {
+  it('ignores requests pipelined after Connection: close', async () => {
     await start();
     const socket = await api.socket();
     socket.write(`GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n${put('a', '1')}`);
@@ -335,7 +332,7 @@ describe('connections', () => {
     expect(api.kv.requests).toEqual([]);
   });
 
-  it('a refused PUT with a small body keeps its connection', async () => {
+  it('keeps the connection after rejecting a small PUT', async () => {
     await start();
     const socket = await api.socket();
     socket.write(
@@ -348,7 +345,7 @@ describe('connections', () => {
 
   it.each([
     ['garbage', 'hello\r\n\r\n', 400],
-    ['a TLS greeting', '\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03', 400],
+    ['a TLS handshake', '\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03', 400],
     ['a bad Content-Length', 'PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n', 400],
     [
       'two framings',
@@ -358,7 +355,7 @@ describe('connections', () => {
     ['a bad chunk', 'PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n', 400],
     ['no Host', 'GET /v1/kv/a HTTP/1.1\r\n\r\n', 400],
     ['headers too large', `GET /livez HTTP/1.1\r\nHost: x\r\nX-Big: ${'b'.repeat(40_000)}\r\n\r\n`, 431],
-  ])('%s is a problem, then the end', async (_, bytes, status) => {
+  ])('returns an error and closes on %s', async (_, bytes, status) => {
     await start();
     const socket = await api.socket();
     socket.write(bytes);
@@ -369,7 +366,7 @@ describe('connections', () => {
     expect(JSON.parse(reply.body)).toMatchObject({ status, code: 'invalid_argument' });
   });
 
-  it('a transfer coding other than chunked is 501: the body would be stored undecoded', async () => {
+  it('returns 501 for a transfer coding other than chunked', async () => {
     await start();
     const socket = await api.socket();
     const head = 'PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: gzip, chunked\r\n\r\n';
@@ -380,7 +377,7 @@ describe('connections', () => {
     expect(api.kv.requests).toEqual([]);
   });
 
-  it('no header is dropped, however many there are', async () => {
+  it('keeps all of 4,000 headers', async () => {
     await start();
     const socket = await api.socket();
     const many = 'a:b\r\n'.repeat(4_000);
@@ -390,7 +387,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('CONNECT is 405 with Allow, after the answers before it, then the end', async () => {
+  it('rejects CONNECT after the earlier responses, then closes', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -407,7 +404,7 @@ describe('connections', () => {
     expect(JSON.parse(reply.body)).toMatchObject({ status: 405, code: 'method_not_allowed' });
   });
 
-  it('a client that ends its side after its requests (nc -N) gets the answers, then the end', async () => {
+  it('responds to a client that has half-closed', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -420,7 +417,7 @@ describe('connections', () => {
     expect(statusesIn(await socket.untilClosed())).toEqual([201, 200]);
   });
 
-  it('garbage behind waiting requests is answered after them', async () => {
+  it('rejects a malformed message after the earlier responses', async () => {
     await start();
     api.kv.held = [];
     const socket = await api.socket();
@@ -432,7 +429,7 @@ describe('connections', () => {
     expect(statusesIn(await socket.untilClosed())).toEqual([404, 201, 400]);
   });
 
-  it('a request that came in time is not late because those before it had to wait', async () => {
+  it('does not time out a request that is queued behind others', async () => {
     api = new ApiFixture();
     Object.assign(api.api.server, { headersTimeout: 50, connectionsCheckingInterval: 10 });
     await api.start();
@@ -449,7 +446,7 @@ describe('connections', () => {
     socket.socket.destroy();
   });
 
-  it('a connection that was made for later is not answered before anything was asked, and takes requests then', async () => {
+  it('does not send 408 on an unused connection', async () => {
     api = new ApiFixture();
     Object.assign(api.api.server, { headersTimeout: 50, connectionsCheckingInterval: 10 });
     await api.start();
@@ -459,16 +456,16 @@ describe('connections', () => {
     expect(socket.received).toBe('');
     socket.write(put('a', '1'));
     expect(statusesIn(await socket.until((received) => received.includes('"revision"')))).toEqual([201]);
-    // A request that has begun is late as ever.
+    // A partly sent request still times out.
     socket.write('GET /livez HTTP/1.1\r\nHo');
     expect(statusesIn(await socket.untilClosed())).toEqual([201, 408]);
   });
 
-  it('garbage that goes on while a request waits is not kept, and answered once', async () => {
+  it('handles a stream of malformed data only once', async () => {
     await start();
     api.kv.held = [];
-    const answers: ServerResponse[] = [];
-    api.api.server.on('request', (_, res) => answers.push(res));
+    const responses: ServerResponse[] = [];
+    api.api.server.on('request', (_, res) => responses.push(res));
     const socket = await api.socket();
     socket.write(get('/v1/kv/a'));
     await eventually(() => api.kv.held?.length === 1);
@@ -480,18 +477,18 @@ describe('connections', () => {
       await turns(2);
     };
     await read();
-    const listeners = answers[0]!.listenerCount('close');
+    const listeners = responses[0]!.listenerCount('close');
     for (let i = 0; i < 20; i++) await read();
-    expect(answers[0]!.listenerCount('close')).toBe(listeners);
+    expect(responses[0]!.listenerCount('close')).toBe(listeners);
     api.kv.held.pop()!();
     expect(statusesIn(await socket.untilClosed())).toEqual([404, 400]);
   });
 });
 
-describe('large answers that nobody takes', () => {
-  it('give way to others where they are too many, those first of which nothing has been taken for long', async () => {
+describe('unread large responses', () => {
+  it('evicts stalled readers when over the limit', async () => {
     await start();
-    // Five of them are more than a node keeps.
+    // Five such responses exceed the limit.
     const value = Buffer.alloc(64 * 1_048_576, 'v');
     const found = { kind: 'found', value, contentType: 'text/plain', revision: 1, version: 1 } as const;
     api.kv.scripted = { ...found, expiresInMs: null, shard: 's1' };
@@ -523,7 +520,7 @@ describe('large answers that nobody takes', () => {
 });
 
 describe('close', () => {
-  it('finishes what is in flight, ends idle connections and refuses new ones', async () => {
+  it('finishes requests in flight, closes idle connections and refuses new ones', async () => {
     await start();
     const idle = await api.socket();
     idle.write('GET /livez HTTP/1.1\r\nHost: x\r\n\r\n');
@@ -541,7 +538,7 @@ describe('close', () => {
     await expect(api.call('GET', '/livez')).rejects.toThrow(/ECONNREFUSED/);
   });
 
-  it('does not wait for a connection on which nothing has ever come', async () => {
+  it('does not wait for an unused connection', async () => {
     await start();
     const unused = await api.socket();
     await eventually(() => api.connections.length === 1);
@@ -552,7 +549,7 @@ describe('close', () => {
     expect(performance.now() - beganMs).toBeLessThan(30_000);
   });
 
-  it('answers a request that was on its way while its connection looked idle, and says that it was the last', async () => {
+  it('serves a request that arrives just after closing starts', async () => {
     await start();
     const busy = await api.socket();
     busy.write(get('/livez'));
@@ -566,7 +563,7 @@ describe('close', () => {
     await closed;
   });
 
-  it('lets a slow reader have all of an answer that is on its way, then ends its connection', async () => {
+  it('lets a slow reader receive its whole response', async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });
@@ -581,7 +578,7 @@ describe('close', () => {
     await closed;
   });
 
-  it('does not keep an answer for ever for who takes nothing of it', async () => {
+  it('times out a client that never reads', async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });
@@ -595,7 +592,7 @@ describe('close', () => {
     await eventually(() => api.connections.at(-1)!.destroyed);
   });
 
-  it('neither keeps for ever nor waits for who takes nothing of an answer and wants a tunnel', async () => {
+  it('times out and closes a client that never reads and sent CONNECT', async () => {
     const bytes = 32 * VALUE_BYTES;
     await start({ valueBytes: bytes });
     await api.call('PUT', '/v1/kv/a', { body: Buffer.alloc(bytes, 'v') });
@@ -615,7 +612,7 @@ describe('close', () => {
     await api.api.close(10);
   });
 
-  it('cuts off what does not end in time, and may be called twice', async () => {
+  it('destroys connections after the grace period, and is idempotent', async () => {
     await start();
     api.kv.held = [];
     const stuck = await api.socket();

@@ -1,0 +1,62 @@
+/** Checks the responses of a simulated cluster against the declared response schema of every admin route. */
+import { expect, it } from 'vitest';
+import { withMiddleware } from '../../../src/kv/admin/middleware.js';
+import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminRouteName } from '../../../src/kv/api/admin/routes.js';
+import type { Result } from '../../../src/kv/api/index.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+
+const TIMEOUT_MS = 8_000;
+
+it('returns responses that match the schemas, without undeclared fields', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
+  const responses: [AdminRouteName, unknown][] = [];
+  const admin = withMiddleware(cluster.node('n1').admin, async ({ name }, next) => {
+    const result = await next();
+    if (result.ok) responses.push([name, JSON.parse(JSON.stringify(result.value))]);
+    return result;
+  });
+  const call = async <Input, T>(
+    handler: (input: Input, timeoutMs: number) => Promise<Result<T>>,
+    input: NoInfer<Input>,
+  ) => unwrap(await cluster.settle(handler(input, TIMEOUT_MS)));
+
+  for (let i = 0; i < 100; i++) await cluster.put('n1', i % 2 === 0 ? 'hot' : `key-${i}`, 'value');
+  await cluster.scheduler.runFor(5_000);
+  expect((await call(admin.hot, { limit: 10 })).keys[0]).toMatchObject({ key: 'hot', key_encoding: 'utf8' });
+  expect(await call(admin.locate, { key: Buffer.from([0xff]) })).toMatchObject({ key: '/w==', key_encoding: 'base64' });
+  await call(admin.balance, {});
+  await call(admin.startBalance, { dry_run: true });
+  await call(admin.setBalance, { hold_s: 60 });
+  await call(admin.settings, {});
+  await call(admin.changeSettings, { rebuild_after: '1h' });
+
+  const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });
+  for (const control of [admin.pausePlan, admin.resumePlan, admin.cancelPlan])
+    await call(control, { id: cancelled.id });
+  await cluster.untilPlanEnds();
+  await call(admin.reshard, { shards: 3, by: 'bytes', dry_run: true });
+  const { id } = await call(admin.reshard, { shards: 3, by: 'keys', exclude_nodes: ['n4'], dry_run: false });
+  while ((await call(admin.plan, { id })).state === 'running') await cluster.scheduler.runFor(20);
+  await call(admin.latestPlan, {});
+  expect((await call(admin.receipts, { id, after: 0, limit: 1 })).receipts).toHaveLength(1);
+
+  const run = await call(admin.verify, { shards: ['s1'], plan: id, mib_per_s: 8, give_up_ms: 60_000 });
+  while ((await call(admin.verification, { id: run.id })).state === 'running') await cluster.scheduler.runFor(50);
+  await call(admin.cancelVerification, { id: run.id });
+  await call(admin.verifications, {});
+
+  const { members } = await call(admin.members, { id: 's3' });
+  await call(admin.transferLeader, { id: 's3', to: members[1]! });
+  await call(admin.changeMembers, { id: 's3', add: ['n4'], remove: [] });
+  await cluster.join('n5', ['nowhere']);
+  await call(admin.addNode, { peer: 'n5:7101' });
+  await call(admin.removeNode, { id: 'n5' });
+  await call(admin.map, {});
+  cluster.kill('n3');
+  await cluster.scheduler.runFor(15_000);
+  expect((await call(admin.cluster, {})).missing_replicas).not.toEqual([]);
+
+  // Parsing strips undeclared fields, so equality shows that there are none.
+  for (const [name, response] of responses) expect(ADMIN_ROUTES[name].response.parse(response), name).toEqual(response);
+  expect(new Set(responses.map(([name]) => name))).toEqual(new Set(ADMIN_ROUTE_NAMES));
+});
