@@ -24,13 +24,13 @@ export interface AdminContext {
   readonly maps: ShardMapCache;
   readonly leaders: LeaderCache;
   readonly controller: ControllerClient;
-  readonly hello: NodeLiveness;
-  readonly room: DiskSpaceGuard;
+  readonly liveness: NodeLiveness;
+  readonly diskSpace: DiskSpaceGuard;
   readonly rpc: Rpc;
   readonly transport: Transport;
   readonly shards: ShardPort;
-  readonly book: AddressBook;
-  readonly joiner: JoinRegistrar;
+  readonly addressBook: AddressBook;
+  readonly registrar: JoinRegistrar;
   readonly meter: LoadMeter;
   readonly loads: LoadService;
   readonly balance: BalanceService;
@@ -39,13 +39,13 @@ export interface AdminContext {
 }
 
 /** Returns the nodes known to be down. A node that has only just joined is not among them. */
-export function downNodes({ self, maps, hello }: AdminContext): NodeId[] {
+export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
   const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
-  return nodes.filter((id) => id !== self && (hello.downForMs(id) ?? 0) > 0);
+  return nodes.filter((id) => id !== self && (liveness.downForMs(id) ?? 0) > 0);
 }
 
-export function noMap({ hello, controllerNodes }: AdminContext): Failure {
-  const unreachable = hello.describeUnhealthy(controllerNodes());
+export function noMap({ liveness, controllerNodes }: AdminContext): Failure {
+  const unreachable = liveness.describeUnhealthy(controllerNodes());
   const detail = 'this node has no shard map yet: the cluster is bootstrapping or the controller is unreachable';
   return fail('unavailable', unreachable === '' ? detail : `${detail} (${unreachable})`);
 }

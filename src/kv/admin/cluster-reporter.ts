@@ -4,16 +4,23 @@
  */
 
 import * as z from 'zod';
-import { type GroupId, type NodeId, type Replica } from '../../raft/index.js';
-import { CONTROLLER_GROUP, countSlots, formatSlots, type ShardEntry, type ShardMap, shardName } from '../../shardctrl/index.js';
+import type { GroupId, NodeId, Replica } from '../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  countSlots,
+  formatSlots,
+  type ShardEntry,
+  type ShardMap,
+  shardName,
+} from '../../shardctrl/index.js';
 import { balanceSummary } from '../api/admin/balance.js';
-import { type BalanceLine, type ClusterView } from '../api/index.js';
-import { type PlanShards } from '../cluster/controller-methods.js';
+import type { BalanceLine, ClusterView } from '../api/index.js';
+import type { PlanShards } from '../cluster/controller-methods.js';
 import { balanceLine, roundedRate } from '../load/balance-view.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { delay } from '../rpc/waiting.js';
-import { type AdminContext } from './admin-context.js';
+import type { AdminContext } from './admin-context.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
 
@@ -101,12 +108,12 @@ export class ClusterReporter {
   }
 
   async #poll(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const { self, rpc, hello, controller, clock } = this.#context;
+    const { self, rpc, liveness, controller, clock } = this.#context;
     this.#lastPollMs = clock.monotonicMs();
     const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
     const reports = new Map<NodeId, NodeReport>();
     const pendingPlan = controller.planShards(reportTimeoutMs);
-    const missing = anyDown(map, hello, self);
+    const missing = anyDown(map, liveness, self);
     const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
     await Promise.all(
       map.nodes.map(async ({ id }) => {
@@ -114,7 +121,7 @@ export class ClusterReporter {
           reports.set(id, this.#localReport());
           return;
         }
-        if (hello.state(id) === 'down') return;
+        if (liveness.state(id) === 'down') return;
         const response = await rpc.request(id, nodeReportMethod, {}, reportTimeoutMs);
         if (response.kind === 'reply') reports.set(id, response.value);
       }),
@@ -126,21 +133,21 @@ export class ClusterReporter {
       cluster_id: map.clusterId,
       epoch: map.epoch,
       health: healthOf(map, shards, this.#nodeStates(map), controllerView.leader),
-      nodes: map.nodes.map((node) => nodeView(node, map, hello, self)),
+      nodes: map.nodes.map((node) => nodeView(node, map, liveness, self)),
       shards,
       controller: controllerView,
       balance,
-      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, hello, self) : [],
+      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, liveness, self) : [],
     };
   }
 
   #nodeStates(map: ShardMap): ReadonlyMap<NodeId, string> {
-    const { self, hello, room } = this.#context;
+    const { self, liveness, diskSpace } = this.#context;
     return new Map(
       map.nodes.map((node) => {
-        const { id, state } = nodeView(node, map, hello, self);
-        if (hello.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
-        return [id, state === 'healthy' && room.isNearlyFull(id) ? 'short of disk space' : state];
+        const { id, state } = nodeView(node, map, liveness, self);
+        if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
+        return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
       }),
     );
   }

@@ -28,7 +28,7 @@ const POLL_MS = 50;
 const CAUSE = 'requested by an operator';
 
 export function memberHandlers(context: AdminContext): Handlers<typeof memberRoutes> {
-  const { clock, transport, maps, controller, book, joiner } = context;
+  const { clock, transport, maps, controller, addressBook, registrar } = context;
   return {
     async addNode({ peer }, timeoutMs) {
       const deadline = new Deadline(clock, timeoutMs);
@@ -45,8 +45,8 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       if (known !== undefined && known.incarnation !== incarnation) {
         return fail('conflict', `node ${node} already exists with a different data_dir: give the new node another id`);
       }
-      joiner.clearRejection(node);
-      if (known === undefined) book.invite(node, { address: peer, incarnation });
+      registrar.clearRejection(node);
+      if (known === undefined) addressBook.invite(node, { address: peer, incarnation });
       return waitForJoin(context, node, peer, deadline);
     },
 
@@ -119,9 +119,9 @@ const leaderTimeoutMs = (deadline: Deadline): number => Math.max(1, Math.min(LEA
 const notVoter = (node: NodeId, shard: string): Failure =>
   fail('invalid_argument', `to: ${node} is not a voting member of ${shard}`);
 
-function findNode({ hello, self }: AdminContext, map: ShardMap | null, id: NodeId): NodeView | null {
+function findNode({ liveness, self }: AdminContext, map: ShardMap | null, id: NodeId): NodeView | null {
   const node = map?.nodes.find((entry) => entry.id === id);
-  return map === null || node === undefined ? null : nodeView(node, map, hello, self);
+  return map === null || node === undefined ? null : nodeView(node, map, liveness, self);
 }
 
 async function waitForJoin(
@@ -130,13 +130,13 @@ async function waitForJoin(
   peer: string,
   deadline: Deadline,
 ): Promise<Result<NodeView>> {
-  const { clock, maps, book, joiner } = context;
+  const { clock, maps, addressBook, registrar } = context;
   for (;;) {
     const view = findNode(context, maps.map, node);
     if (view !== null) return ok(view);
-    const rejection = joiner.rejectionOf(node);
+    const rejection = registrar.rejectionOf(node);
     if (rejection !== null || deadline.isExpired(POLL_MS)) {
-      book.uninvite(node);
+      addressBook.uninvite(node);
       if (rejection !== null) return fail('conflict', rejection);
       return fail('outcome_unknown', `${node} at ${peer} did not join in time; it may still join`);
     }
@@ -178,23 +178,23 @@ async function membersView(context: AdminContext, id: string, deadline: Deadline
   });
 }
 
-function describeProgress({ hello }: AdminContext, change: MemberChange, joining: readonly NodeId[]): string {
+function describeProgress({ liveness }: AdminContext, change: MemberChange, joining: readonly NodeId[]): string {
   if (change.givenUp !== null) return `aborted, ${change.givenUp}; restoring the previous members`;
-  const unreachable = hello.describeUnhealthy(joining);
+  const unreachable = liveness.describeUnhealthy(joining);
   if (unreachable !== '') return unreachable;
   return joining.length === 0 ? 'the shard to commit the change' : `${joining.join(', ')} to catch up`;
 }
 
 /** Rejects a change that would leave the shard without a reachable majority. */
 function checkQuorum(
-  { hello, self }: AdminContext,
+  { liveness, self }: AdminContext,
   shard: ShardEntry,
   { add, remove }: MembersRequest,
 ): Failure | null {
   const target = [...nodesOf(shard.members).filter((node) => !remove.includes(node)), ...add];
-  const reachable = (node: NodeId): boolean => add.includes(node) || node === self || hello.isReachable(node);
+  const reachable = (node: NodeId): boolean => add.includes(node) || node === self || liveness.isReachable(node);
   if (target.length === 0 || hasMajority(target, reachable)) return null;
-  const detail = `${shardName(shard.id)} would be left with ${target.join(', ')}, and ${hello.describeUnhealthy(target)}`;
+  const detail = `${shardName(shard.id)} would be left with ${target.join(', ')}, and ${liveness.describeUnhealthy(target)}`;
   return fail('plan_impossible', `${detail}: no majority`);
 }
 
@@ -228,7 +228,7 @@ async function transferUntilLeader(
 
 /** Reads the Raft configuration from the shard's leader. Without a leader, the error names the unreachable members. */
 async function fetchMembership(
-  { shards, hello }: AdminContext,
+  { shards, liveness }: AdminContext,
   shard: ShardEntry,
   deadline: Deadline,
 ): Promise<Result<Membership>> {
@@ -236,7 +236,7 @@ async function fetchMembership(
     return ok(await shards.membership(shard.id, leaderTimeoutMs(deadline)));
   } catch (error) {
     if (!(error instanceof ShardUnavailable)) throw error;
-    const reason = hello.describeUnhealthy(nodesOf(shard.members)) || 'an election may be in progress';
+    const reason = liveness.describeUnhealthy(nodesOf(shard.members)) || 'an election may be in progress';
     return fail('no_leader', `${shardName(shard.id)} has no leader, and a change needs a majority: ${reason}`);
   }
 }

@@ -1,14 +1,25 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
-import { type NodeId } from '../../raft/index.js';
-import { CONTROLLER_GROUP, DRIVER_DEFAULTS, groupsOf, isFinished, lostReplicas, type RebuildStatus, rebuildView, SETTINGS_DEFAULT, type ShardMap, shardName } from '../../shardctrl/index.js';
+import type { NodeId } from '../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  DRIVER_DEFAULTS,
+  groupsOf,
+  isFinished,
+  lostReplicas,
+  type RebuildStatus,
+  rebuildView,
+  SETTINGS_DEFAULT,
+  type ShardMap,
+  shardName,
+} from '../../shardctrl/index.js';
 import { formatDuration } from '../api/duration.js';
-import { type MissingReplicaView } from '../api/index.js';
-import { type MembersResponse, type PlanShards } from '../cluster/controller-methods.js';
-import { type NodeLiveness } from '../peers/node-liveness.js';
+import type { MissingReplicaView } from '../api/index.js';
+import type { MembersResponse, PlanShards } from '../cluster/controller-methods.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
 
 /** True if any replica is on a node that this node considers down. */
-export function anyDown(map: ShardMap, hello: Pick<NodeLiveness, 'state'>, self: NodeId): boolean {
-  const isDown = (node: NodeId): boolean => node !== self && hello.state(node) === 'down';
+export function anyDown(map: ShardMap, liveness: Pick<NodeLiveness, 'state'>, self: NodeId): boolean {
+  const isDown = (node: NodeId): boolean => node !== self && liveness.state(node) === 'down';
   return groupsOf(map).some(([, { members }]) => members.some(({ node }) => isDown(node)));
 }
 
@@ -17,7 +28,7 @@ export function missingReplicas(
   map: ShardMap,
   response: MembersResponse | null,
   plan: PlanShards | null,
-  hello: NodeLiveness,
+  liveness: NodeLiveness,
   self: NodeId,
 ): MissingReplicaView[] {
   const view = rebuildView({
@@ -25,12 +36,12 @@ export function missingReplicas(
     changes: response?.changes ?? [],
     plan: plan === null || isFinished(plan) ? null : plan,
     settings: response?.settings ?? SETTINGS_DEFAULT,
-    healthy: (node) => node === self || hello.isReachable(node),
-    downForMs: (node) => (node === self ? null : hello.downForMs(node)),
+    healthy: (node) => node === self || liveness.isReachable(node),
+    downForMs: (node) => (node === self ? null : liveness.downForMs(node)),
   });
   const lost = lostReplicas(view);
   // Computed once per node, because two computations may differ by a millisecond.
-  const times = new Map(lost.map(({ node }) => [node, new Date(hello.stateSinceMs(node)).toISOString()]));
+  const times = new Map(lost.map(({ node }) => [node, new Date(liveness.stateSinceMs(node)).toISOString()]));
   return lost.map(({ group, node, status }) => {
     const { state, reason } = response === null && status.kind === 'not_allowed' ? UNKNOWN : explain(status);
     const since = times.get(node)!;

@@ -4,10 +4,10 @@ import type { NodeEntry, ShardMap } from '../../shardctrl/index.js';
 import type { NodeView } from '../api/index.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 
-export function nodeView(node: NodeEntry, map: ShardMap, hello: NodeLiveness, self: NodeId): NodeView {
+export function nodeView(node: NodeEntry, map: ShardMap, liveness: NodeLiveness, self: NodeId): NodeView {
   const { id, http, peer, labels } = node;
-  const health = id === self ? 'healthy' : hello.state(id);
+  const health = id === self ? 'healthy' : liveness.state(id);
   // `suspect` and `down` take precedence over `draining`.
   const state = health === 'healthy' && map.draining.includes(id) ? 'draining' : health;
-  return { id, http, peer, labels, state, since: new Date(hello.stateSinceMs(id)).toISOString() };
+  return { id, http, peer, labels, state, since: new Date(liveness.stateSinceMs(id)).toISOString() };
 }

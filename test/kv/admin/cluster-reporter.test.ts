@@ -50,8 +50,8 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     ...common,
     controller: caller,
     host: { groups: () => [], unopenedGroups: () => [] },
-    hello: { state: () => 'healthy', sinceMs: () => 0, waysTo: () => [] },
-    room: { isNearlyFull: () => false },
+    liveness: { state: () => 'healthy', stateSinceMs: () => 0, relaysTo: () => [] },
+    diskSpace: { isNearlyFull: () => false },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);
   const view = await reporter.report(controller.map, 1_000);

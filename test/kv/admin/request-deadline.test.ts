@@ -67,7 +67,11 @@ function setup(takesMs: readonly number[]) {
       propose: async (_command: unknown, timeoutMs: number) =>
         (await after<ControllerOutcome>('propose', timeoutMs, started)) ?? { kind: 'unknown' },
     } as unknown as ControllerClient,
-    hello: { state: () => 'healthy', isReachable: () => true, describeUnhealthy: () => '' } as unknown as NodeLiveness,
+    liveness: {
+      state: () => 'healthy',
+      isReachable: () => true,
+      describeUnhealthy: () => '',
+    } as unknown as NodeLiveness,
   } as Partial<Omit<AdminContext, 'shards'>> & { shards: Partial<AdminContext['shards']> } as AdminContext);
   /** Returns the result and the time at which it arrived. */
   const run = async <T>(response: Promise<T>): Promise<{ readonly value: T; readonly atMs: number }> => {
