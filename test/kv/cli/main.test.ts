@@ -69,8 +69,8 @@ test.skipIf(!existsSync('/dev/full'))('node serves and stops cleanly with an unw
   const ended = new Promise((resolve) => child.once('close', resolve));
   try {
     const livez = `http://127.0.0.1:${http}/livez`;
-    const answers = async () => (await fetch(livez, { signal: AbortSignal.timeout(1_000) })).ok;
-    await until('the node to answer', 10_000, answers);
+    const isLive = async () => (await fetch(livez, { signal: AbortSignal.timeout(1_000) })).ok;
+    await until('the node to respond', 10_000, isLive);
     child.kill('SIGTERM');
     expect(await Promise.race([ended, delay(5_000, 'still there')])).toBe(0);
   } finally {

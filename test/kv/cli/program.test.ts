@@ -1,3 +1,4 @@
+/** Usage errors, endpoint handling and `config print`. */
 import { describe, expect, test } from 'vitest';
 import { fakeNode, json, problem, runAgainst, runInProcess } from './fake-node.js';
 import { runCli } from './run-cli.js';
@@ -117,7 +118,7 @@ test('exits with 1 and a hint when no node is reachable', async () => {
   const { exit, out, err } = await runInProcess(['get', 'k', '--endpoints', gone.url, '--timeout', '300ms']);
   expect([exit, out]).toEqual([1, '']);
   expect(err).toMatch(
-    /^quorate: request to http:\S+ failed: [^\n]*ECONNREFUSED[^\n]*; check --endpoints, or start a cluster with 'quorate dev'\n$/,
+    /^quorate: request to http:\S+ failed: .*ECONNREFUSED.*; check --endpoints, or start a cluster with 'quorate dev'\n$/,
   );
 });
 

@@ -167,7 +167,8 @@ test('reports NotSent after a timeout in the connection queue', async () => {
 });
 
 /** Imitates a powered-off host: the listener never accepts, so connects hang once its backlog is full. */
-const NEVER_ACCEPTS = `require('node:net').createServer().listen({ port: 0, host: '127.0.0.1', backlog: 1 }, function () {
+const NEVER_ACCEPTS = `require('node:net').createServer()
+.listen({ port: 0, host: '127.0.0.1', backlog: 1 }, function () {
   require('node:fs').writeSync(1, String(this.address().port));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 })`;

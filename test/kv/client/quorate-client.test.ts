@@ -263,9 +263,9 @@ test('verification returns null only for not_found', async () => {
 
 test('retries cancelVerification but not verify', async () => {
   const lost = new Error('connection lost');
-  const begun = fixture(() => lost);
-  await expect(begun.client.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
-  expect(begun.sent).toHaveLength(1);
+  const started = fixture(() => lost);
+  await expect(started.client.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
+  expect(started.sent).toHaveLength(1);
   const ended = fixture((_, index) => (index === 0 ? lost : json(200, VERIFICATION)));
   expect(await ended.client.cancelVerification('n1-x')).toEqual(VERIFICATION);
 });

@@ -191,7 +191,8 @@ describe('invalid configuration', () => {
     [
       'a slash in the id',
       EXAMPLE.replace('id: n1', 'id: a/b'),
-      'id: must be 1 to 63 letters, digits, dots, dashes or underscores, beginning and ending with a letter or digit, not "a/b"',
+      'id: must be 1 to 63 letters, digits, dots, dashes or underscores, beginning and ending with a ' +
+        'letter or digit, not "a/b"',
     ],
     [
       'text as number',

@@ -173,7 +173,8 @@ describe('arguments that start with a dash', () => {
     const { exit, out, err, requests } = await runAgainst(stored, args);
     expect({ exit, out, requests }).toEqual({ exit: 2, out: '', requests: [] });
     expect(err).toBe(
-      `quorate: unknown flag ${JSON.stringify(args.at(-1))}; put keys and values that start with - after -- (see 'quorate --help')\n`,
+      `quorate: unknown flag ${JSON.stringify(args.at(-1))}; put keys and values that start with - after -- ` +
+        "(see 'quorate --help')\n",
     );
   });
 
@@ -251,7 +252,7 @@ describe('get', () => {
   });
 
   test('includes metadata in JSON and YAML', async () => {
-    const answer = {
+    const expected = {
       key: 'k',
       key_encoding: 'utf8',
       value: 'hello',
@@ -263,7 +264,7 @@ describe('get', () => {
       expires_in: 1500,
     };
     const inJson = await runAgainst(found('hello'), ['get', 'k', '-o', 'json']);
-    expect(JSON.parse(inJson.out)).toEqual(answer);
+    expect(JSON.parse(inJson.out)).toEqual(expected);
     await node?.close();
     const inYaml = await runAgainst(found('hello'), [
       'get',

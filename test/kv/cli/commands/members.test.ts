@@ -87,7 +87,8 @@ describe('nodes add', () => {
     expect([exit, out, err]).toEqual([
       1,
       '',
-      'quorate: no response from 127.0.0.1:7103; check that the node is running with join configured and that this is its peer address\n',
+      'quorate: no response from 127.0.0.1:7103; check that the node is running with join configured and ' +
+        'that this is its peer address\n',
     ]);
   });
 
@@ -131,9 +132,9 @@ describe('nodes drain', () => {
 
   test('does not mistake a map from before the join for a removal', async () => {
     const responses = [view(3, null), view(3, null), view(5, 'draining', ['s1']), view(3, null), view(6, 'draining')];
-    const answers = [draining, draining, draining, gone];
+    const replies = [draining, draining, draining, gone];
     const { exit, out } = await runAgainst(
-      (request) => (request.method === 'DELETE' ? answers.shift()! : json(200, responses.shift() ?? view(7, null))),
+      (request) => (request.method === 'DELETE' ? replies.shift()! : json(200, responses.shift() ?? view(7, null))),
       args,
     );
     expect([exit, out, responses]).toEqual([0, 'n3 removed from the cluster; its process can be stopped\n', []]);
@@ -192,10 +193,10 @@ const members = (now: string[], joining: string[] = [], leaving: string[] = [], 
 
 describe('shards members', () => {
   const HEAD = ['SHARD', 'MEMBERS', 'JOINING', 'LEAVING', 'WAITING FOR'];
-  const begun = members(['n1', 'n2'], ['n3'], ['n1'], 'n3 is catching up');
+  const started = members(['n1', 'n2'], ['n3'], ['n1'], 'n3 is catching up');
 
   test('shows members and the change in progress', async () => {
-    const { exit, rows, requests } = await runAgainst(() => json(200, begun), ['shards', 'members', 's1']);
+    const { exit, rows, requests } = await runAgainst(() => json(200, started), ['shards', 'members', 's1']);
     expect([exit, rows.slice(0, 2)]).toEqual([0, [HEAD, ['s1', 'n1,n2', 'n3', 'n1', 'n3 is catching up']]]);
     expect(summarize(requests)).toEqual(['GET /v1/admin/shards/s1/members']);
   });
@@ -211,7 +212,7 @@ describe('shards members', () => {
     ];
     const { exit, rows, err, requests } = await runAgainst(
       (request) =>
-        request.method === 'POST' ? json(202, begun) : json(200, responses.shift() ?? members(['n2', 'n3', 'n4'])),
+        request.method === 'POST' ? json(202, started) : json(200, responses.shift() ?? members(['n2', 'n3', 'n4'])),
       change,
     );
     expect([exit, err, responses.length]).toEqual([0, '', 0]);
@@ -248,8 +249,8 @@ describe('shards members', () => {
   });
 
   test('--no-wait returns immediately', async () => {
-    const { exit, out, requests } = await runAgainst(() => json(202, begun), [...change, '--no-wait', '-o', 'json']);
-    expect([exit, JSON.parse(out), requests.length]).toEqual([0, begun, 1]);
+    const { exit, out, requests } = await runAgainst(() => json(202, started), [...change, '--no-wait', '-o', 'json']);
+    expect([exit, JSON.parse(out), requests.length]).toEqual([0, started, 1]);
   });
 
   test('exits with 1 on a conflict and 3 on an unknown outcome', async () => {

@@ -188,7 +188,7 @@ describe('reshard cancel', () => {
     'running',
     [
       move('m1', 'moving', { ending: ending('undoing', [50, 20, 0, 31], '20 slots on the way go back to s1') }),
-      move('m2', 'waiting', { ending: ending('undone', [0, 0, 0, 101], '101 slots had not begun and stay at s1') }),
+      move('m2', 'waiting', { ending: ending('undone', [0, 0, 0, 101], '101 slots had not started and stay at s1') }),
     ],
     REASON,
   );
@@ -196,12 +196,12 @@ describe('reshard cancel', () => {
     'cancelled',
     [
       move('m1', 'cancelled', { ending: ending('forward', [50, 0, 20, 31], '50 slots had been installed') }),
-      move('m2', 'cancelled', { ending: ending('undone', [0, 0, 0, 101], '101 slots had not begun and stay at s1') }),
+      move('m2', 'cancelled', { ending: ending('undone', [0, 0, 0, 101], '101 slots had not started and stay at s1') }),
     ],
     REASON,
   );
   const HEAD = ['MOVE', 'FROM', 'TO', 'OUTCOME', 'FORWARD', 'UNDOING', 'UNDONE', 'NOT STARTED', 'REASON'];
-  const M2 = ['m2', 's1', 's3', 'undone', '0', '0', '0', '101', '101 slots had not begun and stay at s1'];
+  const M2 = ['m2', 's1', 's3', 'undone', '0', '0', '0', '101', '101 slots had not started and stay at s1'];
 
   test('shows the outcome of each move', async () => {
     const { exit, rows, requests } = await runAgainst(

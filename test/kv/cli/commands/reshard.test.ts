@@ -87,9 +87,9 @@ describe('reshard', () => {
       pause_ms: pauseMs,
     });
     const receipts = [receipt(1, 10), receipt(2, 30), receipt(3, 20, 'cd')];
-    const answer = (request: RecordedRequest) =>
+    const reply = (request: RecordedRequest) =>
       request.target.includes('/receipts') ? json(200, { id: '5', receipts }) : json(200, plan('done', []));
-    const { exit, rows } = await runAgainst(answer, ['reshard', 'receipts']);
+    const { exit, rows } = await runAgainst(reply, ['reshard', 'receipts']);
     expect(exit).toBe(0);
     expect(rows.slice(0, 3)).toEqual([
       ['plan 5: 3 batches, pauses: median 20ms, p99 30ms, longest 30ms'],
@@ -163,7 +163,7 @@ describe('reshard', () => {
 
   test('exits with 3 and does not retry on an unknown outcome', async () => {
     const { exit, requests, err } = await runAgainst(
-      (request) => (isDryRun(request) ? json(200, DRAFT) : problem(504, 'outcome_unknown', 'no answer')),
+      (request) => (isDryRun(request) ? json(200, DRAFT) : problem(504, 'outcome_unknown', 'no reply')),
       ['reshard', '--shards', '3'],
     );
     expect([exit, requests.length]).toEqual([3, 2]);

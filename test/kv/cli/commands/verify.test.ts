@@ -122,7 +122,8 @@ s1     records    120  n3    read     10  2.0 KiB  100 %  -
       '',
     ]);
     expect(err).toBe(
-      "quorate: verification n1-0a1b2c3d found differences: s1 on n3; rebuild the replica with 'quorate shards members s1 --remove n3', then 'quorate shards members s1 --add n3'\n",
+      "quorate: verification n1-0a1b2c3d found differences: s1 on n3; rebuild the replica with 'quorate " +
+        "shards members s1 --remove n3', then 'quorate shards members s1 --add n3'\n",
     );
   });
 
@@ -132,7 +133,8 @@ s1     records    120  n3    read     10  2.0 KiB  100 %  -
     const { exit, err } = await runAgainst(() => json(200, differing), ['verify', 'status', 'n1-0a1b2c3d']);
     expect([exit, err]).toEqual([
       1,
-      'quorate: verification n1-0a1b2c3d found differences: s1 on n2, n3; back up the data directories before changing anything, and report a bug\n',
+      'quorate: verification n1-0a1b2c3d found differences: s1 on n2, n3; back up the data directories ' +
+        'before changing anything, and report a bug\n',
     ]);
   });
 
@@ -148,7 +150,8 @@ s1     records    120  n3    read     10  2.0 KiB  100 %  -
     const { exit, rows, err } = await runAgainst(() => json(200, short), ['verify', 'status', 'n1-0a1b2c3d']);
     expect([exit, err]).toEqual([
       1,
-      'quorate: verification n1-0a1b2c3d is incomplete (no differences found); not checked: s1 on n3 (n3 is down); run it again\n',
+      'quorate: verification n1-0a1b2c3d is incomplete (no differences found); not checked: s1 on n3 (n3 ' +
+        'is down); run it again\n',
     ]);
     expect(rows).toContainEqual(['s1', 'records', '120', 'n3', 'unanswered', '-', '-', '-', 'n3 is down']);
   });

@@ -7,12 +7,12 @@ const unavailable = (retryable: boolean) =>
   new QuorateError({ code: 'no_leader', status: 503, detail: 'unavailable', retryable });
 
 /** Returns a fetch function that yields each response in turn, throwing the errors. */
-const responses = (...answers: readonly (string | Error)[]) => {
-  const left = [...answers];
+const responses = (...replies: readonly (string | Error)[]) => {
+  const left = [...replies];
   return async (): Promise<string> => {
-    const answer = left.shift() ?? 'end';
-    if (answer instanceof Error) throw answer;
-    return answer;
+    const reply = left.shift() ?? 'end';
+    if (reply instanceof Error) throw reply;
+    return reply;
   };
 };
 

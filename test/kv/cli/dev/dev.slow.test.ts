@@ -1,3 +1,4 @@
+/** `quorate dev`: existing data, locking, port conflicts and crashes. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

@@ -1,3 +1,4 @@
+/** `quorate dev`: normal startup and shutdown. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
