@@ -100,7 +100,7 @@ describe('load balancing', () => {
     });
     const plan = await waitForPlan(cluster, id);
     expect({ state: plan.state, reason: plan.reason }).toEqual({ state: 'done', reason: undefined });
-    expect(plan.cause).toMatch(/^by itself: s1 carries \d+ % of the load/);
+    expect(plan.cause).toMatch(/^automatic: s1 carries \d+ % of the load/);
     expect(plan.moves.every(({ from, to }) => from === 's1' && to === 's2')).toBe(true);
     const moved = plan.moves.flatMap(({ slots }) => [...slotsOf(slots)]);
     const busy = new Set(tags.map((tag) => slotOfKey(Buffer.from(tag))));

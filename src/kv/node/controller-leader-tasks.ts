@@ -218,7 +218,7 @@ export class ControllerLeaderTasks {
       event,
       healthy,
       confirm,
-      explain: (standing) => `by itself: ${describeBalance(standing)}`,
+      explain: (standing) => `automatic: ${describeBalance(standing)}`,
       nowMs: () => this.#options.proposalClock.next(controllerMachineOf(replica).clockMs),
     });
     this.#balance.start();

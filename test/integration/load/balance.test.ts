@@ -144,7 +144,7 @@ describe('balancing', () => {
     }
     const plan = cluster.controller().latestPlan();
     expect(plan).toMatchObject({ kind: 'balance' });
-    expect(plan!.cause).toMatch(/^by itself: s2 carries 100 % of the load/);
+    expect(plan!.cause).toMatch(/^automatic: s2 carries 100 % of the load/);
     await cluster.untilPlanEnds();
     expect((await balance(cluster, 'n1')).auto).toBe(true);
     await sendLoad(cluster, tags, 70, 30);
