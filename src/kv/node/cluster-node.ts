@@ -51,7 +51,13 @@ export class ClusterNode {
       if (node !== null) node.#onReplicaChange(group);
     });
     node = new ClusterNode(context, setup, ports, hooks);
-    await node.#start();
+    try {
+      await node.#start();
+    } catch (error) {
+      // Report the cause, not a follow-up error from closing.
+      await node.abort().catch(() => undefined);
+      throw error;
+    }
     return node;
   }
 
@@ -235,6 +241,13 @@ export class ClusterNode {
       await delay(clock, this.#setup.raft.heartbeatMs);
       rpc.close();
     }
+  }
+
+  /** Stops without transferring leaderships or responding to peers. Used after a fatal error. */
+  abort(): Promise<void> {
+    this.#stopServices();
+    this.#context.rpc.close();
+    return this.#context.host.close();
   }
 
   #stopServices(): void {

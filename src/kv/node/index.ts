@@ -1,4 +1,4 @@
-/** The door of the room: a running node, and its parts for who drives it over ports of their own. */
+/** Entry point for running a node: `startNode` on real resources, or `ClusterNode` on custom ports. */
 export * from '../api/index.js';
 export * from '../config/config.js';
 export { ClusterNode } from './cluster-node.js';

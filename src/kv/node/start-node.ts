@@ -1,80 +1,80 @@
-/** The composition root of a node: opens disk, sockets and telemetry, wires them to the cluster node, and closes them in order. */
-import { readFileSync, statfsSync } from 'node:fs';
-import type { AddressInfo } from 'node:net';
+/** Runs a node on real disks and sockets: opens its resources in order and releases them in reverse. */
+import { statfsSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { getHeapStatistics } from 'node:v8';
-import { type Logger, pino } from 'pino';
-import {
-  isNearlyFull,
-  openLogStorage,
-  openTcpTransport,
-  type RaftSettings,
-  type TcpTransportOptions,
-} from '../../raft/index.js';
-import { parseAddress } from '../../raft/transport/address.js';
+import { type EventSink, isNearlyFull, openLogStorage, type RaftSettings } from '../../raft/index.js';
+import type { AdminService, KvService } from '../api/index.js';
 import type { NodeConfig } from '../config/config.js';
-import { createHttpApi } from '../http/http-api.js';
 import { LogMemory } from '../replica/log-memory.js';
 import { largeWriteBuffersFor, openLevelEngines } from '../store/engine/index.js';
-import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
+import { createStdoutLogger, type NodeLogger } from '../telemetry/logger.js';
 import { ReadinessLogger } from '../telemetry/readiness-logger.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { ClusterNode } from './cluster-node.js';
 import { hasLog, type Identity, openIdentity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
+import { Lifecycle } from './lifecycle.js';
+import { listenHttp, listenPeers } from './listeners.js';
+import type { NodeSetup } from './node-options.js';
 import { systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 
 const MIB = 1024 * 1024;
-/** How long requests under way may take after SIGTERM. */
-const GRACE_MS = 5_000;
+/** How long HTTP requests in flight may take during a graceful shutdown. */
+const SHUTDOWN_GRACE_MS = 5_000;
 const MAX_OPERATIONS = 20_000;
-/** How often the node's readiness is looked at, and the memory that its logs take. */
-const LOOK_MS = 1_000;
+const MONITOR_INTERVAL_MS = 1_000;
+
+export interface StartNodeOptions {
+  /** Default: JSON lines on stdout at the configured level. */
+  readonly logger?: NodeLogger;
+  /** Set to false to open no HTTP listener and use the node only through `kv` and `admin`. */
+  readonly http?: boolean;
+}
 
 export interface RunningNode {
-  /** `http://host:port` as it listens. */
-  readonly http: string;
-  /** Resolves when the node has ended, also by itself; rejects with the reason it could not go on. */
+  /** The URL of the HTTP listener, or null if it is disabled. */
+  readonly http: string | null;
+  readonly kv: KvService;
+  readonly admin: AdminService;
+  /** Resolves after a graceful shutdown. Rejects as soon as a fatal error occurs; the node then shuts itself down. */
   readonly closed: Promise<void>;
-  /** Lets requests under way finish, then stops. */
+  /** Shuts down gracefully, or waits for the shutdown in progress. Settles once all resources are released. */
   close(): Promise<void>;
 }
 
-export async function startNode(config: NodeConfig): Promise<RunningNode> {
-  const log = openLog(config);
+/** Resolves when the node is listening, which may be before it is ready. Releases everything if startup fails. */
+export async function startNode(config: NodeConfig, options: StartNodeOptions = {}): Promise<RunningNode> {
+  const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
+  const lifecycle = new Lifecycle(log);
+  const node = await lifecycle.start(() => openNode(config, options.http ?? true, log, lifecycle));
+  log.info({ http: node.http, peer: config.listen.peer }, 'node started');
+  return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
+}
+
+async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, lifecycle: Lifecycle) {
+  const event: EventSink = (level, text, fields) => log[level](fields, text);
+  const fatal = (error: Error): void => lifecycle.fail(error);
+  const logDirectory = join(config.dataDir, 'log');
   let identity = openIdentity(config.dataDir, config.id);
-  if (knowsNoCluster(config, identity)) throw new Error(noCluster(config));
-  const closers: (() => Promise<unknown>)[] = [];
-  const closeAll = async (): Promise<void> => {
-    for (const close of closers.splice(0).reverse()) await close();
-  };
-  let ended: (error: Error | null) => void = () => undefined;
-  const closed = new Promise<void>((resolve, reject) => {
-    ended = (error) => (error === null ? resolve() : reject(error));
+  checkDataDir(config, identity, logDirectory);
+
+  const wal = await openLogStorage({ directory: logDirectory });
+  lifecycle.onStop(() => wal.close());
+  wal.onFailure(fatal);
+  const engines = await openEngines(config);
+  // Closed after the transport, so that peers are not left connected to a node that no longer responds.
+  const telemetry = startTelemetry(config.id);
+  lifecycle.onStop(() => telemetry.close());
+
+  // Until the node exists there is no map by which to reject a peer.
+  let admitter: ClusterNode | null = null;
+  const transport = await listenPeers(config, log, {
+    incarnation: identity.incarnation,
+    clusterId: () => identity.clusterId,
+    admit: (peer) => admitter?.admit(peer.node) ?? null,
   });
-  closed.catch(() => undefined);
-  const fatal = (error: Error): void => {
-    log.fatal({ err: error }, 'this node cannot go on');
-    ended(error);
-  };
-  try {
-    const logDirectory = join(config.dataDir, 'log');
-    if (identity.clusterId !== null && !hasLog(logDirectory)) throw new Error(lostLog(config, identity.clusterId));
-    const wal = await openLogStorage({ directory: logDirectory });
-    closers.push(() => wal.close());
-    wal.onFailure(fatal);
-    const engines = await openEngines(config);
-    // Ends after the connections: between the node's end and theirs nobody could tell what becomes of requests.
-    const telemetry = startTelemetry(config.id);
-    closers.push(() => telemetry.close());
-    // Peers may dial before the node stands: then nothing speaks against them yet.
-    let admitting: ClusterNode | null = null;
-    const transport = await openTransport(config, log, {
-      incarnation: identity.incarnation,
-      clusterId: () => identity.clusterId,
-      admit: (peer) => admitting?.admit(peer.node) ?? null,
-    });
-    closers.push(() => transport.close());
+  lifecycle.onStop(() => transport.close());
+
     const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
       heapBytes: getHeapStatistics().heap_size_limit,
       memoryBytes: memoryBytes(),
@@ -91,7 +91,7 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
         nearlyFull: () => isNearlyFull(logDirectory),
       },
       {
-        event: (level, text, fields) => log[level](fields, text),
+        event,
         fatal,
         saveClusterId: (clusterId) => {
           identity = { ...identity, clusterId };
@@ -99,65 +99,43 @@ export async function startNode(config: NodeConfig): Promise<RunningNode> {
         },
         savePeers: (peers) => {
           identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
-            log.warn({ err: error }, 'the addresses of other nodes could not be kept'),
+            log.warn({ err: error }, 'disk full: peer addresses not saved'),
           );
         },
       },
     );
-    admitting = node;
-    closers.push(() => node.close());
-    telemetry.observe(node, wal);
-    const http = await listenHttp(config, node, telemetry, log);
-    closers.push(() => http.close());
-    log.info({ http: http.url, peer: config.listen.peer }, 'node is up');
-    const watch = new ReadinessLogger((level, text, fields) => log[level](fields, text));
-    const looking = setInterval(() => {
-      watch.observe(node.admin.readiness());
-      logMemory.update(node.host, process.memoryUsage().arrayBuffers);
-    }, LOOK_MS);
-    closers.push(async () => clearInterval(looking));
-    return {
-      http: http.url,
-      closed,
-      close: async () => {
-        log.info('node stops, as asked');
-        await node.transferLeaderships();
-        await closeAll();
-        log.info('node has stopped');
-        ended(null);
-      },
-    };
-  } catch (error) {
-    await closeAll();
-    throw error;
+  admitter = node;
+  lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
+  telemetry.observe(node, wal);
+
+  const http = withHttp ? await listenHttp(config, node, telemetry, log) : null;
+  lifecycle.onStop((graceful) => http?.close(graceful ? SHUTDOWN_GRACE_MS : 0));
+
+  const readiness = new ReadinessLogger(event);
+  const monitor = setInterval(() => {
+    readiness.observe(node.admin.readiness());
+    logMemory.update(node.host, process.memoryUsage().arrayBuffers);
+  }, MONITOR_INTERVAL_MS);
+  lifecycle.onStop(() => clearInterval(monitor));
+  // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
+  lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
+  return { http: http?.url ?? null, kv: node.kv, admin: node.admin };
+}
+
+function checkDataDir(config: NodeConfig, { clusterId, peers }: Identity, logDirectory: string): void {
+  if (clusterId === null && peers.size === 0 && config.bootstrap === null && config.join.length === 0) {
+    throw new Error(`${config.dataDir} holds no cluster: set bootstrap to create one, or join to join one`);
+  }
+  // Checked before the log is opened, because opening creates an empty one that would hide the loss.
+  if (clusterId !== null && !hasLog(logDirectory)) {
+    throw new Error(
+      `${config.dataDir} belongs to cluster ${clusterId}, but its log is lost: restore the log, ` +
+        `or remove node ${config.id} from the cluster and add a new node with an empty data_dir`,
+    );
   }
 }
 
-/**
- * To stdout. What cannot be written, since the disk is full (F36) or nobody reads, is tried again every second; beyond 1 MiB lines are
- * lost. By itself pino ends the process then, and even that waits until there is room, since it writes asynchronously.
- */
-function openLog({ id, log }: NodeConfig): Logger {
-  const out = pino.destination({
-    sync: true,
-    // Without one there is no periodic flush.
-    minLength: 1,
-    maxLength: MIB,
-    periodicFlush: 1_000,
-    // Else it would sleep, and the node with it.
-    retryEAGAIN: () => false,
-  });
-  out.on('error', () => undefined);
-  return pino({ level: log.level, base: { node: id } }, out);
-}
-
-const knowsNoCluster = ({ bootstrap, join }: NodeConfig, { clusterId, peers }: Identity): boolean =>
-  bootstrap === null && join.length === 0 && clusterId === null && peers.size === 0;
-
-const noCluster = ({ dataDir }: NodeConfig): string =>
-  `${dataDir} holds no cluster, and the configuration has neither bootstrap, to make one, nor join, to become part of one`;
-
-/** Of the machine, or of the container. A limit of 0 is one that is not known. */
+/** The memory of the machine or container. `constrainedMemory` returns 0 if there is no known limit. */
 const memoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 
 function openEngines({ dataDir }: NodeConfig): ReturnType<typeof openLevelEngines> {
@@ -166,73 +144,7 @@ function openEngines({ dataDir }: NodeConfig): ReturnType<typeof openLevelEngine
   return openLevelEngines({ directory: join(dataDir, 'state'), largeWriteBuffers });
 }
 
-function openTransport(
-  config: NodeConfig,
-  log: Logger,
-  who: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
-): ReturnType<typeof openTcpTransport> {
-  const quiet = new LogRateLimiter(() => systemClock.monotonicMs());
-  return openTcpTransport({
-    ...who,
-    self: config.id,
-    listen: addressOf(config.listen.peer),
-    clock: systemClock,
-    random: systemRandom,
-    onEvent: (event) => {
-      if (!quiet.allow(event)) return;
-      // A refusal does not pass by itself: another disk, another cluster, a node that has left.
-      log[event.name.endsWith('_refused') ? 'warn' : 'info']({ event }, 'transport');
-    },
-  });
-}
-
-/** A node that belongs to a cluster has had a log: an empty one would confirm what the lost one denies (F25). */
-const lostLog = (config: NodeConfig, clusterId: string): string =>
-  `${config.dataDir} belongs to cluster ${clusterId}, but its log is lost: put the log back, or remove node ${config.id} from the cluster and let it join as a new one with an empty data_dir`;
-
-async function listenHttp(
-  config: NodeConfig,
-  node: ClusterNode,
-  telemetry: ReturnType<typeof startTelemetry>,
-  log: Logger,
-): Promise<{ url: string; close: () => Promise<void> }> {
-  const api = createHttpApi({
-    kv: node.kv,
-    admin: node.admin,
-    config: {
-      valueBytes: config.limits.valueBytes,
-      inflightBytes: config.limits.inflightBytes,
-      cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
-    },
-    log,
-    metrics: telemetry.requests,
-    prometheus: telemetry.prometheus,
-  });
-  api.server.maxConnections = connectionsMax();
-  const { host, port } = addressOf(config.listen.http);
-  await new Promise<void>((resolve, reject) => {
-    api.server.once('error', reject);
-    api.server.listen(port, host, () => {
-      api.server.off('error', reject);
-      resolve();
-    });
-  });
-  const bound = api.server.address() as AddressInfo;
-  const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
-  return { url: `http://${name}:${bound.port}`, close: () => api.close(GRACE_MS) };
-}
-
-/** Half of the descriptors that this process may have: without one for the next file of log or engine the node would have to end. */
-function connectionsMax(): number {
-  try {
-    const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
-    return limit === undefined ? Number.POSITIVE_INFINITY : Number(limit) >> 1;
-  } catch {
-    return Number.POSITIVE_INFINITY;
-  }
-}
-
-function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory) {
+function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory): NodeSetup {
   const raft: RaftSettings = {
     heartbeatMs: config.raft.heartbeatMs,
     electionTimeoutMs: config.raft.electionTimeoutMs,
@@ -269,11 +181,4 @@ function setupOf(config: NodeConfig, identity: Identity, logMemory: LogMemory) {
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes,
   };
-}
-
-/** The configuration has been checked: what is here is an address. */
-function addressOf(text: string): { host: string; port: number } {
-  const address = parseAddress(text);
-  if (address === null) throw new Error(`invariant: ${text} is not host:port`);
-  return address;
 }

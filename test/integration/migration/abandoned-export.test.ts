@@ -1,13 +1,13 @@
-/** The controller loses its majority amid a copy: the source does not note changes for a move that nobody drives. */
+/** The source leader recovers moves while the controller has no quorum. */
 import { expect, it } from 'vitest';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { endsWell, moveBesideController } from './move-beside-controller.js';
 
 it.each([
   ['', false],
-  [', also where the source has another leader by then', true],
+  [', after a source leader change', true],
 ])(
-  'what is exported and copied by nobody any more is undone, and moves when the controller is back%s',
+  'aborts an abandoned export%s',
   async (_, isDeposed) => {
     const move = await moveBesideController(1);
     const { cluster, from, to, doomed: controllers, slot } = move;

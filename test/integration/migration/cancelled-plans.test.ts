@@ -1,6 +1,6 @@
 /**
- * A plan that is cancelled in each of its phases: what the destination had installed goes forward, all else is rolled back, and
- * the answers say which. Messages take so long here that a phase lasts until the cancel has reached the log.
+ * Cancels a plan in each phase: installed slots go forward and the rest is rolled back. The network is slow enough that
+ * each phase lasts until the cancellation commits.
  */
 import { describe, expect, it } from 'vitest';
 import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
@@ -27,15 +27,15 @@ interface World {
   readonly cluster: SimCluster;
   readonly id: string;
   readonly batch: () => Batch | undefined;
-  /** Of the first slot, at its old and at its new owner. */
+  /** States of the first slot. */
   readonly states: () => readonly [source: SlotState, destination: SlotState];
 }
 
-/** A plan of one move that has just been started. */
+/** Starts a plan with one move. */
 async function moving(): Promise<World> {
   const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 12 });
   for (const key of KEYS) await cluster.put('n1', key, 'v');
-  // So that whoever drives the plan hears late of what happens there.
+  // Keep the shard leaders off the driver's node, so that it learns of their progress late.
   const [driver, source] = [cluster.leaderOf(0)!, cluster.controller().map()!.shards[0]!];
   const elsewhere = source.members.map(({ node }) => node).find((node) => node !== driver && node !== 'n4')!;
   for (const [shard, node] of [
@@ -45,7 +45,7 @@ async function moving(): Promise<World> {
     unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: shard, to: node }, 5_000)));
   }
   cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
-  // Steps take far more than 50 ms on such lines.
+  // The default pause budget is too short for this network.
   const request = { slots: formatSlots(SLOTS), to: 's2', dry_run: false, max_pause_ms: 5_000 };
   const at = cluster.leaderOf(0)!;
   const { id } = unwrap(await cluster.settle(cluster.node(at).admin.move(request, 5_000)));
@@ -72,7 +72,7 @@ const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView
   not_begun: not_begun.slot_count,
 });
 
-/** How it ended: as it is told at another node, and as it is. */
+/** Waits for the plan to end, checks its report against the shards, and returns the report. */
 async function ended({ cluster, id }: World) {
   await cluster.untilPlanEnds();
   cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
@@ -97,8 +97,8 @@ async function ended({ cluster, id }: World) {
 const NOTHING = { forward: 0, undoing: 0, undone: 0, not_begun: 0 };
 const CANCELLED = { state: 'cancelled', reason: 'cancelled by request' } as const;
 
-describe('a plan that is cancelled', () => {
-  it('before it has begun, moves nothing', async () => {
+describe('cancelling a plan', () => {
+  it('before it starts moves nothing', async () => {
     const world = await moving();
     const answer = await cancel(world);
     expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undone', not_begun: 100 });
@@ -111,7 +111,7 @@ describe('a plan that is cancelled', () => {
     });
   });
 
-  it('while it is paused, stays where it is', async () => {
+  it('while it is paused moves nothing', async () => {
     const world = await moving();
     const at = world.cluster.leaderOf(0)!;
     unwrap(await world.cluster.settle(world.cluster.node(at).admin.pausePlan({ id: world.id }, 5_000)));
@@ -124,10 +124,10 @@ describe('a plan that is cancelled', () => {
   it.each([
     ['copies', [SlotState.Exporting, SlotState.Importing]],
     ['has frozen its slots', [SlotState.Frozen, SlotState.Importing]],
-  ] as const)('while it %s, is rolled back', async (_name, [source, destination]) => {
+  ] as const)('while it %s rolls it back', async (_name, [source, destination]) => {
     const world = await moving();
     const inPhase = (): boolean => world.states()[0] === source && world.states()[1] === destination;
-    // What then leaves for the destination may be Install: it decides.
+    // Delay pages, since one may carry the install.
     world.cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.Page && inPhase(), 2_000);
     await world.cluster.until(inPhase, 'that phase');
     const answer = await cancel(world);
@@ -145,7 +145,7 @@ describe('a plan that is cancelled', () => {
     });
   });
 
-  it('once its slots are installed, goes forward although the controller does not know it yet', async () => {
+  it('after an install that the controller has not seen completes the move', async () => {
     const world = await moving();
     await world.cluster.until(() => world.states()[1] === SlotState.Own, 'the installation');
     expect(world.batch()!.phase).toBe('running');
@@ -161,7 +161,7 @@ describe('a plan that is cancelled', () => {
     });
   });
 
-  it('while the source deletes what it has given away, goes on with that', async () => {
+  it('during the purge completes the move', async () => {
     const world = await moving();
     await world.cluster.until(() => world.batch()?.phase === 'published', 'the publication');
     const answer = await cancel(world);
@@ -170,7 +170,7 @@ describe('a plan that is cancelled', () => {
     expect(await ended(world)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
   });
 
-  it('says nothing of an ending where there is none', async () => {
+  it('is not reported for a plan that completes normally', async () => {
     const world = await moving();
     await world.cluster.untilPlanEnds();
     const view = unwrap(await world.cluster.settle(world.cluster.node('n4').admin.plan({ id: world.id }, 5_000)));
@@ -178,8 +178,8 @@ describe('a plan that is cancelled', () => {
   });
 });
 
-describe('a plan of many batches that is cancelled midway', () => {
-  it('tells of each move how much went forward, was undone, and had not begun', async () => {
+describe('cancelling a plan with many batches', () => {
+  it('accounts for every slot of each move', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 13 });
     const { id } = unwrap(await cluster.settle(cluster.node('n4').admin.reshard({ shards: 4, dry_run: false }, 5_000)));
     const plan = () => cluster.controller().latestPlan()!;

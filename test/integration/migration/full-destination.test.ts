@@ -1,4 +1,4 @@
-/** The disks of the shard that slots go to are full: it leads, it can be read from, and it takes nothing in. */
+/** A destination with full disks has a leader and serves reads, but cannot commit. */
 import { describe, expect, it } from 'vitest';
 import type { GroupId } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
@@ -46,7 +46,7 @@ class World {
     unwrap(await this.cluster.settle(this.cluster.node(this.at).admin.move(order, 5_000)));
   }
 
-  /** Until these members of the destination have noticed. */
+  /** Fills the destination's disks and writes until their logs report it. */
   async fill(whose: 'all' | 'followers'): Promise<void> {
     const { cluster, to } = this;
     const { members, slots } = cluster.node(this.at).maps.shard(to)!;
@@ -60,7 +60,7 @@ class World {
     }
   }
 
-  /** The slot is on its way, and lines are slow: so the disks are full before the next step. */
+  /** Slows the network so that the disks fill between the first page and the freeze. */
   async fillAmidCopy(whose: 'all' | 'followers'): Promise<void> {
     const { cluster, to, slot } = this;
     cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
@@ -80,8 +80,8 @@ class World {
   }
 }
 
-describe.each(['all', 'followers'] as const)('F36: a destination whose disks are full (%s)', (whose) => {
-  it('has no slots frozen for it: they are served, and move when there is space', async () => {
+describe.each(['all', 'followers'] as const)('a destination with full disks (%s)', (whose) => {
+  it('does not cause a freeze, and receives the slots once space is freed', async () => {
     const world = await World.make();
     const { cluster, key, at } = world;
     await world.fillAmidCopy(whose);
@@ -90,7 +90,7 @@ describe.each(['all', 'followers'] as const)('F36: a destination whose disks are
     await world.empty();
   });
 
-  it('has the source note what changes only for a while', async () => {
+  it('does not keep the source exporting indefinitely', async () => {
     const world = await World.make();
     const { cluster, key, at } = world;
     await world.fillAmidCopy(whose);

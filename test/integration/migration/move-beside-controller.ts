@@ -1,4 +1,4 @@
-/** A slot that moves between two shards, in a cluster whose controller loses its majority with the nodes of a third one. */
+/** A single-slot move in a cluster where the controller can lose its quorum without affecting either shard. */
 import { expect } from 'vitest';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
@@ -8,12 +8,12 @@ export interface MoveBesideController {
   readonly cluster: SimCluster;
   readonly from: { readonly id: GroupId; readonly nodes: readonly NodeId[] };
   readonly to: { readonly id: GroupId; readonly nodes: readonly NodeId[] };
-  /** Of the third shard: most of the controller's members among them, and nobody of the other two. */
+  /** Nodes that host a majority of the controller, and neither the source nor the destination. */
   readonly doomed: readonly NodeId[];
   readonly slot: number;
-  /** In that slot; its value is 'v'. */
+  /** A key in `slot` with the value 'v'. */
   readonly key: string;
-  /** Of the source. */
+  /** A node of the source. */
   readonly at: NodeId;
 }
 
@@ -21,7 +21,6 @@ export function keyIn(slot: number): string {
   for (let i = 0; ; i++) if (slotOfKey(Buffer.from(`key-${i}`)) === slot) return `key-${i}`;
 }
 
-/** The move has been granted, and has just begun. */
 export async function moveBesideController(seed: number): Promise<MoveBesideController> {
   const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed });
   await cluster.scheduler.runFor(15_000);
@@ -41,7 +40,7 @@ export async function moveBesideController(seed: number): Promise<MoveBesideCont
   return { cluster, from, to, doomed: third.nodes, slot, key, at };
 }
 
-/** The slot takes writes at `at` while nodes are away; with all of them back the move is carried out, and has lost nothing. */
+/** Checks that the slot accepts a write, restarts the stopped nodes, and checks that the move completes with it. */
 export async function endsWell(
   { cluster, to, slot, key }: MoveBesideController,
   at: NodeId,

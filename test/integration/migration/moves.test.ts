@@ -5,7 +5,7 @@ import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
-/** All that the first shard has goes to the second. */
+/** Starts moving all slots of the first shard to the second. */
 async function moveAll(cluster: SimCluster, at = 'n1'): Promise<void> {
   const map = cluster.node(at).maps.map!;
   const [first, second] = map.shards;
@@ -14,7 +14,7 @@ async function moveAll(cluster: SimCluster, at = 'n1'): Promise<void> {
 }
 
 describe('while slots move', () => {
-  it('a key that is there is never seen missing, from whichever node (F53)', async () => {
+  it('an existing key is never reported missing', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 53 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
@@ -34,7 +34,7 @@ describe('while slots move', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('writes wait for a moment and are all there afterwards (F52)', async () => {
+  it('no write fails or is lost', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 52 });
     await moveAll(cluster, 'n4');
     const outcomes: KvOutcome[] = [];
@@ -49,7 +49,7 @@ describe('while slots move', () => {
     for (let i = 0; i < asked; i += 7) expect([i, await cluster.value('n2', `w-${i}`)]).toEqual([i, 'v']);
   });
 
-  it('what was held for a frozen slot goes on within milliseconds of its arrival, and waits for no map', async () => {
+  it('requests for a frozen slot resume without waiting for the next map', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 7 });
     await cluster.scheduler.runFor(2_000);
     for (const key of KEYS) await cluster.put('n1', key, 'v');
@@ -77,13 +77,13 @@ describe('while slots move', () => {
     }
     await cluster.until(() => held.every(({ answeredMs }) => answeredMs >= 0), 'all held writes');
     expect(held.length).toBeGreaterThan(10);
-    // Three hops over the network of up to 1.5 ms, a commit, and what the node itself adds.
+    // Three network hops of up to 1.5 ms, a commit and local overhead.
     const late = held.map(({ arrivedMs, answeredMs }) => answeredMs - arrivedMs);
     expect(Math.max(...late)).toBeLessThan(12);
     expect(held.some((write) => !write.inMap)).toBe(true);
   });
 
-  it('a retry with the same idempotency key has one effect, whoever owns the slot by then (F50, F64)', async () => {
+  it('idempotency records move with their keys', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 64 });
     const first = new Map<string, KvOutcome>();
     for (const key of KEYS) first.set(key, await cluster.put('n1', key, 'v', { token: 'once' }));
@@ -99,7 +99,7 @@ describe('while slots move', () => {
     }
   });
 
-  it('a key expires at the same instant, whoever owns its slot by then (F64)', async () => {
+  it('expiry times are preserved', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 65 });
     for (const key of KEYS) await cluster.put('n1', key, 'v', { ttlMs: 20_000 });
     const setMs = cluster.scheduler.nowMs;
@@ -111,7 +111,7 @@ describe('while slots move', () => {
     for (const key of KEYS) expect([key, await cluster.value('n2', key)]).toEqual([key, null]);
   });
 
-  it('lists show every key once, page after page (F65)', async () => {
+  it('paginated lists return every key once', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 66 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
@@ -143,7 +143,7 @@ describe('while slots move', () => {
     expect(lists).toBeGreaterThan(2);
   });
 
-  it('a node that slept through the move serves nothing that it lost (F59)', async () => {
+  it('a paused node serves no stale data afterwards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 59 });
     for (const key of KEYS) await cluster.put('n1', key, 'old');
     const sleeper = [...cluster.machines.keys()].find((id) => cluster.leaderOf(1) === id)!;
@@ -168,8 +168,8 @@ describe('while slots move', () => {
   });
 });
 
-describe('a copy under a low rate', () => {
-  it('ends where its source is deposed, and goes on at once at the next leader', async () => {
+describe('a rate-limited copy', () => {
+  it('restarts promptly on a new source leader', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 66 });
     const keys = Array.from({ length: 40 }, (_, i) => `{t}${i}`);
     for (const key of keys) await cluster.put('n1', key, 'v'.repeat(2_500));
@@ -191,13 +191,13 @@ describe('a copy under a low rate', () => {
   });
 });
 
-describe('the space of slots that have moved', () => {
+describe('space reclamation', () => {
   const reclaims = (cluster: SimCluster): number[] =>
     [...cluster.machines.values()].map(
       ({ engines }) => engines.reclaimed.filter((name) => name.startsWith('g1-')).length,
     );
 
-  it('is given back once on the disk of every member of the source (F61)', async () => {
+  it('runs once on every member of the source', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 61 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
@@ -205,7 +205,7 @@ describe('the space of slots that have moved', () => {
     expect(reclaims(cluster)).toEqual([1, 1, 1]);
   });
 
-  it('is given back once also where that takes longer than one question, and the controller is led by another node meanwhile', async () => {
+  it('runs once despite retries and a controller leader change', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 63 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     const members = cluster.node('n1').maps.membersOf(1);
@@ -214,7 +214,7 @@ describe('the space of slots that have moved', () => {
     }
     await moveAll(cluster);
     const under = (): boolean => reclaims(cluster).reduce((sum, count) => sum + count, 0) === members.length;
-    await cluster.until(under, 'the work to be under way', 60_000);
+    await cluster.until(under, 'all compactions to start', 60_000);
     await cluster.scheduler.runFor(70_000);
     const next = [...cluster.machines.keys()].find((id) => id !== cluster.leaderOf(0) && cluster.node(id).host.get(0))!;
     cluster.replica(cluster.leaderOf(0)!, 0).transferLeader(next);
@@ -224,7 +224,7 @@ describe('the space of slots that have moved', () => {
     expect(reclaims(cluster)).toEqual([...cluster.machines.keys()].map((id) => (members.includes(id) ? 1 : 0)));
   });
 
-  it('is not waited for where a member is down: the plan ends', async () => {
+  it('skips a member that is down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 62 });
     const down = [...cluster.machines.keys()].find((id) => [0, 1, 2].every((group) => cluster.leaderOf(group) !== id))!;
     cluster.kill(down);
@@ -235,8 +235,8 @@ describe('the space of slots that have moved', () => {
   });
 });
 
-describe('receipts of a plan', () => {
-  it('are told by every node, page by page: what its batches have proved', async () => {
+describe('plan receipts', () => {
+  it('can be paged through on any node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 8 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-it('no two replicas of a shard compact at the same time', async () => {
+it('compacts one replica at a time', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   for (let i = 0; i < 20; i++) await cluster.put('n1', `key-${i}`, 'v');
   let busy = 0;

@@ -5,9 +5,9 @@ import { endsWell, moveBesideController } from './move-beside-controller.js';
 
 it.each([
   ['', false],
-  [', also where the source has another leader by then', true],
+  [', after a source leader change', true],
 ])(
-  'a source does not note changes for as long as a destination is away%s',
+  'aborts an export when the destination and the controller leader fail%s',
   async (_, isDeposed) => {
     const move = await moveBesideController(1);
     const { cluster, from, to, slot } = move;

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { endsWell, moveBesideController } from './move-beside-controller.js';
 
-/** The source has frozen the slot, its destination does not hear from it, and most of the controller is gone. */
+/** Freezes the slot with the source leader cut off from the destination, then takes the controller's quorum away. */
 async function frozenAlone(seed: number) {
   const move = await moveBesideController(seed);
   const { cluster, from, to, doomed, slot } = move;
@@ -19,15 +19,15 @@ async function frozenAlone(seed: number) {
 }
 
 it.each([
-  ['Install arrives late', 1, false],
-  ['Install is lost', 1, true],
-  ['Install is lost', 2, true],
+  ['the install is late', 1, false],
+  ['the install is lost', 1, true],
+  ['the install is lost', 2, true],
 ])(
-  '%s (%i): slots are served within seconds, and the plan goes on when the controller is back',
+  'serves frozen slots again within seconds if %s (seed %i)',
   async (_, seed, isLost) => {
     const move = await frozenAlone(seed);
     const { cluster, from, to, state } = move;
-    // What is on its way to a process that ends is lost.
+    // A restart drops the messages in flight.
     for (const node of isLost ? to.nodes : []) {
       cluster.kill(node);
       await cluster.start(node);
@@ -40,10 +40,10 @@ it.each([
   },
 );
 
-it('F51 slots stay frozen for as long as their destination says nothing: it may be about to install them', async () => {
+it('keeps slots frozen while the destination, which may install them, is unreachable', async () => {
   const move = await frozenAlone(1);
   const { cluster, from, to, state } = move;
-  // Else others would pass on what the two shards have to say to each other.
+  // Prevent relaying.
   for (const node of from.nodes) cluster.isolate(node, to.nodes);
   await cluster.scheduler.runFor(20_000);
   expect(state(from.id)).toBe(SlotState.Frozen);

@@ -3,7 +3,7 @@ import { it } from 'vitest';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { endsWell, moveBesideController } from './move-beside-controller.js';
 
-it('slots are served within seconds although whoever has frozen them is gone as well', async () => {
+it('thaws slots frozen by a previous source leader', async () => {
   const move = await moveBesideController(1);
   const { cluster, from, to, doomed, slot } = move;
   const source = cluster.leaderOf(from.id)!;

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { moveBesideController } from './move-beside-controller.js';
 
-it('are served at every node, also at one that has started since', async () => {
+it('serves installed but unpublished slots, even through a restarted node', async () => {
   const { cluster, from, to, doomed, slot, key, at } = await moveBesideController(1);
   await cluster.until(() => cluster.shard(to.id).stateOf(slot) === SlotState.Own, 'the slot to arrive');
   for (const node of doomed) cluster.kill(node);

@@ -1,4 +1,4 @@
-/** A damaged replica must look like one to operators also after its node has started again: it is then, if not before, that they look. */
+/** A replica that is too corrupt to open must still be visible to operators. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it } from 'vitest';
@@ -16,7 +16,7 @@ async function damagedAtStart() {
   return cluster;
 }
 
-it('a replica that was damaged when its node started is shown as damaged, not as down', async () => {
+it('appears in the cluster status as damaged, not down', async () => {
   const cluster = await damagedAtStart();
   for (const asked of ['n1', 'n3']) {
     const { shards } = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
@@ -25,7 +25,7 @@ it('a replica that was damaged when its node started is shown as damaged, not as
   }
 });
 
-it('a replica that was damaged when its node started is counted as damaged', async () => {
+it('appears in the metrics as damaged', async () => {
   const cluster = await damagedAtStart();
   const telemetry = startTelemetry('n3');
   telemetry.observe(cluster.node('n3'), cluster.machine('n3').log!);

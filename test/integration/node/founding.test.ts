@@ -13,12 +13,12 @@ async function started(options: ConstructorParameters<typeof SimCluster>[0]): Pr
 it.each([
   { shards: 1025, replicas: 3, reason: 'a cluster has 1 to 1024 shards, requested 1025' },
   { shards: 1, replicas: 8, reason: 'a shard can have at most 7 replicas, requested 8' },
-])('a cluster that cannot be is refused once, as an error: $reason', async ({ shards, replicas, reason }) => {
+])('logs invalid bootstrap settings once: $reason', async ({ shards, replicas, reason }) => {
   const cluster = await started({ nodes: 3, shards, replicas });
-  await cluster.until(() => cluster.errors.length > 0, 'the refusal');
+  await cluster.until(() => cluster.errors.length > 0, 'the error');
   const leader = cluster.leaderOf(CONTROLLER)!;
   const refusal = { reason, shards, replicas };
-  expect(cluster.errors).toEqual([`${leader}: no cluster can be made as bootstrap says ${JSON.stringify(refusal)}`]);
+  expect(cluster.errors).toEqual([`${leader}: cannot create the cluster with these bootstrap settings ${JSON.stringify(refusal)}`]);
 
   const { lastIndex } = cluster.replica(leader, CONTROLLER);
   const fromMs = cluster.scheduler.nowMs;
@@ -29,7 +29,7 @@ it.each([
   expect((replica.machine as ControllerStateMachine).map()).toBeNull();
 });
 
-it('F51: slots keep an owner that serves them, also where a plan gives it others before it has taken its first ones', async () => {
+it('claims initial slots even if a move reaches the shard first', async () => {
   const idle: string[] = [];
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = await started({ nodes: 3, shards: 4, seed });
@@ -50,7 +50,7 @@ it('F51: slots keep an owner that serves them, also where a plan gives it others
   expect(idle).toEqual([]);
 });
 
-it('shards that have their slots do not ask the controller for the first ones at each start', async () => {
+it('does not fetch the first map again after a restart', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 4 });
   const { shards } = cluster.controller().map()!;
   const served = (): boolean => shards.every(({ id, slots }) => cluster.shard(id).serves(slots[0]![0]));
@@ -64,26 +64,25 @@ it('shards that have their slots do not ask the controller for the first ones at
   mapAt.mockRestore();
 });
 
-describe('nodes that were started with different bootstrap.nodes', () => {
+describe('nodes with different bootstrap.nodes', () => {
   const addressesOf = (...ids: string[]) => ids.map((id) => [id, `${id}:7101`] as const);
 
-  /** Starts these nodes with a configuration of their own. */
   async function startWith(cluster: SimCluster, nodes: readonly (readonly [string, string])[], ids: readonly string[]) {
     cluster.bootstrap.nodes = new Map(nodes);
     for (const id of ids) await cluster.start(id);
   }
 
-  it('make no cluster: each of two majorities could have a leader of its own', async () => {
+  it('do not create a cluster', async () => {
     const cluster = new SimCluster({ nodes: 5, shards: 2 });
     await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
     await startWith(cluster, addressesOf('n1', 'n2', 'n3', 'n4', 'n5'), ['n3', 'n4', 'n5']);
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0, 0, 0]);
     expect(cluster.errors.join('\n')).toContain('nodes were started with different bootstrap.nodes');
-    expect(cluster.errors.join('\n')).toContain('would be n1, n2, n3, but n3 has n1, n2, n3, n4, n5');
+    expect(cluster.errors.join('\n')).toContain('expected controller members n1, n2, n3, but n3 has n1, n2, n3, n4, n5');
   });
 
-  it('make one once the data_dir of those is emptied that began with a name that was wrong', async () => {
+  it('create a cluster once the misconfigured nodes are wiped', async () => {
     const cluster = new SimCluster({ nodes: 3, shards: 2 });
     await startWith(cluster, [...addressesOf('n1', 'n2'), ['n33', 'n3:7101']], ['n1', 'n2']);
     await cluster.scheduler.runFor(5_000);
@@ -92,7 +91,7 @@ describe('nodes that were started with different bootstrap.nodes', () => {
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
     expect(cluster.errors).toEqual([
-      expect.stringContaining('would be n1, n2, n3, but n1 has n1, n2, n33; n2 has n1, n2, n33'),
+      expect.stringContaining('expected controller members n1, n2, n3, but n1 has n1, n2, n33; n2 has n1, n2, n33'),
     ]);
 
     for (const id of ['n1', 'n2']) {
@@ -103,12 +102,12 @@ describe('nodes that were started with different bootstrap.nodes', () => {
     await cluster.untilHealthy();
   });
 
-  it('make none where one of them joins instead: it would never begin its replica of the controller', async () => {
+  it('do not create a cluster if an initial voter uses join', async () => {
     const cluster = new SimCluster({ nodes: 2, shards: 2 });
     await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
     await cluster.join('n3', ['n1', 'n2']);
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0]);
-    expect(cluster.errors.join('\n')).toContain('would be n1, n2, n3, but n3 has none');
+    expect(cluster.errors.join('\n')).toContain('expected controller members n1, n2, n3, but n3 has none');
   });
 });

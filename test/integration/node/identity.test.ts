@@ -16,7 +16,7 @@ describe('node.json', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  it('keeps what the first start has drawn', () => {
+  it('keeps the identity from the first start', () => {
     const data = join(directory, 'not', 'there', 'yet');
     const first = openIdentity(data, 'n1');
     expect(first).toEqual({
@@ -31,7 +31,7 @@ describe('node.json', () => {
     expect(openIdentity(join(directory, 'other'), 'n1').incarnation).not.toBe(first.incarnation);
   });
 
-  it('remembers where the others are and which disks they have, and is not written for what it knows already', () => {
+  it('stores peers and is rewritten only when they change', () => {
     const file = join(directory, 'node.json');
     const first = { ...openIdentity(directory, 'n4'), clusterId: 'c' };
     const [n1, n2] = [
@@ -45,7 +45,7 @@ describe('node.json', () => {
     const joined = savePeers(directory, first, peers);
     expect(joined).toEqual({ ...first, peers });
     expect(openIdentity(directory, 'n4')).toEqual(joined);
-    // Each write is another file in its place.
+    // Every write replaces the inode.
     const { ino } = statSync(file);
     expect(savePeers(directory, joined, new Map([...peers].reverse()))).toBe(joined);
     expect(statSync(file).ino).toBe(ino);
@@ -60,7 +60,7 @@ describe('node.json', () => {
     expect(openIdentity(directory, 'n4').peers).toEqual(new Map());
   });
 
-  it('of a version that knew no disks is understood', () => {
+  it('loads without incarnations', () => {
     const incarnation = '0123456789abcdef0123456789abcdef';
     const peers = '"peers":{"n2":"h2:7101"}';
     writeFileSync(
@@ -70,7 +70,7 @@ describe('node.json', () => {
     expect(openIdentity(directory, 'n1').peers).toEqual(new Map([['n2', { address: 'h2:7101', incarnation: null }]]));
   });
 
-  it('of a version that remembered nobody is understood', () => {
+  it('loads without peers', () => {
     const incarnation = '0123456789abcdef0123456789abcdef';
     writeFileSync(
       join(directory, 'node.json'),
@@ -80,30 +80,30 @@ describe('node.json', () => {
   });
 
   it.each([
-    ['no JSON', '{"format":1,'],
-    ['another format', '{"format":2,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null}'],
+    ['invalid JSON', '{"format":1,'],
+    ['an unknown format', '{"format":2,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null}'],
     ['no incarnation', '{"format":1,"id":"n1","cluster_id":null}'],
     [
-      'peers that are none',
+      'invalid peers',
       '{"format":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"peers":{"n2":7}}',
     ],
     [
-      'more than there should be',
+      'an unknown field',
       '{"format":1,"id":"n1","incarnation":"00000000000000000000000000000000","cluster_id":null,"x":1}',
     ],
-  ])('with %s in it is refused by its name and left as it is', (_, text) => {
+  ])('with %s is rejected and left unchanged', (_, text) => {
     const file = join(directory, 'node.json');
     writeFileSync(file, text);
-    expect(() => openIdentity(directory, 'n1')).toThrow(`${file} is not the identity of a node`);
+    expect(() => openIdentity(directory, 'n1')).toThrow(`${file} is corrupt or has an unsupported format`);
     expect(readFileSync(file, 'utf8')).toBe(text);
   });
 
-  it('of another node is refused', () => {
+  it('of another node is rejected', () => {
     saveIdentity(directory, { ...openIdentity(directory, 'n1'), clusterId: 'c1' });
     expect(() => openIdentity(directory, 'n2')).toThrow(`${directory} belongs to node n1, not to n2`);
   });
 
-  it('that a refused start has left holds nobody to its id', () => {
+  it('may change its id until a log exists', () => {
     openIdentity(directory, 'n1');
     expect(openIdentity(directory, 'n8').id).toBe('n8');
     mkdirSync(join(directory, 'log'));
@@ -111,13 +111,13 @@ describe('node.json', () => {
     expect(() => openIdentity(directory, 'n1')).toThrow('belongs to node n8');
   });
 
-  it('has no place in a file', () => {
+  it('requires data_dir to be a directory', () => {
     const file = join(directory, 'file');
     writeFileSync(file, 'x');
-    expect(() => openIdentity(file, 'n1')).toThrow(`data_dir ${file} is no directory and cannot be made one`);
+    expect(() => openIdentity(file, 'n1')).toThrow(`cannot create data_dir ${file}`);
   });
 
-  it('is told from a log that is there, and one that is lost (F25)', () => {
+  it('does not count a lock as a log', () => {
     expect(hasLog(join(directory, 'log'))).toBe(false);
     mkdirSync(join(directory, 'log', 'lock'), { recursive: true });
     expect(hasLog(join(directory, 'log'))).toBe(false);
@@ -174,8 +174,8 @@ describe('the start of a node', () => {
   });
 });
 
-describe('a node that comes back', () => {
-  it('with another disk is refused by its peers, gets no vote and no replica (F24, F25)', async () => {
+describe('a restarted node', () => {
+  it('is rejected with a wiped disk, and neither votes nor gets replicas', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'v');
     cluster.kill('n3');
@@ -187,7 +187,7 @@ describe('a node that comes back', () => {
     expect(again.host.groups()).toEqual([CONTROLLER]);
     expect(cluster.replica('n3', CONTROLLER).applied).toBe(0);
     expect(again.admin.readiness().ready).toBe(false);
-    // It is no member of any majority: with n2 gone as well, n1 must not lead on its vote.
+    // With n2 down too, n1 must not be elected with the wiped node's vote.
     cluster.kill('n2');
     await cluster.scheduler.runFor(10_000);
     expect([0, 1, 2].map((group) => cluster.leaderOf(group))).toEqual([null, null, null]);
@@ -196,14 +196,14 @@ describe('a node that comes back', () => {
     expect(await cluster.value('n1', 'k')).toBe('v');
   });
 
-  it('without the log of its replica of the controller does not start (F25)', async () => {
+  it('does not start without its log', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n2');
     cluster.wipe('n2', 'log and states');
     await expect(cluster.start('n2')).rejects.toThrow(/n2 belongs to cluster [0-9a-f]{32}, but its log is lost/);
   });
 
-  it('with an old copy of its disk is found out by the leaders, serves nothing and confirms nothing (F26)', async () => {
+  it('neither serves nor votes from an old copy of its disk', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 26 });
     const groups = [1, 2];
     for (let i = 0; i < 20; i++) await cluster.put('n1', `k${i}`, 'old');
@@ -216,9 +216,9 @@ describe('a node that comes back', () => {
     await cluster.start(old);
     await cluster.untilHealthy();
     for (let i = 0; i < 20; i++) await cluster.put(others[0]!, `k${i}`, 'new');
-    // It has confirmed all of that, and forgets it.
+    // The node acknowledges these writes and then loses them.
     const last = (id: string, group: number): number => cluster.replica(id, group).commit;
-    await cluster.until(() => groups.every((group) => last(old, group) === last(others[0]!, group)), 'all to be there');
+    await cluster.until(() => groups.every((group) => last(old, group) === last(others[0]!, group)), 'the writes to replicate');
     cluster.kill(old);
     cluster.wipe(old, 'log and states');
     for (const [name, bytes] of files) cluster.machine(old).disk.put(name, bytes);
@@ -226,9 +226,9 @@ describe('a node that comes back', () => {
     await cluster.start(old);
     const { host } = cluster.node(old);
     const lost = (group: number): boolean => host.damaged(group)?.reason.includes('the log lost entries') === true;
-    await cluster.until(() => groups.every(lost), 'its replicas to be found out');
+    await cluster.until(() => groups.every(lost), 'the loss to be detected');
     expect(await cluster.value(old, 'k1')).toBe('new');
-    // It is no member of any majority: with another one gone, the last must not lead on its vote.
+    // With another node down, the third must not be elected with this node's vote.
     cluster.kill(others[1]!);
     await cluster.scheduler.runFor(10_000);
     expect(groups.map((group) => cluster.leaderOf(group))).toEqual([null, null]);
@@ -237,7 +237,7 @@ describe('a node that comes back', () => {
     for (let i = 0; i < 20; i++) expect(await cluster.value(others[0]!, `k${i}`)).toBe('new');
   });
 
-  it('to the nodes of another cluster is refused by name (F28)', async () => {
+  it('is rejected by another cluster', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n3');
     cluster.machine('n3').clusterId = 'f'.repeat(32);
@@ -253,7 +253,7 @@ describe('a node that comes back', () => {
     ).toBeLessThan(3);
   });
 
-  it('and is part of a cluster is not made part of a new one (F28)', async () => {
+  it('that belongs to a cluster cannot bootstrap a new one', async () => {
     const cluster = new SimCluster({ nodes: 3, shards: 1 });
     cluster.machine('n3').clusterId = 'f'.repeat(32);
     for (const id of ['n1', 'n2']) await cluster.start(id);

@@ -1,16 +1,15 @@
-/** The line between two nodes breaks, and stays so. All groups are healthy: other nodes reach both. */
+/** The link between two nodes stays broken while the other nodes reach both. */
 import { describe, expect, it } from 'vitest';
 import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { keyIn } from '../migration/move-beside-controller.js';
 
-// Between the leaders of a move's two shards.
 it.each([
-  ['frozen for it', 3, SlotState.Frozen],
-  ['copied, and nobody has a replica of both', 9, SlotState.Exporting],
+  ['frozen', 3, SlotState.Frozen],
+  ['copied between disjoint shards', 9, SlotState.Exporting],
 ])(
-  'slots that are %s are served, and arrive',
+  'completes a move whose leaders lose their link while slots are %s',
   async (_, nodes, phase) => {
     const cluster = await SimCluster.healthy({ nodes, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);
@@ -22,9 +21,9 @@ it.each([
     expect(await cluster.put(other, key, 'v')).toMatchObject({ kind: 'stored' });
     const order = { slots: `${slot}`, to: `s${to!.id}`, dry_run: false };
     unwrap(await cluster.settle(cluster.node(other).admin.move(order, 5_000)));
-    await cluster.until(() => cluster.shard(from!.id).stateOf(slot) === phase, 'the line to be needed');
+    await cluster.until(() => cluster.shard(from!.id).stateOf(slot) === phase, 'the phase');
     cluster.network.partition(lead(from!.id), lead(to!.id));
-    // So long nobody knows that it is broken.
+    // Time to detect the broken link.
     await cluster.scheduler.runFor(15_000);
     expect(await cluster.value(other, key)).toBe('v');
     await cluster.untilPlanEnds();
@@ -37,40 +36,40 @@ it.each([
 
 const HOURS_MS = 5 * 3_600_000;
 type Line = (cluster: SimCluster, from: NodeId, to: NodeId) => void;
-/** Each direction has a connection of its own: a firewall, or a name that is resolved wrongly, may break one of them. */
+/** Each direction has its own connection, so a firewall or DNS error can break just one. */
 const lines: [string, Line][] = [
   ['in both directions', ({ network }, from, to) => network.partition(from, to)],
-  ['on the way there', ({ network }, from, to) => network.sever(from, to, HOURS_MS)],
-  ['on the way back', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
+  ['outbound', ({ network }, from, to) => network.sever(from, to, HOURS_MS)],
+  ['inbound', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
 ];
 
-describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine) => {
+describe.each(lines)('a node whose link to a leader is broken %s', (_, breakLine) => {
   const broken = async (group: GroupId) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);
     const leader = cluster.leaderOf(group)!;
     const asked = [...cluster.machines.keys()].find((id) => id !== leader)!;
     breakLine(cluster, asked, leader);
-    // So long nobody knows that it is broken.
+    // Time to detect the broken link.
     await cluster.scheduler.runFor(15_000);
     expect(cluster.leaderOf(group)).toBe(leader);
     return { cluster, leader, asked, key: keyIn(cluster.node('n1').maps.shard(1)!.slots[0]![0]) };
   };
 
-  it('takes writes for it', async () => {
+  it('forwards writes', async () => {
     const { cluster, leader, asked, key } = await broken(1);
     for (const value of ['a', 'b', 'c']) expect(await cluster.put(asked, key, value)).toMatchObject({ kind: 'stored' });
     expect(await cluster.value(leader, key)).toBe('c');
   }, 60_000);
 
-  it('takes commands for the controller', async () => {
+  it('forwards controller commands', async () => {
     const { cluster, asked } = await broken(0);
     const { admin } = cluster.node(asked);
     const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));
     expect(unwrap(changed)).toEqual({ rebuild_after: '10m' });
   }, 60_000);
 
-  it('reads and lists at once', async () => {
+  it('reads and lists without delay', async () => {
     const { cluster, leader, asked, key } = await broken(1);
     await cluster.put(leader, key, 'v');
     const fromMs = cluster.scheduler.nowMs;
@@ -82,7 +81,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
     expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(200);
   }, 60_000);
 
-  it('says that all is served', async () => {
+  it('reports all shards as available', async () => {
     const { cluster, leader, asked } = await broken(0);
     const view = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
     expect(view.health).toBe(`${leader} is unreachable from ${asked} but reachable from other nodes`);
@@ -91,7 +90,7 @@ describe.each(lines)('a node whose line to a leader is broken %s', (_, breakLine
   }, 60_000);
 });
 
-it('a node that only the leader of the controller does not reach keeps its replicas, and is drained on demand', async () => {
+it('does not rebuild, but can drain, a node that only the controller leader cannot reach', async () => {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 4, seed: 1 });
   await cluster.scheduler.runFor(15_000);
   const leader = cluster.leaderOf(0)!;

@@ -1,4 +1,4 @@
-/** A node that has left the cluster for good: what it says, what it serves, and what becomes of its files. */
+/** What a removed node logs, serves and keeps on disk. */
 import { describe, expect, it } from 'vitest';
 import type { Result } from '../../../src/kv/node/index.js';
 import { fill, joined, left } from '../../support/membership.js';
@@ -18,13 +18,12 @@ const learned = (cluster: SimCluster, id: string): Promise<number> =>
         .node(id)
         .admin.readiness()
         .checks.some(({ name, ok, detail }) => name === 'cluster' && !ok && LEFT.test(detail)),
-    `${id} to know that it has left`,
+    `${id} to learn of its removal`,
   );
 
 const told = (cluster: SimCluster, id: string): string[] =>
   cluster.warnings.filter((text) => text.startsWith(`${id}: `) && LEFT.test(text));
 
-/** Whatever is asked, and by whom: another node is to answer. */
 async function expectNothingServed(cluster: SimCluster, id: string): Promise<void> {
   const { admin, kv } = cluster.node(id);
   const refused = { code: 'unavailable', detail: expect.stringMatching(LEFT) };
@@ -57,17 +56,17 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
   ];
   for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(refused);
   expect(errorOf(await admin.locate({ key: Buffer.from('key-1') }, 1_000))).toEqual(refused);
-  // At once: nobody is asked, and nothing waited for.
+  // Requests are rejected locally, without waiting.
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(100);
 }
 
-describe('F24: a node that was away when it was drained and removed', () => {
+describe('a node removed while unreachable', () => {
   const away = {
-    'dead, and is started again': (cluster: SimCluster, id: string) => cluster.kill(id),
-    'cut off, and comes back': (cluster: SimCluster, id: string) => cluster.isolate(id),
+    'a restart': (cluster: SimCluster, id: string) => cluster.kill(id),
+    'a partition': (cluster: SimCluster, id: string) => cluster.isolate(id),
   };
   for (const [how, go] of Object.entries(away)) {
-    it(`as it was ${how}: says so once, serves nothing, and keeps its files`, async () => {
+    it(`warns once, serves nothing and keeps its files after ${how}`, async () => {
       const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
       await fill(cluster, 'n1');
       await cluster.join('n4', ['n1', 'n2']);
@@ -92,11 +91,11 @@ describe('F24: a node that was away when it was drained and removed', () => {
         checks: [{ name: 'cluster', ok: false, detail: expect.stringMatching(LEFT) }],
       });
       await expectNothingServed(cluster, gone);
-      // It leads nothing, and the others do not miss it.
+      // It leads no group, and the cluster works without it.
       expect(groups.filter((group) => cluster.replica(gone, group).isReadyLeader)).toEqual([]);
       expect(await cluster.value('n4', 'key-1')).toBe('value of key-1');
       expect(cluster.errors).toEqual([]);
-      // Another start changes nothing.
+      // A restart changes nothing.
       cluster.kill(gone);
       await cluster.start(gone);
       await learned(cluster, gone);
@@ -105,7 +104,7 @@ describe('F24: a node that was away when it was drained and removed', () => {
     });
   }
 
-  it('keeps also what is left of a shard that is retired', async () => {
+  it('keeps its replica of a retired shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const gone = 'n3';
     const held = cluster.node(gone).host.groups();
@@ -121,8 +120,8 @@ describe('F24: a node that was away when it was drained and removed', () => {
   });
 });
 
-describe('a node that was there when it was drained', () => {
-  it('holds nothing when it learns that it has left, and says that it can be stopped', async () => {
+describe('a node removed while running', () => {
+  it('holds no replicas and reports that it can be stopped', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await drain(cluster, 'n1', 'n4');
     await learned(cluster, 'n4');
@@ -133,7 +132,7 @@ describe('a node that was there when it was drained', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('says of itself what the others say of it to whoever waits until it has left', async () => {
+  it('responds like its peers to a repeated removal', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await drain(cluster, 'n4', 'n4');
     await learned(cluster, 'n4');
@@ -143,7 +142,7 @@ describe('a node that was there when it was drained', () => {
     }
   });
 
-  it('lets no request hang that it has passed on, and leaves no write in doubt', async () => {
+  it('completes forwarded requests, with no unknown outcomes', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 2 });
     const ends = new Set<string>();
     let over = false;
@@ -160,7 +159,7 @@ describe('a node that was there when it was drained', () => {
     await drain(cluster, 'n1', 'n4');
     await cluster.scheduler.runFor(10_000);
     over = true;
-    // `unavailable`: refused for certain, with the reason.
+    // `unavailable` means definitely not applied.
     expect([...ends].sort()).toEqual(['answered', 'unavailable']);
   });
 });

@@ -1,9 +1,9 @@
-/** Nodes that are not where the map says, and nobody leads the controller who could change it. */
+/** Nodes restart at addresses that are not in the map, while the controller has no leader to update it. */
 import { describe, expect, it } from 'vitest';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
-/** Lines between these nodes that break from now on. */
+/** Collects the links between these nodes that break from now on. */
 function broken(cluster: SimCluster, nodes: readonly string[]): string[] {
   const lost: string[] = [];
   for (const id of nodes) {
@@ -24,7 +24,7 @@ it.each([
   [3, 3],
   [6, 6],
 ])(
-  '%i of %i nodes are at other addresses after a stop of all: they find each other by their configuration',
+  'recovers from a full restart with %i of %i nodes at new addresses',
   async (moved, size) => {
     const cluster = await SimCluster.healthy({ nodes: size, shards: 2 });
     expect((await cluster.put('n1', 'a', '1')).kind).toBe('stored');
@@ -48,7 +48,7 @@ it.each([
           .map(({ address }) => address)
           .sort()
           .join(),
-      'a map that says so',
+      'the map to list the new addresses',
     );
   },
 );
@@ -58,7 +58,7 @@ it.each([
   ['a rotation', [1, 2, 0]],
   ['two swaps', [1, 0, 3, 2]],
   ['three swaps', [1, 0, 3, 2, 5, 4]],
-])('nodes find each other after %s of their addresses, as when containers are all started anew', async (_, order) => {
+])('recovers after %s of addresses', async (_, order) => {
   const cluster = await SimCluster.healthy({ nodes: order.length, shards: 2 });
   expect((await cluster.put('n1', 'a', '1')).kind).toBe('stored');
   const machines = [...cluster.machines.values()];
@@ -71,8 +71,8 @@ it.each([
   expect(await cluster.value('n3', 'a')).toBe('1');
 });
 
-describe('while the controller has no majority', () => {
-  it('lines between nodes that are there stay up, also to one that has moved', async () => {
+describe('without a controller quorum', () => {
+  it('keeps links up, including those to a moved node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 12 });
     await cluster.scheduler.runFor(5_000);
     for (const id of cluster.machines.keys()) cluster.kill(id);
@@ -86,7 +86,7 @@ describe('while the controller has no majority', () => {
     expect(lost).toEqual([]);
   });
 
-  it('a configuration that names nodes otherwise than they do themselves breaks no line, and no write is in doubt', async () => {
+  it('keeps links up when seeds are aliases of the advertised addresses', async () => {
     const cluster = new SimCluster({ nodes: 4, shards: 4, replicas: 3 });
     const { network } = cluster;
     const real = (address: string): string => address.replace('.example', '');

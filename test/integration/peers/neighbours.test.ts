@@ -1,4 +1,4 @@
-/** What one shard or one disk in trouble costs the others. */
+/** A failing shard or disk must not affect the rest of the cluster. */
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
@@ -14,7 +14,7 @@ function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
   return keys;
 }
 
-/** Of writes and reads one after the other, in ms. Each must be answered. */
+/** Writes and reads each key in turn and returns the highest latency in ms. */
 async function slowestOf(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {
   let slowestMs = 0;
   for (const key of keys) {
@@ -28,11 +28,11 @@ async function slowestOf(cluster: SimCluster, id: string, keys: readonly string[
   return slowestMs;
 }
 
-/** As many requests for keys of a shard as a node of these tests takes at all. */
+/** The limit on requests in flight in the simulated cluster. */
 const FLOOD = 10_000;
 
-describe('F44: a shard in trouble', () => {
-  it('that has lost its majority, and is asked by thousands, takes neither places nor time from the others', async () => {
+describe('a failing shard', () => {
+  it('does not starve other shards when flooded without a quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 44 });
     const [dead] = keysOf(cluster, 2, 1);
     const keys = keysOf(cluster, 1, 40);
@@ -44,12 +44,12 @@ describe('F44: a shard in trouble', () => {
       void cluster.send('n1', get(dead!)).then((outcome) => refused.push(outcome));
     }
     expect(await slowestOf(cluster, 'n1', keys)).toBeLessThan(quietMs + 5);
-    await cluster.until(() => refused.length === FLOOD, 'an answer to everybody');
+    await cluster.until(() => refused.length === FLOOD, 'all responses');
     const codes = new Set(refused.map((outcome) => (outcome.kind === 'failed' ? outcome.error.code : outcome.kind)));
     expect([...codes].sort()).toEqual(['no_leader', 'overloaded']);
   });
 
-  it('with a hot key, written faster than it can be replicated, refuses what is too much, and does not slow the others down', async () => {
+  it('sheds load on a hot key without slowing other shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 45, raft: { maxUncommittedBytes: 20_000 } });
     const [hot] = keysOf(cluster, 1, 1);
     const keys = keysOf(cluster, 2, 40);
@@ -71,11 +71,11 @@ describe('F44: a shard in trouble', () => {
     await cluster.until(() => (kinds.get('overloaded') ?? 0) > 100, 'the hot shard to be overloaded');
     expect(await slowestOf(cluster, 'n2', keys)).toBeLessThan(quietMs + 5);
     flooding = false;
-    await cluster.until(() => [...kinds.values()].reduce((sum, n) => sum + n, 0) === asked, 'an answer to everybody');
+    await cluster.until(() => [...kinds.values()].reduce((sum, n) => sum + n, 0) === asked, 'all responses');
     expect(await slowestOf(cluster, 'n2', [hot!])).toBeLessThan(quietMs + 5);
   });
 
-  it('names those of its nodes that are down, and not the one that says so', async () => {
+  it('names its unreachable nodes in errors', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     await cluster.scheduler.runFor(15_000);
     cluster.kill('n2');
@@ -87,8 +87,8 @@ describe('F44: a shard in trouble', () => {
   });
 });
 
-describe('F37: a node whose disk has become slow', () => {
-  it('loses its leaderships to nodes with better disks, and writes are as fast as before', async () => {
+describe('a node with a slow disk', () => {
+  it('transfers its leaderships, which restores write latency', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 37 });
     const keys = keysOf(cluster, 1, 20);
     const quietMs = await slowestOf(cluster, 'n1', keys);
@@ -97,26 +97,26 @@ describe('F37: a node whose disk has become slow', () => {
     cluster.machine(slow).log!.setSyncLatency(20_000, 20_000);
     const waiting = cluster.send(fast, put(keys[0]!, 'w', { token: 'once' }), { timeoutMs: 30_000 });
     const tookMs = await cluster.until(() => ![null, slow].includes(cluster.leaderOf(1)), 'another leader of s1');
-    // An election timeout until it is noticed, and a transfer: nobody has to wait for an election to begin by itself.
+    // One election timeout to detect it, then a transfer instead of an election.
     expect(tookMs).toBeLessThan(1.5 * cluster.raft.electionTimeoutMs);
     expect((await cluster.settle(waiting, 5_000)).kind).toBe('stored');
     expect(await slowestOf(cluster, fast, keys)).toBeLessThan(quietMs + 5);
   });
 });
 
-describe('F36: full disks', () => {
+describe('full disks', () => {
   const fill = (cluster: SimCluster, id: string): void => {
     const { disk } = cluster.machine(id);
     disk.limitTo(disk.usedBytes());
   };
 
-  it('of all nodes: writes are refused with an error that says so, reads go on, and writes again when there is space', async () => {
+  it('on all nodes reject writes but allow reads until space is freed', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 36 });
     const keys = keysOf(cluster, 1, 20);
     await slowestOf(cluster, 'n1', keys);
     for (const id of ['n1', 'n2', 'n3']) fill(cluster, id);
     const leader = cluster.leaderOf(1)!;
-    // What finds the disk full is in the log already: nobody can know yet what becomes of it.
+    // These writes are already proposed when the disk fills, so their outcome is unknown.
     while (!cluster.machine(leader).log!.full) {
       void cluster.send(leader, put(keys[0]!, 'x'.repeat(10_000)), { timeoutMs: 100 });
       await cluster.scheduler.runFor(50);
@@ -130,12 +130,12 @@ describe('F36: full disks', () => {
     await cluster.scheduler.runFor(10_000);
     expect(await cluster.value('n2', keys[1]!)).toBe('v');
     for (const { disk } of cluster.machines.values()) disk.limitTo(Number.POSITIVE_INFINITY);
-    await cluster.until(() => !cluster.machine(leader).log!.full, 'the log to find its space');
+    await cluster.until(() => !cluster.machine(leader).log!.full, 'the log to recover');
     await slowestOf(cluster, 'n3', keys);
     expect(cluster.errors).toEqual([]);
   });
 
-  it('of one node, which led: the others take over, and writes go on', async () => {
+  it('on the leader only cause a leader change', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 361 });
     const keys = keysOf(cluster, 1, 20);
     const quietMs = await slowestOf(cluster, 'n1', keys);

@@ -1,4 +1,4 @@
-/** What `/metrics` says of the node's replicas, scrape after scrape. */
+/** Replica metrics across repeated scrapes. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { metrics } from '@opentelemetry/api';
@@ -28,20 +28,20 @@ async function page(): Promise<string> {
   return (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`)).text();
 }
 
-/** By group. */
+/** Returns the metric's value per group. */
 async function scrape(metric: string): Promise<Record<string, number>> {
   const text = await page();
   const lines = text.matchAll(new RegExp(`^quorate_${metric}\\{.*group="(\\w+)".*\\} (\\d+)$`, 'gm'));
   return Object.fromEntries([...lines].map(([, group, value]) => [group, Number(value)]));
 }
 
-it('names the service and the node that it is about', async () => {
+it('identifies the service and node', async () => {
   const target = (await page()).split('\n').find((line) => line.startsWith('target_info'));
   expect(target).toContain('service_name="quorate"');
   expect(target).toContain('service_instance_id="n3"');
 });
 
-it('a replica that has left the node is not shown any more', async () => {
+it('stops reporting a removed replica', async () => {
   expect(Object.keys(await scrape('raft_leader')).sort()).toEqual(['controller', 's1', 's2']);
   await cluster.settle(cluster.node('n3').host.remove(2));
   for (const metric of ['raft_leader', 'raft_applied_index', 'raft_damaged']) {
@@ -49,13 +49,13 @@ it('a replica that has left the node is not shown any more', async () => {
   }
 });
 
-it('two who ask at the same time are both told', async () => {
+it('serves concurrent scrapes', async () => {
   for (const said of await Promise.all([scrape('raft_term'), scrape('raft_term'), scrape('raft_term')])) {
     expect(Object.keys(said).sort()).toEqual(['controller', 's1', 's2']);
   }
 });
 
-it('goes on where the wall clock has been set back', async () => {
+it('reports current values after the wall clock is set back', async () => {
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() });
   await scrape('raft_applied_index');
   vi.setSystemTime(Date.now() - 3_600_000);
@@ -67,7 +67,7 @@ it('goes on where the wall clock has been set back', async () => {
   expect(await scrape('raft_applied_index')).toMatchObject({ s1: applied });
 });
 
-it('tells the same where the process has had another provider of meters before', async () => {
+it('can be started twice in one process', async () => {
   await telemetry.close();
   telemetry = startTelemetry('n3');
   telemetry.observe(cluster.node('n3'), cluster.machine('n3').log!);

@@ -6,7 +6,7 @@ import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const REQUEST: VerifyRequest = { shards: [], plan: null, mib_per_s: 1, give_up_ms: 3_600_000 };
 
-it('the second one waits for the first, and is clean as well', async () => {
+it('keeps prepared replicas alive while waiting for the other verification', async () => {
   const cluster = await SimCluster.healthy({ nodes: 5, shards: 2 });
   const [s1, s2] = cluster.node('n1').maps.map!.shards;
   const on = (shard: typeof s1): string[] => shard!.members.map(({ node }) => node);

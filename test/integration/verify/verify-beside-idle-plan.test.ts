@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-it('a verification of a plan is clean though somebody asked for what is there already', async () => {
+it('are unaffected by a concurrent empty plan', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 1 });
   for (let i = 0; i < 40; i++) await cluster.put('n1', `key-${i}`, 'v');
   const { admin } = cluster.node('n1');

@@ -1,4 +1,4 @@
-/** Verifications on a simulated cluster: what is sound is clean, what is not is named, and nothing is left open. */
+/** Replica and plan verification on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
 import type { VerifyDifference, VerifyRequest, VerifyView } from '../../../src/kv/node/index.js';
 import { recordKey, slotIndexKey } from '../../../src/kv/store/format/key-layout.js';
@@ -32,7 +32,7 @@ async function ended(cluster: SimCluster, id: string, at = 'n1', limitMs = 300_0
   for (;;) {
     const view = await look(cluster, id, at);
     if (view.state !== 'running') return view;
-    if (cluster.scheduler.nowMs > untilMs) throw new Error(`it goes on: ${JSON.stringify(view)}`);
+    if (cluster.scheduler.nowMs > untilMs) throw new Error(`still running: ${JSON.stringify(view)}`);
     await cluster.scheduler.runFor(100);
   }
 }
@@ -46,7 +46,6 @@ const differences = ({ shards }: VerifyView): readonly VerifyDifference[] =>
 const stateOf = (view: VerifyView, shard: string, node: string) =>
   view.shards.find(({ id }) => id === shard)?.replicas.find((replica) => replica.node === node);
 
-/** Of all nodes that run. */
 function openSnapshots(cluster: SimCluster): number {
   let open = 0;
   for (const { engines, node } of cluster.machines.values()) {
@@ -68,8 +67,8 @@ async function tamper(cluster: SimCluster, node: string, group: number, ...ops: 
   await cluster.settle(replica.engine.write(ops.map(([key, value]) => ({ key, value }))));
 }
 
-describe('a verification of sound replicas', () => {
-  it('is clean, at one index for all, while clients write; any node tells of it', async () => {
+describe('verifying healthy replicas', () => {
+  it('is clean under writes, at one index, and visible from any node', async () => {
     const cluster = await filled();
     const begun = await begin(cluster, 'n2');
     expect(begun).toMatchObject({ state: 'running', result: null, id: expect.stringMatching(/^n2-[0-9a-z]{8}$/) });
@@ -97,7 +96,7 @@ describe('a verification of sound replicas', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('of some shards reads those', async () => {
+  it('scans only the requested shards', async () => {
     const cluster = await filled({ shards: 3 });
     const view = await verified(cluster, 'n1', { shards: ['s2'] });
     expect(view.shards.map(({ id, scope }) => [id, scope])).toEqual([['s2', 'records']]);
@@ -105,7 +104,7 @@ describe('a verification of sound replicas', () => {
     expect(errorOf(unknown)).toEqual({ code: 'not_found', detail: 'there is no shard s9; there are s1, s2, s3' });
   });
 
-  it('survives a change of leaders amid', async () => {
+  it('survives a leader change', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(1_000);
@@ -117,7 +116,7 @@ describe('a verification of sound replicas', () => {
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
   });
 
-  it('reads no faster than it was told, and says how far it is', async () => {
+  it('respects the rate limit and reports progress', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const fromMs = cluster.scheduler.nowMs;
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
@@ -130,7 +129,7 @@ describe('a verification of sound replicas', () => {
     expect(cluster.scheduler.nowMs - fromMs).toBeGreaterThan(3_500);
   });
 
-  it('finds replicas that a node has replayed from its log as sound as the others', async () => {
+  it('is clean after log replay', async () => {
     const cluster = await filled();
     const first = await verified(cluster);
     for (const id of ['n1', 'n2', 'n3']) {
@@ -140,14 +139,14 @@ describe('a verification of sound replicas', () => {
     await cluster.untilHealthy();
     expect(openSnapshots(cluster)).toBe(0);
     expect(await verified(cluster, 'n2')).toMatchObject({ result: 'clean' });
-    // What its node remembered is gone with it.
+    // Runs are kept only in memory.
     const lost = await cluster.settle(cluster.node('n3').admin.verification({ id: first.id }, 5_000));
-    expect(errorOf(lost)).toMatchObject({ code: 'not_found', detail: expect.stringContaining('started again') });
+    expect(errorOf(lost)).toMatchObject({ code: 'not_found', detail: expect.stringContaining('has restarted') });
   });
 });
 
-describe('a replica that has rotted (F38, F30)', () => {
-  it('is named with the key, and goes on serving what is sound', async () => {
+describe('verifying a corrupt replica', () => {
+  it('names the corrupt key without stopping the replica', async () => {
     const cluster = await filled({ seed: 38 });
     const victim = followerOf(cluster, 1);
     await cluster.settle(cluster.replica(victim, 1).settled());
@@ -165,10 +164,10 @@ describe('a replica that has rotted (F38, F30)', () => {
     expect(differences(view).every(({ nodes }) => nodes.join() === victim)).toBe(true);
     expect(cluster.node(victim).host.damaged(1)).toBeUndefined();
     expect(view.shards.find(({ id }) => id === 's2')!.differences).toEqual([]);
-    expect(cluster.errors).toEqual([expect.stringContaining('a verification has ended')]);
+    expect(cluster.errors).toEqual([expect.stringContaining('verification finished')]);
   });
 
-  it('and lacks a record is named, with what the others have', async () => {
+  it('reports a missing record', async () => {
     const cluster = await filled();
     const victim = followerOf(cluster, 1);
     const key = keyOf(cluster, 1);
@@ -181,13 +180,13 @@ describe('a replica that has rotted (F38, F30)', () => {
     const { revision } = (await cluster.put('n1', key, 'v', { token: 't' })) as { revision: number };
     const has = [
       ...others.map((id) => `${id} has revision ${revision}`),
-      `${victim} has none, though its index knows it`,
+      `${victim} has an index entry, but no record`,
     ];
     expect(found[3]).toMatchObject({ key });
     expect(found[3]!.detail.split('; ').sort()).toEqual(has.sort());
   });
 
-  it('and has one that nobody wrote is named', async () => {
+  it('reports an extra record', async () => {
     const cluster = await filled();
     const victim = cluster.leaderOf(1)!;
     const key = Buffer.from(`{${keyOf(cluster, 1)}}ghost`);
@@ -198,11 +197,11 @@ describe('a replica that has rotted (F38, F30)', () => {
     expect(found[3]).toMatchObject({
       nodes: [victim],
       key: String(key),
-      detail: expect.stringContaining('3, which its'),
+      detail: expect.stringContaining('3, but no index entry'),
     });
   });
 
-  it('two of two that differ are both named', async () => {
+  it('names both replicas of a two-replica shard', async () => {
     const cluster = await SimCluster.healthy({ nodes: 2, shards: 1, replicas: 2 });
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await tamper(cluster, 'n2', 1, [recordKey(Buffer.from(KEYS[0]!)), null]);
@@ -215,8 +214,8 @@ describe('a replica that has rotted (F38, F30)', () => {
   });
 });
 
-describe('a replica that is not there', () => {
-  it('is named, and the others are compared without it', async () => {
+describe('verifying with an unavailable replica', () => {
+  it('names it and compares the others', async () => {
     const cluster = await filled();
     cluster.kill('n3');
     await cluster.scheduler.runFor(15_000);
@@ -229,7 +228,7 @@ describe('a replica that is not there', () => {
     }
   });
 
-  it('and goes while it reads is named', async () => {
+  it('reports a crash during the scan', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(1_500);
@@ -241,7 +240,7 @@ describe('a replica that is not there', () => {
     expect(openSnapshots(cluster)).toBe(0);
   });
 
-  it('and has started anew, past the mark, says so', async () => {
+  it('reports a restart after the checkpoint', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(1_500);
@@ -252,16 +251,16 @@ describe('a replica that is not there', () => {
     expect(view.result).toBe('incomplete');
     expect(stateOf(view, 's1', victim)).toMatchObject({
       state: 'failed',
-      detail: expect.stringContaining('past the mark before it could look'),
+      detail: expect.stringContaining('missed the checkpoint'),
     });
   });
 
-  it('but comes to the mark late is compared all the same', async () => {
+  it('waits for one that reaches the checkpoint late', async () => {
     const cluster = await filled({ shards: 1 });
     const late = followerOf(cluster, 1);
     const { engines } = cluster.machine(late);
     const name = engines.names().find((each) => each.startsWith('g1-'))!;
-    // Its rows are as slow as can be: the mark is applied, and its view is not there yet.
+    // The checkpoint is applied, but its snapshot waits for the stalled engine.
     engines.stall(name);
     const begun = await begin(cluster);
     await cluster.scheduler.runFor(6_000);
@@ -270,19 +269,19 @@ describe('a replica that is not there', () => {
     expect(await ended(cluster, begun.id)).toMatchObject({ result: 'clean' });
   });
 
-  it('because it is damaged is named with the reason', async () => {
+  it('reports why it was stopped', async () => {
     const cluster = await filled({ shards: 1 });
     const victim = followerOf(cluster, 1);
-    cluster.replica(victim, 1).reportReadError(new Error('this row is not what was written'));
+    cluster.replica(victim, 1).reportReadError(new Error('checksum mismatch'));
     const view = await verified(cluster);
     expect(view.result).toBe('incomplete');
     expect(stateOf(view, 's1', victim)).toMatchObject({
       state: 'failed',
-      detail: 'its replica is damaged: this row is not what was written',
+      detail: 'replica is corrupt: checksum mismatch',
     });
   });
 
-  it('nor a majority: the shard is named, and why it cannot be verified', async () => {
+  it('fails without a quorum', async () => {
     const cluster = await filled({ shards: 1 });
     cluster.kill('n2');
     cluster.kill('n3');
@@ -292,36 +291,35 @@ describe('a replica that is not there', () => {
   });
 });
 
-describe('what a verification holds', () => {
-  it('is let go when it is cancelled', async () => {
+describe('a verification run', () => {
+  it('closes its snapshots when cancelled', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const begun = await begin(cluster, 'n1', { mib_per_s: 1 });
     await cluster.scheduler.runFor(1_500);
     expect(openSnapshots(cluster)).toBe(3);
     const answer = await cluster.settle(cluster.node('n3').admin.cancelVerification({ id: begun.id }, 5_000));
     expect(unwrap(answer)).toMatchObject({ state: 'cancelled', result: 'incomplete' });
-    await cluster.until(() => openSnapshots(cluster) === 0, 'all views to be closed', 10_000);
-    // And the next one may begin.
+    await cluster.until(() => openSnapshots(cluster) === 0, 'all snapshots to close', 10_000);
     expect(await verified(cluster)).toMatchObject({ result: 'clean' });
   });
 
-  it('is let go when the node that carried it on is gone', async () => {
+  it('closes its snapshots when the coordinator crashes', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const asked = followerOf(cluster, 1);
     const begun = await begin(cluster, asked, { mib_per_s: 1, give_up_ms: 3_600_000 });
     await cluster.scheduler.runFor(1_500);
     cluster.kill(asked);
     expect(openSnapshots(cluster)).toBe(2);
-    await cluster.until(() => openSnapshots(cluster) === 0, 'all views to be closed', 40_000);
+    await cluster.until(() => openSnapshots(cluster) === 0, 'all snapshots to close', 40_000);
     const other = [...cluster.machines.keys()].find((id) => id !== asked)!;
     const lost = await cluster.settle(cluster.node(other).admin.verification({ id: begun.id }, 3_000));
     expect(errorOf(lost)).toMatchObject({
       code: 'unavailable',
-      detail: expect.stringContaining(`${asked}, which carries on`),
+      detail: expect.stringContaining(`${asked}, which runs`),
     });
   });
 
-  it('is given up when it takes too long, with a clear word', async () => {
+  it('is aborted at its time limit', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const view = await verified(cluster, 'n1', { mib_per_s: 1, give_up_ms: 2_000 });
     expect(view.result).toBe('incomplete');
@@ -332,7 +330,7 @@ describe('what a verification holds', () => {
     expect(openSnapshots(cluster)).toBe(0);
   });
 
-  it('gives way where slots have moved and their space is to be given back', async () => {
+  it('yields to space reclamation', async () => {
     const cluster = await filled({ value: BIG });
     const begun = await begin(cluster, 'n1', { shards: ['s1'], mib_per_s: 1 });
     await cluster.scheduler.runFor(500);
@@ -345,12 +343,12 @@ describe('what a verification holds', () => {
     await cluster.untilPlanEnds();
     const view = await ended(cluster, begun.id);
     const states = view.shards[0]!.replicas.map(({ state, detail }) => `${state}: ${detail}`);
-    // Where reading was quicker than the move there was nothing to give way.
+    // A scan may finish before the move does.
     for (const state of states) expect(state).toMatch(/^(read: null|failed: slots have moved away meanwhile)/);
     expect(openSnapshots(cluster)).toBe(0);
   });
 
-  it('is one at a time a node: another one is refused there, and waits elsewhere', async () => {
+  it('conflicts with another on the same node, and queues behind one on another', async () => {
     const cluster = await filled({ shards: 1, value: BIG });
     const begun = await begin(cluster, 'n1', { mib_per_s: 2 });
     const second = await cluster.settle(cluster.node('n1').admin.verify(REQUEST, 5_000));
@@ -368,7 +366,7 @@ describe('what a verification holds', () => {
     ]);
   });
 
-  it('is not known under names that nobody gave', async () => {
+  it('with an unknown id is not found', async () => {
     const cluster = await filled({ shards: 1 });
     for (const id of ['x', 'n1-00000000', 'n9-00000000', '']) {
       const answer = await cluster.settle(cluster.node('n2').admin.verification({ id }, 3_000));
@@ -377,7 +375,7 @@ describe('what a verification holds', () => {
   });
 });
 
-describe('the receipts of a plan', () => {
+describe('plan receipts', () => {
   async function moved(
     seed = 1,
   ): Promise<{ readonly cluster: SimCluster; readonly plan: string; readonly keys: string[] }> {
@@ -395,7 +393,7 @@ describe('the receipts of a plan', () => {
     return { cluster, plan: id, keys };
   }
 
-  it('hold, and slots are where they say', async () => {
+  it('match the slot owners', async () => {
     const { cluster, plan, keys } = await moved();
     const view = await verified(cluster, 'n2', { plan });
     expect([view.result, view.plan?.differences, view.plan?.unchecked]).toEqual(['clean', [], []]);
@@ -406,12 +404,12 @@ describe('the receipts of a plan', () => {
       ['s1', 'slots'],
       ['s2', 'slots'],
     ]);
-    // With a shard its records are read as well.
+    // Naming a shard also scans its records.
     const both = await verified(cluster, 'n2', { plan, shards: ['s2'] });
     expect([both.result, both.shards.map(({ scope }) => scope)]).toEqual(['clean', ['slots', 'records']]);
   });
 
-  it('hold also after later plans have moved the slots on, and for shards that are gone', async () => {
+  it('verify after later plans and shard retirement', async () => {
     const { cluster, plan } = await moved();
     unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-99', to: 's1', dry_run: false }, 5_000)));
     await cluster.untilPlanEnds();
@@ -425,7 +423,7 @@ describe('the receipts of a plan', () => {
     }
   });
 
-  it('do not hold where a replica of the source still has a record', async () => {
+  it('reveal a record left on the source', async () => {
     const { cluster, plan, keys } = await moved();
     const victim = followerOf(cluster, 1);
     const key = Buffer.from(keys[0]!);
@@ -444,14 +442,14 @@ describe('the receipts of a plan', () => {
     ]);
   });
 
-  it('are not looked at while slots move, and where a plan begins meanwhile that is said', async () => {
+  it('cannot be fully verified while slots move', async () => {
     const { cluster, plan } = await moved();
     const begun = await begin(cluster, 'n1', { plan, shards: ['s2'], mib_per_s: 1 });
     unwrap(await cluster.settle(cluster.node('n1').admin.move({ slots: '0-999', to: 's1', dry_run: false }, 5_000)));
     const refused = await cluster.settle(cluster.node('n2').admin.verify({ ...REQUEST, plan }, 5_000));
     expect(errorOf(refused)).toMatchObject({
       code: 'conflict',
-      detail: 'plan p2 is not over: receipts are verified while no slots move',
+      detail: 'plan p2 is still running: receipts cannot be verified while slots are moving',
     });
     await cluster.untilPlanEnds();
     const view = await ended(cluster, begun.id);
@@ -460,9 +458,9 @@ describe('the receipts of a plan', () => {
     expect(view.result).toBe('incomplete');
   });
 
-  it('of a plan that never was are not found', async () => {
+  it('of an unknown plan are not found', async () => {
     const cluster = await filled({ shards: 1 });
     const answer = await cluster.settle(cluster.node('n1').admin.verify({ ...REQUEST, plan: 'p9' }, 5_000));
-    expect(errorOf(answer)).toEqual({ code: 'not_found', detail: 'there is no plan p9' });
+    expect(errorOf(answer)).toEqual({ code: 'not_found', detail: 'plan p9 not found' });
   });
 });

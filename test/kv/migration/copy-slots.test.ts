@@ -5,7 +5,7 @@ import { ShardUnavailable, type SlotRanges, type SlotResponse } from '../../../s
 
 const SLOTS: SlotRanges = [[0, 9]];
 
-/** A source of so many pages of one record each. */
+/** A source with one record per page. */
 function sourceOf(pages: number): KvStateMachine {
   const exportRecords = async (
     _slots: SlotRanges,
@@ -20,7 +20,7 @@ function sourceOf(pages: number): KvStateMachine {
 }
 
 class Destination {
-  /** Resolvers of the pages on their way, oldest first. */
+  /** Oldest first. */
   readonly inflight: { readonly answer: (answer: SlotResponse) => void; readonly fail: (error: Error) => void }[] = [];
   sent = 0;
   peak = 0;
@@ -33,7 +33,7 @@ class Destination {
     });
   };
 
-  /** Answers the oldest, again and again, until the copy has ended. */
+  /** Responds to pages in order until the copy ends. */
   async serve<T>(copy: Promise<T>, answer: (number: number) => SlotResponse = () => ({ kind: 'ok' })): Promise<T> {
     let ended = false;
     let answered = 0;
@@ -68,8 +68,8 @@ const start = (
     install,
   });
 
-describe('a copy of many pages', () => {
-  it('has as many on their way as it may, after the first, and all of them have arrived when it ends', async () => {
+describe('copySlots', () => {
+  it('sends the first page alone, then fills the window and waits for all pages', async () => {
     const to = new Destination();
     const copy = start(to, 12, 3);
     await new Promise((resolve) => setImmediate(resolve));
@@ -78,7 +78,7 @@ describe('a copy of many pages', () => {
     expect([to.sent, to.peak, to.inflight.length]).toEqual([12, 3, 0]);
   });
 
-  it('sends no more once one is refused, and says how', async () => {
+  it('stops at a rejected page and returns the rejection', async () => {
     const to = new Destination();
     const copied = await to.serve(start(to, 12, 3), (number) => ({ kind: number === 4 ? 'stale' : 'ok' }));
     expect(copied).toEqual({ kind: 'refused', answer: { kind: 'stale' } });
@@ -86,7 +86,7 @@ describe('a copy of many pages', () => {
     expect(to.inflight).toHaveLength(0);
   });
 
-  it('F52: installs behind the last page, and not before all others have arrived', async () => {
+  it('sends the install with the last page, after all others are confirmed', async () => {
     const to = new Destination();
     const atInstall: unknown[] = [];
     const send = async (page: Buffer | null): Promise<SlotResponse> => {
@@ -100,21 +100,21 @@ describe('a copy of many pages', () => {
     expect(atInstall).toEqual([11, 0, expect.any(Number)]);
   });
 
-  it('F52: installs nothing behind a page that was refused', async () => {
+  it('does not install after a rejected page', async () => {
     const to = new Destination();
     const install = { isLate: () => false, send: () => Promise.reject(new Error('installed')) };
     const copied = await to.serve(start(to, 12, 3, install), (number) => ({ kind: number === 11 ? 'stale' : 'ok' }));
     expect(copied).toEqual({ kind: 'refused', answer: { kind: 'stale' } });
   });
 
-  it('F62: installs nothing once it is late, and has copied all the same', async () => {
+  it('completes the copy without an install when it is late', async () => {
     const to = new Destination();
     const install = { isLate: () => to.sent === 11, send: () => Promise.reject(new Error('installed')) };
     expect(await to.serve(start(to, 12, 3, install))).toMatchObject({ kind: 'copied', records: 12 });
     expect(to.sent).toBe(12);
   });
 
-  it('fails as a page fails, and not before the others have ended', async () => {
+  it('waits for pages in flight before rejecting', async () => {
     const to = new Destination();
     const copy = start(to, 12, 3);
     let ended = false;

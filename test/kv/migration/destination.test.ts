@@ -6,13 +6,13 @@ import type { ReplicaHost } from '../../../src/raft/index.js';
 import type { SlotResponse } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
-describe('a page and Install in one breath', () => {
+describe('importPage with a page and an install', () => {
   const encoded = [
     encodeCommand({ kind: 'page', move: 7, slots: [[0, 9]], records: [] }, 0),
     encodeCommand({ kind: 'bar', move: 7, slots: [[0, 9]], round: 1 }, 0),
   ].map((bytes) => new Uint8Array(bytes));
 
-  /** Answers of the log, in the order in which they were proposed. */
+  /** `results` are the state machine's results, in proposal order. */
   async function responseTo(...results: (SlotResponse | 'rejected')[]) {
     const proposed: Buffer[] = [];
     const later: (() => void)[] = [];
@@ -35,7 +35,7 @@ describe('a page and Install in one breath', () => {
     });
     const diskGuard = { acceptsWrites: () => true };
     const response = importPage({ shards, diskGuard, onSlotsChanged }, { shard: 2, commands: encoded });
-    // Both before anything is awaited: they go into one batch of the log.
+    // Both are proposed synchronously, so that they share a commit.
     expect(proposed.map((data) => (decodeCommand(data) as { command: { kind: string } }).command.kind)).toEqual([
       'page',
       'bar',
@@ -46,7 +46,7 @@ describe('a page and Install in one breath', () => {
   const sums = { keys: 1, bytes: 1, digest: '0'.repeat(32), idempotencyRecords: 0 };
   const installed: SlotResponse = { kind: 'installed', index: 4, sums };
 
-  it('are answered as Install is', async () => {
+  it('returns the result of the install', async () => {
     expect(await responseTo({ kind: 'ok' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
     expect(await responseTo({ kind: 'ok' }, { kind: 'mismatch', sums })).toMatchObject([
       { value: { kind: 'mismatch' } },
@@ -54,15 +54,15 @@ describe('a page and Install in one breath', () => {
     ]);
   });
 
-  it('F56: are answered as Install is also where it was carried out before, and takes no page any more', async () => {
+  it('reports a repeated install even if its page is rejected', async () => {
     expect(await responseTo({ kind: 'stale' }, installed)).toEqual([{ ok: true, value: installed }, 1]);
   });
 
-  it('are answered as a page that is not taken', async () => {
+  it('returns the rejection of the page', async () => {
     expect(await responseTo({ kind: 'busy' }, { kind: 'stale' })).toEqual([{ ok: true, value: { kind: 'busy' } }, 0]);
   });
 
-  it('are asked for again where either was not carried out for certain', async () => {
+  it('asks for a retry if either proposal fails', async () => {
     expect(await responseTo('rejected', { kind: 'mismatch', sums })).toEqual([{ ok: false, leader: 'n2' }, 0]);
     expect(await responseTo({ kind: 'ok' }, 'rejected')).toEqual([{ ok: false, leader: 'n2' }, 0]);
   });

@@ -1,4 +1,4 @@
-/** A shard's leader finds slots of moves that leaders before it have begun, and whose driver is gone: it goes on with each of them. */
+/** A new source leader adopts the frozen moves of its predecessor. */
 import { expect, it } from 'vitest';
 import { OrphanedMoves } from '../../../src/kv/migration/orphaned-moves.js';
 import type { ShardClient } from '../../../src/kv/replica/shard-client.js';
@@ -8,7 +8,7 @@ import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
 
-/** Slot 1 is frozen by move 7 for s2, slot 2 by move 8 for s3, whose commits take so long. */
+/** Move 7 has frozen slot 1 for s2, and move 8 has frozen slot 2 for s3. */
 function setup(s2: SlotResponse | null, commitMs = 0) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
@@ -47,7 +47,7 @@ function setup(s2: SlotResponse | null, commitMs = 0) {
       throw error;
     },
   });
-  /** As the keeper does. */
+  /** Stands in for `ShardMaintenance`. */
   const maintain = async (): Promise<void> => {
     for (;;) {
       await moves.adopt(1);
@@ -60,14 +60,14 @@ function setup(s2: SlotResponse | null, commitMs = 0) {
 it.each([
   ['has installed', { kind: 'installed', index: 4, sums } as SlotResponse],
   ['does not answer', null],
-])('thaws slots although the destination of others that are frozen %s', async (_, s2) => {
+])('thaws one move while the destination of another %s', async (_, s2) => {
   const { scheduler, states, maintain } = setup(s2);
   void maintain();
   await scheduler.runFor(20_000);
   expect([...states.values()]).toEqual([SlotState.Frozen, SlotState.Exporting]);
 });
 
-it('thaws slots also where the destination needs seconds for a commit', async () => {
+it('thaws slots when the destination takes seconds to commit', async () => {
   const { scheduler, states, maintain } = setup({ kind: 'ok' }, 3_000);
   void maintain();
   await scheduler.runFor(20_000);

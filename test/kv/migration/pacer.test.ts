@@ -6,17 +6,14 @@ interface Workload {
   readonly maxRate?: number;
   readonly pages: number;
   readonly pageMs: number;
-  /** Requests of clients during each page. */
+  /** Client requests per page. */
   readonly requests: number;
-  /** Of the node all the while; default: it has nothing else to do. */
   readonly utilization?: number;
-  /** For all of it; default: as long as it takes. */
   readonly timeoutMs?: number;
-  /** How full each page is; default: as full as can be. */
   readonly fullness?: number;
 }
 
-/** How long a copy of pages of 1,000 bytes takes, one after the other. */
+/** The duration of a sequential copy of 1,000-byte pages. */
 async function durationMs({
   maxRate,
   pages,
@@ -46,47 +43,47 @@ async function durationMs({
   return clock.monotonicMs() - startedMs;
 }
 
-describe('the pacer of a copy', () => {
-  it('leaves half of the time to clients, and does not sleep long after one slow page', async () => {
+describe('Pacer', () => {
+  it('leaves half of the time to clients and caps the delay after a slow page', async () => {
     expect(await durationMs({ pages: 10, pageMs: 20, requests: 1 })).toBe(400);
     expect(await durationMs({ pages: 1, pageMs: 5_000, requests: 1 })).toBe(5_500);
   });
 
-  it('leaves more of it the busier the node is, and most of it where it has no time to spare', async () => {
+  it('increases delays with utilization', async () => {
     const workload = { pages: 10, pageMs: 20, requests: 1 };
     expect(await durationMs({ ...workload, utilization: 0.25 })).toBe(400);
     expect(await durationMs({ ...workload, utilization: 0.5 })).toBeCloseTo(1_800);
     expect(await durationMs({ ...workload, utilization: 0.6 })).toBeCloseTo(3_800);
     for (const utilization of [0.7, 1, 1.01]) expect(await durationMs({ ...workload, utilization })).toBeCloseTo(5_200);
     expect(await durationMs({ ...workload, utilization: 1, requests: 0 })).toBe(200);
-    // A page of next to nothing took its time by waiting, not by work.
+    // An empty page spends its time queueing, not causing load.
     expect(await durationMs({ ...workload, utilization: 1, fullness: 0 })).toBe(400);
   });
 
-  it('has no cliff: a twentieth more of the time at work never makes a copy twice as slow', async () => {
+  it('never halves its speed for 5 % more utilization', async () => {
     const at = (twentieths: number) => durationMs({ pages: 10, pageMs: 10, requests: 1, utilization: twentieths / 20 });
     for (let twentieths = 0; twentieths < 20; twentieths++)
       expect(await at(twentieths + 1)).toBeLessThan(2 * (await at(twentieths)));
   });
 
-  it('rests less and less where its time is short, and so comes to an end within it', async () => {
+  it('shortens delays to meet the deadline', async () => {
     const workload = { pageMs: 10, requests: 1, utilization: 1, timeoutMs: 10_000 };
     const few = await durationMs({ ...workload, pages: 32 });
     expect([few > 32 * 60, few < 5_500]).toEqual([true, true]);
     expect(await durationMs({ ...workload, pages: 500 })).toBeLessThan(10_000);
   });
 
-  it('does not rest where nobody asks for anything', async () => {
+  it('adds no delay without clients', async () => {
     expect(await durationMs({ pages: 10, pageMs: 20, requests: 0 })).toBe(200);
   });
 
-  it('keeps to the rate, whoever works and however quickly pages are confirmed', async () => {
+  it('enforces the rate limit', async () => {
     expect(await durationMs({ maxRate: 10_000, pages: 10, pageMs: 1, requests: 0 })).toBeCloseTo(1_000);
     expect(await durationMs({ maxRate: 10_000, pages: 10, pageMs: 1, requests: 1 })).toBeCloseTo(1_000);
     expect(await durationMs({ maxRate: 1_000_000, pages: 10, pageMs: 20, requests: 1 })).toBe(400);
   });
 
-  it('sends several pages at once only where it is alone and has no rate', () => {
+  it('pipelines pages only without clients and without a rate limit', () => {
     const clock = new SimClock(new SimScheduler());
     let received = 0;
     const unlimited = new Pacer(clock, { requests: () => received, busyMs: () => 0 }, null, 1e9);

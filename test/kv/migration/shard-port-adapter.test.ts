@@ -6,7 +6,7 @@ import { shardMethods } from '../../../src/kv/replica/shard-methods.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 
-it('a source that has a leader only after a while is told what is left of the time for its copy', async () => {
+it('gives a leader that is found late only the remaining copy timeout', async () => {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const electedMs = clock.monotonicMs() + 3_000;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { LeaderResponse } from '../../../src/kv/cluster/leader-call.js';
 import { SingleFlight } from '../../../src/kv/migration/single-flight.js';
 
-it('is done once for all who run for it by name, and anew where it was not done here', async () => {
+it('shares a result by key, and runs again after a redirect or failure', async () => {
   const flights = new SingleFlight<number>();
   const started: string[] = [];
   const run = (name: string, start: () => Promise<LeaderResponse<number>>): Promise<unknown> =>
@@ -13,7 +13,7 @@ it('is done once for all who run for it by name, and anew where it was not done 
   const redirect = { ok: false, leader: null } as unknown as LeaderResponse<number>;
   const done: LeaderResponse<number> = { ok: true, value: 7 };
 
-  // Asked before it was elected: its no is not its last word.
+  // A redirect from before the node was elected must not be cached.
   expect(await run('m1/1', async () => redirect)).toBe(redirect);
   expect(await Promise.all([run('m1/1', async () => done), run('m1/1', async () => done)])).toEqual([done, done]);
   expect(await run('m1/1', async () => done)).toEqual(done);

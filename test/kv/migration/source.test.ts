@@ -24,8 +24,8 @@ function createSource(clock: SimClock, replica: object, shardClient: ShardClient
   return new MigrationSource({ self: 'n1', clock, host, maps, shards, shardClient, throttle, hints, orphans });
 }
 
-describe('a copy whose destination does not answer', () => {
-  /** `needs_ms`: for a page; whoever asks for less time does not hear of it. */
+describe('copy to a slow or unreachable destination', () => {
+  /** The destination takes `pageMs` per page. Requests with a shorter timeout are lost. */
   function setup(pageMs = Number.POSITIVE_INFINITY) {
     const scheduler = new SimScheduler();
     const clock = new SimClock(scheduler);
@@ -78,7 +78,7 @@ describe('a copy whose destination does not answer', () => {
     return { scheduler, replica, responses };
   }
 
-  it('goes on for as long as it was given while its source leads', async () => {
+  it('retries until its deadline', async () => {
     const { scheduler, responses } = setup();
     await scheduler.runFor(599_000);
     expect(responses).toEqual([]);
@@ -86,13 +86,13 @@ describe('a copy whose destination does not answer', () => {
     expect(responses).toMatchObject([[{ ok: false }, expect.any(Number)]]);
   });
 
-  it('gives a slow one more time for each page that it sends again', async () => {
+  it('increases the timeout with each retry', async () => {
     const { scheduler, responses } = setup(5_000);
     await scheduler.runFor(60_000);
     expect(responses).toMatchObject([[{ ok: true, value: { kind: 'copied' } }, expect.any(Number)]]);
   });
 
-  it('ends soon after its source is deposed: the next leader is response', async () => {
+  it('redirects soon after the source loses leadership', async () => {
     const { scheduler, replica, responses } = setup();
     await scheduler.runFor(10_000);
     replica.isReadyLeader = false;
@@ -102,7 +102,7 @@ describe('a copy whose destination does not answer', () => {
   });
 });
 
-describe('a cut-over', () => {
+describe('cutover', () => {
   const slots: SlotRanges = [[0, 9]];
   const sums = { keys: 0, bytes: 0, digest: '0'.repeat(32), idempotencyRecords: 0 };
   const receipt = { ...sums, revision: 1, clock_ms: 5, index: 3 };
@@ -112,7 +112,7 @@ describe('a cut-over', () => {
   interface Shards {
     readonly freeze?: SlotResponse;
     readonly state?: SlotState;
-    /** The destination's, to the last changes and Install. */
+    /** The destination's response to the install. */
     readonly answer?: () => Promise<SlotResponse>;
   }
 
@@ -144,7 +144,6 @@ describe('a cut-over', () => {
     const shardClient = { page: answer ?? (() => commit(installed)) } as unknown as ShardClient;
     const source = createSource(clock, replica, shardClient, hints);
     const cutOver = () => source.cutOver({ from: 1, to: 2, move: 7, round: 1, slots, since, max_pause_ms: 50 });
-    /** The answer, and how long it took. */
     const timedCutover = async () => {
       const [startedMs, response] = [scheduler.nowMs, cutOver()];
       let tookMs = 0;
@@ -157,14 +156,14 @@ describe('a cut-over', () => {
     return { scheduler, replica, hints, timedCutover, cutOver, freezes: () => freezes };
   }
 
-  it('goes from Freeze to Install by itself, says how long that took, and whose the slots are', async () => {
+  it('freezes, installs, reports the pause and broadcasts the new owner', async () => {
     const { timedCutover, hints } = setup();
     const value = { kind: 'installed', frozen: receipt, installed, pause_ms: 10 };
     expect(await timedCutover()).toEqual([{ ok: true, value }, 10]);
     expect(hints).toEqual([{ slots, shard: 2, epoch: 3 }]);
   });
 
-  it('F56: is told whoever leads the source by then', async () => {
+  it('reports an install even after losing leadership', async () => {
     const { timedCutover, replica } = setup({
       answer: async () => {
         replica.isReadyLeader = false;
@@ -174,13 +173,13 @@ describe('a cut-over', () => {
     expect(await timedCutover()).toMatchObject([{ ok: true, value: { kind: 'installed' } }, 5]);
   });
 
-  it('F62: is late where the destination says nothing for as long as the pause may be, and two steps', async () => {
+  it('is late if the destination does not respond in time', async () => {
     const { timedCutover, hints } = setup({ answer: () => Promise.reject(new ShardUnavailable('s2 is unreachable')) });
     expect(await timedCutover()).toEqual([{ ok: true, value: { kind: 'late', frozen: receipt, mark: since } }, 5]);
     expect(hints).toEqual([]);
   });
 
-  it('is one work, however often it is response for, also when it is done', async () => {
+  it('runs once for repeated requests', async () => {
     const { timedCutover, cutOver, freezes } = setup();
     const first = cutOver();
     const again = await timedCutover();
@@ -189,7 +188,7 @@ describe('a cut-over', () => {
     expect(freezes()).toBe(1);
   });
 
-  it('does not know how long slots have been frozen by an earlier leader', async () => {
+  it('reports no pause for slots frozen by a previous leader', async () => {
     const { timedCutover } = setup({ state: SlotState.Frozen });
     expect(await timedCutover()).toMatchObject([{ value: { kind: 'installed', pause_ms: null } }, 10]);
   });
@@ -210,7 +209,7 @@ describe('a cut-over', () => {
       { answer: async () => ({ kind: 'mismatch', sums }) },
       { kind: 'mismatch', frozen: receipt, sums },
     ],
-  ] as [string, Shards, object][])('tells of %s', async (_, shards, value) => {
+  ] as [string, Shards, object][])('reports %s', async (_, shards, value) => {
     const { timedCutover, hints } = setup(shards);
     expect((await timedCutover())[0]).toEqual({ ok: true, value });
     expect(hints).toEqual([]);

@@ -3,7 +3,7 @@ import { MigrationThrottle } from '../../../src/kv/migration/throttle.js';
 import type { Replica } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 
-/** A node that is at work for so much of its time as `utilization` says, and has so many requests in a tenth of a second. */
+/** A node with scripted load. */
 class Node {
   readonly #scheduler = new SimScheduler();
   readonly #clock = new SimClock(this.#scheduler);
@@ -19,7 +19,7 @@ class Node {
     await this.#scheduler.runFor(spanMs);
   }
 
-  /** How long a copy of one page waits before its freeze. `utilization`: by the time since the copy started. */
+  /** How long a one-page copy postpones its cutover. The callbacks receive the time since the copy started. */
   async waitedMs(
     utilization: (atMs: number) => number,
     requests = (_atMs: number) => 1,
@@ -44,19 +44,19 @@ class Node {
 const always = (value: number) => () => value;
 const saturatedFor = (spanMs: number) => (atMs: number) => (atMs < spanMs ? 1 : 0.6);
 
-describe('a freeze after a copy', () => {
-  it('waits until the node is crowded no more, and not at all where it is merely busy', async () => {
+describe('awaitLowLoad', () => {
+  it('waits for saturation to end, but not under ordinary load', async () => {
     expect(await new Node().waitedMs(saturatedFor(2_000))).toBe(2_000);
     expect(await new Node().waitedMs(() => 0.8)).toBe(0);
   });
 
-  it('does not wait where no client would notice the pause', async () => {
+  it('does not wait without clients', async () => {
     expect(await new Node().waitedMs(always(1), always(0))).toBe(0);
     const leaving = (atMs: number) => (atMs < 300 ? 1 : 0);
     expect(await new Node().waitedMs(always(1), leaving)).toBe(300);
   });
 
-  it('waits only once for a crowd that stays, and again after a lull', async () => {
+  it('waits once per period of saturation', async () => {
     const node = new Node();
     expect(await node.waitedMs(always(1))).toBe(4_000);
     expect(await node.waitedMs(always(1))).toBe(0);
@@ -64,7 +64,7 @@ describe('a freeze after a copy', () => {
     expect(await node.waitedMs(saturatedFor(1_000))).toBe(1_000);
   });
 
-  it('takes a crowd of the next plan for another one, and a copy without clients for no lull', async () => {
+  it('forgets saturation over time, but not because clients are absent', async () => {
     const node = new Node();
     await node.waitedMs(always(1));
     await node.waitedMs(always(1), always(0));
@@ -73,7 +73,7 @@ describe('a freeze after a copy', () => {
     expect(await node.waitedMs(saturatedFor(1_000))).toBe(1_000);
   });
 
-  it('leaves the copy time for its answer', async () => {
+  it('leaves time to respond before the deadline', async () => {
     expect(await new Node().waitedMs(always(1), always(1), 3_000)).toBe(900);
   });
 });

@@ -14,8 +14,8 @@ vi.mock('node:fs', async (original) => {
   return { ...fs, fsyncSync };
 });
 
-it('a disk that is full, or a quota that is used up, costs no node that hears of other addresses (F36)', async () => {
-  // Test files share their modules: another one may have loaded this one without the fault.
+it('tolerates ENOSPC and EDQUOT, but not EIO, when saving peers', async () => {
+  // Test files share a module cache, which may hold this module without the mock.
   vi.resetModules();
   const { openIdentity, savePeersUnlessDiskFull } = await import('../../../src/kv/node/identity.js');
   const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));

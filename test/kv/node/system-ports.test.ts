@@ -3,11 +3,11 @@ import { systemClock } from '../../../src/kv/node/system-ports.js';
 
 const SIXTY_DAYS_MS = 60 * 24 * 3_600_000;
 
-describe('a timer of more than 2^31 ms, which setTimeout takes for 1 ms', () => {
+describe('a timer longer than 2^31 ms', () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  it('runs when it is due', () => {
+  it('fires on time', () => {
     const run = vi.fn();
     systemClock.after(SIXTY_DAYS_MS, run);
     vi.advanceTimersByTime(SIXTY_DAYS_MS - 1);
@@ -16,7 +16,7 @@ describe('a timer of more than 2^31 ms, which setTimeout takes for 1 ms', () => 
     expect(run).toHaveBeenCalledOnce();
   });
 
-  it('can be cancelled up to its end', () => {
+  it('can be cancelled until it fires', () => {
     const run = vi.fn();
     const timer = systemClock.after(SIXTY_DAYS_MS, run);
     vi.advanceTimersByTime(SIXTY_DAYS_MS - 1);

@@ -6,7 +6,7 @@ import { pack } from '../../../src/kv/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 
-/** Two nodes, so far apart that a message takes `delayMs`. */
+/** Two nodes with a one-way latency of `delayMs`. */
 function pair(delayMs: number) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
@@ -61,7 +61,7 @@ function pair(delayMs: number) {
   return { scheduler, stats, start };
 }
 
-/** One that nobody answers. */
+/** A node whose heartbeats get no response. */
 function lonely() {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
@@ -102,8 +102,8 @@ function lonely() {
   return { scheduler, clock, hello, hear: () => take('n2', Buffer.from(pack(word('n2'))), () => {}) };
 }
 
-describe('how long a node has been down', () => {
-  it('counts from when it is called so, and from nothing again once it is heard', async () => {
+describe('downForMs', () => {
+  it('counts from the transition to down and resets on a heartbeat', async () => {
     const { scheduler, hello, hear } = lonely();
     await scheduler.runFor(500);
     hear();
@@ -121,7 +121,7 @@ describe('how long a node has been down', () => {
     expect(hello.downForMs('n2')).toBeLessThan(2_000);
   });
 
-  it.each([1_000, 15_000])('does not count while the one that watches has slept (heard %i ms before)', async (ms) => {
+  it.each([1_000, 15_000])('excludes a local pause (last heartbeat %i ms earlier)', async (ms) => {
     const { scheduler, clock, hello, hear } = lonely();
     await scheduler.runFor(500);
     hear();
@@ -134,7 +134,7 @@ describe('how long a node has been down', () => {
     expect(hello.downForMs('n2')).toBeLessThan(13_000);
   });
 
-  it('does not go on with an absence that has ended just before the one that watches stood still (seed 18067)', async () => {
+  it('does not resume a downtime that ended just before a local pause', async () => {
     const { scheduler, clock, hello, hear } = lonely();
     await scheduler.runFor(60_500);
     expect(hello.downForMs('n2')).toBeGreaterThan(45_000);
@@ -147,8 +147,8 @@ describe('how long a node has been down', () => {
   });
 });
 
-describe('what nodes tell each other', () => {
-  it('makes a node that was just started ask for the time at once, and the one that it spoke to as well', async () => {
+describe('clock sampling', () => {
+  it('samples in both directions as soon as a node starts', async () => {
     const { scheduler, start } = pair(5);
     const first = start('n1', 'n2');
     await scheduler.runFor(200);
@@ -157,7 +157,7 @@ describe('what nodes tell each other', () => {
     expect([first.hasSample('n2'), second.hasSample('n1')]).toEqual([true, true]);
   });
 
-  it('is no storm where answers take too long to count for the time', async () => {
+  it('does not cause a heartbeat storm on a slow link', async () => {
     const { scheduler, stats, start } = pair(400);
     const clocks = [start('n1', 'n2'), start('n2', 'n1')];
     await scheduler.runFor(60_000);

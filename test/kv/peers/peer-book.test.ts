@@ -1,12 +1,11 @@
-/** Whom a node talks to before it has a map. */
 import { describe, expect, it } from 'vitest';
 import type { ShardMapCache } from '../../../src/kv/cluster/shard-map-cache.js';
 import { AddressBook } from '../../../src/kv/peers/address-book.js';
 
 const noMap = { map: null, epoch: 0 } as ShardMapCache;
 
-describe('a node that has restarted, and has no map yet', () => {
-  it('F25 takes no peer with another disk for the one that it knew, wherever it is found', () => {
+describe('AddressBook without a map', () => {
+  it('keeps the known incarnation of a peer found at a new address', () => {
     const book = new AddressBook({
       self: 'n1',
       maps: noMap,

@@ -6,7 +6,7 @@ function watched() {
   const scheduler = new SimScheduler();
   const told: string[] = [];
   const twins = new DuplicateNodeDetector(new SimClock(scheduler), (level, text) => told.push(`${level} ${text}`));
-  /** Processes by when they began, in the order in which they are heard, one a second. */
+  /** Delivers one heartbeat a second from the processes with these start times. */
   const hear = async (...began: number[]): Promise<boolean> => {
     for (const beganMs of began) {
       twins.observe('n3', beganMs);
@@ -17,16 +17,16 @@ function watched() {
   return { scheduler, twins, told, hear };
 }
 
-it('a node that starts again and again is one, also where a word of the process before comes late', async () => {
+it('does not report a duplicate after restarts or a delayed heartbeat', async () => {
   const { hear, told } = watched();
   expect(await hear(1, 1, 2, 1, 2, 2, 3, 4, 3, 4, 5)).toBe(false);
   expect(told).toEqual([]);
 });
 
-it('two processes that go on talking as one node are told of once, until one of them has ended', async () => {
+it('reports a duplicate once, until one process stops', async () => {
   const { scheduler, twins, hear, told } = watched();
   expect(await hear(1, 2, 1, 2, 1, 2, 1, 2, 2, 1)).toBe(true);
-  expect(told).toEqual([expect.stringContaining('error two processes run as n3')]);
+  expect(told).toEqual([expect.stringContaining('error two processes are running as n3')]);
   expect(twins.isDuplicated('n2')).toBe(false);
   expect([1, 2, 1, 2].map((beganMs) => twins.observe('n3', beganMs))).toEqual([true, false, true, false]);
   await hear(1, 1, 1);

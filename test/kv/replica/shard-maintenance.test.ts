@@ -12,7 +12,7 @@ import { exportAll, importPages, keysIn } from '../store/support/moves.js';
 
 const SLOTS = [[100, 100]] as const;
 
-/** An import of some keys was aborted: they are left over. */
+/** A shard with the records of an aborted import. */
 async function withLeftovers(): Promise<Machine> {
   const [owner, shard] = [await Machine.create(), await Machine.create()];
   await owner.run({ kind: 'init', slots: EVERYTHING });
@@ -20,12 +20,12 @@ async function withLeftovers(): Promise<Machine> {
   await owner.run({ kind: 'begin_export', move: 7, slots: SLOTS });
   await importPages(shard, 7, SLOTS, await exportAll(owner, SLOTS));
   await shard.run({ kind: 'abort_import', move: 7, slots: SLOTS });
-  // From now on it is known that nothing expires, and only the purge waits for the engine.
+  // Establishes that nothing expires, so that only the purge waits for the engine.
   expect(await shard.machine.nextExpireCommand(shard.nowMs, 1)).toBeNull();
   return shard;
 }
 
-/** Keeps the shard until nothing is left to do; `whileSettling` is called whenever it waits for the engine. Says what it proposed. */
+/** Runs maintenance for a second and returns what it proposed. Calls `whileSettling` on each wait for the engine. */
 async function maintain(
   shard: Machine,
   whileSettling: () => Promise<void>,
@@ -67,14 +67,14 @@ async function maintain(
   return proposed;
 }
 
-describe('the chores of a shard', () => {
-  it('are to purge what an aborted import has left', async () => {
+describe('ShardMaintenance', () => {
+  it('purges an aborted import', async () => {
     const shard = await withLeftovers();
     expect(await maintain(shard, async () => {})).toEqual(['forget', 'purge']);
     expect(shard.machine.purged(SLOTS)).toBe(true);
   });
 
-  it('cost next to nothing where there are none: whether slots are frozen anywhere on the node is not looked up for each shard', async () => {
+  it('does not check for frozen slots when idle', async () => {
     const shard = await withLeftovers();
     await maintain(shard, async () => {});
     let yields = 0;
@@ -86,7 +86,7 @@ describe('the chores of a shard', () => {
     expect([proposed, yields]).toEqual([[], 0]);
   });
 
-  it('do not count twice what somebody else has purged, and the engine does not know yet', async () => {
+  it('does not count records twice after an unflushed concurrent purge', async () => {
     const shard = await withLeftovers();
     const other = (await shard.machine.scanForPurge(7, SLOTS).next(4))!;
     let settlings = 0;
@@ -99,7 +99,7 @@ describe('the chores of a shard', () => {
     expect((await shard.dump()).filter((row) => /^1[0-4]/.test(row))).toEqual([]);
   });
 
-  it('are done as fast as a crowd of clients makes work: what has expired does not pile up', async () => {
+  it('expires keys as fast as clients write them', async () => {
     const shard = await Machine.create();
     await shard.run({ kind: 'init', slots: EVERYTHING });
     const left: number[] = [];

@@ -2,7 +2,7 @@ import { pino } from 'pino';
 import { expect, it } from 'vitest';
 import { JoinRegistrar } from '../../../src/kv/peers/join-registrar.js';
 
-it('a line about a node that cannot join is still of the node that writes it', async () => {
+it('logs a rejected node as peer, without overwriting the node field', async () => {
   const lines: string[] = [];
   const log = pino({ base: { node: 'n1' } }, { write: (line: string) => lines.push(line) });
   const refusal = { kind: 'result', report: null, result: { kind: 'refused', reason: 'n4 has left' } } as const;

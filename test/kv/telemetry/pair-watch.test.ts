@@ -5,7 +5,7 @@ import { mapOf } from '../../shardctrl/support/map-of.js';
 
 const FOUR = ['n1', 'n2', 'n3', 'n4'];
 
-it('F41: a node says of each pair that it is a part of that it takes no writes without both, once for each', () => {
+it('warns once per local two-replica shard and membership', () => {
   const maps = new ShardMapCache();
   const said: string[] = [];
   warnOnTwoReplicas('n1', maps, (level, text) => said.push(`${level} ${text}`));
@@ -18,7 +18,7 @@ it('F41: a node says of each pair that it is a part of that it takes no writes w
     `warn ${shard} has two replicas, on ${nodes}: it cannot accept writes if either is down`;
   expect(offer(['n1', 'n2', 'n3'], ['n2', 'n3'])).toEqual([]);
   expect(offer(['n1', 'n2'], ['n2', 'n3'], ['n4', 'n1'])).toEqual([pair('s1', 'n1 and n2'), pair('s3', 'n1 and n4')]);
-  // Nothing new: another leader, another map.
+  // A new epoch and preferred leader, but the same members.
   expect(offer(['n2', 'n1'], ['n2', 'n3'], ['n4', 'n1'])).toEqual([]);
   expect(offer(['n1', 'n3'], ['n2', 'n3'], ['n1', 'n2', 'n4'])).toEqual([pair('s1', 'n1 and n3')]);
   expect(offer(['n1', 'n3'], ['n2', 'n3'], ['n1', 'n4'])).toEqual([pair('s3', 'n1 and n4')]);

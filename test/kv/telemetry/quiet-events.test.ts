@@ -10,8 +10,8 @@ const event = (over: Partial<TransportEvent> = {}): TransportEvent => ({
   ...over,
 });
 
-describe('events of the transport', () => {
-  it('pass once a minute each, whatever port they come from', () => {
+describe('LogRateLimiter', () => {
+  it('allows each event once a minute, regardless of port', () => {
     let nowMs = 0;
     const quiet = new LogRateLimiter(() => nowMs);
     expect(quiet.allow(event())).toBe(true);
@@ -25,7 +25,7 @@ describe('events of the transport', () => {
     expect(quiet.allow(event())).toBe(false);
   });
 
-  it('are not remembered without bound', () => {
+  it('bounds the number of tracked events', () => {
     const quiet = new LogRateLimiter(() => 0);
     for (let i = 0; i < 2_000; i++) expect(quiet.allow(event({ reason: `${i}` }))).toBe(true);
     expect(quiet.allow(event({ reason: '0' }))).toBe(true);

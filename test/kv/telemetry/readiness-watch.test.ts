@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { ReadinessLogger } from '../../../src/kv/telemetry/readiness-logger.js';
 
-it('the log hears of leaders and of their absence, once each, and not of elections', () => {
+it('logs each lasting change once and ignores elections', () => {
   const said: string[] = [];
   const watch = new ReadinessLogger((level, text) => said.push(`${level} ${text}`));
   const after = (seconds: number, map: string | null, leader: string | null): string[] => {

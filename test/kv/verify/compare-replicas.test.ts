@@ -1,4 +1,3 @@
-/** Which replica differs, where, and by what: out of what replicas have value of one mark. */
 import { describe, expect, it } from 'vitest';
 import type { CheckpointReport, ListedRecord, RecordListing } from '../../../src/kv/store/index.js';
 import {
@@ -34,14 +33,14 @@ const report = (more: Partial<CheckpointReport> = {}): CheckpointReport => ({
 
 const value = <T>(...all: readonly T[]): NodeValue<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, value: one }));
 
-describe('parting', () => {
+describe('findDisagreement', () => {
   const odd = (...texts: readonly string[]) => findDisagreement(value(...texts), (text) => text)?.outliers ?? null;
 
-  it('is none where all say the same, or one is alone', () => {
+  it('returns null for equal values or a single replica', () => {
     expect([odd('a', 'a', 'a'), odd('a'), odd()]).toEqual([null, null, null]);
   });
 
-  it('names those who differ from most, and all where no majority agrees', () => {
+  it('names the minority, or all replicas without a majority', () => {
     expect(odd('a', 'b', 'a')).toEqual(['n2']);
     expect(odd('a', 'b', 'a', 'c', 'a')).toEqual(['n2', 'n4']);
     expect(odd('a', 'b')).toEqual(['n1', 'n2']);
@@ -50,12 +49,12 @@ describe('parting', () => {
   });
 });
 
-describe('reports of one mark', () => {
-  it('that are the same have no differences', () => {
+describe('compareReports', () => {
+  it('finds no differences in equal reports', () => {
     expect(compareReports(value(report(), report(), report()))).toEqual({ differences: [], blocks: [] });
   });
 
-  it('tell which states in memory differ, and in which blocks of slots records do', () => {
+  it('reports differing state hashes and slot blocks', () => {
     const { differences, blocks } = compareReports(
       value(report(), report({ stateHash: 'other', blocks: [NOTHING, sums(2)] }), report()),
     );
@@ -67,17 +66,17 @@ describe('reports of one mark', () => {
         slots: null,
         key: null,
         key_encoding: null,
-        detail: 'the states in memory: n2 differs from n1 and n3',
+        detail: 'in-memory state: n2 differs from n1 and n3',
       },
     ]);
   });
 
-  it('of which one could not be read whole are compared without it', () => {
+  it('ignores the blocks of an incomplete scan', () => {
     expect(compareReports(value(report(), report({ blocks: null }), report())).blocks).toEqual([]);
     expect(compareReports(value(report({ blocks: null }), report({ blocks: null }))).blocks).toEqual([]);
   });
 
-  it('bring what each has found within itself, and how much more', () => {
+  it('includes local findings and counts the omitted ones', () => {
     const finding = { kind: 'rotten', slots: [[5, 5]], key: Buffer.from('k'), detail: 'broken' } as const;
     const one: NodeReport = { node: 'n3', value: report({ findings: [finding], findingCount: 4 }) };
     expect(findingsOf(one)).toEqual([
@@ -91,11 +90,11 @@ describe('reports of one mark', () => {
   });
 });
 
-describe('the slots of a block', () => {
+describe('compareSlots', () => {
   const block = (changes: Readonly<Record<number, SlotTotals>>): SlotTotals[] =>
     Array.from({ length: 256 }, (_, i) => changes[i] ?? NOTHING);
 
-  it('that differ in the same way are one difference', () => {
+  it('merges slots that differ on the same replicas', () => {
     const sound = { 3: sums(1), 4: sums(2), 9: sums(1) };
     const { differences, slots } = compareSlots(2, value(block(sound), block(sound), block({ 9: sums(1, 5) })));
     expect(slots).toEqual([
@@ -112,7 +111,7 @@ describe('the slots of a block', () => {
     ]);
   });
 
-  it('that differ in different ways are told apart', () => {
+  it('separates slots that differ on different replicas', () => {
     const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({}), block({ 2: sums(1) })));
     expect(differences.map(({ nodes, slots }) => [nodes, slots])).toEqual([
       [['n1'], '1'],
@@ -120,7 +119,7 @@ describe('the slots of a block', () => {
     ]);
   });
 
-  it('of two replicas say that nobody knows who is right', () => {
+  it('names both of two replicas', () => {
     const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({})));
     expect(differences).toMatchObject([
       { nodes: ['n1', 'n2'], detail: expect.stringMatching(/^n1 against n2, and no/) },
@@ -128,7 +127,7 @@ describe('the slots of a block', () => {
   });
 });
 
-describe('listings', () => {
+describe('compareListings', () => {
   const record = (key: string, more: Partial<ListedRecord> = {}): ListedRecord => ({
     slot: 5,
     key: Buffer.from(key),
@@ -142,11 +141,11 @@ describe('listings', () => {
   const told = (...all: readonly RecordListing[]) =>
     compareListings(value(...all)).map(({ nodes, key, detail }) => `${nodes} ${key}: ${detail}`);
 
-  it('that are the same have no differences', () => {
+  it('finds no differences in equal listings', () => {
     expect(told(listing([record('a')]), listing([record('a')]))).toEqual([]);
   });
 
-  it('name keys of which somebody has none, another one, or a broken one', () => {
+  it('names missing, different and corrupt records', () => {
     const all = [record('a'), record('b'), record('c')];
     expect(
       told(
@@ -157,28 +156,28 @@ describe('listings', () => {
     ).toEqual([
       'n3 a: n1 has revision 7; n2 has revision 7; n3 has none',
       'n3 b: n1 has revision 7; n2 has revision 7; n3 has revision 6',
-      'n3 c: n1 has revision 7; n2 has revision 7; n3 has one that is not what was written',
+      'n3 c: n1 has revision 7; n2 has revision 7; n3 has a corrupt record',
     ]);
   });
 
-  it('name what an index knows alone, or does not know, also where all replicas have it so', () => {
+  it('reports index mismatches even if all replicas agree', () => {
     const missing = record('a', { state: 'missing', revision: 0, digest: '' });
     expect(told(listing([missing]), listing([missing]))).toEqual([
-      'n1,n2 a: n1 has none, though its index knows it; n2 has none, though its index knows it',
+      'n1,n2 a: n1 has an index entry, but no record; n2 has an index entry, but no record',
     ]);
     expect(told(listing([record('a', { state: 'unlisted' })]), listing([record('a')]), listing([record('a')]))).toEqual(
-      ['n1 a: n1 has revision 7, which its index does not know; n2 has revision 7; n3 has revision 7'],
+      ['n1 a: n1 has revision 7, but no index entry; n2 has revision 7; n3 has revision 7'],
     );
   });
 
-  it('name idempotency records with their key', () => {
+  it('names idempotency records with their key', () => {
     const remembered = record('a', { token: 't', revision: 0 });
     expect(told(listing([remembered]), listing([remembered]), listing([]))).toEqual([
       'n3 a: idempotency record t: n1 has one; n2 has one; n3 has none',
     ]);
   });
 
-  it('that end early say nothing of what may come after', () => {
+  it('ignores keys beyond a truncated listing', () => {
     const short = listing([record('a'), record('c')], false);
     expect(told(short, listing([record('a'), record('b'), record('c'), record('d')]), short)).toEqual([
       'n2 b: n1 has none; n2 has revision 7; n3 has none',
@@ -186,7 +185,7 @@ describe('listings', () => {
   });
 });
 
-it('names are read like a sentence', () => {
+it('formats node lists', () => {
   expect([
     formatNodeList([]),
     formatNodeList(['n1']),

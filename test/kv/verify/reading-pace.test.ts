@@ -4,7 +4,7 @@ import { SimClock, SimScheduler } from '../../support/clock.js';
 
 const PAGE = 100_000;
 
-/** How long so many pages take that are read in `pageMs` each. */
+/** The duration of a scan whose pages take `pageMs` to read. */
 async function tookMs(bytesPerS: number, pages: number, pageMs: (page: number) => number): Promise<number> {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
@@ -22,17 +22,16 @@ async function tookMs(bytesPerS: number, pages: number, pageMs: (page: number) =
   return scheduler.nowMs;
 }
 
-describe('the pace of reading', () => {
-  it('keeps to the rate where the disk is quick', async () => {
+describe('ScanRateLimiter', () => {
+  it('enforces the byte rate', async () => {
     expect(await tookMs(1_000_000, 50, () => 1)).toBeCloseTo(5_000, -2);
   });
 
-  it('leaves half of the time where the work is what takes long', async () => {
+  it('uses at most half of the time', async () => {
     expect(await tookMs(1_000_000_000, 50, () => 10)).toBeCloseTo(1_000, -1);
   });
 
-  it('does not make up for what a slow disk cost', async () => {
-    // One page takes ten seconds; the others are not read all at once after it.
+  it('does not burst after a slow page', async () => {
     const slow = await tookMs(1_000_000, 50, (page) => (page === 10 ? 10_000 : 1));
     expect(slow).toBeGreaterThan(10_000 + 4_500);
   });

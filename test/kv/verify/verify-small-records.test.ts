@@ -1,7 +1,4 @@
-/**
- * A shard of many small records with a TTL, read at the slowest rate that can be asked for. One in a thousand: 1,000 keys of
- * 100 bytes at 1 KiB/s are a million at 1 MiB/s.
- */
+/** Scaled down: 1,000 small keys at 1 KiB/s stand for a million at the minimum rate of 1 MiB/s. */
 import { expect, it } from 'vitest';
 import { ScanJob } from '../../../src/kv/verify/scan-job.js';
 import { ShardVerification } from '../../../src/kv/verify/shard-verification.js';
@@ -10,7 +7,7 @@ import { SimClock, SimScheduler } from '../../support/clock.js';
 import { EVERYTHING, put } from '../store/support/commands.js';
 import { Machine } from '../store/support/machine.js';
 
-it('is read to its end', async () => {
+it('does not mistake a slow scan of index rows for a stall', async () => {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (let i = 0; i < 1_000; i++)

@@ -1,0 +1,87 @@
+/** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
+import type { NodeLogger } from '../telemetry/logger.js';
+
+/** `graceful` is false after a fatal error. */
+type StopHook = (graceful: boolean) => unknown;
+
+export class Lifecycle {
+  /** Rejects without waiting for the hooks, so that a process can exit even if a failed disk blocks them. */
+  readonly closed: Promise<void>;
+  readonly #log: NodeLogger;
+  readonly #hooks: StopHook[] = [];
+  #resolveClosed!: () => void;
+  #rejectClosed!: (error: unknown) => void;
+  #started = false;
+  #failure: Error | null = null;
+  #stopping: Promise<void> | null = null;
+
+  constructor(log: NodeLogger) {
+    this.#log = log;
+    this.closed = new Promise((resolve, reject) => {
+      this.#resolveClosed = resolve;
+      this.#rejectClosed = reject;
+    });
+    // Observing `closed` is optional.
+    this.closed.catch(() => undefined);
+  }
+
+  /** Hooks run one at a time, in reverse order of registration. */
+  onStop(hook: StopHook): void {
+    this.#hooks.push(hook);
+  }
+
+  /** Runs `open`. If it throws or `fail` is called meanwhile, runs the hooks registered so far and rejects. */
+  async start<T>(open: () => Promise<T>): Promise<T> {
+    try {
+      const opened = await open();
+      if (this.#failure !== null) throw this.#failure;
+      this.#started = true;
+      return opened;
+    } catch (error) {
+      await this.#runHooks();
+      throw error;
+    }
+  }
+
+  /** Reports a fatal error and begins to stop. Only the first call has an effect. */
+  fail(error: Error): void {
+    if (this.#failure !== null) return;
+    this.#failure = error;
+    this.#log.fatal({ err: error }, 'fatal error; stopping the node');
+    this.#rejectClosed(error);
+    // Deferred, because the caller is one of the components that the hooks close.
+    if (this.#started) queueMicrotask(() => void this.stop().catch(() => undefined));
+  }
+
+  /** Idempotent. A graceful stop rejects with the first error of a hook. */
+  stop(): Promise<void> {
+    this.#stopping ??= this.#stop();
+    return this.#stopping;
+  }
+
+  async #stop(): Promise<void> {
+    const graceful = this.#failure === null;
+    if (graceful) this.#log.info({}, 'node stopping');
+    const errors = await this.#runHooks();
+    if (graceful && errors.length > 0) {
+      this.#rejectClosed(errors[0]);
+      throw errors[0];
+    }
+    this.#log.info({}, 'node stopped');
+    this.#resolveClosed();
+  }
+
+  /** Runs every hook even if some fail, and returns their errors. */
+  async #runHooks(): Promise<unknown[]> {
+    const errors: unknown[] = [];
+    for (const hook of this.#hooks.splice(0).reverse()) {
+      try {
+        await hook(this.#failure === null);
+      } catch (error) {
+        this.#log.error({ err: error }, 'failed to release a resource');
+        errors.push(error);
+      }
+    }
+    return errors;
+  }
+}

@@ -1,0 +1,81 @@
+/** Opens a node's two network listeners: the peer transport and the HTTP API. */
+import { readFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
+import { openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
+import { parseAddress } from '../../raft/transport/address.js';
+import type { NodeConfig } from '../config/config.js';
+import { createHttpApi } from '../http/http-api.js';
+import { LogRateLimiter } from '../telemetry/log-rate-limiter.js';
+import type { NodeLogger } from '../telemetry/logger.js';
+import type { Telemetry } from '../telemetry/telemetry.js';
+import type { ClusterNode } from './cluster-node.js';
+import { systemClock, systemRandom } from './system-ports.js';
+
+export function listenPeers(
+  config: NodeConfig,
+  log: NodeLogger,
+  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit'>,
+): ReturnType<typeof openTcpTransport> {
+  const limiter = new LogRateLimiter(() => systemClock.monotonicMs());
+  return openTcpTransport({
+    ...identity,
+    self: config.id,
+    listen: addressOf(config.listen.peer),
+    clock: systemClock,
+    random: systemRandom,
+    onEvent: (event) => {
+      if (!limiter.allow(event)) return;
+      // A refusal needs an operator: it means a lost disk, another cluster or a removed node.
+      log[event.name.endsWith('_refused') ? 'warn' : 'info']({ event }, 'transport');
+    },
+  });
+}
+
+export async function listenHttp(
+  config: NodeConfig,
+  node: ClusterNode,
+  telemetry: Telemetry,
+  log: NodeLogger,
+): Promise<{ url: string; close: (graceMs: number) => Promise<void> }> {
+  const api = createHttpApi({
+    kv: node.kv,
+    admin: node.admin,
+    config: {
+      valueBytes: config.limits.valueBytes,
+      inflightBytes: config.limits.inflightBytes,
+      cors: config.cors.origins.length > 0 ? { origins: config.cors.origins } : null,
+    },
+    log,
+    metrics: telemetry.requests,
+    prometheus: telemetry.prometheus,
+  });
+  api.server.maxConnections = maxConnections();
+  const { host, port } = addressOf(config.listen.http);
+  await new Promise<void>((resolve, reject) => {
+    api.server.once('error', reject);
+    api.server.listen(port, host, () => {
+      api.server.off('error', reject);
+      resolve();
+    });
+  });
+  const bound = api.server.address() as AddressInfo;
+  const name = bound.family === 'IPv6' ? `[${bound.address}]` : bound.address;
+  return { url: `http://${name}:${bound.port}`, close: (graceMs) => api.close(graceMs) };
+}
+
+/** Half of the descriptor limit. The rest is reserved for storage, where a failure to open a file is fatal. */
+function maxConnections(): number {
+  try {
+    const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
+    return limit === undefined ? Number.POSITIVE_INFINITY : Number(limit) >> 1;
+  } catch {
+    return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** Parses an address from the validated configuration. */
+function addressOf(text: string): { host: string; port: number } {
+  const address = parseAddress(text);
+  if (address === null) throw new Error(`invariant: ${text} is not host:port`);
+  return address;
+}

@@ -1,0 +1,32 @@
+/** The logger interface that a node writes to, and the default implementation. */
+import { pino } from 'pino';
+
+const MAX_BUFFERED_BYTES = 1024 * 1024;
+
+/** A subset of pino's `Logger`. */
+export interface NodeLogger {
+  isLevelEnabled(level: string): boolean;
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+  fatal(fields: object, message: string): void;
+}
+
+/**
+ * Writes JSON lines to stdout. If the disk is full or the reader stalls, it buffers up to 1 MiB, retries every second
+ * and drops the rest. With pino's defaults, the process would block or exit instead.
+ */
+export function createStdoutLogger(node: string, level: string): NodeLogger {
+  const destination = pino.destination({
+    sync: true,
+    // `periodicFlush` has no effect without a minimum length.
+    minLength: 1,
+    maxLength: MAX_BUFFERED_BYTES,
+    periodicFlush: 1_000,
+    // Retrying would block the event loop.
+    retryEAGAIN: () => false,
+  });
+  destination.on('error', () => undefined);
+  return pino({ level, base: { node } }, destination);
+}
