@@ -3,18 +3,9 @@
  * each phase lasts until the cancellation commits.
  */
 import { describe, expect, it } from 'vitest';
-import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
+import { type MoveEndingView, type PlanView } from '../../../src/kv/api/index.js';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import {
-  type Batch,
-  containsSlot,
-  eachSlot,
-  formatSlots,
-  parseSlots,
-  type SlotRanges,
-  SlotState,
-  slotOfKey,
-} from '../../../src/shardctrl/index.js';
+import { type Batch, containsSlot, eachSlot, formatSlots, parseSlots, type SlotRanges, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 
@@ -23,7 +14,7 @@ const KEYS = Array.from({ length: 4_000 }, (_, i) => `key-${i}`).filter((key) =>
   containsSlot(SLOTS, slotOfKey(Buffer.from(key))),
 );
 
-interface World {
+interface Fixture {
   readonly cluster: SimCluster;
   readonly id: string;
   readonly batch: () => Batch | undefined;
@@ -32,7 +23,7 @@ interface World {
 }
 
 /** Starts a plan with one move. */
-async function moving(): Promise<World> {
+async function startMove(): Promise<Fixture> {
   const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 12 });
   for (const key of KEYS) await cluster.put('n1', key, 'v');
   // Keep the shard leaders off the driver's node, so that it learns of their progress late.
@@ -59,7 +50,7 @@ async function moving(): Promise<World> {
   };
 }
 
-async function cancel({ cluster, id }: World): Promise<PlanView> {
+async function cancel({ cluster, id }: Fixture): Promise<PlanView> {
   const at = cluster.leaderOf(0)!;
   return unwrap(await cluster.settle(cluster.node(at).admin.cancelPlan({ id }, 5_000)));
 }
@@ -73,7 +64,7 @@ const counts = ({ outcome, forward, undoing, undone, not_begun }: MoveEndingView
 });
 
 /** Waits for the plan to end, checks its report against the shards, and returns the report. */
-async function ended({ cluster, id }: World) {
+async function awaitOutcome({ cluster, id }: Fixture) {
   await cluster.untilPlanEnds();
   cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   await cluster.scheduler.runFor(1_000);
@@ -99,10 +90,10 @@ const CANCELLED = { state: 'cancelled', reason: 'cancelled by request' } as cons
 
 describe('cancelling a plan', () => {
   it('before it starts moves nothing', async () => {
-    const world = await moving();
-    const answer = await cancel(world);
-    expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undone', not_begun: 100 });
-    expect(await ended(world)).toEqual({
+    const fixture = await startMove();
+    const response = await cancel(fixture);
+    expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undone', not_begun: 100 });
+    expect(await awaitOutcome(fixture)).toEqual({
       ...CANCELLED,
       ...NOTHING,
       outcome: 'undone',
@@ -112,31 +103,31 @@ describe('cancelling a plan', () => {
   });
 
   it('while it is paused moves nothing', async () => {
-    const world = await moving();
-    const at = world.cluster.leaderOf(0)!;
-    unwrap(await world.cluster.settle(world.cluster.node(at).admin.pausePlan({ id: world.id }, 5_000)));
-    await world.cluster.scheduler.runFor(3_000);
-    expect(world.batch()).toBeUndefined();
-    await cancel(world);
-    expect(await ended(world)).toMatchObject({ ...CANCELLED, ...NOTHING, outcome: 'undone', not_begun: 100 });
+    const fixture = await startMove();
+    const at = fixture.cluster.leaderOf(0)!;
+    unwrap(await fixture.cluster.settle(fixture.cluster.node(at).admin.pausePlan({ id: fixture.id }, 5_000)));
+    await fixture.cluster.scheduler.runFor(3_000);
+    expect(fixture.batch()).toBeUndefined();
+    await cancel(fixture);
+    expect(await awaitOutcome(fixture)).toMatchObject({ ...CANCELLED, ...NOTHING, outcome: 'undone', not_begun: 100 });
   });
 
   it.each([
     ['copies', [SlotState.Exporting, SlotState.Importing]],
     ['has frozen its slots', [SlotState.Frozen, SlotState.Importing]],
   ] as const)('while it %s rolls it back', async (_name, [source, destination]) => {
-    const world = await moving();
-    const inPhase = (): boolean => world.states()[0] === source && world.states()[1] === destination;
+    const fixture = await startMove();
+    const inPhase = (): boolean => fixture.states()[0] === source && fixture.states()[1] === destination;
     // Delay pages, since one may carry the install.
-    world.cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.Page && inPhase(), 2_000);
-    await world.cluster.until(inPhase, 'that phase');
-    const answer = await cancel(world);
-    expect(world.states()[1]).toBe(SlotState.Importing);
-    expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
-    expect(answer.moves[0]!.ending!.why).toBe(
+    fixture.cluster.network.delayRpc((frame) => requestedMethod(frame) === Method.Page && inPhase(), 2_000);
+    await fixture.cluster.until(inPhase, 'that phase');
+    const response = await cancel(fixture);
+    expect(fixture.states()[1]).toBe(SlotState.Importing);
+    expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
+    expect(response.moves[0]!.ending!.why).toBe(
       '100 slots in flight will roll back to s1, unless s2 has already installed them',
     );
-    expect(await ended(world)).toEqual({
+    expect(await awaitOutcome(fixture)).toEqual({
       ...CANCELLED,
       ...NOTHING,
       outcome: 'undone',
@@ -146,12 +137,12 @@ describe('cancelling a plan', () => {
   });
 
   it('after an install that the controller has not seen completes the move', async () => {
-    const world = await moving();
-    await world.cluster.until(() => world.states()[1] === SlotState.Own, 'the installation');
-    expect(world.batch()!.phase).toBe('running');
-    const answer = await cancel(world);
-    expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
-    expect(await ended(world)).toEqual({
+    const fixture = await startMove();
+    await fixture.cluster.until(() => fixture.states()[1] === SlotState.Own, 'the installation');
+    expect(fixture.batch()!.phase).toBe('running');
+    const response = await cancel(fixture);
+    expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'undoing', undoing: 100 });
+    expect(await awaitOutcome(fixture)).toEqual({
       state: 'done',
       reason: 'cancelled by request, when all of it had been installed',
       ...NOTHING,
@@ -162,18 +153,18 @@ describe('cancelling a plan', () => {
   });
 
   it('during the purge completes the move', async () => {
-    const world = await moving();
-    await world.cluster.until(() => world.batch()?.phase === 'published', 'the publication');
-    const answer = await cancel(world);
-    expect(counts(answer.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'forward', forward: 100 });
-    expect(answer.moves[0]!.ending!.why).toBe('100 slots had been installed and stay at s2; s1 is deleting its copy');
-    expect(await ended(world)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
+    const fixture = await startMove();
+    await fixture.cluster.until(() => fixture.batch()?.phase === 'published', 'the publication');
+    const response = await cancel(fixture);
+    expect(counts(response.moves[0]!.ending!)).toEqual({ ...NOTHING, outcome: 'forward', forward: 100 });
+    expect(response.moves[0]!.ending!.why).toBe('100 slots had been installed and stay at s2; s1 is deleting its copy');
+    expect(await awaitOutcome(fixture)).toMatchObject({ state: 'done', outcome: 'forward', forward: 100 });
   });
 
   it('is not reported for a plan that completes normally', async () => {
-    const world = await moving();
-    await world.cluster.untilPlanEnds();
-    const view = unwrap(await world.cluster.settle(world.cluster.node('n4').admin.plan({ id: world.id }, 5_000)));
+    const fixture = await startMove();
+    await fixture.cluster.untilPlanEnds();
+    const view = unwrap(await fixture.cluster.settle(fixture.cluster.node('n4').admin.plan({ id: fixture.id }, 5_000)));
     expect([view.state, view.moves[0]!.ending, view.reason]).toEqual(['done', undefined, undefined]);
   });
 });

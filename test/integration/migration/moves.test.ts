@@ -19,17 +19,17 @@ describe('while slots move', () => {
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
     const outcomes: KvOutcome[] = [];
-    let asked = 0;
+    let sent = 0;
     const ids = [...cluster.machines.keys()];
     while (cluster.controller().runningPlan() !== null) {
       for (let i = 0; i < 8; i++) {
-        asked++;
-        void cluster.send(ids[asked % 4]!, get(KEYS[asked % KEYS.length]!)).then((outcome) => outcomes.push(outcome));
+        sent++;
+        void cluster.send(ids[sent % 4]!, get(KEYS[sent % KEYS.length]!)).then((outcome) => outcomes.push(outcome));
       }
       await cluster.scheduler.runFor(5);
     }
-    await cluster.until(() => outcomes.length === asked, 'all answers');
-    expect(asked).toBeGreaterThan(100);
+    await cluster.until(() => outcomes.length === sent, 'all responses');
+    expect(sent).toBeGreaterThan(100);
     expect([...new Set(outcomes.map(({ kind }) => kind))]).toEqual(['found']);
     expect(cluster.errors).toEqual([]);
   });
@@ -38,15 +38,15 @@ describe('while slots move', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 52 });
     await moveAll(cluster, 'n4');
     const outcomes: KvOutcome[] = [];
-    let asked = 0;
+    let sent = 0;
     while (cluster.controller().runningPlan() !== null) {
-      const id = [...cluster.machines.keys()][asked % 4]!;
-      void cluster.send(id, put(`w-${asked++}`, 'v')).then((outcome) => outcomes.push(outcome));
+      const id = [...cluster.machines.keys()][sent % 4]!;
+      void cluster.send(id, put(`w-${sent++}`, 'v')).then((outcome) => outcomes.push(outcome));
       await cluster.scheduler.runFor(2);
     }
-    await cluster.until(() => outcomes.length === asked, 'all answers');
+    await cluster.until(() => outcomes.length === sent, 'all responses');
     expect([...new Set(outcomes.map(({ kind }) => kind))]).toEqual(['stored']);
-    for (let i = 0; i < asked; i += 7) expect([i, await cluster.value('n2', `w-${i}`)]).toEqual([i, 'v']);
+    for (let i = 0; i < sent; i += 7) expect([i, await cluster.value('n2', `w-${i}`)]).toEqual([i, 'v']);
   });
 
   it('requests for a frozen slot resume without waiting for the next map', async () => {
@@ -213,8 +213,8 @@ describe('space reclamation', () => {
       engines.whenReclaimed = (done) => cluster.scheduler.after(100_000, done);
     }
     await moveAll(cluster);
-    const under = (): boolean => reclaims(cluster).reduce((sum, count) => sum + count, 0) === members.length;
-    await cluster.until(under, 'all compactions to start', 60_000);
+    const allStarted = (): boolean => reclaims(cluster).reduce((sum, count) => sum + count, 0) === members.length;
+    await cluster.until(allStarted, 'all compactions to start', 60_000);
     await cluster.scheduler.runFor(70_000);
     const next = [...cluster.machines.keys()].find((id) => id !== cluster.leaderOf(0) && cluster.node(id).host.get(0))!;
     cluster.replica(cluster.leaderOf(0)!, 0).transferLeader(next);
@@ -223,6 +223,27 @@ describe('space reclamation', () => {
     expect(cluster.controller().plan('p1')).toMatchObject({ status: 'done' });
     expect(reclaims(cluster)).toEqual([...cluster.machines.keys()].map((id) => (members.includes(id) ? 1 : 0)));
   });
+
+
+it('compacts one replica at a time', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  for (let i = 0; i < 20; i++) await cluster.put('n1', `key-${i}`, 'v');
+  let busy = 0;
+  let peak = 0;
+  for (const { engines } of cluster.machines.values()) {
+    engines.whenReclaimed = (done) => {
+      peak = Math.max(peak, ++busy);
+      cluster.scheduler.after(10_000, () => {
+        busy--;
+        done();
+      });
+    };
+  }
+  const order = { slots: '0-100', to: 's2', dry_run: false };
+  unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+  await cluster.untilPlanEnds();
+  expect(peak).toBe(1);
+});
 
   it('skips a member that is down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 62 });

@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
-import { keyIn } from '../migration/move-beside-controller.js';
+import { keyIn } from '../migration/isolated-move.js';
 
 const PAUSE_MS = IDEMPOTENCY_TTL_MS + 60_000;
 

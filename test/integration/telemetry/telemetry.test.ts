@@ -50,8 +50,8 @@ it('stops reporting a removed replica', async () => {
 });
 
 it('serves concurrent scrapes', async () => {
-  for (const said of await Promise.all([scrape('raft_term'), scrape('raft_term'), scrape('raft_term')])) {
-    expect(Object.keys(said).sort()).toEqual(['controller', 's1', 's2']);
+  for (const terms of await Promise.all([scrape('raft_term'), scrape('raft_term'), scrape('raft_term')])) {
+    expect(Object.keys(terms).sort()).toEqual(['controller', 's1', 's2']);
   }
 });
 

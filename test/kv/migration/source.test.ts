@@ -195,17 +195,17 @@ describe('cutover', () => {
 
   it.each([
     [
-      'a Freeze that is not accepted',
+      'a rejected freeze',
       { freeze: { kind: 'stale' } },
       { kind: 'refused', shard: 1, answer: { kind: 'stale' } },
     ],
     [
-      'an Install that is not',
+      'a rejected install',
       { answer: async () => ({ kind: 'aborted' }) },
       { kind: 'refused', shard: 2, answer: { kind: 'aborted' } },
     ],
     [
-      'digests that differ',
+      'a digest mismatch',
       { answer: async () => ({ kind: 'mismatch', sums }) },
       { kind: 'mismatch', frozen: receipt, sums },
     ],

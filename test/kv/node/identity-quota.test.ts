@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 
-const disk = vi.hoisted(() => ({ refuses: null as string | null }));
+const disk = vi.hoisted(() => ({ errorCode: null as string | null }));
 
 vi.mock('node:fs', async (original) => {
   const fs = await original<typeof import('node:fs')>();
   const fsyncSync = (fd: number): void => {
-    if (disk.refuses !== null) throw Object.assign(new Error(disk.refuses), { code: disk.refuses });
+    if (disk.errorCode !== null) throw Object.assign(new Error(disk.errorCode), { code: disk.errorCode });
     fs.fsyncSync(fd);
   };
   return { ...fs, fsyncSync };
@@ -22,17 +22,17 @@ it('tolerates ENOSPC and EDQUOT, but not EIO, when saving peers', async () => {
   try {
     const identity = openIdentity(directory, 'n1');
     const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);
-    const told: unknown[] = [];
-    const remember = () => savePeersUnlessDiskFull(directory, identity, peers, (error) => told.push(String(error)));
+    const warnings: unknown[] = [];
+    const save = () => savePeersUnlessDiskFull(directory, identity, peers, (error) => warnings.push(String(error)));
     for (const code of ['ENOSPC', 'EDQUOT']) {
-      disk.refuses = code;
-      expect(remember()).toBe(identity);
+      disk.errorCode = code;
+      expect(save()).toBe(identity);
     }
-    expect(told).toEqual(['Error: ENOSPC', 'Error: EDQUOT']);
-    disk.refuses = 'EIO';
-    expect(remember).toThrow('EIO');
-    disk.refuses = null;
-    expect(remember().peers).toEqual(peers);
+    expect(warnings).toEqual(['Error: ENOSPC', 'Error: EDQUOT']);
+    disk.errorCode = 'EIO';
+    expect(save).toThrow('EIO');
+    disk.errorCode = null;
+    expect(save().peers).toEqual(peers);
     expect(openIdentity(directory, 'n1').peers).toEqual(peers);
   } finally {
     rmSync(directory, { recursive: true });

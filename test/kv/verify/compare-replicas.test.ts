@@ -31,32 +31,32 @@ const report = (more: Partial<CheckpointReport> = {}): CheckpointReport => ({
   ...more,
 });
 
-const value = <T>(...all: readonly T[]): NodeValue<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, value: one }));
+const perNode = <T>(...all: readonly T[]): NodeValue<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, value: one }));
 
 describe('findDisagreement', () => {
-  const odd = (...texts: readonly string[]) => findDisagreement(value(...texts), (text) => text)?.outliers ?? null;
+  const outliers = (...texts: readonly string[]) => findDisagreement(perNode(...texts), (text) => text)?.outliers ?? null;
 
   it('returns null for equal values or a single replica', () => {
-    expect([odd('a', 'a', 'a'), odd('a'), odd()]).toEqual([null, null, null]);
+    expect([outliers('a', 'a', 'a'), outliers('a'), outliers()]).toEqual([null, null, null]);
   });
 
   it('names the minority, or all replicas without a majority', () => {
-    expect(odd('a', 'b', 'a')).toEqual(['n2']);
-    expect(odd('a', 'b', 'a', 'c', 'a')).toEqual(['n2', 'n4']);
-    expect(odd('a', 'b')).toEqual(['n1', 'n2']);
-    expect(odd('a', 'b', 'c')).toEqual(['n1', 'n2', 'n3']);
-    expect(odd('a', 'a', 'b', 'b')).toEqual(['n1', 'n2', 'n3', 'n4']);
+    expect(outliers('a', 'b', 'a')).toEqual(['n2']);
+    expect(outliers('a', 'b', 'a', 'c', 'a')).toEqual(['n2', 'n4']);
+    expect(outliers('a', 'b')).toEqual(['n1', 'n2']);
+    expect(outliers('a', 'b', 'c')).toEqual(['n1', 'n2', 'n3']);
+    expect(outliers('a', 'a', 'b', 'b')).toEqual(['n1', 'n2', 'n3', 'n4']);
   });
 });
 
 describe('compareReports', () => {
   it('finds no differences in equal reports', () => {
-    expect(compareReports(value(report(), report(), report()))).toEqual({ differences: [], blocks: [] });
+    expect(compareReports(perNode(report(), report(), report()))).toEqual({ differences: [], blocks: [] });
   });
 
   it('reports differing state hashes and slot blocks', () => {
     const { differences, blocks } = compareReports(
-      value(report(), report({ stateHash: 'other', blocks: [NOTHING, sums(2)] }), report()),
+      perNode(report(), report({ stateHash: 'other', blocks: [NOTHING, sums(2)] }), report()),
     );
     expect(blocks).toEqual([1]);
     expect(differences).toEqual([
@@ -72,8 +72,8 @@ describe('compareReports', () => {
   });
 
   it('ignores the blocks of an incomplete scan', () => {
-    expect(compareReports(value(report(), report({ blocks: null }), report())).blocks).toEqual([]);
-    expect(compareReports(value(report({ blocks: null }), report({ blocks: null }))).blocks).toEqual([]);
+    expect(compareReports(perNode(report(), report({ blocks: null }), report())).blocks).toEqual([]);
+    expect(compareReports(perNode(report({ blocks: null }), report({ blocks: null }))).blocks).toEqual([]);
   });
 
   it('includes local findings and counts the omitted ones', () => {
@@ -95,8 +95,8 @@ describe('compareSlots', () => {
     Array.from({ length: 256 }, (_, i) => changes[i] ?? NOTHING);
 
   it('merges slots that differ on the same replicas', () => {
-    const sound = { 3: sums(1), 4: sums(2), 9: sums(1) };
-    const { differences, slots } = compareSlots(2, value(block(sound), block(sound), block({ 9: sums(1, 5) })));
+    const intact = { 3: sums(1), 4: sums(2), 9: sums(1) };
+    const { differences, slots } = compareSlots(2, perNode(block(intact), block(intact), block({ 9: sums(1, 5) })));
     expect(slots).toEqual([
       [515, 516],
       [521, 521],
@@ -112,7 +112,7 @@ describe('compareSlots', () => {
   });
 
   it('separates slots that differ on different replicas', () => {
-    const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({}), block({ 2: sums(1) })));
+    const { differences } = compareSlots(0, perNode(block({ 1: sums(1) }), block({}), block({ 2: sums(1) })));
     expect(differences.map(({ nodes, slots }) => [nodes, slots])).toEqual([
       [['n1'], '1'],
       [['n3'], '2'],
@@ -120,7 +120,7 @@ describe('compareSlots', () => {
   });
 
   it('names both of two replicas', () => {
-    const { differences } = compareSlots(0, value(block({ 1: sums(1) }), block({})));
+    const { differences } = compareSlots(0, perNode(block({ 1: sums(1) }), block({})));
     expect(differences).toMatchObject([
       { nodes: ['n1', 'n2'], detail: expect.stringMatching(/^n1 against n2, and no/) },
     ]);
@@ -138,17 +138,17 @@ describe('compareListings', () => {
     ...more,
   });
   const listing = (records: readonly ListedRecord[], complete = true): RecordListing => ({ records, complete });
-  const told = (...all: readonly RecordListing[]) =>
-    compareListings(value(...all)).map(({ nodes, key, detail }) => `${nodes} ${key}: ${detail}`);
+  const compare = (...all: readonly RecordListing[]) =>
+    compareListings(perNode(...all)).map(({ nodes, key, detail }) => `${nodes} ${key}: ${detail}`);
 
   it('finds no differences in equal listings', () => {
-    expect(told(listing([record('a')]), listing([record('a')]))).toEqual([]);
+    expect(compare(listing([record('a')]), listing([record('a')]))).toEqual([]);
   });
 
   it('names missing, different and corrupt records', () => {
     const all = [record('a'), record('b'), record('c')];
     expect(
-      told(
+      compare(
         listing(all),
         listing(all),
         listing([record('b', { revision: 6, digest: 'e' }), record('c', { state: 'rotten' })]),
@@ -162,24 +162,24 @@ describe('compareListings', () => {
 
   it('reports index mismatches even if all replicas agree', () => {
     const missing = record('a', { state: 'missing', revision: 0, digest: '' });
-    expect(told(listing([missing]), listing([missing]))).toEqual([
+    expect(compare(listing([missing]), listing([missing]))).toEqual([
       'n1,n2 a: n1 has an index entry, but no record; n2 has an index entry, but no record',
     ]);
-    expect(told(listing([record('a', { state: 'unlisted' })]), listing([record('a')]), listing([record('a')]))).toEqual(
+    expect(compare(listing([record('a', { state: 'unlisted' })]), listing([record('a')]), listing([record('a')]))).toEqual(
       ['n1 a: n1 has revision 7, but no index entry; n2 has revision 7; n3 has revision 7'],
     );
   });
 
   it('names idempotency records with their key', () => {
     const remembered = record('a', { token: 't', revision: 0 });
-    expect(told(listing([remembered]), listing([remembered]), listing([]))).toEqual([
+    expect(compare(listing([remembered]), listing([remembered]), listing([]))).toEqual([
       'n3 a: idempotency record t: n1 has one; n2 has one; n3 has none',
     ]);
   });
 
   it('ignores keys beyond a truncated listing', () => {
     const short = listing([record('a'), record('c')], false);
-    expect(told(short, listing([record('a'), record('b'), record('c'), record('d')]), short)).toEqual([
+    expect(compare(short, listing([record('a'), record('b'), record('c'), record('d')]), short)).toEqual([
       'n2 b: n1 has none; n2 has revision 7; n3 has none',
     ]);
   });

@@ -4,7 +4,7 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
 /** Collects the links between these nodes that break from now on. */
-function broken(cluster: SimCluster, nodes: readonly string[]): string[] {
+function watchLostLinks(cluster: SimCluster, nodes: readonly string[]): string[] {
   const lost: string[] = [];
   for (const id of nodes) {
     cluster.machine(id).transport!.onPeer((peer, { kind }) => {
@@ -14,7 +14,7 @@ function broken(cluster: SimCluster, nodes: readonly string[]): string[] {
   return lost;
 }
 
-const configureAnew = (cluster: SimCluster): void => {
+const updateSeeds = (cluster: SimCluster): void => {
   cluster.bootstrap.nodes = new Map([...cluster.machines.values()].map(({ id, address }) => [id, address]));
 };
 
@@ -31,7 +31,7 @@ it.each([
     const machines = [...cluster.machines.values()];
     for (const { id } of machines) cluster.kill(id);
     for (const machine of machines.slice(size - moved)) machine.address = `${machine.id}:7201`;
-    configureAnew(cluster);
+    updateSeeds(cluster);
     for (const { id } of machines) await cluster.start(id);
     await cluster.untilHealthy();
     expect(await cluster.value(machines.at(-1)!.id, 'a')).toBe('1');
@@ -65,7 +65,7 @@ it.each([
   const addresses = machines.map(({ address }) => address);
   for (const { id } of machines) cluster.kill(id);
   for (const [i, machine] of machines.entries()) machine.address = addresses[order[i]!]!;
-  configureAnew(cluster);
+  updateSeeds(cluster);
   for (const { id } of machines) await cluster.start(id);
   await cluster.untilHealthy();
   expect(await cluster.value('n3', 'a')).toBe('1');
@@ -77,11 +77,11 @@ describe('without a controller quorum', () => {
     await cluster.scheduler.runFor(5_000);
     for (const id of cluster.machines.keys()) cluster.kill(id);
     cluster.machine('n5').address = 'n5:7201';
-    configureAnew(cluster);
+    updateSeeds(cluster);
     const up = ['n4', 'n5', 'n6'];
     for (const id of up) await cluster.start(id);
     await cluster.scheduler.runFor(20_000);
-    const lost = broken(cluster, up);
+    const lost = watchLostLinks(cluster, up);
     await cluster.scheduler.runFor(20_000);
     expect(lost).toEqual([]);
   });
@@ -103,12 +103,12 @@ describe('without a controller quorum', () => {
       [1, 2, 3, 4].find((shard) => ['n3', 'n4'].includes(cluster.leaderOf(shard) ?? ''));
     await cluster.until(() => served() !== undefined, 'a leader');
     await cluster.scheduler.runFor(10_000);
-    const lost = broken(cluster, ['n3', 'n4']);
+    const lost = watchLostLinks(cluster, ['n3', 'n4']);
     const shard = served()!;
     const key = Array.from({ length: 100 }, (_, i) => `k${i}`).find((name) => ownerOf(cluster, name) === shard)!;
-    const asked = cluster.leaderOf(shard) === 'n3' ? 'n4' : 'n3';
+    const follower = cluster.leaderOf(shard) === 'n3' ? 'n4' : 'n3';
     for (let i = 0; i < 600; i++) {
-      expect((await cluster.execute(asked, put(key, 'v'))).kind).toBe('stored');
+      expect((await cluster.execute(follower, put(key, 'v'))).kind).toBe('stored');
       await cluster.scheduler.runFor(40);
     }
     expect(lost).toEqual([]);

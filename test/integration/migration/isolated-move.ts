@@ -4,12 +4,12 @@ import type { GroupId, NodeId } from '../../../src/raft/index.js';
 import { SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-export interface MoveBesideController {
+export interface IsolatedMove {
   readonly cluster: SimCluster;
   readonly from: { readonly id: GroupId; readonly nodes: readonly NodeId[] };
   readonly to: { readonly id: GroupId; readonly nodes: readonly NodeId[] };
   /** Nodes that host a majority of the controller, and neither the source nor the destination. */
-  readonly doomed: readonly NodeId[];
+  readonly controllerMajority: readonly NodeId[];
   readonly slot: number;
   /** A key in `slot` with the value 'v'. */
   readonly key: string;
@@ -21,7 +21,7 @@ export function keyIn(slot: number): string {
   for (let i = 0; ; i++) if (slotOfKey(Buffer.from(`key-${i}`)) === slot) return `key-${i}`;
 }
 
-export async function moveBesideController(seed: number): Promise<MoveBesideController> {
+export async function startIsolatedMove(seed: number): Promise<IsolatedMove> {
   const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed });
   await cluster.scheduler.runFor(15_000);
   const map = cluster.node('n1').maps.map!;
@@ -37,17 +37,17 @@ export async function moveBesideController(seed: number): Promise<MoveBesideCont
   expect(await cluster.put(at, key, 'v')).toMatchObject({ kind: 'stored' });
   const order = { slots: `${slot}`, to: `s${to.id}`, dry_run: false };
   unwrap(await cluster.settle(cluster.node(at).admin.move(order, 5_000)));
-  return { cluster, from, to, doomed: third.nodes, slot, key, at };
+  return { cluster, from, to, controllerMajority: third.nodes, slot, key, at };
 }
 
 /** Checks that the slot accepts a write, restarts the stopped nodes, and checks that the move completes with it. */
-export async function endsWell(
-  { cluster, to, slot, key }: MoveBesideController,
+export async function expectMoveCompletes(
+  { cluster, to, slot, key }: IsolatedMove,
   at: NodeId,
-  away: Iterable<NodeId>,
+  stopped: Iterable<NodeId>,
 ): Promise<void> {
   expect(await cluster.put(at, key, 'w')).toMatchObject({ kind: 'stored' });
-  for (const node of away) await cluster.start(node);
+  for (const node of stopped) await cluster.start(node);
   await cluster.untilPlanEnds();
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   expect(await cluster.value(at, key)).toBe('w');

@@ -8,12 +8,12 @@ const PAGE = 100_000;
 async function tookMs(bytesPerS: number, pages: number, pageMs: (page: number) => number): Promise<number> {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  const pace = new ScanRateLimiter(clock, bytesPerS);
+  const limiter = new ScanRateLimiter(clock, bytesPerS);
   let done = false;
   const run = async (): Promise<void> => {
     for (let page = 0; page < pages; page++) {
       await new Promise<void>((resolve) => clock.after(pageMs(page), resolve));
-      await pace.afterPage(PAGE);
+      await limiter.afterPage(PAGE);
     }
     done = true;
   };

@@ -4,32 +4,32 @@ import type { Result } from '../../../src/kv/node/index.js';
 import { fill, joined, left } from '../../support/membership.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-const LEFT = /has left this cluster for good and serves nothing any more/;
+const REMOVED = /was removed from this cluster and no longer serves requests/;
 
 const drain = async (cluster: SimCluster, by: string, id: string): Promise<void> => {
   unwrap(await cluster.settle(cluster.node(by).admin.removeNode({ id }, 8_000)));
   await left(cluster, id);
 };
 
-const learned = (cluster: SimCluster, id: string): Promise<number> =>
+const untilDecommissioned = (cluster: SimCluster, id: string): Promise<number> =>
   cluster.until(
     () =>
       cluster
         .node(id)
         .admin.readiness()
-        .checks.some(({ name, ok, detail }) => name === 'cluster' && !ok && LEFT.test(detail)),
+        .checks.some(({ name, ok, detail }) => name === 'cluster' && !ok && REMOVED.test(detail)),
     `${id} to learn of its removal`,
   );
 
-const told = (cluster: SimCluster, id: string): string[] =>
-  cluster.warnings.filter((text) => text.startsWith(`${id}: `) && LEFT.test(text));
+const removalWarnings = (cluster: SimCluster, id: string): string[] =>
+  cluster.warnings.filter((text) => text.startsWith(`${id}: `) && REMOVED.test(text));
 
 async function expectNothingServed(cluster: SimCluster, id: string): Promise<void> {
   const { admin, kv } = cluster.node(id);
-  const refused = { code: 'unavailable', detail: expect.stringMatching(LEFT) };
+  const rejection = { code: 'unavailable', detail: expect.stringMatching(REMOVED) };
   const stale = { ...get('key-1'), consistency: 'stale' } as const;
-  for (const request of [get('key-1'), stale]) expect(errorOf(await cluster.execute(id, request))).toEqual(refused);
-  expect(errorOf(await cluster.put(id, 'key-1', 'v'))).toEqual(refused);
+  for (const request of [get('key-1'), stale]) expect(errorOf(await cluster.execute(id, request))).toEqual(rejection);
+  expect(errorOf(await cluster.put(id, 'key-1', 'v'))).toEqual(rejection);
   const fromMs = cluster.scheduler.nowMs;
   const list = {
     kind: 'list',
@@ -42,7 +42,7 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
   } as const;
   expect(await cluster.settle(kv.list(list, { timeoutMs: 1_000, noForward: false, requestId: 'test' }))).toEqual({
     kind: 'failed',
-    error: refused,
+    error: rejection,
   });
   const answers: Promise<Result<unknown>>[] = [
     admin.cluster({}, 8_000),
@@ -54,41 +54,41 @@ async function expectNothingServed(cluster: SimCluster, id: string): Promise<voi
     admin.settings({}, 8_000),
     admin.changeSettings({ rebuild_after: null }, 8_000),
   ];
-  for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(refused);
-  expect(errorOf(await admin.locate({ key: Buffer.from('key-1') }, 1_000))).toEqual(refused);
+  for (const answer of answers) expect(errorOf(await cluster.settle(answer))).toEqual(rejection);
+  expect(errorOf(await admin.locate({ key: Buffer.from('key-1') }, 1_000))).toEqual(rejection);
   // Requests are rejected locally, without waiting.
   expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(100);
 }
 
 describe('a node removed while unreachable', () => {
-  const away = {
+  const outages = {
     'a restart': (cluster: SimCluster, id: string) => cluster.kill(id),
     'a partition': (cluster: SimCluster, id: string) => cluster.isolate(id),
   };
-  for (const [how, go] of Object.entries(away)) {
+  for (const [how, disconnect] of Object.entries(outages)) {
     it(`warns once, serves nothing and keeps its files after ${how}`, async () => {
       const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
       await fill(cluster, 'n1');
       await cluster.join('n4', ['n1', 'n2']);
       await joined(cluster, 'n4');
       const gone = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(0))!;
-      const asked = ['n1', 'n2', 'n3'].find((id) => id !== gone)!;
-      go(cluster, gone);
+      const member = ['n1', 'n2', 'n3'].find((id) => id !== gone)!;
+      disconnect(cluster, gone);
       const held = cluster.machine(gone).node?.host.groups() ?? null;
       await cluster.scheduler.runFor(15_000);
-      await drain(cluster, asked, gone);
+      await drain(cluster, member, gone);
       cluster.heal();
       if (held === null) await cluster.start(gone);
-      await learned(cluster, gone);
+      await untilDecommissioned(cluster, gone);
       const groups = cluster.node(gone).host.groups();
       expect(groups.length).toBeGreaterThan(0);
       if (held !== null) expect(groups).toEqual(held);
       await cluster.scheduler.runFor(120_000);
       expect(cluster.node(gone).host.groups()).toEqual(groups);
-      expect(told(cluster, gone)).toEqual([expect.stringMatching(/Its files stay as they are \(replicas of .*s1/)]);
+      expect(removalWarnings(cluster, gone)).toEqual([expect.stringMatching(/Its replicas of .*s1.* stay on disk/)]);
       expect(cluster.node(gone).admin.readiness()).toEqual({
         ready: false,
-        checks: [{ name: 'cluster', ok: false, detail: expect.stringMatching(LEFT) }],
+        checks: [{ name: 'cluster', ok: false, detail: expect.stringMatching(REMOVED) }],
       });
       await expectNothingServed(cluster, gone);
       // It leads no group, and the cluster works without it.
@@ -98,8 +98,8 @@ describe('a node removed while unreachable', () => {
       // A restart changes nothing.
       cluster.kill(gone);
       await cluster.start(gone);
-      await learned(cluster, gone);
-      expect(told(cluster, gone)).toHaveLength(2);
+      await untilDecommissioned(cluster, gone);
+      expect(removalWarnings(cluster, gone)).toHaveLength(2);
       expect(cluster.node(gone).host.groups().length).toBe(groups.length);
     });
   }
@@ -114,7 +114,7 @@ describe('a node removed while unreachable', () => {
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
     await cluster.untilPlanEnds();
     await cluster.start(gone);
-    await learned(cluster, gone);
+    await untilDecommissioned(cluster, gone);
     await cluster.scheduler.runFor(30_000);
     expect([...cluster.node(gone).host.groups()].sort()).toEqual([...held].sort());
   });
@@ -124,10 +124,10 @@ describe('a node removed while running', () => {
   it('holds no replicas and reports that it can be stopped', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await drain(cluster, 'n1', 'n4');
-    await learned(cluster, 'n4');
+    await untilDecommissioned(cluster, 'n4');
     await cluster.scheduler.runFor(60_000);
     expect(cluster.node('n4').host.groups()).toEqual([]);
-    expect(told(cluster, 'n4')).toEqual([expect.stringContaining('It holds no replica and can be stopped')]);
+    expect(removalWarnings(cluster, 'n4')).toEqual([expect.stringContaining('It holds no replica and can be stopped')]);
     await expectNothingServed(cluster, 'n4');
     expect(cluster.errors).toEqual([]);
   });
@@ -135,7 +135,7 @@ describe('a node removed while running', () => {
   it('responds like its peers to a repeated removal', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     await drain(cluster, 'n4', 'n4');
-    await learned(cluster, 'n4');
+    await untilDecommissioned(cluster, 'n4');
     for (const id of ['n1', 'n4']) {
       const again = await cluster.settle(cluster.node(id).admin.removeNode({ id: 'n4' }, 8_000));
       expect(errorOf(again)).toEqual({ code: 'not_found', detail: 'n4 has left the cluster' });

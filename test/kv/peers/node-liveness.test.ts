@@ -11,13 +11,13 @@ function pair(delayMs: number) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<string, Handler>();
-  const stats = { asked: 0 };
+  const stats = { requests: 0 };
   const start = (self: string, other: string): ClusterClock => {
     const rpc = stubRpc({
       self,
       handle: (_method: number, handler: Handler) => handlers.set(self, handler),
       call: (to: string, _method: number, body: Buffer): Promise<CallResult> => {
-        stats.asked++;
+        stats.requests++;
         return new Promise((resolve) => {
           scheduler.after(delayMs, () => {
             const handler = handlers.get(to);
@@ -62,7 +62,7 @@ function pair(delayMs: number) {
 }
 
 /** A node whose heartbeats get no response. */
-function lonely() {
+function isolatedNode() {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   let take: Handler = () => {};
@@ -72,7 +72,7 @@ function lonely() {
     },
     call: (): Promise<CallResult> => Promise.resolve({ kind: 'lost' }),
   });
-  const word = (id: string): Heartbeat => ({
+  const heartbeat = (id: string): Heartbeat => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
     wall_ms: clock.wallMs(),
     clusterId: null,
@@ -85,7 +85,7 @@ function lonely() {
     nearlyFull: false,
     reaches: [],
   });
-  const hello = new NodeLiveness({
+  const liveness = new NodeLiveness({
     clock,
     clusterClock: new ClusterClock(clock, () => 1),
     rpc,
@@ -93,57 +93,57 @@ function lonely() {
       throw error;
     },
   });
-  hello.start({
-    localStatus: () => word('n1'),
+  liveness.start({
+    localStatus: () => heartbeat('n1'),
     onUnknownNode: () => {},
     peers: () => ['n2'],
     onHeartbeat: () => {},
   });
-  return { scheduler, clock, hello, hear: () => take('n2', Buffer.from(pack(word('n2'))), () => {}) };
+  return { scheduler, clock, liveness, receive: () => take('n2', Buffer.from(pack(heartbeat('n2'))), () => {}) };
 }
 
 describe('downForMs', () => {
   it('counts from the transition to down and resets on a heartbeat', async () => {
-    const { scheduler, hello, hear } = lonely();
+    const { scheduler, liveness, receive } = isolatedNode();
     await scheduler.runFor(500);
-    hear();
+    receive();
     await scheduler.runFor(9_000);
-    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['suspect', null]);
+    expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['suspect', null]);
     await scheduler.runFor(2_000);
-    expect(hello.downForMs('n2')).toBeLessThanOrEqual(1_000);
+    expect(liveness.downForMs('n2')).toBeLessThanOrEqual(1_000);
     await scheduler.runFor(60_000);
-    expect(hello.downForMs('n2')).toBeGreaterThan(58_000);
-    expect(hello.downForMs('n2')).toBeLessThanOrEqual(61_000);
-    hear();
+    expect(liveness.downForMs('n2')).toBeGreaterThan(58_000);
+    expect(liveness.downForMs('n2')).toBeLessThanOrEqual(61_000);
+    receive();
     await scheduler.runFor(100);
-    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['healthy', null]);
+    expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['healthy', null]);
     await scheduler.runFor(11_500);
-    expect(hello.downForMs('n2')).toBeLessThan(2_000);
+    expect(liveness.downForMs('n2')).toBeLessThan(2_000);
   });
 
   it.each([1_000, 15_000])('excludes a local pause (last heartbeat %i ms earlier)', async (ms) => {
-    const { scheduler, clock, hello, hear } = lonely();
+    const { scheduler, clock, liveness, receive } = isolatedNode();
     await scheduler.runFor(500);
-    hear();
+    receive();
     await scheduler.runFor(ms);
     clock.pause();
     await scheduler.runFor(3_600_000);
     clock.resume();
     await scheduler.runFor(5_000);
-    expect(hello.state('n2')).toBe('down');
-    expect(hello.downForMs('n2')).toBeLessThan(13_000);
+    expect(liveness.state('n2')).toBe('down');
+    expect(liveness.downForMs('n2')).toBeLessThan(13_000);
   });
 
   it('does not resume a downtime that ended just before a local pause', async () => {
-    const { scheduler, clock, hello, hear } = lonely();
+    const { scheduler, clock, liveness, receive } = isolatedNode();
     await scheduler.runFor(60_500);
-    expect(hello.downForMs('n2')).toBeGreaterThan(45_000);
-    hear();
+    expect(liveness.downForMs('n2')).toBeGreaterThan(45_000);
+    receive();
     clock.pause();
     await scheduler.runFor(14_000);
     clock.resume();
     await scheduler.runFor(100);
-    expect([hello.state('n2'), hello.downForMs('n2')]).toEqual(['down', 0]);
+    expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['down', 0]);
   });
 });
 
@@ -162,6 +162,6 @@ describe('clock sampling', () => {
     const clocks = [start('n1', 'n2'), start('n2', 'n1')];
     await scheduler.runFor(60_000);
     expect(clocks.map((clock) => clock.isSynced)).toEqual([false, false]);
-    expect(stats.asked).toBeLessThanOrEqual(3 * 60);
+    expect(stats.requests).toBeLessThanOrEqual(3 * 60);
   });
 });

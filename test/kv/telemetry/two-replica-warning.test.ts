@@ -7,12 +7,12 @@ const FOUR = ['n1', 'n2', 'n3', 'n4'];
 
 it('warns once per local two-replica shard and membership', () => {
   const maps = new ShardMapCache();
-  const said: string[] = [];
-  warnOnTwoReplicas('n1', maps, (level, text) => said.push(`${level} ${text}`));
+  const logs: string[] = [];
+  warnOnTwoReplicas('n1', maps, (level, text) => logs.push(`${level} ${text}`));
   let epoch = 0;
   const offer = (...shards: string[][]): string[] => {
     maps.offer({ ...mapOf(FOUR, shards), epoch: ++epoch }, []);
-    return said.splice(0);
+    return logs.splice(0);
   };
   const pair = (shard: string, nodes: string): string =>
     `warn ${shard} has two replicas, on ${nodes}: it cannot accept writes if either is down`;

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { startTelemetry } from '../../../src/kv/telemetry/telemetry.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
-async function damagedAtStart() {
+async function restartWithCorruptReplica() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   await cluster.put('n1', 'k', 'v');
   cluster.kill('n3');
@@ -17,16 +17,16 @@ async function damagedAtStart() {
 }
 
 it('appears in the cluster status as damaged, not down', async () => {
-  const cluster = await damagedAtStart();
-  for (const asked of ['n1', 'n3']) {
-    const { shards } = unwrap(await cluster.settle(cluster.node(asked).admin.cluster({}, 5_000)));
+  const cluster = await restartWithCorruptReplica();
+  for (const id of ['n1', 'n3']) {
+    const { shards } = unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 5_000)));
     const members = shards.map(({ members }) => members.find(({ node }) => node === 'n3'));
     expect(members).toMatchObject([{ state: 'damaged', applied: null, lag: null }, { state: 'ok' }]);
   }
 });
 
 it('appears in the metrics as damaged', async () => {
-  const cluster = await damagedAtStart();
+  const cluster = await restartWithCorruptReplica();
   const telemetry = startTelemetry('n3');
   telemetry.observe(cluster.node('n3'), cluster.machine('n3').log!);
   const server = createServer(telemetry.prometheus).listen(0, '127.0.0.1');

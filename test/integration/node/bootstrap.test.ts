@@ -17,8 +17,8 @@ it.each([
   const cluster = await started({ nodes: 3, shards, replicas });
   await cluster.until(() => cluster.errors.length > 0, 'the error');
   const leader = cluster.leaderOf(CONTROLLER)!;
-  const refusal = { reason, shards, replicas };
-  expect(cluster.errors).toEqual([`${leader}: cannot create the cluster with these bootstrap settings ${JSON.stringify(refusal)}`]);
+  const fields = { reason, shards, replicas };
+  expect(cluster.errors).toEqual([`${leader}: cannot create the cluster with these bootstrap settings ${JSON.stringify(fields)}`]);
 
   const { lastIndex } = cluster.replica(leader, CONTROLLER);
   const fromMs = cluster.scheduler.nowMs;
@@ -35,11 +35,11 @@ it('claims initial slots even if a move reaches the shard first', async () => {
     const cluster = await started({ nodes: 3, shards: 4, seed });
     await cluster.until(() => cluster.node('n1').maps.map !== null, 'a map');
     const slots = formatSlots(cluster.node('n1').maps.map!.shards[3]!.slots);
-    const ask = () => cluster.settle(cluster.node('n1').admin.move({ slots, to: 's1', dry_run: false }, 5_000));
-    let asked = await ask();
-    while (!asked.ok) {
+    const move = () => cluster.settle(cluster.node('n1').admin.move({ slots, to: 's1', dry_run: false }, 5_000));
+    let response = await move();
+    while (!response.ok) {
       await cluster.scheduler.runFor(5);
-      asked = await ask();
+      response = await move();
     }
     await cluster.untilPlanEnds();
     await cluster.scheduler.runFor(1_000);

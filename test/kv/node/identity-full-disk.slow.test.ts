@@ -12,7 +12,7 @@ it.skipIf(!MAY_MOUNT)('survives a partial write on a full disk', { timeout: 60_0
     script,
     `
 import { openSync, writeSync, rmSync, truncateSync } from 'node:fs';
-import { openIdentity, rememberPeers } from '${join(import.meta.dirname, '../../../src/kv/node/identity.ts')}';
+import { openIdentity, savePeers } from '${join(import.meta.dirname, '../../../src/kv/node/identity.ts')}';
 const dir = process.argv[2];
 const identity = openIdentity(dir, 'n1');
 const fd = openSync(dir + '/ballast', 'a');
@@ -20,17 +20,17 @@ let size = 0;
 try { for (;;) size += writeSync(fd, Buffer.alloc(4096)); } catch {}
 truncateSync(dir + '/ballast', size - 4096);
 const peer = (i) => ['quorate-' + i, { address: 'quorate-' + i + '.quorate.production.svc.cluster.local:7101', incarnation: 'ab'.repeat(16) }];
-try { rememberPeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i)))); console.log('saved'); } catch (error) { console.log('refused', error.code); }
+try { savePeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i)))); console.log('saved'); } catch (error) { console.log('refused', error.code); }
 rmSync(dir + '/ballast');
 console.log(openIdentity(dir, 'n1').incarnation === identity.incarnation ? 'same' : 'another');
 `,
   );
   const mount = `mount -t tmpfs -o size=1m review ${directory}/disk && exec node --import tsx ${script} ${directory}/disk`;
   try {
-    const said = execFileSync('unshare', ['-m', 'sh', '-c', `mkdir ${directory}/disk && ${mount}`], {
+    const output = execFileSync('unshare', ['-m', 'sh', '-c', `mkdir ${directory}/disk && ${mount}`], {
       encoding: 'utf8',
     });
-    expect(said.trim().split('\n').at(-1)).toBe('same');
+    expect(output.trim().split('\n').at(-1)).toBe('same');
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -3,9 +3,9 @@ import { describe, expect, it } from 'vitest';
 import type { GroupId } from '../../../src/raft/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { keyIn } from './move-beside-controller.js';
+import { keyIn } from './isolated-move.js';
 
-class World {
+class Fixture {
   readonly cluster: SimCluster;
   readonly from: GroupId;
   readonly to: GroupId;
@@ -29,12 +29,12 @@ class World {
     this.at = from.members[0]!.node;
   }
 
-  static async make(): Promise<World> {
+  static async create(): Promise<Fixture> {
     const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);
-    const world = new World(cluster);
-    expect(await cluster.put(world.at, world.key, 'v')).toMatchObject({ kind: 'stored' });
-    return world;
+    const fixture = new Fixture(cluster);
+    expect(await cluster.put(fixture.at, fixture.key, 'v')).toMatchObject({ kind: 'stored' });
+    return fixture;
   }
 
   state(): SlotState {
@@ -61,7 +61,7 @@ class World {
   }
 
   /** Slows the network so that the disks fill between the first page and the freeze. */
-  async fillAmidCopy(whose: 'all' | 'followers'): Promise<void> {
+  async fillDuringCopy(whose: 'all' | 'followers'): Promise<void> {
     const { cluster, to, slot } = this;
     cluster.network.setFaults({ delayMinMs: 20, delayMaxMs: 25 });
     await this.move();
@@ -71,7 +71,7 @@ class World {
     cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
   }
 
-  async empty(): Promise<void> {
+  async freeSpaceAndFinish(): Promise<void> {
     for (const { disk } of this.cluster.machines.values()) disk.limitTo(Number.POSITIVE_INFINITY);
     await this.cluster.untilPlanEnds();
     expect(this.cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
@@ -82,23 +82,23 @@ class World {
 
 describe.each(['all', 'followers'] as const)('a destination with full disks (%s)', (whose) => {
   it('does not cause a freeze, and receives the slots once space is freed', async () => {
-    const world = await World.make();
-    const { cluster, key, at } = world;
-    await world.fillAmidCopy(whose);
+    const fixture = await Fixture.create();
+    const { cluster, key, at } = fixture;
+    await fixture.fillDuringCopy(whose);
     await cluster.scheduler.runFor(10_000);
     expect(await cluster.value(at, key)).toBe('v');
-    await world.empty();
+    await fixture.freeSpaceAndFinish();
   });
 
   it('does not keep the source exporting indefinitely', async () => {
-    const world = await World.make();
-    const { cluster, key, at } = world;
-    await world.fillAmidCopy(whose);
+    const fixture = await Fixture.create();
+    const { cluster, key, at } = fixture;
+    await fixture.fillDuringCopy(whose);
     for (let i = 0; i < 18; i++) {
       expect(await cluster.put(at, `{${key}}-${i}`, 'v')).toMatchObject({ kind: 'stored' });
       await cluster.scheduler.runFor(5_000);
     }
-    expect(world.state()).toBe(SlotState.Own);
-    await world.empty();
+    expect(fixture.state()).toBe(SlotState.Own);
+    await fixture.freeSpaceAndFinish();
   });
 });

@@ -24,8 +24,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
     records: true,
     gone: [],
     bytesPerS: 1_024,
-    giveUpMs: 1,
-    giveUp_ms: 1e9,
+    giveUpMs: 1e9,
   };
   const run = new ShardVerification(task, {
     clock,

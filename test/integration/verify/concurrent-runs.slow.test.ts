@@ -18,20 +18,20 @@ it('keeps prepared replicas alive while waiting for the other verification', asy
     expect(await cluster.put('n1', `key-${i}`, 'v'.repeat(500_000))).toMatchObject({ kind: 'stored' });
     stored++;
   }
-  const begin = async (at: string, shard: string): Promise<string> =>
+  const startRun = async (at: string, shard: string): Promise<string> =>
     unwrap(await cluster.settle(cluster.node(at).admin.verify({ ...REQUEST, shards: [shard] }, 5_000))).id;
-  const look = async (id: string): Promise<VerifyView> =>
+  const fetchRun = async (id: string): Promise<VerifyView> =>
     unwrap(await cluster.settle(cluster.node('n1').admin.verification({ id }, 5_000)));
-  const first = await begin('n1', 's1');
+  const first = await startRun('n1', 's1');
   await cluster.scheduler.runFor(1_000);
-  const second = await begin('n2', 's2');
-  const begunMs = cluster.scheduler.nowMs;
-  while ((await look(first)).state === 'running') await cluster.scheduler.runFor(500);
-  const waitedMs = cluster.scheduler.nowMs - begunMs;
+  const second = await startRun('n2', 's2');
+  const startedMs = cluster.scheduler.nowMs;
+  while ((await fetchRun(first)).state === 'running') await cluster.scheduler.runFor(500);
+  const waitedMs = cluster.scheduler.nowMs - startedMs;
   expect([waitedMs > 30_000, waitedMs < 60_000]).toEqual([true, true]);
-  while ((await look(second)).state === 'running') await cluster.scheduler.runFor(500);
-  expect((await look(first)).result).toBe('clean');
-  const view = await look(second);
+  while ((await fetchRun(second)).state === 'running') await cluster.scheduler.runFor(500);
+  expect((await fetchRun(first)).result).toBe('clean');
+  const view = await fetchRun(second);
   expect(view.shards[0]!.replicas.map(({ node, state, detail }) => `${node} ${state} ${detail}`)).toEqual(
     on(s2).map((node) => `${node} read null`),
   );

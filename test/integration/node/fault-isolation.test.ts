@@ -15,7 +15,7 @@ function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
 }
 
 /** Writes and reads each key in turn and returns the highest latency in ms. */
-async function slowestOf(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {
+async function maxLatencyMs(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {
   let slowestMs = 0;
   for (const key of keys) {
     for (const request of [put(key, 'v'), get(key)]) {
@@ -36,14 +36,14 @@ describe('a failing shard', () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 44 });
     const [dead] = keysOf(cluster, 2, 1);
     const keys = keysOf(cluster, 1, 40);
-    const quietMs = await slowestOf(cluster, 'n1', keys);
+    const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     for (const { node } of cluster.node('n1').maps.map!.shards[1]!.members) cluster.kill(node);
     await cluster.until(() => cluster.leaderOf(0) !== null && cluster.leaderOf(1) !== null, 'leaders of the others');
     const refused: KvOutcome[] = [];
     for (let i = 0; i < FLOOD; i++) {
       void cluster.send('n1', get(dead!)).then((outcome) => refused.push(outcome));
     }
-    expect(await slowestOf(cluster, 'n1', keys)).toBeLessThan(quietMs + 5);
+    expect(await maxLatencyMs(cluster, 'n1', keys)).toBeLessThan(baselineMs + 5);
     await cluster.until(() => refused.length === FLOOD, 'all responses');
     const codes = new Set(refused.map((outcome) => (outcome.kind === 'failed' ? outcome.error.code : outcome.kind)));
     expect([...codes].sort()).toEqual(['no_leader', 'overloaded']);
@@ -53,13 +53,13 @@ describe('a failing shard', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 45, raft: { maxUncommittedBytes: 20_000 } });
     const [hot] = keysOf(cluster, 1, 1);
     const keys = keysOf(cluster, 2, 40);
-    const quietMs = await slowestOf(cluster, 'n2', keys);
+    const baselineMs = await maxLatencyMs(cluster, 'n2', keys);
     const kinds = new Map<string, number>();
-    let asked = 0;
+    let sent = 0;
     let flooding = true;
     const flood = (): void => {
       for (let i = 0; i < 5; i++) {
-        asked++;
+        sent++;
         void cluster.send('n2', put(hot!, 'x'.repeat(2_000)), { timeoutMs: 500 }).then((outcome) => {
           const kind = outcome.kind === 'failed' ? outcome.error.code : outcome.kind;
           kinds.set(kind, (kinds.get(kind) ?? 0) + 1);
@@ -69,10 +69,10 @@ describe('a failing shard', () => {
     };
     flood();
     await cluster.until(() => (kinds.get('overloaded') ?? 0) > 100, 'the hot shard to be overloaded');
-    expect(await slowestOf(cluster, 'n2', keys)).toBeLessThan(quietMs + 5);
+    expect(await maxLatencyMs(cluster, 'n2', keys)).toBeLessThan(baselineMs + 5);
     flooding = false;
-    await cluster.until(() => [...kinds.values()].reduce((sum, n) => sum + n, 0) === asked, 'all responses');
-    expect(await slowestOf(cluster, 'n2', [hot!])).toBeLessThan(quietMs + 5);
+    await cluster.until(() => [...kinds.values()].reduce((sum, n) => sum + n, 0) === sent, 'all responses');
+    expect(await maxLatencyMs(cluster, 'n2', [hot!])).toBeLessThan(baselineMs + 5);
   });
 
   it('names its unreachable nodes in errors', async () => {
@@ -91,7 +91,7 @@ describe('a node with a slow disk', () => {
   it('transfers its leaderships, which restores write latency', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 37 });
     const keys = keysOf(cluster, 1, 20);
-    const quietMs = await slowestOf(cluster, 'n1', keys);
+    const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     const slow = cluster.leaderOf(1)!;
     const fast = ['n1', 'n2', 'n3'].find((id) => id !== slow)!;
     cluster.machine(slow).log!.setSyncLatency(20_000, 20_000);
@@ -100,7 +100,7 @@ describe('a node with a slow disk', () => {
     // One election timeout to detect it, then a transfer instead of an election.
     expect(tookMs).toBeLessThan(1.5 * cluster.raft.electionTimeoutMs);
     expect((await cluster.settle(waiting, 5_000)).kind).toBe('stored');
-    expect(await slowestOf(cluster, fast, keys)).toBeLessThan(quietMs + 5);
+    expect(await maxLatencyMs(cluster, fast, keys)).toBeLessThan(baselineMs + 5);
   });
 });
 
@@ -113,7 +113,7 @@ describe('full disks', () => {
   it('on all nodes reject writes but allow reads until space is freed', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 36 });
     const keys = keysOf(cluster, 1, 20);
-    await slowestOf(cluster, 'n1', keys);
+    await maxLatencyMs(cluster, 'n1', keys);
     for (const id of ['n1', 'n2', 'n3']) fill(cluster, id);
     const leader = cluster.leaderOf(1)!;
     // These writes are already proposed when the disk fills, so their outcome is unknown.
@@ -131,14 +131,14 @@ describe('full disks', () => {
     expect(await cluster.value('n2', keys[1]!)).toBe('v');
     for (const { disk } of cluster.machines.values()) disk.limitTo(Number.POSITIVE_INFINITY);
     await cluster.until(() => !cluster.machine(leader).log!.full, 'the log to recover');
-    await slowestOf(cluster, 'n3', keys);
+    await maxLatencyMs(cluster, 'n3', keys);
     expect(cluster.errors).toEqual([]);
   });
 
   it('on the leader only cause a leader change', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 361 });
     const keys = keysOf(cluster, 1, 20);
-    const quietMs = await slowestOf(cluster, 'n1', keys);
+    const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     const leader = cluster.leaderOf(1)!;
     fill(cluster, leader);
     while (!cluster.machine(leader).log!.full) {
@@ -148,6 +148,6 @@ describe('full disks', () => {
     const other = ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
     expect((await cluster.put(other, keys[1]!, 'w')).kind).toBe('stored');
     expect(cluster.leaderOf(1)).not.toBe(leader);
-    expect(await slowestOf(cluster, other, keys)).toBeLessThan(quietMs + 5);
+    expect(await maxLatencyMs(cluster, other, keys)).toBeLessThan(baselineMs + 5);
   });
 });

@@ -1,0 +1,97 @@
+/** Runs real nodes, with disks and sockets, inside the test process. */
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
+import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
+import { freePorts } from '../../e2e/support/ports.js';
+import { get, put } from '../../support/sim-cluster.js';
+
+let root: string;
+let ports: number[];
+let logs: string[];
+const running: RunningNode[] = [];
+
+beforeEach(async () => {
+  root = mkdtempSync(join(tmpdir(), 'quorate-start-'));
+  ports = await freePorts(4);
+  logs = [];
+});
+
+afterEach(async () => {
+  await Promise.all(running.splice(0).map((node) => node.close()));
+  rmSync(root, { recursive: true });
+});
+
+const dataDir = (n: number): string => join(root, `n${n}`);
+const httpPort = (n: number): number => ports[n - 1]!;
+const peerAddress = (n: number): string => `127.0.0.1:${ports[n + 1]}`;
+const bootstrap = () => ({ 'bootstrap.nodes': `n1=${peerAddress(1)},n2=${peerAddress(2)}`, 'bootstrap.shards': '1' });
+
+async function start(n: number, flags: Record<string, string> = bootstrap(), http = true): Promise<RunningNode> {
+  const listen = { 'listen.http': `127.0.0.1:${httpPort(n)}`, 'listen.peer': peerAddress(n) };
+  const loaded = loadNodeConfig({ env: {}, flags: { id: `n${n}`, data_dir: dataDir(n), ...listen, ...flags } });
+  if (!loaded.ok) throw new Error(loaded.error);
+  const logger = pino({}, { write: (line) => logs.push(`n${n} ${JSON.parse(line).msg}`) });
+  const node = await startNode(loaded.config, { logger, http });
+  running.push(node);
+  return node;
+}
+
+const execute = ({ kv }: RunningNode, request: KvRequest) =>
+  new Promise((done) => kv.execute(request, { timeoutMs: 20_000, noForward: false, requestId: 'test' }, done));
+
+it('serves in-process requests without HTTP and writes to the given logger', async () => {
+  const [n1, n2] = [await start(1, bootstrap(), false), await start(2)];
+  expect(n1.http).toBeNull();
+  await expect(fetch(`http://127.0.0.1:${httpPort(1)}/livez`)).rejects.toThrow();
+  expect(await execute(n1, put('k', 'v', { token: 't' }))).toMatchObject({ kind: 'stored' });
+  expect(await (await fetch(`${n2.http}/v1/kv/k`)).text()).toBe('v');
+  await Promise.all([n1.close(), n1.closed]);
+  expect(logs).toEqual(expect.arrayContaining(['n1 node started', 'n1 node stopped']));
+});
+
+it('releases its ports and locks after a fatal error', async () => {
+  const n1 = await start(1);
+  // Makes it impossible to save the cluster id.
+  const obstacle = join(dataDir(1), 'node.json.new');
+  mkdirSync(obstacle);
+  await start(2);
+  await expect(n1.closed).rejects.toThrow('EISDIR');
+  await vi.waitFor(() => expect(logs).toContain('n1 node stopped'), 20_000);
+  expect(await execute(n1, get('k'))).toMatchObject({ error: { code: 'unavailable' } });
+
+  rmSync(obstacle, { recursive: true });
+  expect(await execute(await start(1), put('k', 'v', { token: 't' }))).toMatchObject({ kind: 'stored' });
+});
+
+it('releases its ports and locks after a failed start', async () => {
+  const blocker = createServer().listen(httpPort(1), '127.0.0.1');
+  await once(blocker, 'listening');
+  await expect(start(1).finally(() => blocker.close())).rejects.toThrow('EADDRINUSE');
+  const { http } = await start(1);
+  expect((await fetch(`${http}/livez`)).status).toBe(200);
+});
+
+it('requires bootstrap, join or saved peers', async () => {
+  const startError = (flags: Record<string, string>) => start(1, flags).catch((error: Error) => error.message);
+  const message = `${dataDir(1)} holds no cluster: set bootstrap to create one, or join to join one`;
+  expect(await startError({})).toBe(message);
+  // Makes a start that passes the check fail at the next step.
+  writeFileSync(join(dataDir(1), 'log'), '');
+  expect(await startError({})).toBe(message);
+  expect(await startError({ join: peerAddress(2) })).not.toBe(message);
+  const peers = new Map([['n2', { address: peerAddress(2), incarnation: null }]]);
+  savePeers(dataDir(1), openIdentity(dataDir(1), 'n1'), peers);
+  expect(await startError({})).not.toBe(message);
+});
+
+it('does not start, or create a log, if a member has lost its log', async () => {
+  saveIdentity(dataDir(1), { ...openIdentity(dataDir(1), 'n1'), clusterId: 'c0ffee' });
+  await expect(start(1)).rejects.toThrow(/belongs to cluster c0ffee, but its log is lost: .*n1/);
+  expect(hasLog(join(dataDir(1), 'log'))).toBe(false);
+});
