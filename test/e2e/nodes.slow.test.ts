@@ -80,7 +80,10 @@ describe('node membership', () => {
     expect((await viewFrom(survivor)).nodes.map(({ id }) => id)).not.toContain(dead.id);
     // The node keeps its files and stays live, so that a supervisor does not restart it in a loop.
     const ready = await rawRequest(dead.http, '/readyz');
-    expect([ready.status, String(ready.body)]).toEqual([503, expect.stringContaining('removed from this cluster and no longer serves')]);
+    expect([ready.status, String(ready.body)]).toEqual([
+      503,
+      expect.stringContaining('removed from this cluster and no longer serves'),
+    ]);
     expect((await rawRequest(dead.http, '/livez')).status).toBe(200);
     for (const path of [`/v1/kv/${keys[0]}`, '/v1/cluster'])
       expect((await rawRequest(dead.http, path)).status).toBe(503);

@@ -75,35 +75,35 @@ async function openNode(config: NodeConfig, withHttp: boolean, log: NodeLogger, 
   });
   lifecycle.onStop(() => transport.close());
 
-    const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
-      heapBytes: getHeapStatistics().heap_size_limit,
-      memoryBytes: memoryBytes(),
-    });
-    const node = await ClusterNode.start(
-      setupOf(config, identity, logMemory),
-      {
-        clock: systemClock,
-        random: systemRandom,
-        log: wal,
-        transport,
-        engines,
-        busyMs: systemBusyMs,
-        nearlyFull: () => isNearlyFull(logDirectory),
+  const logMemory = new LogMemory(config.raft.snapshotLogBytes, {
+    heapBytes: getHeapStatistics().heap_size_limit,
+    memoryBytes: memoryBytes(),
+  });
+  const node = await ClusterNode.start(
+    setupOf(config, identity, logMemory),
+    {
+      clock: systemClock,
+      random: systemRandom,
+      log: wal,
+      transport,
+      engines,
+      busyMs: systemBusyMs,
+      nearlyFull: () => isNearlyFull(logDirectory),
+    },
+    {
+      event,
+      fatal,
+      saveClusterId: (clusterId) => {
+        identity = { ...identity, clusterId };
+        saveIdentity(config.dataDir, identity);
       },
-      {
-        event,
-        fatal,
-        saveClusterId: (clusterId) => {
-          identity = { ...identity, clusterId };
-          saveIdentity(config.dataDir, identity);
-        },
-        savePeers: (peers) => {
-          identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
-            log.warn({ err: error }, 'disk full: peer addresses not saved'),
-          );
-        },
+      savePeers: (peers) => {
+        identity = savePeersUnlessDiskFull(config.dataDir, identity, peers, (error) =>
+          log.warn({ err: error }, 'disk full: peer addresses not saved'),
+        );
       },
-    );
+    },
+  );
   admitter = node;
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.observe(node, wal);

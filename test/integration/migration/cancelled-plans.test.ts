@@ -3,9 +3,18 @@
  * each phase lasts until the cancellation commits.
  */
 import { describe, expect, it } from 'vitest';
-import { type MoveEndingView, type PlanView } from '../../../src/kv/api/index.js';
+import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
 import { Method } from '../../../src/kv/rpc/typed-rpc.js';
-import { type Batch, containsSlot, eachSlot, formatSlots, parseSlots, type SlotRanges, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
+import {
+  type Batch,
+  containsSlot,
+  eachSlot,
+  formatSlots,
+  parseSlots,
+  type SlotRanges,
+  SlotState,
+  slotOfKey,
+} from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 

@@ -67,23 +67,20 @@ it.each([
   ['the install is late', 1, false],
   ['the install is lost', 1, true],
   ['the install is lost', 2, true],
-])(
-  'serves frozen slots again within seconds if %s (seed %i)',
-  async (_, seed, isLost) => {
-    const move = await orphanedFreeze(seed);
-    const { cluster, from, to, state } = move;
-    // A restart drops the messages in flight.
-    for (const node of isLost ? to.nodes : []) {
-      cluster.kill(node);
-      await cluster.start(node);
-    }
-    cluster.heal();
-    expect(state(from.id)).toBe(SlotState.Frozen);
-    await cluster.scheduler.runFor(10_000);
-    expect(state(to.id)).toBe(isLost ? SlotState.Importing : SlotState.Own);
-    await expectMoveCompletes(move, move.at, move.controllerMajority);
-  },
-);
+])('serves frozen slots again within seconds if %s (seed %i)', async (_, seed, isLost) => {
+  const move = await orphanedFreeze(seed);
+  const { cluster, from, to, state } = move;
+  // A restart drops the messages in flight.
+  for (const node of isLost ? to.nodes : []) {
+    cluster.kill(node);
+    await cluster.start(node);
+  }
+  cluster.heal();
+  expect(state(from.id)).toBe(SlotState.Frozen);
+  await cluster.scheduler.runFor(10_000);
+  expect(state(to.id)).toBe(isLost ? SlotState.Importing : SlotState.Own);
+  await expectMoveCompletes(move, move.at, move.controllerMajority);
+});
 
 it('keeps slots frozen while the destination, which may install them, is unreachable', async () => {
   const move = await orphanedFreeze(1);

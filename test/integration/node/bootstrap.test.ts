@@ -18,7 +18,9 @@ it.each([
   await cluster.until(() => cluster.errors.length > 0, 'the error');
   const leader = cluster.leaderOf(CONTROLLER)!;
   const fields = { reason, shards, replicas };
-  expect(cluster.errors).toEqual([`${leader}: cannot create the cluster with these bootstrap settings ${JSON.stringify(fields)}`]);
+  expect(cluster.errors).toEqual([
+    `${leader}: cannot create the cluster with these bootstrap settings ${JSON.stringify(fields)}`,
+  ]);
 
   const { lastIndex } = cluster.replica(leader, CONTROLLER);
   const fromMs = cluster.scheduler.nowMs;
@@ -34,7 +36,8 @@ it('claims initial slots even if a move reaches the shard first', async () => {
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = await started({ nodes: 3, shards: 4, seed });
     await cluster.until(() => cluster.node('n1').maps.map !== null, 'a map');
-    const slots = formatSlots(cluster.node('n1').maps.map!.shards[3]!.slots);
+    const [firstMoved] = cluster.node('n1').maps.map!.shards[3]!.slots[0]!;
+    const slots = formatSlots([[firstMoved, firstMoved + 9]]);
     const move = () => cluster.settle(cluster.node('n1').admin.move({ slots, to: 's1', dry_run: false }, 5_000));
     let response = await move();
     while (!response.ok) {
@@ -79,7 +82,9 @@ describe('nodes with different bootstrap.nodes', () => {
     await cluster.scheduler.runFor(10_000);
     expect(cluster.nodes.map((node) => node.maps.epoch)).toEqual([0, 0, 0, 0, 0]);
     expect(cluster.errors.join('\n')).toContain('nodes were started with different bootstrap.nodes');
-    expect(cluster.errors.join('\n')).toContain('expected controller members n1, n2, n3, but n3 has n1, n2, n3, n4, n5');
+    expect(cluster.errors.join('\n')).toContain(
+      'expected controller members n1, n2, n3, but n3 has n1, n2, n3, n4, n5',
+    );
   });
 
   it('create a cluster once the misconfigured nodes are wiped', async () => {

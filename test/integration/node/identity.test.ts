@@ -48,7 +48,10 @@ describe('a restarted node', () => {
     for (let i = 0; i < 20; i++) await cluster.put(others[0]!, `k${i}`, 'new');
     // The node acknowledges these writes and then loses them.
     const last = (id: string, group: number): number => cluster.replica(id, group).commit;
-    await cluster.until(() => groups.every((group) => last(old, group) === last(others[0]!, group)), 'the writes to replicate');
+    await cluster.until(
+      () => groups.every((group) => last(old, group) === last(others[0]!, group)),
+      'the writes to replicate',
+    );
     cluster.kill(old);
     cluster.wipe(old, 'log and states');
     for (const [name, bytes] of files) cluster.machine(old).disk.put(name, bytes);

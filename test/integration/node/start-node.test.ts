@@ -8,7 +8,9 @@ import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import { type KvRequest, loadNodeConfig, type RunningNode, startNode } from '../../../src/kv/node/index.js';
+import * as raft from '../../../src/raft/index.js';
 import { freePorts } from '../../e2e/support/ports.js';
+import { workerUrl } from '../../raft/log/bundled-worker.js';
 import { get, put } from '../../support/sim-cluster.js';
 
 let root: string;
@@ -20,10 +22,14 @@ beforeEach(async () => {
   root = mkdtempSync(join(tmpdir(), 'quorate-start-'));
   ports = await freePorts(4);
   logs = [];
+  // The default worker script exists only in the build.
+  const { openLogStorage } = raft;
+  vi.spyOn(raft, 'openLogStorage').mockImplementation((options) => openLogStorage({ ...options, workerUrl }));
 });
 
 afterEach(async () => {
   await Promise.all(running.splice(0).map((node) => node.close()));
+  vi.restoreAllMocks();
   rmSync(root, { recursive: true });
 });
 

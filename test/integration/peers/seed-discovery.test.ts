@@ -23,35 +23,32 @@ it.each([
   [2, 3],
   [3, 3],
   [6, 6],
-])(
-  'recovers from a full restart with %i of %i nodes at new addresses',
-  async (moved, size) => {
-    const cluster = await SimCluster.healthy({ nodes: size, shards: 2 });
-    expect((await cluster.put('n1', 'a', '1')).kind).toBe('stored');
-    const machines = [...cluster.machines.values()];
-    for (const { id } of machines) cluster.kill(id);
-    for (const machine of machines.slice(size - moved)) machine.address = `${machine.id}:7201`;
-    updateSeeds(cluster);
-    for (const { id } of machines) await cluster.start(id);
-    await cluster.untilHealthy();
-    expect(await cluster.value(machines.at(-1)!.id, 'a')).toBe('1');
-    const known = (): string[] =>
-      cluster
-        .controller()
-        .map()!
-        .nodes.map(({ peer }) => peer)
-        .sort();
-    await cluster.until(
-      () =>
-        known().join() ===
-        machines
-          .map(({ address }) => address)
-          .sort()
-          .join(),
-      'the map to list the new addresses',
-    );
-  },
-);
+])('recovers from a full restart with %i of %i nodes at new addresses', async (moved, size) => {
+  const cluster = await SimCluster.healthy({ nodes: size, shards: 2 });
+  expect((await cluster.put('n1', 'a', '1')).kind).toBe('stored');
+  const machines = [...cluster.machines.values()];
+  for (const { id } of machines) cluster.kill(id);
+  for (const machine of machines.slice(size - moved)) machine.address = `${machine.id}:7201`;
+  updateSeeds(cluster);
+  for (const { id } of machines) await cluster.start(id);
+  await cluster.untilHealthy();
+  expect(await cluster.value(machines.at(-1)!.id, 'a')).toBe('1');
+  const known = (): string[] =>
+    cluster
+      .controller()
+      .map()!
+      .nodes.map(({ peer }) => peer)
+      .sort();
+  await cluster.until(
+    () =>
+      known().join() ===
+      machines
+        .map(({ address }) => address)
+        .sort()
+        .join(),
+    'the map to list the new addresses',
+  );
+});
 
 it.each([
   ['a swap', [1, 0, 2]],

@@ -194,11 +194,7 @@ describe('cutover', () => {
   });
 
   it.each([
-    [
-      'a rejected freeze',
-      { freeze: { kind: 'stale' } },
-      { kind: 'refused', shard: 1, answer: { kind: 'stale' } },
-    ],
+    ['a rejected freeze', { freeze: { kind: 'stale' } }, { kind: 'refused', shard: 1, answer: { kind: 'stale' } }],
     [
       'a rejected install',
       { answer: async () => ({ kind: 'aborted' }) },

@@ -121,4 +121,3 @@ describe('node.json', () => {
     expect(hasLog(join(directory, 'log'))).toBe(true);
   });
 });
-

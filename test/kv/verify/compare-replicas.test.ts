@@ -34,7 +34,8 @@ const report = (more: Partial<CheckpointReport> = {}): CheckpointReport => ({
 const perNode = <T>(...all: readonly T[]): NodeValue<T>[] => all.map((one, i) => ({ node: `n${i + 1}`, value: one }));
 
 describe('findDisagreement', () => {
-  const outliers = (...texts: readonly string[]) => findDisagreement(perNode(...texts), (text) => text)?.outliers ?? null;
+  const outliers = (...texts: readonly string[]) =>
+    findDisagreement(perNode(...texts), (text) => text)?.outliers ?? null;
 
   it('returns null for equal values or a single replica', () => {
     expect([outliers('a', 'a', 'a'), outliers('a'), outliers()]).toEqual([null, null, null]);
@@ -165,9 +166,9 @@ describe('compareListings', () => {
     expect(compare(listing([missing]), listing([missing]))).toEqual([
       'n1,n2 a: n1 has an index entry, but no record; n2 has an index entry, but no record',
     ]);
-    expect(compare(listing([record('a', { state: 'unlisted' })]), listing([record('a')]), listing([record('a')]))).toEqual(
-      ['n1 a: n1 has revision 7, but no index entry; n2 has revision 7; n3 has revision 7'],
-    );
+    expect(
+      compare(listing([record('a', { state: 'unlisted' })]), listing([record('a')]), listing([record('a')])),
+    ).toEqual(['n1 a: n1 has revision 7, but no index entry; n2 has revision 7; n3 has revision 7']);
   });
 
   it('names idempotency records with their key', () => {

@@ -224,26 +224,25 @@ describe('space reclamation', () => {
     expect(reclaims(cluster)).toEqual([...cluster.machines.keys()].map((id) => (members.includes(id) ? 1 : 0)));
   });
 
-
-it('compacts one replica at a time', async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  for (let i = 0; i < 20; i++) await cluster.put('n1', `key-${i}`, 'v');
-  let busy = 0;
-  let peak = 0;
-  for (const { engines } of cluster.machines.values()) {
-    engines.whenReclaimed = (done) => {
-      peak = Math.max(peak, ++busy);
-      cluster.scheduler.after(10_000, () => {
-        busy--;
-        done();
-      });
-    };
-  }
-  const order = { slots: '0-100', to: 's2', dry_run: false };
-  unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
-  await cluster.untilPlanEnds();
-  expect(peak).toBe(1);
-});
+  it('compacts one replica at a time', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+    for (let i = 0; i < 20; i++) await cluster.put('n1', `key-${i}`, 'v');
+    let busy = 0;
+    let peak = 0;
+    for (const { engines } of cluster.machines.values()) {
+      engines.whenReclaimed = (done) => {
+        peak = Math.max(peak, ++busy);
+        cluster.scheduler.after(10_000, () => {
+          busy--;
+          done();
+        });
+      };
+    }
+    const order = { slots: '0-100', to: 's2', dry_run: false };
+    unwrap(await cluster.settle(cluster.node('n1').admin.move(order, 5_000)));
+    await cluster.untilPlanEnds();
+    expect(peak).toBe(1);
+  });
 
   it('skips a member that is down', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 62 });

@@ -1,0 +1,65 @@
+/** A node learns of its removal when it returns from an outage. */
+import { describe, expect, it } from 'vitest';
+import { fill, joined } from '../../support/membership.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { drain, expectNothingServed, REMOVED, removalWarnings, untilDecommissioned } from './decommission-helpers.js';
+
+describe('a node removed while unreachable', () => {
+  const outages = {
+    'a restart': (cluster: SimCluster, id: string) => cluster.kill(id),
+    'a partition': (cluster: SimCluster, id: string) => cluster.isolate(id),
+  };
+  for (const [how, disconnect] of Object.entries(outages)) {
+    it(`warns once, serves nothing and keeps its files after ${how}`, async () => {
+      const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+      await fill(cluster, 'n1');
+      await cluster.join('n4', ['n1', 'n2']);
+      await joined(cluster, 'n4');
+      const gone = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(0))!;
+      const member = ['n1', 'n2', 'n3'].find((id) => id !== gone)!;
+      disconnect(cluster, gone);
+      const held = cluster.machine(gone).node?.host.groups() ?? null;
+      await cluster.scheduler.runFor(15_000);
+      await drain(cluster, member, gone);
+      cluster.heal();
+      if (held === null) await cluster.start(gone);
+      await untilDecommissioned(cluster, gone);
+      const groups = cluster.node(gone).host.groups();
+      expect(groups.length).toBeGreaterThan(0);
+      if (held !== null) expect(groups).toEqual(held);
+      await cluster.scheduler.runFor(120_000);
+      expect(cluster.node(gone).host.groups()).toEqual(groups);
+      expect(removalWarnings(cluster, gone)).toEqual([expect.stringMatching(/Its replicas of .*s1.* stay on disk/)]);
+      expect(cluster.node(gone).admin.readiness()).toEqual({
+        ready: false,
+        checks: [{ name: 'cluster', ok: false, detail: expect.stringMatching(REMOVED) }],
+      });
+      await expectNothingServed(cluster, gone);
+      // It leads no group, and the cluster works without it.
+      expect(groups.filter((group) => cluster.replica(gone, group).isReadyLeader)).toEqual([]);
+      expect(await cluster.value('n4', 'key-1')).toBe('value of key-1');
+      expect(cluster.errors).toEqual([]);
+      // A restart changes nothing.
+      cluster.kill(gone);
+      await cluster.start(gone);
+      await untilDecommissioned(cluster, gone);
+      expect(removalWarnings(cluster, gone)).toHaveLength(2);
+      expect(cluster.node(gone).host.groups().length).toBe(groups.length);
+    });
+  }
+
+  it('keeps its replica of a retired shard', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
+    const gone = 'n3';
+    const held = cluster.node(gone).host.groups();
+    cluster.kill(gone);
+    await cluster.scheduler.runFor(15_000);
+    await drain(cluster, 'n1', gone);
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
+    await cluster.untilPlanEnds();
+    await cluster.start(gone);
+    await untilDecommissioned(cluster, gone);
+    await cluster.scheduler.runFor(30_000);
+    expect([...cluster.node(gone).host.groups()].sort()).toEqual([...held].sort());
+  });
+});
