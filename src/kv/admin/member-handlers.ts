@@ -194,8 +194,8 @@ function checkQuorum(
   const target = [...nodesOf(shard.members).filter((node) => !remove.includes(node)), ...add];
   const reachable = (node: NodeId): boolean => add.includes(node) || node === self || liveness.isReachable(node);
   if (target.length === 0 || hasMajority(target, reachable)) return null;
-  const detail = `${shardName(shard.id)} would be left with ${target.join(', ')}, and ${liveness.describeUnhealthy(target)}`;
-  return fail('plan_impossible', `${detail}: no majority`);
+  const detail = `${shardName(shard.id)} would be left with ${target.join(', ')}`;
+  return fail('plan_impossible', `${detail}, and ${liveness.describeUnhealthy(target)}: no majority`);
 }
 
 /** Repeats the transfer until `to` is the leader or the deadline expires. */

@@ -86,8 +86,8 @@ function explain(status: RebuildStatus): Explanation {
         reason: 'no node can take it: every healthy node has a replica, is draining or is excluded',
       };
     case 'no_majority': {
-      const { healthy: there, needed } = status;
-      const reason = `cannot rebuild without a majority: ${there} of ${needed} required members reachable`;
+      const { healthy, needed } = status;
+      const reason = `cannot rebuild without a majority: ${healthy} of ${needed} required members reachable`;
       return { state: 'blocked', reason };
     }
   }

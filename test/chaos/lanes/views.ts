@@ -17,6 +17,7 @@ export function shardOf(id: string, members: string): Shard {
     state: 'ok',
     slots: '0-16383',
     slot_count: 16_384,
+    weight: 1,
     members: parsed,
     leader,
     term: 1,

@@ -30,7 +30,7 @@ const shard = z.object({
   term: z.int().nullable(),
   keys: z.int().nullable(),
   bytes: z.int().nullable(),
-  weight: z.number().optional(),
+  weight: z.number(),
   reads_per_s: z.number().nullable(),
   writes_per_s: z.number().nullable(),
 });
@@ -62,7 +62,7 @@ const map = component('Map', {
       id: z.string(),
       slots: slotRanges,
       members: strings,
-      weight: z.number().optional(),
+      weight: z.number(),
       avoids: strings.optional().describe('Nodes excluded from automatic replica placement'),
     }),
   ),

@@ -220,7 +220,6 @@ export const planRoutes = {
 export type PlanAction = 'pause' | 'resume' | 'cancel';
 export type PlanRequest = Infer<typeof planRequest>;
 export type ReshardRequest = Infer<typeof reshardRequest>;
-export type MoveRequest = Infer<typeof moveRequest>;
 export type PlanView = Infer<typeof plan>;
 export type PlanMoveView = Infer<typeof move>;
 export type MoveEndingView = Infer<typeof moveEnding>;

@@ -27,9 +27,7 @@ export const ADMIN_ROUTE_NAMES = Object.keys(ADMIN_ROUTES) as readonly AdminRout
 /** The routes by method and path, such as `GET /v1/cluster`. */
 export type AdminOperations = { [R in AdminRoutes[AdminRouteName] as `${R['method']} ${R['path']}`]: R };
 
-export type AdminHandlers = Handlers<AdminRoutes>;
-
 /** A node's admin API, independent of HTTP. */
-export interface AdminService extends AdminHandlers {
+export interface AdminService extends Handlers<AdminRoutes> {
   readiness(): ReadinessView;
 }

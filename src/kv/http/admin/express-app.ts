@@ -21,7 +21,7 @@ import type { Call, Responder } from '../server/responder.js';
 import { type HttpResponse, methodNotAllowed, problemResponse, rejectionResponse } from '../server/response.js';
 import { createEndpoints, type Endpoint } from './endpoints.js';
 
-export interface ExpressAppOptions {
+interface ExpressAppOptions {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly responder: Responder;

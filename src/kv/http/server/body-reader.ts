@@ -112,7 +112,7 @@ export type BodyResult =
   /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
-export interface BodyLimits {
+interface BodyLimits {
   readonly valueBytes: number;
   readonly budget: BodyBudget;
   readonly shard: Shard;

@@ -126,7 +126,8 @@ const REASONS: Readonly<Record<number, string>> = {
 
 function rawResponse(response: HttpResponse): string {
   const { status, headers, body } = response;
-  let text = `HTTP/1.1 ${status} ${REASONS[status] ?? ''}\r\nConnection: close\r\nDate: ${new Date().toUTCString()}\r\n`;
+  let text = `HTTP/1.1 ${status} ${REASONS[status] ?? ''}\r\nConnection: close\r\n`;
+  text += `Date: ${new Date().toUTCString()}\r\n`;
   for (let i = 0; i < headers.length; i += 2) text += `${headers[i]}: ${headers[i + 1]}\r\n`;
   return `${text}\r\n${body.toString()}`;
 }

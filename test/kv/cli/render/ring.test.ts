@@ -9,7 +9,7 @@ import { json, runAgainst } from '../fake-node.js';
 const map = (shards: readonly (readonly [slots: string, members: readonly string[]])[]) => ({
   cluster_id: 'c0ffee',
   epoch: 4,
-  shards: shards.map(([slots, members], i) => ({ id: `s${i + 1}`, slots, members })),
+  shards: shards.map(([slots, members], i) => ({ id: `s${i + 1}`, slots, members, weight: 1 })),
   nodes: ['n1', 'n2', 'n3'].map((id) => ({ id, http: 'h:1', peer: 'h:2', labels: {} })),
 });
 

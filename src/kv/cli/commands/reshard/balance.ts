@@ -1,5 +1,7 @@
 /** `quorate balance`: moves slots off overloaded shards, or configures automatic balancing. */
+
 import type { Argv } from 'yargs';
+import { HOLD_S_MAX } from '../../../api/cluster-limits.js';
 import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
 import {
   booleanOption,
@@ -28,7 +30,6 @@ const COLUMNS: readonly Column[] = [
 ];
 
 const LIMIT_MAX = 1_000;
-const HOLD_S_MAX = 86_400;
 
 function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
   const when = `overload threshold: ${limit_percent} % above fair share for ${durationText(holdSeconds * 1_000)}`;

@@ -1,6 +1,7 @@
 /** `quorate reshard`: changes the number of shards. */
+
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../../api/cluster-limits.js';
+import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, SHARE_BY } from '../../../api/cluster-limits.js';
 import {
   booleanOption,
   type GlobalOptions,
@@ -15,8 +16,6 @@ import { UsageError } from '../../common/errors.js';
 import { withClient } from '../with-client.js';
 import { PLAN_COMMANDS } from './plan-commands.js';
 import { runPlan } from './run-plan.js';
-
-const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
 
 interface DistributionFlags {
   readonly by: (typeof SHARE_BY)[number] | undefined;
