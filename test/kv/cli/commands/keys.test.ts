@@ -172,10 +172,8 @@ describe('arguments that start with a dash', () => {
   ])('rejects %j without --', async (args) => {
     const { exit, out, err, requests } = await runAgainst(stored, args);
     expect({ exit, out, requests }).toEqual({ exit: 2, out: '', requests: [] });
-    expect(err).toBe(
-      `quorate: unknown flag ${JSON.stringify(args.at(-1))}; put keys and values that start with - after -- ` +
-        "(see 'quorate --help')\n",
-    );
+    const hint = "put keys and values that start with - after -- (see 'quorate --help')";
+    expect(err).toBe(`quorate: unknown flag ${JSON.stringify(args.at(-1))}; ${hint}\n`);
   });
 
   test('rejects a surplus argument after --', async () => {
