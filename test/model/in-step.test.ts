@@ -50,10 +50,10 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
     filled: slot.filled,
     st: [STATES.indexOf(slot.state)],
     mv: [slot.move],
-    fl: [slot.floor],
+    fl: [slot.highestMove],
     out: [OUTCOMES.indexOf(slot.outcome)],
     fr: [slot.freezeRound],
-    lr: [slot.barredRound],
+    lr: [slot.fencedRound],
   };
   for (const flag of flagsOf(model)) context[`G_${flag}`] = true;
   for (const name of ['NONE', 'OWN', 'EXP', 'FRZ', 'GONE', 'IMP', 'INST', 'ABRT', 'UNDO', 'GAVE']) {
@@ -68,17 +68,17 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
 /** What fields can be together: `shaped` in the model, checked there with -DSHAPE=1. */
 function* shapes(): Generator<Slot, void, void> {
   const rounds = [0, 1, 2];
-  const floors = [0, 1, 2, 3];
+  const highestMoves = [0, 1, 2, 3];
   for (const state of STATES) {
-    for (const floor of floors) {
+    for (const highestMove of highestMoves) {
       for (const outcome of OUTCOMES) {
-        const move = state === 'none' || state === 'own' ? 0 : floor;
-        if (!fits(state, outcome, floor)) continue;
+        const move = state === 'none' || state === 'own' ? 0 : highestMove;
+        if (!fits(state, outcome, highestMove)) continue;
         for (const freezeRound of rounds) {
           if (state === 'frozen' && freezeRound === 0) continue;
-          for (const barredRound of rounds) {
+          for (const fencedRound of rounds) {
             for (const filled of [true, false]) {
-              yield { state, move, floor, outcome, freezeRound, barredRound, filled };
+              yield { state, move, highestMove, outcome, freezeRound, fencedRound, filled };
             }
           }
         }
@@ -87,8 +87,8 @@ function* shapes(): Generator<Slot, void, void> {
   }
 }
 
-function fits(state: Slot['state'], outcome: Slot['outcome'], floor: number): boolean {
-  if (floor === 0) return outcome === 'open' && (state === 'none' || state === 'own');
+function fits(state: Slot['state'], outcome: Slot['outcome'], highestMove: number): boolean {
+  if (highestMove === 0) return outcome === 'open' && (state === 'none' || state === 'own');
   switch (state) {
     case 'none':
       return outcome === 'aborted' || outcome === 'given';
@@ -108,9 +108,9 @@ function controlOf(slot: Slot): SlotControl {
   control.state[0] = STATES.indexOf(slot.state);
   control.outcome[0] = OUTCOMES.indexOf(slot.outcome);
   control.move[0] = slot.move;
-  control.highestMove[0] = slot.floor;
+  control.highestMove[0] = slot.highestMove;
   control.freezeRound[0] = slot.freezeRound;
-  control.fencedRound[0] = slot.barredRound;
+  control.fencedRound[0] = slot.fencedRound;
   return control;
 }
 

@@ -66,7 +66,8 @@ async function runOne(seed: number): Promise<number> {
   const result = await runSeed(seed, true);
   if (flags.trace || result.violation !== null) for (const line of result.trace) console.log(line);
   console.log(
-    `seed ${seed}: ${(result.simulatedMs / 1000).toFixed(1)} s simulated in ${result.steps} steps, ${result.epochs} epochs, faults ${result.faults.join(' ')}`,
+    `seed ${seed}: ${(result.simulatedMs / 1000).toFixed(1)} s simulated in ${result.steps} steps, ` +
+      `${result.epochs} epochs, faults ${result.faults.join(' ')}`,
   );
   console.log(`operations: ${JSON.stringify(result.operations)}; trace ${result.digest}`);
   if (result.violation === null) return 0;
@@ -127,7 +128,8 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
   });
   const wallSeconds = (performance.now() - started) / 1000;
   console.log(
-    `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations`,
+    `${done} seeds, ${(simulatedMs / 1000).toFixed(0)} simulated seconds in ${wallSeconds.toFixed(0)} ` +
+      `s (${(simulatedMs / cpuMs).toFixed(0)} per second of CPU), ${operations} operations`,
   );
   console.log(`sim: ${done - failed.length} passed, ${failed.length} failed`);
   return failed.length === 0 ? 0 : 1;

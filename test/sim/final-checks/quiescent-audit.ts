@@ -92,7 +92,8 @@ function checkMembership({ cluster, fail }: RunContext): void {
     const expected = members.map(({ node, replica }) => `${node} ${replica}`).sort();
     if (outgoing.length + learners.length > 0 || found.join() !== expected.join())
       fail(
-        `group ${group} has voters ${found} (${outgoing.length} outgoing, ${learners.length} learners), not ${expected}`,
+        `group ${group} has voters ${found} (${outgoing.length} outgoing, ` +
+          `${learners.length} learners), not ${expected}`,
       );
   }
 }

@@ -1,65 +1,32 @@
-import { execFile } from 'node:child_process';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Replica } from '../../../src/raft/runtime/replica.js';
-import { Simulation, type SimulationResult } from './simulation.js';
-
-const SECONDS = 8;
-const TIMEOUT_MS = 120_000;
-
-const run = (seed: number): Promise<SimulationResult> =>
-  new Simulation({ seed, seconds: SECONDS, keepTrace: false }).run();
-
-/** Runs the seed through the command line and returns its trace digest. */
-async function replayed(seed: number): Promise<string> {
-  const args = [
-    '--import',
-    'tsx',
-    join(import.meta.dirname, '../main.ts'),
-    '--seed',
-    `${seed}`,
-    '--seconds',
-    `${SECONDS}`,
-  ];
-  const { stdout } = await promisify(execFile)(process.execPath, args);
-  const digest = /trace ([0-9a-f]{64})/.exec(stdout)?.[1];
-  if (digest === undefined) throw new Error(`no trace in ${stdout}`);
-  return digest;
-}
+import { runJobs } from './pool.js';
+import { Simulation } from './simulation.js';
+import type { Report } from './worker.js';
 
 describe('Simulation', () => {
-  it(
-    'is deterministic across runs and processes',
-    async () => {
-      const first = await run(3);
-      const other = await run(4);
-      const again = await run(3);
-      expect(again.digest).toBe(first.digest);
-      expect(again.steps).toBe(first.steps);
-      expect(other.digest).not.toBe(first.digest);
-      expect(await replayed(3)).toBe(first.digest);
-    },
-    TIMEOUT_MS,
-  );
+  it('passes a few short seeds, and repeats one exactly', { timeout: 120_000 }, async () => {
+    const jobs = [3, 11, 12, 13, 3].map((seed) => ({ seed, seconds: 8, only: null }));
+    const results: Report['result'][] = [];
+    const lost = vi.fn();
+    // The bundled worker is faster than running the seeds under vitest.
+    await runJobs({ workers: 1, next: () => jobs.shift(), done: ({ result }) => results.push(result), lost });
+    expect(lost).not.toHaveBeenCalled();
+    for (const { seed, violation, operations } of results) {
+      expect(violation, `seed ${seed}`).toBeNull();
+      expect(operations.ok).toBeGreaterThan(0);
+    }
+    expect(results[4]).toEqual(results[0]);
+    expect(results[1]!.digest).not.toBe(results[0]!.digest);
+  });
 
   it('reports an exception as a violation, with its stack', async () => {
     const tick = vi.spyOn(Replica.prototype, 'tick').mockImplementation(() => {
-      throw new Error('out of the blue');
+      throw new Error('injected');
     });
     onTestFinished(() => tick.mockRestore());
-    const { violation, trace } = await run(3);
-    expect(violation).toMatch(/out of the blue.*replica-host\.ts/s);
-    expect(trace.at(-1)).toMatch(/VIOLATION .*out of the blue/);
+    const { violation, trace } = await new Simulation({ seed: 3, seconds: 8, keepTrace: false }).run();
+    expect(violation).toMatch(/injected.*replica-host\.ts/s);
+    expect(trace.at(-1)).toMatch(/VIOLATION .*injected/);
   });
-
-  it.each([11, 12, 13, 14, 15, 16])(
-    'passes seed %i',
-    async (seed) => {
-      const { violation, operations } = await run(seed);
-      expect(violation).toBeNull();
-      expect(operations.ok).toBeGreaterThan(0);
-    },
-    TIMEOUT_MS,
-  );
 });

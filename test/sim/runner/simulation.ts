@@ -241,7 +241,8 @@ export class Simulation {
     );
     if (!settled)
       return this.#fail(
-        `no recovery within ${RECOVERY_TIMEOUT_MS} ms: ${workload.open} operations pending; ${this.#cluster.describe()}`,
+        `no recovery within ${RECOVERY_TIMEOUT_MS} ms: ` +
+          `${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
     await this.#finalChecks(http);
   }

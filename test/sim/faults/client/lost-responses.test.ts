@@ -26,7 +26,7 @@ it('drops the response to a write without an idempotency key, then deletes its k
     random: new SimRandom(1),
     trace: new Trace(scheduler, false),
     nodes: ['n1', 'n2', 'n3'].map((id) => ({ id })),
-    leaders: () => [{ node: 'n2', group: 1, replica: { leads: true } } as unknown as ReplicaView],
+    leaders: () => [{ node: 'n2', group: 1, replica: { isReadyLeader: true } } as unknown as ReplicaView],
     network: { resetConnection: (a, b) => log.push(`${a} to ${b}`) },
     http: { resetConnections: () => log.push('clients') },
     remove: (slots) => log.push(`remove ${JSON.stringify(slots)}`),

@@ -12,7 +12,7 @@ interface Requests {
 }
 
 /** Creates nodes n1 to n4, with a shard on the first three. `disk` is the damage to n1. */
-async function membership(
+async function setup(
   diskDamage: boolean,
   disk: DiskDamage = 'none',
   change: (controller: MemoryController) => void = () => {},
@@ -22,11 +22,11 @@ async function membership(
   const requests: Requests = { drained: new Set(), changes: [] };
   const unavailable = { ok: false, error: { code: 'unavailable', detail: 'd' } };
   const admin = {
-    removeNode: async (id: string) => {
+    removeNode: async ({ id }: { id: string }) => {
       requests.drained.add(id);
       return unavailable;
     },
-    changeMembers: async (_: string, request: Requests['changes'][number]) => {
+    changeMembers: async (request: Requests['changes'][number]) => {
       requests.changes.push(request);
       return unavailable;
     },
@@ -60,7 +60,7 @@ async function membership(
 
 describe('MembershipNemesis with disk loss', () => {
   it('never shrinks a shard, and drains only the damaged node', async () => {
-    const { requests, nemesis } = await membership(true, 'wiped');
+    const { requests, nemesis } = await setup(true, 'wiped');
     for (let i = 0; i < 300; i++) nemesis.begin();
     expect([...requests.drained]).toEqual(['n1']);
     expect(requests.changes.length).toBeGreaterThan(50);
@@ -70,26 +70,24 @@ describe('MembershipNemesis with disk loss', () => {
   });
 
   it('drains no node while all disks are intact', async () => {
-    const { requests, nemesis } = await membership(true);
+    const { requests, nemesis } = await setup(true);
     for (let i = 0; i < 300; i++) nemesis.begin();
     expect(requests.drained.size).toBe(0);
   });
 
   it('forbids disk loss during a drain and on nodes outside the cluster', async () => {
-    const { mayLose } = await membership(true);
+    const { mayLose } = await setup(true);
     expect(mayLose('n2')).toBe(true);
     expect(mayLose('n9')).toBe(false);
-    const draining = await membership(true, 'none', (controller) =>
-      controller.apply({ kind: 'drain_node', node: 'n4' }),
-    );
+    const draining = await setup(true, 'none', (controller) => controller.apply({ kind: 'drain_node', node: 'n4' }));
     expect(draining.mayLose('n2')).toBe(false);
   });
 
   it('forbids disk loss if a shard has two members or the fault is disabled', async () => {
-    const two = await membership(true, 'none', (controller) => {
+    const two = await setup(true, 'none', (controller) => {
       controller.apply({ kind: 'reshard', shards: 2, replicas: 2 });
     });
     expect(two.mayLose('n1')).toBe(false);
-    expect((await membership(false)).mayLose('n1')).toBe(false);
+    expect((await setup(false)).mayLose('n1')).toBe(false);
   });
 });

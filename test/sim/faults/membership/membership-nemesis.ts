@@ -172,9 +172,9 @@ export class MembershipNemesis {
   }
 
   #drain(): void {
-    const { diskLoss: diskDamage, nodes } = this.#options;
+    const { diskLoss, nodes } = this.#options;
     const lost = nodes.find((node) => node.diskDamage !== 'none');
-    if (diskDamage && lost === undefined) return this.#change();
+    if (diskLoss && lost === undefined) return this.#change();
     this.#drainNode((lost ?? this.#random.pick(nodes)).id);
   }
 
@@ -227,11 +227,11 @@ export class MembershipNemesis {
    * that it cannot catch up first.
    */
   reconfigured({ replica }: ReplicaView): void {
-    const { diskLoss: diskDamage, nodes } = this.#options;
+    const { diskLoss, nodes } = this.#options;
     const joining = nodes.find(({ id }) => replica.conf.learners.some((learner) => learner.node === id));
     if (
       joining === undefined ||
-      diskDamage ||
+      diskLoss ||
       this.#drains >= DRAINS_MAX ||
       !this.#learnerDrains.chance(LEARNER_DRAIN_PROBABILITY)
     )

@@ -21,7 +21,7 @@ function setup(destination = 'n2') {
     ({
       node,
       group,
-      replica: { leads: true, term: source.term, commit: source.commit, lastIndex: 9, machine },
+      replica: { isReadyLeader: true, term: source.term, commit: source.commit, lastIndex: 9, machine },
     }) as unknown as ReplicaView;
   const outage = new ControllerOutage({
     scheduler,

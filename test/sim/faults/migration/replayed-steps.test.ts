@@ -27,7 +27,7 @@ async function late(faults: readonly Fault[], ...applied: readonly [number, KvCo
   const scheduler = new SimScheduler();
   const proposed: string[] = [];
   const replica = {
-    leads: true,
+    isReadyLeader: true,
     machine: { clockMs: 5 },
     propose: (bytes: Uint8Array) => {
       const decoded = decodeCommand(bytes);

@@ -19,7 +19,9 @@ function setup(leads: () => string | null) {
     trace: new Trace(scheduler, false),
     leaders: () => {
       const node = leads();
-      return node === null ? [] : [{ node, group: 1, replica: { leads: true, members } } as unknown as ReplicaView];
+      return node === null
+        ? []
+        : [{ node, group: 1, replica: { isReadyLeader: true, members } } as unknown as ReplicaView];
     },
     quickRestart: (node) => log.push(`${node} restarts`),
     transferLeader: (view, to) => log.push(`${view.node} hands over to ${to}`),

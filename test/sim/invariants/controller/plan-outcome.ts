@@ -248,7 +248,10 @@ function checkSizeBalance(
       const size = sizeOf(slot);
       if (size === 0) return `slot ${slot} of ${shardName(from)} holds no ${reshard.request.by}, and has moved`;
       if (size < more - EPSILON)
-        return `slot ${slot} of ${size} has moved from s${from} to s${to}, now ${more.toFixed(3)} further above its share`;
+        return (
+          `slot ${slot} of ${size} has moved from s${from} to s${to}, ` +
+          `now ${more.toFixed(3)} further above its share`
+        );
     }
   }
   return null;

@@ -20,7 +20,9 @@ export class StableIsDurable implements Invariant {
       if (stableIndex <= replica.applied || stableIndex < firstIndex) continue;
       const term = replica.termAt(stableIndex);
       if (term !== null && !this.#holds(node, group, stableIndex, term))
-        return `${node} marks entry ${stableIndex} of ${groupName(group)}, of term ${term}, stable before it is durable`;
+        return (
+          `${node} marks entry ${stableIndex} of ${groupName(group)}, ` + `of term ${term}, stable before it is durable`
+        );
     }
     return null;
   }

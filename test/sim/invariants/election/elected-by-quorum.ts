@@ -27,7 +27,8 @@ export class ElectedByQuorum implements CoreListener {
     ballot.won ||= isQuorum(core.conf, (id) => ballot.votes.has(id));
     if (!ballot.won)
       this.#failed(
-        `elected by quorum: replica ${core.id} leads term ${core.term} with votes ${[...ballot.votes]} of ${JSON.stringify(core.conf)}`,
+        `elected by quorum: replica ${core.id} leads term ${core.term} ` +
+          `with votes ${[...ballot.votes]} of ${JSON.stringify(core.conf)}`,
       );
   }
 

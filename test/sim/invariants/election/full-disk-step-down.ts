@@ -56,7 +56,10 @@ export class FullDiskStepDown implements Invariant {
       if (!this.#shouldLeave(view, replicas)) this.#since.delete(replica);
       else if (known?.term !== replica.term) this.#since.set(replica, { term: replica.term, sinceMs: nowMs });
       else if (nowMs - known.sinceMs > LIMIT_MS * slack)
-        return `${node} has led ${groupName(group)} for ${nowMs - known.sinceMs} ms with a full disk; a majority has space`;
+        return (
+          `${node} has led ${groupName(group)} for ` +
+          `${nowMs - known.sinceMs} ms with a full disk; a majority has space`
+        );
     }
     return null;
   }

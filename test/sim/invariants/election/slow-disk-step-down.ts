@@ -40,7 +40,10 @@ export class SlowDiskStepDown implements Invariant {
       if (mark === undefined || mark.term !== term || stableIndex >= mark.commit)
         this.#marks.set(replica, { commit, term, sinceMs: nowMs });
       else if (nowMs - mark.sinceMs > limitMs)
-        return `${node} leads ${groupName(group)} but has not synced entry ${mark.commit}, committed ${nowMs - mark.sinceMs} ms ago`;
+        return (
+          `${node} leads ${groupName(group)} but has not synced entry ${mark.commit}, ` +
+          `committed ${nowMs - mark.sinceMs} ms ago`
+        );
     }
     return null;
   }

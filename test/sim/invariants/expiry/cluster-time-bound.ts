@@ -43,7 +43,10 @@ export class ClusterTimeBound implements Invariant {
     for (const { node, group, replica } of changed) {
       const { machine } = replica;
       if (machine instanceof KvStateMachine && machine.clockMs > maxMs)
-        return `${groupName(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead; second fastest clock: ${aheadMs} ms`;
+        return (
+          `${groupName(group)} on ${node} is ${machine.clockMs - nowMs} ms ahead; ` +
+          `second fastest clock: ${aheadMs} ms`
+        );
     }
     return null;
   }

@@ -80,14 +80,17 @@ export class RejectionIsFinal implements Invariant {
   }
 
   check({ replicas }: ClusterState): string | null {
-    const stopped = this.#stopped.splice(0).find(({ pendingProposals: unanswered }) => unanswered > 0);
+    const stopped = this.#stopped.splice(0).find(({ pendingProposals }) => pendingProposals > 0);
     if (stopped !== undefined)
       return `a replica of ${groupName(stopped.group)} stopped with ${stopped.pendingProposals} requests pending`;
     for (const { replica, position } of this.#pending.values()) {
       if (position === null || position.index > replica.applied || !hasUsableState(replica)) continue;
       const node = replicas.find((view) => view.replica === replica)?.node;
       if (node !== undefined)
-        return `proposal ${position.index} of ${groupName(position.group)} is pending on ${node}, applied ${replica.applied}`;
+        return (
+          `proposal ${position.index} of ${groupName(position.group)} ` +
+          `is pending on ${node}, applied ${replica.applied}`
+        );
     }
     return null;
   }
@@ -97,6 +100,7 @@ export class RejectionIsFinal implements Invariant {
     const violation = this.#rejected.find(({ group, index, term }) => termAt(group, index) === term);
     return violation === undefined
       ? null
-      : `entry ${violation.index} of ${groupName(violation.group)}, of term ${violation.term}, is committed but was rejected`;
+      : `entry ${violation.index} of ${groupName(violation.group)}, ` +
+          `of term ${violation.term}, is committed but was rejected`;
   }
 }

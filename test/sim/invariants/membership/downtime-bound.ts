@@ -37,7 +37,8 @@ export class DowntimeBound {
     const sinceUpMs = this.#nowMs() - (lastUpMs.get(peer) ?? 0);
     if (downMs !== null && downMs > sinceUpMs * (1 + MAX_CLOCK_DRIFT) + TOLERANCE_MS)
       this.#failed(
-        `downtime bound: ${peer} is reported down for ${downMs.toFixed(0)} ms, but was up ${sinceUpMs.toFixed(0)} ms ago`,
+        `downtime bound: ${peer} is reported down for ${downMs.toFixed(0)} ms, ` +
+          `but was up ${sinceUpMs.toFixed(0)} ms ago`,
       );
   }
 }

@@ -20,7 +20,7 @@ describe('OutdatedReplicas', () => {
       reaches: () => reached,
       isGone: () => gone,
     });
-    const replicas = [view({ id }), { ...view({ leads: true }, 0), node: 'n2' }];
+    const replicas = [view({ id }), { ...view({ isReadyLeader: true }, 0), node: 'n2' }];
     expect(invariant.check({ nowMs: 0, replicas, changed: [] })).toBeNull();
     return invariant.check({ nowMs: 16_000, replicas, changed: [] });
   };
@@ -147,7 +147,14 @@ describe('Promotions', () => {
 
 describe('ConfChangeProgress', () => {
   const checkAt = (how: object, transferTo = 0): string | null => {
-    const replica = { leads: true, applied: 9, lastIndex: 9, conf: { outgoing: [] }, confSettled: true, ...how };
+    const replica = {
+      isReadyLeader: true,
+      applied: 9,
+      lastIndex: 9,
+      conf: { outgoing: [] },
+      confSettled: true,
+      ...how,
+    };
     return check(new ConfChangeProgress(), view({ ...replica, status: () => ({ transferTo }) }));
   };
   const joint = { conf: { outgoing: [{ id: 1, node: 'n1' }] }, confSettled: false };
@@ -156,7 +163,7 @@ describe('ConfChangeProgress', () => {
     expect(checkAt({})).toBeNull();
     expect(checkAt({ ...joint, lastIndex: 10 })).toBeNull();
     expect(checkAt(joint, 2)).toBeNull();
-    expect(checkAt({ ...joint, leads: false })).toBeNull();
+    expect(checkAt({ ...joint, isReadyLeader: false })).toBeNull();
   });
 
   it('detects an idle leader with an unfinished change', () => {

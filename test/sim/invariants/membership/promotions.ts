@@ -59,7 +59,10 @@ export class Promotions implements Invariant {
       const promoted = state.replicas.find((other) => other.group === group && other.node === node);
       const expected = committedBefore(known.samples, confIndex);
       if (promoted !== undefined && promoted.replica.lastIndex < expected)
-        return `${node} became a voter of ${groupName(group)} at ${confIndex} with a log up to ${promoted.replica.lastIndex}, expected ${expected}`;
+        return (
+          `${node} became a voter of ${groupName(group)} at ${confIndex} with ` +
+          `a log up to ${promoted.replica.lastIndex}, expected ${expected}`
+        );
     }
     return null;
   }

@@ -27,7 +27,10 @@ export class ReplicaIds implements Invariant {
       for (const member of members) {
         const before = known.nodes.get(member.id);
         if (before !== undefined && before !== member.node)
-          return `replica ${member.id} of ${groupName(group)} is on ${member.node} according to ${node}, it was on ${before}`;
+          return (
+            `replica ${member.id} of ${groupName(group)} is on ` +
+            `${member.node} according to ${node}, it was on ${before}`
+          );
         known.nodes.set(member.id, member.node);
       }
       if (replica.confIndex > replica.commit || replica.confIndex <= known.newest) continue;

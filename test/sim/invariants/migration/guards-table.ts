@@ -11,19 +11,19 @@ export type OutcomeName = 'open' | 'installed' | 'aborted' | 'undone' | 'given';
 export interface SlotStatus {
   readonly state: SlotStateName;
   readonly move: number;
-  readonly floor: number;
+  readonly highestMove: number;
   readonly outcome: OutcomeName;
   readonly freezeRound: number;
-  readonly barredRound: number;
+  readonly fencedRound: number;
 }
 
 export const UNOWNED: SlotStatus = {
   state: 'none',
   move: 0,
-  floor: 0,
+  highestMove: 0,
   outcome: 'open',
   freezeRound: 0,
-  barredRound: 0,
+  fencedRound: 0,
 };
 
 export type GuardedKind = SlotCommand['kind'] | 'page';
@@ -54,9 +54,9 @@ interface Row {
 type Test = (status: SlotStatus, step: Step) => boolean;
 
 const always: Test = () => true;
-const isNew: Test = (status, { move }) => move > status.floor;
-const isOver: Test = (status, { move }) => move < status.floor;
-const isSeen: Test = (status, { move }) => move <= status.floor;
+const isNew: Test = (status, { move }) => move > status.highestMove;
+const isOver: Test = (status, { move }) => move < status.highestMove;
+const isSeen: Test = (status, { move }) => move <= status.highestMove;
 const at =
   (...states: SlotStateName[]): Test =>
   ({ state }) =>
@@ -68,7 +68,7 @@ const inMove =
 const endedAs =
   (outcome: OutcomeName): Test =>
   (status, { move }) =>
-    status.floor === move && status.outcome === outcome;
+    status.highestMove === move && status.outcome === outcome;
 const both =
   (a: Test, b: Test): Test =>
   (status, step) =>
@@ -81,17 +81,17 @@ const either =
 const laterThanLast: Test = (status, { round }) => round > status.freezeRound;
 const isLast: Test = (status, { round }) => round === status.freezeRound;
 const beforeLast: Test = (status, { round }) => round < status.freezeRound;
-const notBarred: Test = (status, { round }) => round > status.barredRound;
+const notBarred: Test = (status, { round }) => round > status.fencedRound;
 
 const enters =
   (state: SlotStateName) =>
   (_: SlotStatus, step: Step): Partial<SlotStatus> => ({
     state,
     move: step.move,
-    floor: step.move,
+    highestMove: step.move,
     outcome: 'open',
     freezeRound: 0,
-    barredRound: 0,
+    fencedRound: 0,
   });
 const ends =
   (state: SlotStateName, outcome: OutcomeName) =>
@@ -99,7 +99,7 @@ const ends =
     state,
     outcome,
     move: 0,
-    floor: step.move,
+    highestMove: step.move,
   });
 
 const TABLE: Readonly<Record<GuardedKind, Row>> = {
@@ -154,7 +154,7 @@ const TABLE: Readonly<Record<GuardedKind, Row>> = {
   bar: {
     accepted: both(inMove('importing'), notBarred),
     result: 'ok',
-    effect: (_, { round }) => ({ barredRound: round }),
+    effect: (_, { round }) => ({ fencedRound: round }),
     otherwise: [
       ['ok', inMove('importing')],
       ['installed', endedAs('installed')],

@@ -90,14 +90,14 @@ describe('checkRows', () => {
     const slot = slotOfKey(Buffer.from('a'));
     const at = (place: Partial<SlotStatus>) => fault((other) => (other === slot ? { ...OWNED, ...place } : OWNED));
     expect(at({ state: 'none' })).toMatch(/the row of slot \d+ says/);
-    expect(at({ barredRound: 2 })).toMatch(/the row of slot \d+ says/);
+    expect(at({ fencedRound: 2 })).toMatch(/the row of slot \d+ says/);
   });
 
   it('detects rows left over from a move', async () => {
     await shard.run({ kind: 'begin_export', move: 7, slots: EVERYTHING });
     await shard.run(put('a', 'changed'));
     rows = await shard.engine.range({ gte: Buffer.from([1]), lt: Buffer.from([0xff]) });
-    expect(fault(() => ({ ...OWNED, state: 'exporting', move: 7, floor: 7 }))).toMatch(
+    expect(fault(() => ({ ...OWNED, state: 'exporting', move: 7, highestMove: 7 }))).toMatch(
       /is left over from a move|is not owned/,
     );
   });

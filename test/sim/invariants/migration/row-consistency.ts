@@ -96,8 +96,8 @@ class RowChecker {
       // Adjacent slots usually have the same status.
       if (slot > 0 && place === before && this.#equalsPrevious(slot)) continue;
       before = place;
-      const { state, outcome, move, floor, freezeRound, barredRound } = place;
-      const expected = [STATES[state], OUTCOMES[outcome], move, floor, freezeRound, barredRound];
+      const { state, outcome, move, highestMove, freezeRound, fencedRound } = place;
+      const expected = [STATES[state], OUTCOMES[outcome], move, highestMove, freezeRound, fencedRound];
       const control = this.#control;
       const found = [
         control.state[slot],
@@ -117,14 +117,14 @@ class RowChecker {
   }
 
   #equalsPrevious(slot: number): boolean {
-    const { state, outcome, move, highestMove: floor, freezeRound, fencedRound: barredRound } = this.#control;
+    const { state, outcome, move, highestMove, freezeRound, fencedRound } = this.#control;
     return (
       state[slot] === state[slot - 1] &&
       outcome[slot] === outcome[slot - 1] &&
       move[slot] === move[slot - 1] &&
-      floor[slot] === floor[slot - 1] &&
+      highestMove[slot] === highestMove[slot - 1] &&
       freezeRound[slot] === freezeRound[slot - 1] &&
-      barredRound[slot] === barredRound[slot - 1]
+      fencedRound[slot] === fencedRound[slot - 1]
     );
   }
 

@@ -100,7 +100,9 @@ export class SlotModel {
 
   #init(slots: SlotRanges, result: KvResult): string | null {
     const statuses = each(slots).map((slot) => this.statusOf(slot));
-    const expected = statuses.every(({ state, floor }) => state === statuses[0]!.state && floor === 0) ? 'ok' : 'stale';
+    const expected = statuses.every(({ state, highestMove }) => state === statuses[0]!.state && highestMove === 0)
+      ? 'ok'
+      : 'stale';
     if (expected !== result.kind) return `returned ${result.kind}, expected ${expected}`;
     if (expected === 'ok') {
       const owned: SlotStatus = { ...UNOWNED, state: 'own' };
@@ -170,16 +172,16 @@ export class SlotModel {
 
   #compare(slots: SlotRanges, machine: MachineView): string | null {
     for (const slot of each(slots)) {
-      const { state, move, floor } = this.statusOf(slot);
+      const { state, move, highestMove } = this.statusOf(slot);
       if (
         machine.stateOf(slot) === STATES[state] &&
         machine.moveOf(slot) === move &&
-        machine.highestMoveOf(slot) === floor
+        machine.highestMoveOf(slot) === highestMove
       )
         continue;
       const found = [machine.stateOf(slot), machine.moveOf(slot), machine.highestMoveOf(slot)];
-      const expected = [STATES[state], move, floor];
-      return `slot ${slot} has state, move and floor ${found.join(', ')}; the table says ${expected.join(', ')}`;
+      const expected = [STATES[state], move, highestMove];
+      return `slot ${slot} has state, move and highest move ${found.join(', ')}; the table says ${expected.join(', ')}`;
     }
     return null;
   }

@@ -64,7 +64,10 @@ export class HeartbeatStaleness implements Invariant, CoreListener {
       if (leastMs <= 0 || replica.role === 'leader' || !this.#options.keepsTime(node)) continue;
       const ageMs = replica.stalenessMs();
       if (ageMs < leastMs)
-        return `${node} reports ${groupName(group)} as ${ageMs.toFixed(0)} ms stale; its last heartbeat is ${silentMs.toFixed(0)} ms old`;
+        return (
+          `${node} reports ${groupName(group)} as ${ageMs.toFixed(0)} ms stale; ` +
+          `its last heartbeat is ${silentMs.toFixed(0)} ms old`
+        );
     }
     return null;
   }

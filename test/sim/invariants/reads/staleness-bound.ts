@@ -40,7 +40,10 @@ export class StalenessBound implements Invariant {
       if (ageMs > OLDEST_MS) continue;
       const expected = this.#committedBy(group, latestMs - ageMs);
       if (replica.applied < expected)
-        return `${node} reports ${groupName(group)} as ${ageMs.toFixed(0)} ms stale: applied ${replica.applied}, expected ${expected}`;
+        return (
+          `${node} reports ${groupName(group)} as ${ageMs.toFixed(0)} ms stale: ` +
+          `applied ${replica.applied}, expected ${expected}`
+        );
     }
     return null;
   }

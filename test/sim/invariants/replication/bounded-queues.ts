@@ -91,7 +91,10 @@ export class BoundedQueues implements Invariant {
     // Configuration changes are exempt, since only one is pending at a time.
     const taken = replica.entriesFrom(index(before.last + 1), Number.POSITIVE_INFINITY);
     if (taken.every(({ kind }) => kind !== EntryKind.Command)) return null;
-    return `${node} ${groupName(group)}: uncommitted bytes grew from ${before.bytes} to ${bytes}; the limit is ${maxUncommittedBytes}`;
+    return (
+      `${node} ${groupName(group)}: uncommitted bytes grew from ` +
+      `${before.bytes} to ${bytes}; the limit is ${maxUncommittedBytes}`
+    );
   }
 
   #largestEntry(group: number, replica: Replica): { readonly bytes: number } {

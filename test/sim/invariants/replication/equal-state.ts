@@ -30,7 +30,10 @@ export class EqualState implements Invariant {
       }
       const mismatch = Object.keys(state).find((name) => state[name] !== known.state[name]);
       if (mismatch !== undefined)
-        return `${groupName(group)} at index ${replica.applied}: ${node} has ${mismatch} ${state[mismatch]}, ${known.node} had ${known.state[mismatch]}`;
+        return (
+          `${groupName(group)} at index ${replica.applied}: ` +
+          `${node} has ${mismatch} ${state[mismatch]}, ${known.node} had ${known.state[mismatch]}`
+        );
     }
     return null;
   }

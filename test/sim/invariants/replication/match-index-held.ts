@@ -33,7 +33,10 @@ export class MatchIndexHeld implements Invariant {
         const node = leader.replica.nodeOf(id);
         const follower = state.replicas.find((view) => view.group === leader.group && view.node === node);
         if (follower === undefined || !this.#lostEntries(leader, follower, match)) continue;
-        return `${leader.node} has match ${match} for ${groupName(leader.group)} on ${node}, whose log ends at ${follower.replica.lastIndex}`;
+        return (
+          `${leader.node} has match ${match} for ${groupName(leader.group)} on ${node}, ` +
+          `whose log ends at ${follower.replica.lastIndex}`
+        );
       }
     }
     return null;

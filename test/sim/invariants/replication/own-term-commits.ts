@@ -19,7 +19,10 @@ export class OwnTermCommits implements Invariant {
       if (before?.term !== term || commit === before.commit) continue;
       const of = replica.termAt(commit);
       if (of !== null && of !== term)
-        return `${node} leads ${groupName(group)} in term ${term}, and has committed up to entry ${commit} of term ${of}`;
+        return (
+          `${node} leads ${groupName(group)} in term ${term}, ` +
+          `and has committed up to entry ${commit} of term ${of}`
+        );
     }
     return null;
   }

@@ -77,5 +77,8 @@ function checkPlacement(
     ({ id }) => !excluded.includes(id) && sameDomain(id).length < sameDomain(successor).length,
   );
   if (better === undefined) return null;
-  return `${groupName(group)} moves to ${successor}, in the ${label} of ${sameDomain(successor)}, instead of ${better.id}`;
+  return (
+    `${groupName(group)} moves to ${successor}, ` +
+    `in the ${label} of ${sameDomain(successor)}, instead of ${better.id}`
+  );
 }
