@@ -5,7 +5,7 @@ import type { LeaderResponse } from '../cluster/leader-call.js';
 import type { ProposalClock } from '../cluster/proposal-clock.js';
 import { kvMachineOf } from '../replica/state-access.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
-import { encodeCommand, type KvResult, type KvStateMachine, stampCommand } from '../store/index.js';
+import { encodeCommand, type KvResult, type KvStateMachine, SLOT_RESULTS, stampCommand } from '../store/index.js';
 
 const READ_BARRIER_TIMEOUT_MS = 2_000;
 
@@ -64,18 +64,6 @@ export class LocalShards {
   }
 }
 
-const SLOT_RESPONSE_KINDS: ReadonlySet<string> = new Set<SlotResponse['kind']>([
-  'ok',
-  'frozen',
-  'installed',
-  'aborted',
-  'undone',
-  'thawed',
-  'ended',
-  'stale',
-  'round_over',
-  'mismatch',
-  'busy',
-]);
+const SLOT_RESPONSE_KINDS: ReadonlySet<string> = new Set(SLOT_RESULTS);
 
 const isSlotResponse = (result: KvResult): result is SlotResponse => SLOT_RESPONSE_KINDS.has(result.kind);

@@ -192,7 +192,7 @@ export class ControllerLeaderTasks {
   }
 
   #startDrivers(replica: Replica): void {
-    const { clock, shards, event } = this.#options;
+    const { self, clock, shards, loads, liveness, proposalClock, event } = this.#options;
     const controller: ControllerPort = {
       state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
@@ -201,25 +201,23 @@ export class ControllerLeaderTasks {
     this.#driverTerm = replica.term;
     this.#plans = new PlanDriver({ clock, shards, controller, event });
     this.#plans.start();
-    const healthy = (node: NodeId): boolean =>
-      node === this.#options.self.id || this.#options.liveness.isReachable(node);
+    const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);
     const confirm = (): Promise<boolean> => readBarrier(replica, clock, READ_BARRIER_TIMEOUT_MS);
-    const downForMs = (node: NodeId): number | null =>
-      node === this.#options.self.id ? null : this.#options.liveness.downForMs(node);
+    const downForMs = (node: NodeId): number | null => (node === self.id ? null : liveness.downForMs(node));
     const steady = (node: NodeId): boolean => this.#isStable(node);
     this.#members = new MemberDriver({ clock, shards, controller, event, healthy, downForMs, steady, confirm });
     this.#members.start();
     this.#balance = new BalanceDriver({
       clock,
-      loads: this.#options.loads,
+      loads,
       shards,
       state: () => controllerMachineOf(replica),
       propose: (command) => this.#propose(replica, command),
       event,
       healthy,
       confirm,
-      explain: (standing) => `automatic: ${describeBalance(standing)}`,
-      nowMs: () => this.#options.proposalClock.next(controllerMachineOf(replica).clockMs),
+      explain: (status) => `automatic: ${describeBalance(status)}`,
+      nowMs: () => proposalClock.next(controllerMachineOf(replica).clockMs),
     });
     this.#balance.start();
   }

@@ -3,4 +3,4 @@ export * from '../api/index.js';
 export * from '../config/config.js';
 export { ClusterNode } from './cluster-node.js';
 export type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
-export { type RunningNode, startNode } from './start-node.js';
+export { type RunningNode, type StartNodeOptions, startNode } from './start-node.js';

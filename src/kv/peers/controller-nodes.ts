@@ -1,4 +1,4 @@
-/** Determines which nodes host the controller, from the local replica if it is current and else from the address book. */
+/** Finds the controller's nodes: from the local replica if it is current, otherwise from the address book. */
 import type { NodeId, ReplicaHost, ReplicaId } from '../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/shard-map-cache.js';

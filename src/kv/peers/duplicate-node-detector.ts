@@ -55,7 +55,9 @@ export class DuplicateNodeDetector {
       changedMs: this.#clock.monotonicMs(),
     });
     if (alternations !== MIN_ALTERNATIONS) return;
-    const text = `two processes are running as ${node}, one on a copy of its data_dir. Stop that process and delete the copy: it can vote and acknowledge writes as ${node}`;
+    const text =
+      `two processes are running as ${node}, one on a copy of its data_dir. ` +
+      `Stop that process and delete the copy: it can vote and acknowledge writes as ${node}`;
     this.#event('error', text, { peer: node });
   }
 

@@ -65,7 +65,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
 
 const NO_NODES: readonly NodeId[] = [];
 
-export type NodeState = 'healthy' | 'suspect' | 'down';
+type NodeState = 'healthy' | 'suspect' | 'down';
 
 interface PeerRecord {
   readonly heartbeat: Heartbeat;
@@ -147,11 +147,11 @@ export class NodeLiveness {
     const { clock, rpc, failed } = this.#options;
     const sentMs = clock.monotonicMs();
     this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
-    rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((called) => {
+    rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
       this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
-      if (called.kind !== 'reply') return;
+      if (result.kind !== 'reply') return;
       this.#lastResponseMs.set(peer, clock.monotonicMs());
-      this.#receive(peer, called.value, clock.monotonicMs() - sentMs);
+      this.#receive(peer, result.value, clock.monotonicMs() - sentMs);
     }, failed);
   }
 

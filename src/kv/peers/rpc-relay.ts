@@ -27,7 +27,7 @@ const requestSchema: z.ZodType<RelayRequest> = z.object({
   timeout_ms: z.number().positive(),
 });
 /** The outcome of the second hop. */
-const answerSchema = z.discriminatedUnion('kind', [
+const responseSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('reply'), body: z.custom<Uint8Array>((body) => body instanceof Uint8Array) }),
   z.object({ kind: z.literal('unsent') }),
   z.object({ kind: z.literal('lost') }),
@@ -35,9 +35,9 @@ const answerSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('error'), message: z.string() }),
 ]);
 
-const relayMethod = defineMethod(Method.Relay, requestSchema, answerSchema);
+const relayMethod = defineMethod(Method.Relay, requestSchema, responseSchema);
 
-export interface RpcRelayOptions {
+interface RpcRelayOptions {
   readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
   readonly rpc: Rpc;
   readonly liveness: Pick<NodeLiveness, 'relaysTo'>;
@@ -47,9 +47,9 @@ export interface RpcRelayOptions {
 export function installRpcRelay({ host, rpc, liveness }: RpcRelayOptions): void {
   let nextRelay = 0;
   const relay = async (via: NodeId, request: RelayRequest): Promise<CallResult> => {
-    const called = await rpc.request(via, relayMethod, request, request.timeout_ms);
-    if (called.kind !== 'reply') return called;
-    const { value } = called;
+    const result = await rpc.request(via, relayMethod, request, request.timeout_ms);
+    if (result.kind !== 'reply') return result;
+    const { value } = result;
     return value.kind === 'reply' ? { kind: 'reply', body: Buffer.from(value.body) } : value;
   };
   rpc.setRelay((to, method, body, timeoutMs) => {

@@ -28,6 +28,7 @@ export type { ExportCursor, ExportPage } from './migration/export-scan.js';
 export type { ForgetCommand } from './migration/forget-command.js';
 export type { PageCommand } from './migration/page-command.js';
 export type { PurgeCommand, SlotPurge } from './migration/purge-command.js';
+export { SLOT_RESULTS } from './migration/slot-transitions.js';
 export { isWrite, isWriteResult, type KvCommand, type KvResult } from './registry.js';
 export { decodeLookup, decodeResult, encodeLookup, encodeResult } from './result-codec.js';
 export { PURGE_RECORDS } from './state/export-cache.js';

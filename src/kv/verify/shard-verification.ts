@@ -312,7 +312,7 @@ export class ShardVerification {
 
   #moreBlocks(count: number): VerifyDifference {
     const nodes = this.reports.map(({ node }) => node);
-    const detail = `replicas differ in ${count} of 64 slot blocks; only the first ${MAX_INSPECTED_BLOCKS} were inspected`;
+    const detail = `replicas differ in ${count} of 64 slot blocks; inspected the first ${MAX_INSPECTED_BLOCKS}`;
     return difference({ kind: 'more', nodes, detail });
   }
 

@@ -19,13 +19,18 @@ const fd = openSync(dir + '/ballast', 'a');
 let size = 0;
 try { for (;;) size += writeSync(fd, Buffer.alloc(4096)); } catch {}
 truncateSync(dir + '/ballast', size - 4096);
-const peer = (i) => ['quorate-' + i, { address: 'quorate-' + i + '.quorate.production.svc.cluster.local:7101', incarnation: 'ab'.repeat(16) }];
-try { savePeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i)))); console.log('saved'); } catch (error) { console.log('refused', error.code); }
+const peer = (i) => ['quorate-' + i, {
+  address: 'quorate-' + i + '.quorate.production.svc.cluster.local:7101', incarnation: 'ab'.repeat(16),
+}];
+try {
+  savePeers(dir, identity, new Map(Array.from({ length: 40 }, (_, i) => peer(i))));
+} catch (error) { console.log('refused', error.code); }
 rmSync(dir + '/ballast');
 console.log(openIdentity(dir, 'n1').incarnation === identity.incarnation ? 'same' : 'another');
 `,
   );
-  const mount = `mount -t tmpfs -o size=1m review ${directory}/disk && exec node --import tsx ${script} ${directory}/disk`;
+  const mount =
+    `mount -t tmpfs -o size=1m tmpfs ${directory}/disk && ` + `exec node --import tsx ${script} ${directory}/disk`;
   try {
     const output = execFileSync('unshare', ['-m', 'sh', '-c', `mkdir ${directory}/disk && ${mount}`], {
       encoding: 'utf8',

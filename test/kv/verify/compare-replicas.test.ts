@@ -107,7 +107,8 @@ describe('compareSlots', () => {
         nodes: ['n3'],
         slots: '515-516,521',
         detail:
-          'n3 differs from n1 and n2: in slot 515 n1 has 1 keys, 10 bytes, digest 10000000; n2 has 1 keys, 10 bytes, digest 10000000; n3 has 0 keys, 0 bytes, digest 00000000',
+          'n3 differs from n1 and n2: in slot 515 n1 has 1 keys, 10 bytes, digest 10000000; ' +
+          'n2 has 1 keys, 10 bytes, digest 10000000; n3 has 0 keys, 0 bytes, digest 00000000',
       },
     ]);
   });
