@@ -270,11 +270,12 @@ describe('TCP transport', () => {
   });
 
   it('connects when DNS takes longer than the dial timeout', async () => {
-    const a = await open('n1', { handshakeMs: 200 });
+    // A fifth of the production times, backoff included: a lookup that ends between two dials is wasted.
+    const a = await open('n1', { handshakeMs: 600, backoffMaxMs: 200 });
     const b = await open('n2');
     const events = eventsOf(a);
     // As if the first server in resolv.conf were down.
-    const lookup = mockDns(['127.0.0.1'], 500);
+    const lookup = mockDns(['127.0.0.1'], 1_000);
     try {
       const address = `n2.test:${b.address.port}`;
       a.setPeers(new Map([['n2', { address, incarnation: null }]]));
