@@ -75,7 +75,7 @@ describe('node membership', () => {
     expect(existsSync(dead.dataDir)).toBe(true);
     cluster.startNode(dead);
     await until('the node to detect its removal', TIMEOUT_MS, async () =>
-      cluster.logOf(dead).includes(`${dead.id} has left this cluster`),
+      cluster.logOf(dead).includes(`${dead.id} was removed from this cluster`),
     );
     expect((await viewFrom(survivor)).nodes.map(({ id }) => id)).not.toContain(dead.id);
     // The node keeps its files and stays live, so that a supervisor does not restart it in a loop.
