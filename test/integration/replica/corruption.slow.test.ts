@@ -1,6 +1,6 @@
 /** A replica with unreadable state stops, and its requests fail over to healthy replicas. */
 import { describe, expect, it } from 'vitest';
-import { put, SimCluster } from '../../support/sim-cluster.js';
+import { SimCluster } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;
@@ -63,10 +63,8 @@ describe('an unreadable block', () => {
   async function unreadableAt(seed: number, pick: (cluster: SimCluster) => string) {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed });
     const keys = Array.from({ length: 400 }, (_, i) => `key-${i}`);
-    await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, `${key} ${LONG}`)))));
+    for (const key of keys) await cluster.put('n1', key, `${key} ${LONG}`);
     const node = pick(cluster);
-    const { applied } = cluster.replica(cluster.leaderOf(1)!, 1);
-    await cluster.until(() => cluster.replica(node, 1).applied >= applied, 'the replica to catch up');
     await cluster.settle(cluster.replica(node, 1).settled());
     const { engines } = cluster.machine(node);
     const name = (await engines.list()).find((each) => each.startsWith('g1-'))!;
