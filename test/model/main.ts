@@ -1,4 +1,4 @@
-/** `npm run model`: checks move.pml within all bounds, and that dropping any of its guards gives a bad run. */
+/** `npm run model`: verifies move.pml, and checks that removing any guard yields a counterexample. */
 import { readFlags, whole } from '../command-line.js';
 import { check, type Limits, missingTools } from './spin.js';
 import { VARIANTS, type Variant } from './variants.js';
@@ -6,15 +6,15 @@ import { VARIANTS, type Variant } from './variants.js';
 const flags = readFlags(
   {
     script: 'model',
-    about: 'Checks the model of the move within its bounds, and that it finds a bad run without any of its guards.',
+    about: 'Verifies the slot migration model and checks that each of its guards is necessary.',
     names: 'part of a name',
     examples: { '--quick': 'small bounds and every dropped guard, about a minute', 'thaw "without IN"': 'only these' },
   },
   {
     quick: { type: 'boolean', default: false, describe: 'small bounds only' },
-    list: { type: 'boolean', default: false, describe: 'what there is' },
-    runs: { type: 'boolean', default: false, describe: 'print the bad run of each dropped guard' },
-    'if-present': { type: 'boolean', default: false, describe: 'where spin or gcc is missing, say so and end well' },
+    list: { type: 'boolean', default: false, describe: 'list the variants' },
+    runs: { type: 'boolean', default: false, describe: 'print counterexamples' },
+    'if-present': { type: 'boolean', default: false, describe: 'succeed with a warning if spin or gcc is missing' },
     limit: { ...whole('seconds for each variant'), default: '600' },
   },
 );
@@ -55,7 +55,7 @@ function main(): number {
     console.log(`model: 0 passed, 0 failed, ${variants.length} skipped`);
     return flags['if-present'] ? 0 : 2;
   }
-  return checkAll(variants, { time_ms: flags.limit * 1000, memory_mib: 1_900 }) === 0 ? 0 : 1;
+  return checkAll(variants, { timeMs: flags.limit * 1000, memoryMib: 1_900 }) === 0 ? 0 : 1;
 }
 
 process.exitCode = main();

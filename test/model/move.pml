@@ -1,21 +1,20 @@
 /*
- * One slot that moves between two shards: A -> B, and back, and again, with attempts given up between.
+ * A model of one slot migrating back and forth between two shards, including cancelled moves.
  *
- * A shard is its replicated state machine (src/kv/store): an entry is applied atomically and never lost. The controller
- * is its log (src/shardctrl/state/commands/batch.ts). A leader's crash loses only what was not in a log. The network is a set of
- * messages that only grows: every message can be delivered late, twice, out of order or never; a crash may also lose all of
- * them for good. An old driver that still acts is the same thing as its messages coming late, since no command waits for
- * the driver's present state, only for an answer it once got (src/shardctrl/migration/batch-run.ts).
+ * A shard is a state machine that applies entries atomically and never loses them (src/kv/store). The controller is its
+ * log (src/shardctrl/state/commands/batch.ts). The network is a growing set of messages, so each can arrive late, twice,
+ * out of order or never. That also covers a deposed driver, because a command depends only on responses that the driver
+ * once received (src/shardctrl/migration/batch-run.ts).
  *
- * Every guard is a flag, 1 = kept; `npm run model` drops one at a time. A step is enabled only if it changes something, so
- * that "nothing enabled" is a true end, and `timeout` judges it. What is left out: README.md beside this file.
+ * Each guard has a flag (1 = enabled), and `npm run model` disables one at a time. A step is enabled only if it changes
+ * something, so `timeout` identifies final states. docs/testing.md lists what is not modelled.
  */
 
 #ifndef M
-#define M 2            /* attempts at moving the slot; each may be given up */
+#define M 2            /* attempts to move the slot; each may be cancelled */
 #endif
 #ifndef W
-#define W 2            /* writes, at most 3: odd ones put, even ones delete; each may be retried for ever */
+#define W 2            /* writes, at most 3: odd ones put, even ones delete; retries are unlimited */
 #endif
 #ifndef DCR
 #define DCR 1          /* crashes of the driver */
@@ -24,113 +23,113 @@
 #define SCR 1          /* crashes of the source's leader: pages in flight are lost */
 #endif
 #ifndef LAG
-#define LAG 1          /* copies made by a deposed leader of the source, which lags behind */
+#define LAG 1          /* stale copies made by a deposed leader of the source */
 #endif
 #ifndef OLDLAG
-#define OLDLAG 0       /* 1: it may not even know of BeginExport. Digests may differ for good then: the driver gives up */
+#define OLDLAG 0       /* 1: a stale copy may predate BeginExport; digests may then never match, and the driver cancels */
 #endif
 #ifndef THAW
 #define THAW 0         /* 1: a frozen move may be thawed and frozen again, once */
 #endif
 #ifndef ALONE
-#define ALONE 0        /* of so many moves, the first ones, the source's leader may miss the driver, and undo by itself what it exports (orphaned-moves.ts) */
+#define ALONE 0        /* in the first ALONE moves, the source may abort without the driver (orphaned-moves.ts) */
 #endif
 #ifndef LATE
-#define LATE 1         /* 1: nothing of an ended move may change a shard (invariant 5 of resharding.md) */
+#define LATE 1         /* 1: assert that no message of a finished move changes a shard */
 #endif
 #ifndef ANY
-#define ANY 0          /* 1: any command of an ended move may come, sent or not, and none may be taken. What was sent need not be kept then: far fewer states */
+#define ANY 0          /* 1: assert that for all commands of a finished move, sent or not; needs far fewer states */
 #endif
 #ifndef ENDS
-#define ENDS 1         /* 0: what a run ends in is not judged, only what happens on the way */
+#define ENDS 1         /* 0: do not check final states */
 #endif
 #ifndef COPIED
-#define COPIED 0       /* 1: once all pages of the frozen slot are confirmed, digests must be equal (two more writes of state) */
+#define COPIED 0       /* 1: assert equal digests once all pages of the frozen slot are confirmed */
 #endif
 #ifndef EPOCH
-#define EPOCH 0        /* epochs instead of numbers unique to an attempt as the fence. 1: floor >= epoch; 2: floor > epoch */
+#define EPOCH 0        /* fence with map epochs instead of move ids. 1: accept an equal epoch; 2: only a higher one */
 #endif
 #ifndef SHAPE
-#define SHAPE 0        /* 1: what a slot's fields may be together; the guards are compared with the code for these only */
+#define SHAPE 0        /* 1: assert the valid combinations of slot fields, which conformance.test.ts relies on */
 #endif
 
-/* ---- guards in shards: conditions of move-guards.ts, pages.ts, writes.ts; and effects ---- */
-#ifndef G_BE_FLOOR     /* checkBeginExport: only above the floor */
+/* ---- guards in shards. A comment that starts with a name refers to that function in move-guards.ts ---- */
+#ifndef G_BE_FLOOR     /* checkBeginExport: requires a move id above the highest seen */
 #define G_BE_FLOOR 1
 #endif
 #ifndef G_BE_OWN       /* checkBeginExport: only at OWN */
 #define G_BE_OWN 1
 #endif
-#ifndef G_PG_FLOOR     /* checkPage: opens an import only above the floor */
+#ifndef G_PG_FLOOR     /* checkPage: starting an import requires a move id above the highest seen */
 #define G_PG_FLOOR 1
 #endif
 #ifndef G_PG_NONE      /* checkPage: opens an import only at NONE */
 #define G_PG_NONE 1
 #endif
-#ifndef G_PG_CLEAN     /* checkPage: opens an import only where nothing of the slot is left */
+#ifndef G_PG_CLEAN     /* checkPage: starting an import requires an empty slot */
 #define G_PG_CLEAN 1
 #endif
-#ifndef G_PG_MOVE      /* checkPage: goes only into the import of its own move */
+#ifndef G_PG_MOVE      /* checkPage: requires the slot's current move */
 #define G_PG_MOVE 1
 #endif
 #ifndef G_PG_REV       /* a page's record wins only by a higher revision */
 #define G_PG_REV 1
 #endif
-#ifndef G_PG_TOMB      /* the import remembers the revision of a key it saw removed */
+#ifndef G_PG_TOMB      /* the import keeps tombstones */
 #define G_PG_TOMB 1
 #endif
-#ifndef G_NOTE         /* the source notes what changes while it exports, so that a copy tells of removals */
+#ifndef G_NOTE         /* the source tracks dirty keys, so that a copy includes removals */
 #define G_NOTE 1
 #endif
-#ifndef G_FZ_MOVE      /* checkFreeze: only for the move that exports */
+#ifndef G_FZ_MOVE      /* checkFreeze: requires the slot's current move */
 #define G_FZ_MOVE 1
 #endif
-#ifndef G_FZ_EXP       /* checkFreeze: only while exporting (0: also on a slot at rest, any move) */
+#ifndef G_FZ_EXP       /* checkFreeze: requires an exporting slot (0: also an owned slot, for any move) */
 #define G_FZ_EXP 1
 #endif
 #ifndef G_FZ_ROUND     /* checkFreeze: only a round later than the last */
 #define G_FZ_ROUND 1
 #endif
-#ifndef G_FZ_APPLY     /* ownership is judged when a write is applied (0: when it was proposed) */
+#ifndef G_FZ_APPLY     /* ownership is checked when a write is applied (0: when it is proposed) */
 #define G_FZ_APPLY 1
 #endif
-#ifndef G_IN_MOVE      /* checkInstall: only into the import of its own move */
+#ifndef G_IN_MOVE      /* checkInstall: requires the slot's current move */
 #define G_IN_MOVE 1
 #endif
-#ifndef G_IN_ROUND     /* checkInstall: only a round that is not barred */
+#ifndef G_IN_ROUND     /* checkInstall: requires a round that is not fenced */
 #define G_IN_ROUND 1
 #endif
-#ifndef G_IN_SUM       /* only if the digest is that of the freeze */
+#ifndef G_IN_SUM       /* Install requires the digest of the freeze */
 #define G_IN_SUM 1
 #endif
 #ifndef G_IN_SREV      /* Install raises the revision counter to the source's */
 #define G_IN_SREV 1
 #endif
-#ifndef G_BA_MOVE      /* checkBar: only the import of its own move */
+#ifndef G_BA_MOVE      /* checkBar: requires the slot's current move */
 #define G_BA_MOVE 1
 #endif
-#ifndef G_BA_INST      /* checkBar: is refused once installed */
+#ifndef G_BA_INST      /* checkBar: rejected after Install */
 #define G_BA_INST 1
 #endif
-#ifndef G_TH_MOVE      /* checkThaw: only its own move */
+#ifndef G_TH_MOVE      /* checkThaw: requires the slot's current move */
 #define G_TH_MOVE 1
 #endif
 #ifndef G_TH_ROUND     /* checkThaw: only the round that is frozen */
 #define G_TH_ROUND 1
 #endif
-#ifndef G_AB_REC       /* checkAbortImport: that of a move never seen here is recorded */
+#ifndef G_AB_REC       /* checkAbortImport: the abort of an unseen move is recorded */
 #define G_AB_REC 1
 #endif
-#ifndef G_AB_NONE      /* checkAbortImport: recorded only at NONE (0: wherever another move is; it gives its place up) */
+#ifndef G_AB_NONE      /* checkAbortImport: recorded only at NONE (0: it displaces another move) */
 #define G_AB_NONE 1
 #endif
-#ifndef G_AB_FLOOR     /* checkAbortImport: recorded only above the floor */
+#ifndef G_AB_FLOOR     /* checkAbortImport: recorded only for a move id above the highest seen */
 #define G_AB_FLOOR 1
 #endif
-#ifndef G_AB_KEEP      /* AbortImport raises the floor to the move it ended */
+#ifndef G_AB_KEEP      /* AbortImport raises the highest move id seen */
 #define G_AB_KEEP 1
 #endif
-#ifndef G_AB_INST      /* checkAbortImport: is refused once installed */
+#ifndef G_AB_INST      /* checkAbortImport: rejected after Install */
 #define G_AB_INST 1
 #endif
 #ifndef G_AB_MOVE      /* checkAbortImport: ends only the import of its own move */
@@ -139,19 +138,19 @@
 #ifndef G_UN_MOVE      /* checkUnfreeze: ends only the export of its own move */
 #define G_UN_MOVE 1
 #endif
-#ifndef G_UN_REC       /* checkUnfreeze: that of a move never seen here is recorded */
+#ifndef G_UN_REC       /* checkUnfreeze: the abort of an unseen move is recorded */
 #define G_UN_REC 1
 #endif
-#ifndef G_UN_FLOOR     /* checkUnfreeze: recorded only above the floor */
+#ifndef G_UN_FLOOR     /* checkUnfreeze: recorded only for a move id above the highest seen */
 #define G_UN_FLOOR 1
 #endif
-#ifndef G_DE_MOVE      /* checkDelete: only its own move */
+#ifndef G_DE_MOVE      /* checkDelete: requires the slot's current move */
 #define G_DE_MOVE 1
 #endif
 #ifndef G_DE_FRZ       /* checkDelete: only while frozen (0: whatever the slot's state, any move) */
 #define G_DE_FRZ 1
 #endif
-#ifndef G_PU_STATE     /* mayPurge: only while purging, or left-overs at NONE */
+#ifndef G_PU_STATE     /* mayPurge: only while purging, or leftovers at NONE */
 #define G_PU_STATE 1
 #endif
 #ifndef G_PU_MOVE      /* mayPurge: while purging only for its own move */
@@ -174,7 +173,7 @@
 #ifndef G_DE_PUB       /* Delete is sent only after publish is committed (0: after Install is confirmed) */
 #define G_DE_PUB 1
 #endif
-#ifndef G_TB_PROOF     /* the source by itself sends Unfreeze only after the destination's word, or a round that nobody else has */
+#ifndef G_TB_PROOF     /* without the driver, the source unfreezes only after `aborted` or a freeze in round LAST */
 #define G_TB_PROOF 1
 #endif
 #ifndef G_PB_CUR       /* publish only for a move in flight */
@@ -183,17 +182,17 @@
 #ifndef G_PB_PROOF     /* publish only after Install was confirmed (0: after Install was sent) */
 #define G_PB_PROOF 1
 #endif
-#ifndef G_NEXT         /* the next attempt only after this one is ended at both shards (0: after publish, or while cancelling) */
+#ifndef G_NEXT         /* the next move waits until this one has ended on both shards (0: only for publish or cancel) */
 #define G_NEXT 1
 #endif
-#ifndef G_CX_LOG       /* giving up is in the controller's log before anything is undone (0: in the driver's memory) */
+#ifndef G_CX_LOG       /* the cancellation is logged before anything is undone (0: kept in the driver's memory) */
 #define G_CX_LOG 1
 #endif
-#ifndef G_REFUSED      /* a refusal makes the driver give up (0: it asks again for ever) */
+#ifndef G_REFUSED      /* a rejection makes the driver cancel (0: it retries forever) */
 #define G_REFUSED 1
 #endif
 
-/* ---- what a violated assertion is called; the number shows in pan's output ---- */
+/* ---- assertion names; spin.ts finds the number in the verifier's output ---- */
 #define TWO_OWNERS  101   /* two owners */
 #define WRONG_DATA  102   /* the owner lacks an effect or repeats a revision */
 #define DATA_LOST   103   /* the last full copy is deleted */
@@ -201,25 +200,25 @@
 #define LATE_EFFECT 105   /* a late message changed a shard */
 #define STUCK       106   /* a move never ends */
 #define WRONG_MAP   107   /* map and shards differ at the end */
-#define LEFT_OVERS  108   /* something of the slot is left elsewhere */
+#define LEFT_OVERS  108   /* the other shard still has data of the slot */
 #define NO_WRITES   109   /* the slot takes no writes at the end */
 #define MISMATCH    110   /* digests differ although all was copied */
-#define BAD_SHAPE   111   /* fields of a slot that do not go together */
+#define BAD_SHAPE   111   /* invalid combination of slot fields */
 #define MUST(what, holds) assert((holds) || what == 0)
 
 /* ---- states and outcomes, as src/shardctrl/model/shard-port.ts numbers them ---- */
-#define NONE 0         /* nothing here, or left-overs of an aborted import */
+#define NONE 0         /* nothing here, or leftovers of an aborted import */
 #define OWN  1         /* serves */
-#define EXP  2         /* serves, notes changes */
-#define FRZ  3         /* refuses */
-#define GONE 4         /* given away; data still on disk */
-#define IMP  5         /* takes pages in */
+#define EXP  2         /* serves and tracks changes */
+#define FRZ  3         /* frozen: rejects requests */
+#define GONE 4         /* released, awaiting the purge */
+#define IMP  5         /* importing */
 
 #define OPEN 0
 #define INST 1         /* how the newest move seen here ended: installed, */
 #define ABRT 2         /* import aborted, */
 #define UNDO 3         /* export undone, */
-#define GAVE 4         /* given away */
+#define GAVE 4         /* released */
 
 #define RUN  1         /* the move in the controller's log: running, */
 #define CXL  2         /* cancelling, */
@@ -235,39 +234,39 @@
 #define cUn 16
 #define cDe 32
 #define cPu 64         /* a batch of the purge at the source */
-#define cPl 128        /* a batch of the purge of left-overs at the destination */
+#define cPl 128        /* a batch of the purge of leftovers at the destination */
 #define cCo 256        /* copy */
-#define cNf 512        /* Unfreeze went before AbortImport: nobody freezes any more */
-#define cMy 1024       /* no command: the driver is the one that has begun the move, and knows what it has sent */
+#define cNf 512        /* Unfreeze was sent before AbortImport, so no further Freeze is sent */
+#define cMy 1024       /* not a command: the driver has not crashed since it started the move */
 
-/* answers that a driver got */
+/* responses received by the driver */
 #define rBE 1
 #define rFz 2
 #define rIn 4
 #define rAb 8
 #define rUn 16
 #define rDe 32
-#define rNo 64         /* a refusal */
+#define rNo 64         /* a rejection */
 
-/* messages of a thaw, and answers */
+/* commands and responses of a thaw */
 #define tBar 1         /* to the destination: do not install round 1 */
 #define tBarred 2
 #define tThaw 4
 #define tThawed 8
 #define tFz 16         /* Freeze, round 2 */
 #define tIn 32         /* Install, round 2 */
-#define tFrozen 64     /* answer to Freeze, round 2 */
+#define tFrozen 64     /* response to Freeze, round 2 */
 
-/* of the source's leader, by itself; and what it was answered */
+/* commands and responses of a source that aborts without the driver */
 #define aAb 1          /* AbortImport */
 #define aGone 2        /* the destination has aborted */
 #define aFz 4          /* Freeze, in the round after all of the driver's */
 #define aUn 8
 #define LAST 3
 
-/* the shards' replicated state: move, floor, outcome; the source's freeze round, the destination's barred round */
+/* per shard: slot state, current move, highest move seen, outcome, freeze round, fenced round */
 byte st[2], mv[2], fl[2], out[2], fr[2], lr[2];
-/* the only key (its revision, or at the import that of its removal), the revision counter, idempotency records, notes */
+/* per shard: key present, key dirty; key or tombstone revision, revision counter, idempotency records */
 bit pres[2], noted[2];
 byte krev[2], srev[2], idm[2];
 
@@ -276,7 +275,7 @@ byte pm[M+1], ep[M+1];
 bit frm[M+1], will[M+1], canc[M+1];
 bit own; byte epoch = 1;
 
-/* the network: bits of above; digests by freeze round as the source told them, and as Install carries them */
+/* the network, as bit sets; `fzs` and `ins` are each round's digest in the Freeze response and in Install */
 short cmd[M+1];
 byte rep[M+1], thw[M+1], fzs[(M+1)*2], ins[(M+1)*2];
 short pg[M+1];
@@ -287,7 +286,7 @@ byte aln[M+1];
 short dl[M+1];         /* pages that the destination has confirmed */
 #endif
 
-/* what really happened */
+/* ground truth for the invariants */
 bit gpres; byte gkrev, grev, gidm;
 byte dcr = DCR, scr = SCR, lag = LAG;
 
@@ -309,9 +308,9 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 #endif
 
 /*
- * ---- the guards table: may this step be taken here and now (`do`), or what is it answered (`says`)? ----
- * in-step.test.ts reads the lines from here to the end mark, one definition each, and compares them with the judges of
- * src/kv/store/migration/move-guards.ts, in every shape of a slot. s: shard; m: move; r: round.
+ * ---- the guards table: `do` macros allow a step; `says` macros give the response when nothing changes ----
+ * conformance.test.ts compares this section with src/kv/store/migration/move-guards.ts, so keep each definition on one
+ * line. s: shard; m: move; r: round.
  */
 #define was(s, m, o)        (SAME(fl[s], m) && out[s] == o)
 #define doBegin(s, m)       ((st[s] == OWN || !G_BE_OWN) && (NEWER(m, fl[s]) || !G_BE_FLOOR))
@@ -343,8 +342,8 @@ byte dcr = DCR, scr = SCR, lag = LAG;
 #define equalSum(s, c) (pres[s] == (c & 1) && (!pres[s] || krev[s] == ((c >> 1) & 3)) && (!G_IDEM || idm[s] == (c >> 5)))
 
 /*
- * ---- pages: one bit for each that there can be ----
- * A copy passes over keys, idempotency records and notes. Also an empty set of records is a page: it opens the import.
+ * ---- pages: one bit per possible page ----
+ * A copy sends keys, removals and idempotency records. An empty page also starts the import.
  */
 #define pageK(r) (1 << (r - 1))
 #define pageT(r) (1 << (2 + r))
@@ -384,7 +383,7 @@ inline inFlight() {
 #endif
 }
 
-/* ---- the destination takes a page in: the key, its removal, or idempotency records ---- */
+/* ---- the destination merges a page: the key, its removal, or idempotency records ---- */
 #define winsK(d, r) (G_PG_REV -> r > krev[d] : (!pres[d] || krev[d] != r))
 #define winsT(d, r) (G_PG_REV -> r > krev[d] && (G_PG_TOMB || pres[d]) : pres[d])
 inline mergeK(d, r) { if :: winsK(d, r) -> pres[d] = 1; krev[d] = r :: else fi }
@@ -416,7 +415,7 @@ inline purge(s, m) {
 #define takenInRound(r) (doFreeze(S, m, r) || doThaw(S, m, r) || doBar(D, m, r) || doInstall(D, m, r))
 #define anyTaken (doBegin(S, m) || doOpen(D, m) || doJoin(D, m) || doAbort(D, m) || doUnfreeze(S, m) || doDelete(S, m) || \
                   takenInRound(1) || takenInRound(2) || takenInRound(LAST))
-/* Purges stay on their way: they may take left-overs of any move. */
+/* Purges stay in flight, because they may delete the leftovers of any move. */
 inline endAs(how) {
   pm[m] = how;
 #if ANY
@@ -437,9 +436,9 @@ end:
   /* ---- controller: start_batch, cancel_batch, publish, batch_done, batch_aborted ---- */
 #define mayStart (pm[m] == 0 && (m == 1 || pm[m-1] >= DONE || (!G_NEXT && pm[m-1] >= CXL)))
   :: d_step { mayStart -> pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch; will[m] = 0; printf("ctl: start move %d from %d\n", m, own) }
-  :: d_step { mayStart -> pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch; will[m] = 1; printf("ctl: start move %d from %d, will be given up\n", m, own) }
+  :: d_step { mayStart -> pm[m] = RUN; cmd[m] = cMy; frm[m] = own; ep[m] = epoch; will[m] = 1; printf("ctl: start move %d from %d, will be cancelled\n", m, own) }
   :: d_step { pm[m] == RUN && !canc[m] && (will[m] || (rep[m] & rNo)) ->
-       if :: G_CX_LOG -> pm[m] = CXL :: else -> canc[m] = 1 fi; will[m] = 0; printf("ctl: give up %d\n", m) }
+       if :: G_CX_LOG -> pm[m] = CXL :: else -> canc[m] = 1 fi; will[m] = 0; printf("ctl: cancel %d\n", m) }
   :: d_step { ((rep[m] & rIn) || (!G_PB_PROOF && (cmd[m] & cIn))) && ((rep[m] & rFz) || (thw[m] & tFrozen)) &&
               (pm[m] == RUN || pm[m] == CXL || (!G_PB_CUR && pm[m] > PUB && own == frm[m])) ->
        epoch = (pm[m] < PUB -> epoch + 1 : epoch); pm[m] = (pm[m] < PUB -> PUB : pm[m]); own = D; will[m] = 0; printf("ctl: publish %d\n", m) }
@@ -463,7 +462,7 @@ end:
 #endif
   :: d_step { (pm[m] == CXL || (canc[m] && pm[m] < DONE)) && !(cmd[m] & cAb) -> cmd[m] = cmd[m] | cAb }
   :: d_step { (pm[m] == CXL || (canc[m] && pm[m] < DONE)) && ((rep[m] & rAb) || !G_UN_PROOF) && !(cmd[m] & cUn) -> cmd[m] = cmd[m] | cUn }
-  /* what is not frozen for sure need not wait for the destination's word */
+  /* a slot that is certainly not frozen can be unfrozen without waiting for the destination */
 #define served (!(cmd[m] & cFz) || ((thw[m] & tThawed) && !(thw[m] & tFz)))
   :: d_step { pm[m] == CXL && (cmd[m] & cMy) && served && !(cmd[m] & cUn) -> cmd[m] = cmd[m] | cUn | cNf }
   :: d_step { (pm[m] == PUB || (!G_DE_PUB && (rep[m] & rIn)) || (!G_DE_PROOF && (cmd[m] & cIn))) && !(cmd[m] & cDe) -> cmd[m] = cmd[m] | cDe }
@@ -475,7 +474,7 @@ end:
   :: d_step { (cmd[m] & cBE) && saysBegun(S, m) && !(rep[m] & rBE) -> rep[m] = rep[m] | rBE }
   :: d_step { (cmd[m] & cBE) && G_REFUSED && pm[m] == RUN && m <= fl[S] && !saysBegun(S, m) && !(rep[m] & rNo) -> rep[m] = rep[m] | rNo }
 
-  /* ---- source: copies, at any time once one was asked for; and one made early, by a leader that does not know of the freeze ---- */
+  /* ---- source: copies at any time once requested, and stale copies by a deposed leader ---- */
   :: d_step { (cmd[m] & cCo) && (pg[m] & copyOf(S)) != copyOf(S) -> pg[m] = pg[m] | copyOf(S); printf("%d: copy for %d\n", S, m) }
   :: d_step { lag > 0 && pm[m] == RUN && ((st[S] == EXP && mv[S] == m) || (OLDLAG && will[m] && st[S] == OWN)) && (pg[m] & copyOf(S)) != copyOf(S) ->
        lag--; pg[m] = pg[m] | copyOf(S); printf("%d: early copy for %d\n", S, m) }
@@ -535,7 +534,7 @@ end:
        printf("%d: digests of %d differ\n", D, m); MUST(MISMATCH, 0) }
 #endif
 
-  /* ---- destination: AbortImport. What was taken in stays, to be purged ---- */
+  /* ---- destination: AbortImport. Imported records stay until purged ---- */
   :: d_step { (cmd[m] & cAb) && doAbort(D, m) ->
        inFlight(); st[D] = NONE; krev[D] = (pres[D] -> krev[D] : 0); fl[D] = (G_AB_KEEP -> m : m - 1); out[D] = ABRT; mv[D] = 0;
        rep[m] = rep[m] | rAb; printf("%d: AbortImport %d\n", D, m); invariants() }
@@ -550,7 +549,7 @@ end:
   :: d_step { (cmd[m] & cUn) && saysUndone(S, m) && !(rep[m] & rUn) -> rep[m] = rep[m] | rUn }
 
 #if ALONE
-  /* ---- source: its leader goes on alone. The destination may not answer; then no driver may have what it exports frozen, or installed, any more ---- */
+  /* ---- source: aborts without the driver. If the destination is unreachable, round LAST fences the driver ---- */
   :: d_step { m <= ALONE && st[S] == EXP && mv[S] == m && !(aln[m] & aAb) -> aln[m] = aln[m] | aAb }
   :: d_step { (aln[m] & aAb) && doAbort(D, m) ->
        inFlight(); st[D] = NONE; krev[D] = (pres[D] -> krev[D] : 0); fl[D] = m; out[D] = ABRT; mv[D] = 0;
@@ -562,7 +561,7 @@ end:
   :: d_step { ((aln[m] & aGone) || saysFrozen(S, m, LAST) || (!G_TB_PROOF && (aln[m] & aFz))) && !(aln[m] & aUn) -> aln[m] = aln[m] | aUn }
   :: d_step { (aln[m] & aUn) && doUnfreeze(S, m) ->
        inFlight(); st[S] = OWN; out[S] = UNDO; fl[S] = m; noted[S] = 0; mv[S] = 0; printf("%d: Unfreeze %d, without a driver\n", S, m); invariants() }
-  /* the driver hears of it with the next page */
+  /* the response to the next page informs the driver */
   :: d_step { pm[m] == RUN && (cmd[m] & cCo) && saysAborted(D, m) && !(rep[m] & rNo) -> rep[m] = rep[m] | rNo }
 #endif
 
@@ -573,15 +572,15 @@ end:
   :: d_step { (cmd[m] & cDe) && saysDeleted(S, m) && !(rep[m] & rDe) -> rep[m] = rep[m] | rDe }
   :: d_step { st[S] == GONE && mv[S] == m && !(cmd[m] & cPu) -> cmd[m] = cmd[m] | cPu }
   :: d_step { (cmd[m] & cPu) && mayPurge(S, m) && !clean(S) ->
-       if :: st[S] != NONE -> inFlight() :: else fi; /* left-overs may go in anybody's batch */ purge(S, m) }
+       if :: st[S] != NONE -> inFlight() :: else fi; /* any move may purge leftovers */ purge(S, m) }
 
-  /* ---- destination: left-overs of an aborted import go, by and by; a chore of that shard, no part of the move ---- */
+  /* ---- destination: a background task purges the leftovers of an aborted import ---- */
   :: d_step { st[D] == NONE && fl[D] == m && !clean(D) && !(cmd[m] & cPl) -> cmd[m] = cmd[m] | cPl }
   :: d_step { (cmd[m] & cPl) && mayPurge(D, m) && !clean(D) -> if :: st[D] != NONE -> inFlight() :: else fi; purge(D, m) }
   od
 }
 
-/* Clients write in order, each until it has an answer; a retry of what was applied at this shard has its answer there. */
+/* Clients write in order and retry until they get a response. A retry of a recorded write has no effect. */
 #define before(i) ((1 << (i-1)) - 1)
 #define WRITE(s, i) \
   :: d_step { takesWrites(s) && !(idm[s] & (1 << (i-1))) && ((gidm & before(i)) == before(i)) -> \
@@ -606,23 +605,23 @@ end:
   od
 }
 
-/* A driver's crash loses its answers and memory, perhaps also what is in flight (that a copy was asked for is kept: less to explore). */
+/* A driver crash loses its responses and maybe its commands in flight. The copy request stays, to save states. */
 inline forget(i) { rep[i] = 0; canc[i] = 0; fzs[i*2] = 0; fzs[i*2+1] = 0; thw[i] = thw[i] & ~(tBarred | tThawed | tFrozen); cmd[i] = cmd[i] & ~cMy }
 inline lose(i) { cmd[i] = cmd[i] & cCo; ins[i*2] = 0; ins[i*2+1] = 0; thw[i] = 0 }
 proctype Crash() {
   byte i;
 end:
   do
-  :: d_step { dcr > 0 -> dcr--; i = 1; printf("driver crashes, answers lost\n");
+  :: d_step { dcr > 0 -> dcr--; i = 1; printf("driver crashes, responses lost\n");
        do :: i <= M -> forget(i); i++ :: else -> break od; i = 0 }
-  :: d_step { dcr > 0 -> dcr--; i = 1; printf("driver crashes, answers and commands lost\n");
+  :: d_step { dcr > 0 -> dcr--; i = 1; printf("driver crashes, responses and commands lost\n");
        do :: i <= M -> forget(i); lose(i); i++ :: else -> break od; i = 0 }
   :: d_step { scr > 0 -> scr--; i = 1; printf("shard leader crashes, pages lost\n");
        do :: i <= M -> pg[i] = 0; i++ :: else -> break od; i = 0 }
   od
 }
 
-proctype Judge() {
+proctype CheckFinalState() {
   timeout ->
     MUST(STUCK, ended(1));
 #if M > 1
@@ -648,7 +647,7 @@ init {
 #endif
     run Client(); run Crash();
 #if ENDS
-    run Judge()
+    run CheckFinalState()
 #endif
   }
 }

@@ -1,7 +1,4 @@
-/**
- * One variant of the model through spin, gcc and the checker that comes out of them, in a directory of its own that is
- * gone afterwards.
- */
+/** Builds and runs the Spin verifier for one model variant in a temporary directory. */
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,25 +8,24 @@ import type { Finding, Variant } from './variants.js';
 export const MODEL: string = join(import.meta.dirname, 'move.pml');
 
 export interface Outcome {
-  /** `unfinished`: not within the limits. `quiet` only after all states have been seen. */
+  /** `quiet` after an exhaustive search without violations; `unfinished` if a limit was hit. */
   readonly found: Finding;
   readonly states: number;
   readonly seconds: number;
-  /** The steps of the bad run, where there is one and it was asked for, or not expected. */
+  /** The counterexample, if it was requested or unexpected. */
   readonly run: readonly string[];
 }
 
 export interface Limits {
-  readonly time_ms: number;
-  readonly memory_mib: number;
+  readonly timeMs: number;
+  readonly memoryMib: number;
 }
 
-/** Programs that are needed and not there. */
 export function missingTools(): string[] {
   return ['spin', 'gcc'].filter((tool) => spawnSync(tool, ['--version']).error !== undefined);
 }
 
-/** By number, the names of the assertions of the model. */
+/** Maps the model's assertion numbers to their names. */
 export function violations(model: string): ReadonlyMap<number, string> {
   const found = model.matchAll(/^#define ([A-Z_]+) +(1\d\d) +\/\*/gm);
   return new Map([...found].map(([, name, number]) => [Number(number), name!]));
@@ -41,22 +37,22 @@ export function check(variant: Variant, limits: Limits, withRun: boolean): Outco
   try {
     copyFileSync(MODEL, join(folder, 'move.pml'));
     const flags = Object.entries(variant.defines).map(([name, value]) => `-D${name}=${value}`);
-    run(folder, 'spin', ['-a', ...flags, 'move.pml'], limits.time_ms);
-    run(folder, 'gcc', [...compileFlags(variant, limits), '-o', 'pan', 'pan.c'], limits.time_ms);
+    run(folder, 'spin', ['-a', ...flags, 'move.pml'], limits.timeMs);
+    run(folder, 'gcc', [...compileFlags(variant, limits), '-o', 'pan', 'pan.c'], limits.timeMs);
     const text = explore(folder, variant, limits);
     const { found, states } = read(text, violations(readFileSync(MODEL, 'utf8')));
     const bad = found !== 'quiet' && found !== 'unfinished';
-    const steps = bad && (withRun || found !== variant.expected) ? replay(folder, flags, limits.time_ms) : [];
+    const steps = bad && (withRun || found !== variant.expected) ? replay(folder, flags, limits.timeMs) : [];
     return { found, states, seconds: (Date.now() - begunMs) / 1000, run: steps };
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-/** Where few states are seen, most of the time would go into optimising the checker. */
+/** For a small variant, optimizing the verifier would take longer than the search. */
 function compileFlags(variant: Variant, limits: Limits): string[] {
   const search = { dfs: ['-DSAFETY'], bfs: ['-DSAFETY', '-DBFS'], cycles: ['-DNP', '-DNOFAIR'] }[variant.search];
-  return [variant.small ? '-O0' : '-O2', ...search, '-DCOLLAPSE', '-DVECTORSZ=512', `-DMEMLIM=${limits.memory_mib}`];
+  return [variant.small ? '-O0' : '-O2', ...search, '-DCOLLAPSE', '-DVECTORSZ=512', `-DMEMLIM=${limits.memoryMib}`];
 }
 
 function run(folder: string, tool: string, args: readonly string[], timeoutMs: number): string {
@@ -70,11 +66,11 @@ function run(folder: string, tool: string, args: readonly string[], timeoutMs: n
   return stdout;
 }
 
-/** What the checker prints; it ends with an error code of its own only on misuse. */
+/** Returns the verifier's output. Its exit code does not reflect violations. */
 function explore(folder: string, variant: Variant, limits: Limits): string {
-  const room = variant.small ? ['-m100000', '-w20'] : ['-m2000000', '-w24'];
-  const args = [...room, ...(variant.search === 'cycles' ? ['-l'] : [])];
-  const { stdout, error } = spawnSync('./pan', args, { cwd: folder, encoding: 'utf8', timeout: limits.time_ms });
+  const sizes = variant.small ? ['-m100000', '-w20'] : ['-m2000000', '-w24'];
+  const args = [...sizes, ...(variant.search === 'cycles' ? ['-l'] : [])];
+  const { stdout, error } = spawnSync('./pan', args, { cwd: folder, encoding: 'utf8', timeout: limits.timeMs });
   if (error !== undefined && !('code' in error && error.code === 'ETIMEDOUT')) throw error;
   return stdout;
 }
@@ -88,11 +84,11 @@ export function read(text: string, names: ReadonlyMap<number, string>): { found:
   if (/non-progress cycle/.test(text)) return { found: 'cycle', states };
   const number = /assertion violated .*\((1\d\d)==0\)/.exec(text)?.[1];
   const name = names.get(Number(number));
-  if (name === undefined) throw new Error(`an error of a kind that nobody knows:\n${text.slice(0, 500)}`);
+  if (name === undefined) throw new Error(`unrecognized verifier error:\n${text.slice(0, 500)}`);
   return { found: name, states };
 }
 
-/** Only what the model says aloud. */
+/** Returns the model's `printf` lines along the counterexample. */
 function replay(folder: string, flags: readonly string[], timeoutMs: number): string[] {
   const text = run(folder, 'spin', ['-t', ...flags, 'move.pml'], timeoutMs);
   return text

@@ -1,21 +1,20 @@
 /**
- * What is checked: the model as it stands within several bounds, where every run must end well; and the model without one
- * of its guards, where a bad run must be found. A guard that another one backs up does no harm alone: it is listed twice,
- * by itself (quiet) and with the other one gone.
+ * The model variants to check: the full model under several bounds, which must pass, and the model without each guard,
+ * which must fail in a given way.
  */
 
-/** Names of the assertions in move.pml, `cycle` for a run that never ends, `quiet` for none of them. */
+/** An assertion name from move.pml, `cycle` for a livelock, or `quiet` for no violation. */
 export type Finding = string;
 
 export interface Variant {
   readonly name: string;
-  /** `bfs` finds a shortest bad run; `cycles` looks for runs that go on for ever. */
+  /** `bfs` finds a shortest counterexample; `cycles` looks for livelocks. */
   readonly search: 'dfs' | 'bfs' | 'cycles';
   readonly defines: Readonly<Record<string, number>>;
   readonly expected: Finding;
-  /** Few states: the checker need not be fast, only soon compiled. */
+  /** Has few states, so the verifier is compiled without optimization. */
   readonly small: boolean;
-  /** Also in the short form that CI runs. */
+  /** Included in `--quick`. */
   readonly quick: boolean;
 }
 
@@ -53,7 +52,7 @@ const BOUNDS: readonly Variant[] = [
   holds('1 move, 2 writes, a thaw', { M: 1, W: 2, LAG: 1, THAW: 1, SHAPE: 1 }, 'dfs', QUICK),
   holds('1 move, 3 writes, complete copies', { M: 1, W: 3, SCR: 1, LAG: 1, COPIED: 1 }, 'dfs', QUICK),
   holds('1 move, 2 writes, undone by its source', { M: 1, W: 2, LAG: 1, ALONE: 1, SHAPE: 1 }, 'dfs', QUICK),
-  holds('2 moves, no run goes on for ever', { M: 2, W: 2 }, 'cycles', QUICK),
+  holds('2 moves, termination', { M: 2, W: 2 }, 'cycles', QUICK),
   holds('2 moves, 2 writes, crashes', { M: 2, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
   holds('3 moves, 2 writes', { M: 3, W: 2, ANY: 1 }, 'dfs', QUICK),
   holds('2 moves, 3 writes', { M: 2, W: 3, LAG: 1 }),
@@ -66,18 +65,18 @@ const BOUNDS: readonly Variant[] = [
   holds('1 move, a thaw, crashes, undone by its source', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1, ALONE: 1 }),
   holds('3 moves, 2 writes, crashes', { M: 3, W: 2, DCR: 1, SCR: 1, LAG: 1, SHAPE: 1, ANY: 1 }),
   holds('3 moves, thaws, undone by their sources', { M: 3, W: 2, THAW: 1, ALONE: 3, ANY: 1 }),
-  holds('2 moves, crashes, no run goes on for ever', { M: 2, W: 2, SCR: 1, LAG: 1 }, 'cycles'),
-  holds('a thaw, crashes, no run goes on for ever', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1 }, 'cycles'),
+  holds('2 moves, crashes, termination', { M: 2, W: 2, SCR: 1, LAG: 1 }, 'cycles'),
+  holds('a thaw, crashes, termination', { M: 1, W: 1, DCR: 1, SCR: 1, LAG: 1, THAW: 1 }, 'cycles'),
 ];
 
-/** Without the check that late messages change nothing: what comes of them is worse, and is what is looked for. */
+/** Disables the late-message assertion, so that the search reaches the more serious consequence. */
 const SMALL: Bounds = { M: 2, W: 2, LATE: 0 };
 const LATE: Bounds = { M: 2, W: 2, LATE: 1 };
 const AGAIN: Bounds = { M: 3, W: 1, LATE: 1 };
 const CRASH: Bounds = { M: 1, W: 1, DCR: 1 };
 const COPY: Bounds = { M: 1, W: 2, LAG: 1, LATE: 0, COPIED: 1 };
 const THAW: Bounds = { M: 1, W: 1, LATE: 0, THAW: 1 };
-/** The next attempt begins while this one is being undone. Ends are not judged: they are bad already. */
+/** The next move starts during an abort. Final states are not checked, because they fail anyway. */
 const EARLY: Bounds = { M: 2, W: 2, LATE: 0, ENDS: 0, COPIED: 1, G_NEXT: 0 };
 
 const without = (
@@ -142,10 +141,10 @@ const DROPPED: readonly Variant[] = [
   { ...without('', 'STUCK'), name: 'epochs for move ids, above', defines: { ...defines(SMALL), EPOCH: 2 } },
 ];
 
-/** Guards that NEXT, or another one, makes unnecessary; they are what is left should that one fail. */
+/** Redundant guards: removing one alone is harmless, and fails only together with another. */
 const BACKED_UP: readonly Variant[] = (
   [
-    { ...without('NEXT', 'quiet', EARLY), name: 'without NEXT, safe but for its end' },
+    { ...without('NEXT', 'quiet', EARLY), name: 'without NEXT, final states unchecked' },
     without('BE_OWN', 'quiet'),
     without('NEXT + BE_OWN', 'TWO_OWNERS', EARLY),
     without('PG_NONE', 'quiet'),
@@ -158,7 +157,7 @@ const BACKED_UP: readonly Variant[] = (
   ] satisfies Variant[]
 ).map((variant) => ({ ...variant, quick: false }));
 
-/** Bounds that keep no messages of ended moves (`ANY`) miss none of the guards against those. */
+/** Shows that the `ANY` abstraction still detects each missing guard against late messages. */
 const AGAINST_ANY: readonly Variant[] = [
   'BE_FLOOR',
   'PG_FLOOR',
@@ -172,7 +171,7 @@ const AGAINST_ANY: readonly Variant[] = [
   'DE_MOVE',
 ].map((guard) => ({
   ...without(guard, 'LATE_EFFECT', { ...LATE, ENDS: 0, ANY: 1 }),
-  name: `without ${guard}, anything comes late`,
+  name: `without ${guard}, any late command`,
   quick: false,
 }));
 

@@ -1,23 +1,20 @@
 /**
- * Model, code and table are kept in step: the guards of move.pml are read out of the file and compared with the judges of
- * src/kv/store/migration/move-guards.ts, and both with the table that the simulator's traces are checked against, in every shape of a
- * slot. Runs without spin.
+ * Checks that the guards in move.pml, in move-guards.ts and in the simulator's guards table agree for every valid slot
+ * state. Does not need Spin.
  */
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
-import * as guards from '../../src/kv/store/migration/move-guards.js';
 import { SlotControl } from '../../src/kv/store/state/slot-control.js';
 import { MoveOutcome, SlotState } from '../../src/shardctrl/index.js';
 import { cell, type GuardedKind, type SlotStatus } from '../sim/invariants/migration/guards-table.js';
 import { MODEL, read, violations } from './spin.js';
 import { VARIANTS } from './variants.js';
+import * as guards from '../../src/kv/store/migration/move-guards.js';
 
 const model = readFileSync(MODEL, 'utf8');
-const code = readFileSync(join(import.meta.dirname, '../../src/kv/store/migration/move-guards.ts'), 'utf8');
 
-// ------------------------------------------------------------------------------------------- the model's guards, callable
+
 
 type Guard = (shard: number, move: number, round?: number) => boolean;
 
@@ -32,7 +29,7 @@ const flagsOf = (text: string): string[] => [...text.matchAll(/^#ifndef G_(\w+)/
 const codeOf = (name: string): number =>
   Number(new RegExp(`^#define ${name} +(\\d+)\\b`, 'm').exec(model)?.[1] ?? Number.NaN);
 
-/** Macros of the section as functions: their conditions mean the same in Promela and in JavaScript. */
+/** Evaluates the model's guard macros as JavaScript, in which their expressions mean the same. */
 function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
   const section =
     /---- the guards table: [\s\S]*?\*\/\n([\s\S]*?)\/\* ---- end of the guards table/.exec(model)?.[1] ?? '';
@@ -63,9 +60,8 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
   return runInNewContext(`${helpers}\n${functions.join('\n')}\n({ ${names} })`, context) as Record<string, Guard>;
 }
 
-// ---------------------------------------------------------------------------------------------------- shapes of a slot
 
-/** What fields can be together: `shaped` in the model, checked there with -DSHAPE=1. */
+/** Yields the valid combinations of slot fields. The model asserts them as `shaped` with -DSHAPE=1. */
 function* shapes(): Generator<Slot, void, void> {
   const rounds = [0, 1, 2];
   const highestMoves = [0, 1, 2, 3];
@@ -101,7 +97,7 @@ function fits(state: Slot['state'], outcome: Slot['outcome'], highestMove: numbe
   }
 }
 
-/** One for all, since it has room for every slot there is. */
+/** Shared because it is large. */
 const control = new SlotControl();
 
 function controlOf(slot: Slot): SlotControl {
@@ -114,8 +110,8 @@ function controlOf(slot: Slot): SlotControl {
   return control;
 }
 
-/** The judge's verdict, `taken` where the step is taken. */
-function judged(kind: GuardedKind, slot: Slot, m: number, r: number): string {
+/** Returns the implementation's verdict. */
+function verdictOf(kind: GuardedKind, slot: Slot, m: number, r: number): string {
   controlOf(slot);
   switch (kind) {
     case 'begin_export':
@@ -139,7 +135,7 @@ function judged(kind: GuardedKind, slot: Slot, m: number, r: number): string {
   }
 }
 
-/** Of each command: what the model calls its step, and those of its answers on which the model's driver acts. */
+/** For each command, the model's macros and the verdicts they correspond to. */
 const STEPS: Readonly<Record<GuardedKind, readonly (readonly [guard: string, verdicts: readonly string[]])[]>> = {
   begin_export: [
     ['doBegin', ['do']],
@@ -196,63 +192,62 @@ describe('model and code', () => {
     expect(['OPEN', 'INST', 'ABRT', 'UNDO', 'GAVE'].map(codeOf)).toEqual(Object.values(MoveOutcome));
   });
 
-  it('have the same guards, each of which is named in the model by the judge that holds it', () => {
-    const judges = [...code.matchAll(/^export function (\w+)/gm)].map(([, name]) => name!).sort();
+  it('name the same guard functions', () => {
     const named = new Set([...model.matchAll(/^#ifndef G_\w+ +\/\* (check\w+|mayPurge): /gm)].map(([, name]) => name!));
-    expect([...named].sort()).toEqual(judges);
+    expect([...named].sort()).toEqual(Object.keys(guards).sort());
   });
 
-  it('give the same verdict on every command in every shape of a slot', () => {
-    const apart: string[] = [];
+  it('agree on every command in every slot state', () => {
+    const differences: string[] = [];
     let compared = 0;
     for (const [slot, called, m, r] of cases()) {
       const differs = (name: string, inModel: boolean, inCode: boolean): void => {
         compared++;
-        if (inModel !== inCode) apart.push(`${name} m=${m} r=${r} ${JSON.stringify(slot)}: ${inModel}, code ${inCode}`);
+        if (inModel !== inCode) differences.push(`${name} m=${m} r=${r} ${JSON.stringify(slot)}: ${inModel}, code ${inCode}`);
       };
       for (const kind of KINDS) {
-        const verdict = judged(kind, slot, m, r);
+        const verdict = verdictOf(kind, slot, m, r);
         for (const [name, verdicts] of STEPS[kind]) differs(name, called[name]!(0, m, r), verdicts.includes(verdict));
       }
-      differs('page', called['doOpen']!(0, m) || called['doJoin']!(0, m), judged('page', slot, m, r) === 'do');
+      differs('page', called['doOpen']!(0, m) || called['doJoin']!(0, m), verdictOf('page', slot, m, r) === 'do');
       differs('mayPurge', called['mayPurge']!(0, m), guards.mayPurge(controlOf(slot), 0, m));
       differs('takesWrites', called['takesWrites']!(0, m), controlOf(slot).serves(0));
     }
-    expect(apart.slice(0, 5)).toEqual([]);
+    expect(differences.slice(0, 5)).toEqual([]);
     expect(compared).toBeGreaterThan(10_000);
   });
 });
 
-describe('the table of the simulator and the code', () => {
-  it('give the same answer to every command in every shape of a slot', () => {
+describe('simulator guards table and code', () => {
+  it('agree on every command in every slot state', () => {
     const done: Readonly<Record<string, string>> = {
       freeze: 'frozen',
       install: 'installed',
       thaw: 'thawed',
       abort_import: 'aborted',
     };
-    const apart: string[] = [];
+    const differences: string[] = [];
     for (const slot of shapes()) {
       for (const kind of KINDS) {
         for (const move of MOVES) {
           for (const round of ROUNDS) {
             const { result: answer, next } = cell(slot, { kind, move, round, purged: !slot.filled });
-            const verdict = judged(kind, slot, move, round);
+            const verdict = verdictOf(kind, slot, move, round);
             const inCode = verdict === 'do' ? (done[kind] ?? 'ok') : verdict;
             const taken = next !== null;
             if (answer !== inCode || taken !== (verdict === 'do')) {
-              apart.push(`${kind} m=${move} r=${round} ${JSON.stringify(slot)}: ${answer} ${taken}, code ${verdict}`);
+              differences.push(`${kind} m=${move} r=${round} ${JSON.stringify(slot)}: ${answer} ${taken}, code ${verdict}`);
             }
           }
         }
       }
     }
-    expect(apart.slice(0, 5)).toEqual([]);
+    expect(differences.slice(0, 5)).toEqual([]);
   });
 });
 
-describe('variants of the model', () => {
-  it('drop each of its guards, and expect what the model can find', () => {
+describe('model variants', () => {
+  it('remove each guard and expect known violations', () => {
     const dropped = VARIANTS.flatMap(({ defines, expected }) =>
       Object.keys(defines)
         .filter((flag) => flag.startsWith('G_') && expected !== 'quiet')
@@ -264,13 +259,13 @@ describe('variants of the model', () => {
     expect(new Set(VARIANTS.map(({ name }) => name)).size).toBe(VARIANTS.length);
   });
 
-  it('define only what the model knows', () => {
+  it('set only flags that the model defines', () => {
     const known = new Set([...model.matchAll(/^#ifndef (\w+)/gm)].map(([, name]) => name!));
     expect(VARIANTS.flatMap(({ defines }) => Object.keys(defines)).filter((flag) => !known.has(flag))).toEqual([]);
   });
 });
 
-describe("what is read from the checker's output", () => {
+describe('verifier output', () => {
   const names = violations(model);
   const tail = (errors: number): string =>
     `State-vector 124 byte, depth reached 67, errors: ${errors}\n    1234 states, stored\n`;
@@ -282,7 +277,7 @@ describe("what is read from the checker's output", () => {
     ['unfinished', 'Depth= 67 States= 1e+06'],
     ['unfinished', `error: max search depth too small\n${tail(0)}`],
     ['unfinished', `pan: reached -DMEMLIM bound\nWarning: Search not completed\n${tail(0)}`],
-  ])('%s', (found, text) => {
+  ])('is parsed as %s', (found, text) => {
     expect(read(text, names).found).toBe(found);
   });
 });
