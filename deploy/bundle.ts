@@ -21,7 +21,7 @@ const { outputFiles } = await build({
   platform: 'node',
   target: 'node20.19',
   // These packages load native addons or locale files relative to their own directories.
-  external: ['@node-rs/crc32', 'classic-level', 'level', 'msgpackr', 'yargs'],
+  external: ['@node-rs/crc32', 'level', 'msgpackr', 'yargs'],
   // Bundled CommonJS libraries call `require` for built-in modules.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,

@@ -14,8 +14,6 @@ import * as guards from '../../src/kv/store/migration/move-guards.js';
 
 const model = readFileSync(MODEL, 'utf8');
 
-
-
 type Guard = (shard: number, move: number, round?: number) => boolean;
 
 interface Slot extends SlotStatus {
@@ -59,7 +57,6 @@ function guardsOf(slot: Slot): Readonly<Record<string, Guard>> {
   const names = macros.map(([, name]) => name).join(', ');
   return runInNewContext(`${helpers}\n${functions.join('\n')}\n({ ${names} })`, context) as Record<string, Guard>;
 }
-
 
 /** Yields the valid combinations of slot fields. The model asserts them as `shaped` with -DSHAPE=1. */
 function* shapes(): Generator<Slot, void, void> {
@@ -203,7 +200,8 @@ describe('model and code', () => {
     for (const [slot, called, m, r] of cases()) {
       const differs = (name: string, inModel: boolean, inCode: boolean): void => {
         compared++;
-        if (inModel !== inCode) differences.push(`${name} m=${m} r=${r} ${JSON.stringify(slot)}: ${inModel}, code ${inCode}`);
+        if (inModel !== inCode)
+          differences.push(`${name} m=${m} r=${r} ${JSON.stringify(slot)}: ${inModel}, code ${inCode}`);
       };
       for (const kind of KINDS) {
         const verdict = verdictOf(kind, slot, m, r);
@@ -236,7 +234,9 @@ describe('simulator guards table and code', () => {
             const inCode = verdict === 'do' ? (done[kind] ?? 'ok') : verdict;
             const taken = next !== null;
             if (answer !== inCode || taken !== (verdict === 'do')) {
-              differences.push(`${kind} m=${move} r=${round} ${JSON.stringify(slot)}: ${answer} ${taken}, code ${verdict}`);
+              differences.push(
+                `${kind} m=${move} r=${round} ${JSON.stringify(slot)}: ${answer} ${taken}, code ${verdict}`,
+              );
             }
           }
         }

@@ -64,9 +64,9 @@ export class ClientModel {
   /** Checks a read against the model. */
   checkLookup(machine: KvStateMachine, key: Uint8Array): void {
     const found = machine.lookup(key);
-    const is = found.kind === 'found' ? describeWrite(found.record) : found.kind;
+    const is = found.kind === 'found' ? describeRecord(found.record) : found.kind;
     const known = this.recordOf(key, machine.clockMs);
-    const due = known === undefined ? 'missing' : describeWrite(known);
+    const due = known === undefined ? 'missing' : describeRecord(known);
     if (is !== due) throw new Error(`key ${JSON.stringify(textOf(key))} is ${is}, but should be ${due}`);
   }
 }
@@ -108,5 +108,5 @@ const recordAfter = (
 
 const textOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
 
-const describeWrite = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
+const describeRecord = ({ value, contentType, revision, version, expires_ms: expiresMs }: KvRecord): string =>
   `'${value}' (${contentType}), revision ${revision}, version ${version}, expires ${expiresMs}`;

@@ -20,7 +20,7 @@ import { del, EVERYTHING, put, token } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { MemoryRows } from '../support/memory-rows.js';
 import { exportAll, importPages, keysIn, moveSlots } from '../support/moves.js';
-import { step, World } from '../support/world.js';
+import { step, TwoShards } from '../support/two-shards.js';
 
 const ENGINE = 'shard';
 const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
@@ -147,7 +147,7 @@ describe('a checkpoint of intact rows', () => {
   it('stays clean after random writes, expiry and moves', { timeout: 120_000 }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
-        const world = new World();
+        const world = new TwoShards();
         await world.start();
         for (const one of steps) {
           if (one.kind === 'put' || one.kind === 'delete') await world.write(one);

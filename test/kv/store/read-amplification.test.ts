@@ -59,15 +59,15 @@ describe('mixed record sizes', () => {
   const SLOT = slotOfKey(Buffer.from('{tenant}'));
   const SLOTS: SlotRanges = [[SLOT, SLOT]];
   const LARGE = 'v'.repeat(50_000);
-  const AT_ONCE_MAX = 33 * LARGE.length;
+  const READ_BYTES_MAX = 33 * LARGE.length;
 
   /** Reports the bytes returned by each `getMany` call. */
-  function watchReads(shard: Machine, told: (bytes: number) => void): void {
+  function watchReads(shard: Machine, onRead: (bytes: number) => void): void {
     const { engine } = shard;
     const getMany = engine.getMany.bind(engine);
     engine.getMany = async (keys) => {
       const rows = await getMany(keys);
-      told(rows.reduce((sum, row) => sum + (row?.length ?? 0), 0));
+      onRead(rows.reduce((sum, row) => sum + (row?.length ?? 0), 0));
       return rows;
     };
   }
@@ -79,19 +79,19 @@ describe('mixed record sizes', () => {
     // The average record is 600 bytes.
     for (let i = 0; i < 9_900; i++) from.apply(put(`{tenant}/item/${10_000 + i}`, 'small'));
     await from.endRound();
-    let most = 0;
+    let peakBytes = 0;
     watchReads(from, (bytes) => {
-      most = Math.max(most, bytes);
+      peakBytes = Math.max(peakBytes, bytes);
     });
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     await importPages(to, 7, SLOTS, await exportSince(from, SLOTS, null, 32 * 1024));
-    expect(most).toBeLessThan(AT_ONCE_MAX);
+    expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
     const receipt = await freeze(from, 7, SLOTS);
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
     await from.run({ kind: 'delete', move: 7, slots: SLOTS });
-    most = 0;
+    peakBytes = 0;
     await purge(from, 7, SLOTS, 256);
-    expect(most).toBeLessThan(AT_ONCE_MAX);
+    expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
     expect(from.machine.purged(SLOTS)).toBe(true);
   }, 60_000);
 });

@@ -44,7 +44,7 @@ const copy: fc.Arbitrary<Copy> = fc.record({
   restart: fc.boolean(),
 });
 
-async function carryOut(shard: Machine, step: Change): Promise<void> {
+async function applyChange(shard: Machine, step: Change): Promise<void> {
   if (step.kind === 'put') {
     const options = { ttlMs: step.ttl ? 40_000 : 0, idempotency: token(`t${step.token}`, step.token) };
     await shard.run(put(KEYS[step.key]!, LARGE, step.token === 0 ? { ttlMs: options.ttlMs } : options));
@@ -80,7 +80,7 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
       async (before, steps) => {
         const [from, to] = [await Machine.create(), await Machine.create()];
         await from.run({ kind: 'init', slots: EVERYTHING });
-        for (const step of before) await carryOut(from, step);
+        for (const step of before) await applyChange(from, step);
         await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
         let since: number | null = null;
         const copyOnce = async (pages: number, meanwhile: readonly Change[]): Promise<boolean> => {
@@ -90,7 +90,7 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
             const answer = to.applyBytes(page) as SlotResponse;
             await to.endRound();
             const next = meanwhile[at++];
-            if (next !== undefined) await carryOut(from, next);
+            if (next !== undefined) await applyChange(from, next);
             return answer;
           };
           const job = {
@@ -110,7 +110,7 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
           return copied?.kind === 'copied';
         };
         for (const step of steps) {
-          if (step.kind !== 'copy') await carryOut(from, step);
+          if (step.kind !== 'copy') await applyChange(from, step);
           else {
             await copyOnce(step.pages, step.meanwhile);
             if (!step.restart) continue;

@@ -89,7 +89,7 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
  * The driver reorders and repeats steps and loses results, but obeys the protocol: unfreeze only after the abort, thaw
  * after the bar, delete after the install is published, and a new move only after this one has ended on both shards.
  */
-export class World {
+export class TwoShards {
   readonly shards: Machine[] = [];
   readonly clients = new ClientModel();
   nowMs = 1_000_000;

@@ -14,7 +14,7 @@ const SLOT = slotOfKey(Buffer.from('{a}'));
 const SLOTS: SlotRanges = [[SLOT, SLOT]];
 const MANY = 3_000;
 
-async function notes(shard: Machine): Promise<number> {
+async function changeRows(shard: Machine): Promise<number> {
   const rows = await shard.engine.range({ gte: Buffer.from([Table.DirtyKey]), lt: Buffer.from([Table.Tombstone + 1]) });
   return rows.length;
 }
@@ -38,9 +38,9 @@ async function forget(shard: Machine, limit = 256): Promise<number[]> {
     next !== null;
     next = shard.machine.nextForgetCommand(limit)
   ) {
-    const before = await notes(shard);
+    const before = await changeRows(shard);
     expect(await shard.run(next)).toEqual({ kind: 'ok' });
-    pieces.push(before - (await notes(shard)));
+    pieces.push(before - (await changeRows(shard)));
   }
   return pieces;
 }
@@ -57,15 +57,15 @@ describe('large change tables', BUSY, () => {
     ],
   ])('are deleted in batches once the move is %s', async (_, steps) => {
     const shard = await exported();
-    const before = await notes(shard);
+    const before = await changeRows(shard);
     expect(before).toBe(MANY + 2);
     expect(shard.machine.nextForgetCommand(1)).toBeNull();
     for (const step of steps) await shard.run(step);
-    expect(before - (await notes(shard))).toBeLessThanOrEqual(1_000);
+    expect(before - (await changeRows(shard))).toBeLessThanOrEqual(1_000);
     await purge(shard, 7, SLOTS, 1_000);
     expect(shard.machine.purged(SLOTS)).toBe(false);
     expect(Math.max(...(await forget(shard)))).toBe(256);
-    expect(await notes(shard)).toBe(0);
+    expect(await changeRows(shard)).toBe(0);
     expect(shard.machine.purged(SLOTS)).toBe(steps.length === 2);
   });
 
@@ -77,14 +77,14 @@ describe('large change tables', BUSY, () => {
       await importPages(shard, 7, SLOTS, pages);
       await other.reopen();
       expect(await install(shard, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-      expect(await notes(shard)).toBeGreaterThan(1_000);
+      expect(await changeRows(shard)).toBeGreaterThan(1_000);
     }
     for (let next = to.machine.nextForgetCommand(999); next !== null; next = to.machine.nextForgetCommand(999)) {
       for (const shard of [to, other]) await shard.run(next);
       expect(other.machine.stateHash()).toBe(to.machine.stateHash());
     }
     expect(await other.dump()).toEqual(await to.dump());
-    expect(await notes(to)).toBe(0);
+    expect(await changeRows(to)).toBe(0);
   });
 
   it('do not corrupt a move that starts before they are deleted', async () => {
@@ -93,13 +93,13 @@ describe('large change tables', BUSY, () => {
     await to.run({ kind: 'abort_import', move: 7, slots: SLOTS });
     await from.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
     await purge(to, 7, SLOTS, 1_000);
-    expect([await notes(from), await notes(to)]).toEqual([MANY + 2, MANY]);
+    expect([await changeRows(from), await changeRows(to)]).toEqual([MANY + 2, MANY]);
     const late = from.machine.nextForgetCommand(10)!;
     await from.run(put('{a}5', 'again'));
     await from.run({ kind: 'begin_export', move: 8, slots: SLOTS });
     await from.run(put('{a}6', 'again', { idempotency: token('t', 1) }));
     await from.run(late);
-    expect(await notes(from)).toBe(MANY + 3);
+    expect(await changeRows(from)).toBe(MANY + 3);
     const receipt = await freeze(from, 8, SLOTS);
     await importPages(to, 8, SLOTS, await exportAll(from, SLOTS, 30_000));
     expect(await install(to, 8, SLOTS, receipt)).toMatchObject({ kind: 'installed', sums: { keys: 3 } });
@@ -110,7 +110,7 @@ describe('large change tables', BUSY, () => {
     const shard = await exported();
     await shard.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
     await shard.run({ kind: 'begin_export', move: 8, slots: SLOTS });
-    expect(await notes(shard)).toBe(MANY + 2);
+    expect(await changeRows(shard)).toBe(MANY + 2);
     expect(shard.machine.changesAfter(SLOTS, 0)).toBe(0);
     await shard.run(put('{a}1', 'again'));
     await shard.run(put('{a}new', 'v'));
@@ -123,7 +123,7 @@ describe('large change tables', BUSY, () => {
     for (const shard of [leader, follower]) await shard.run({ kind: 'unfreeze', move: 7, slots: SLOTS });
     await forget(leader);
     await leader.reopen();
-    expect([await notes(leader), await notes(follower)]).toEqual([0, MANY + 2]);
+    expect([await changeRows(leader), await changeRows(follower)]).toEqual([0, MANY + 2]);
     for (
       let next = leader.machine.nextForgetCommand(256);
       next !== null;
@@ -131,7 +131,7 @@ describe('large change tables', BUSY, () => {
     ) {
       for (const shard of [leader, follower]) await shard.run(next);
     }
-    expect(await notes(follower)).toBe(0);
+    expect(await changeRows(follower)).toBe(0);
     expect(follower.machine.stateHash()).toBe(leader.machine.stateHash());
   });
 

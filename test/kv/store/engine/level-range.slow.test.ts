@@ -93,14 +93,14 @@ describe('row versions', () => {
   const writeSecond = (): Promise<void> => engine.write([{ key: ROW, value: randomBytes(MIB) }]);
   const mergeRow = (): Promise<void> => level.compactRange(ROW, ROW);
   const mergeFirstTable = (): Promise<void> => level.compactRange(Buffer.from('a'), Buffer.from('a'));
-  const standStill = (ms: number): unknown => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+  const blockEventLoop = (ms: number): unknown => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
   it('keeps the newest value if compaction runs before the write resolves', async () => {
     await prepareTables();
     const written = writeSecond();
-    standStill(100);
+    blockEventLoop(100);
     const merged = mergeRow();
-    standStill(1000);
+    blockEventLoop(1000);
     await Promise.all([written, merged]);
     await mergeFirstTable();
     expect(engine.get(ROW)?.length).toBe(MIB);

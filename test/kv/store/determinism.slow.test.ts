@@ -6,13 +6,13 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { EVERYTHING, put, token } from './support/commands.js';
 import { Machine } from './support/machine.js';
 import { exportAll, importPages } from './support/moves.js';
-import { KEYS, type Step, step, World } from './support/world.js';
+import { KEYS, type Step, step, TwoShards } from './support/two-shards.js';
 
 /** These tests are CPU-bound. */
-const BUSY = { timeout: 120_000 };
+const LONG_TIMEOUT = { timeout: 120_000 };
 
 async function play(steps: readonly Step[]): Promise<{ moves: number; installs: number }> {
-  const world = new World();
+  const world = new TwoShards();
   await world.start();
   let installs = 0;
   for (const one of steps) {
@@ -41,7 +41,7 @@ async function play(steps: readonly Step[]): Promise<{ moves: number; installs: 
 }
 
 describe('two shards with migration steps in random order', () => {
-  it('keep one owner per slot, exactly-once writes and increasing revisions', BUSY, async () => {
+  it('keep one owner per slot, exactly-once writes and increasing revisions', LONG_TIMEOUT, async () => {
     let installs = 0;
     let moves = 0;
     await fc.assert(
@@ -60,7 +60,7 @@ describe('two shards with migration steps in random order', () => {
 
 /** Random commands for one shard, including migration steps. */
 async function history(steps: readonly Step[]): Promise<{ readonly command: KvCommand; readonly nowMs: number }[]> {
-  const world = new World();
+  const world = new TwoShards();
   await world.start();
   const log: { command: KvCommand; nowMs: number }[] = [];
   const inner = world.run.bind(world);
@@ -78,7 +78,7 @@ async function history(steps: readonly Step[]): Promise<{ readonly command: KvCo
 }
 
 describe('replicas', () => {
-  it('have equal state regardless of apply rounds and restarts', BUSY, async () => {
+  it('have equal state regardless of apply rounds and restarts', LONG_TIMEOUT, async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(step, { minLength: 20, maxLength: 80, size: 'max' }),
@@ -135,10 +135,10 @@ describe('replicas', () => {
 });
 
 describe('the digest', () => {
-  it('depends only on contents and adds up over disjoint slots', BUSY, async () => {
+  it('depends only on contents and adds up over disjoint slots', LONG_TIMEOUT, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60, size: 'max' }), async (steps) => {
-        const world = new World();
+        const world = new TwoShards();
         await world.start();
         for (const one of steps) {
           if (one.kind === 'put' || one.kind === 'delete') await world.write(one);

@@ -1,8 +1,8 @@
 /** Tests the crash and fault behaviour of the simulated engine. */
 import { describe, expect, it } from 'vitest';
-import type { Clock, Random, StateEngine } from '../../../../src/raft/index.js';
-import { SimEngines } from '../../../support/sim-engine.js';
-import { batchesIn, batchOf, Lehmer } from './level-image.js';
+import type { Clock, Random, StateEngine } from '../../src/raft/index.js';
+import { batchesIn, batchOf, Lehmer } from '../kv/store/engine/level-image.js';
+import { SimEngines } from './sim-engine.js';
 
 const randomOf = (seed: number): Random => {
   const lehmer = new Lehmer(seed);

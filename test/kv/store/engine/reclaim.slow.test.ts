@@ -30,10 +30,10 @@ it('needs little extra space while compacting', { timeout: 120_000 }, async () =
   const gone = Array.from({ length: ROWS / 8 }, (_, i) => keyOf(8 * i));
   for (const key of gone) await engine.write([{ key, value: null }]);
   const beforeBytes = await engine.sizeBytes();
-  let mostBytes = 0;
+  let peakBytes = 0;
   let done = false;
   const watch = async (): Promise<void> => {
-    for (; !done; await sleep(2)) mostBytes = Math.max(mostBytes, await engine.sizeBytes());
+    for (; !done; await sleep(2)) peakBytes = Math.max(peakBytes, await engine.sizeBytes());
   };
   const watching = watch();
   await engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
@@ -42,7 +42,7 @@ it('needs little extra space while compacting', { timeout: 120_000 }, async () =
   const afterBytes = await engine.sizeBytes();
   await engine.close();
   expect(beforeBytes - afterBytes).toBeGreaterThan((ROWS / 8) * VALUE_BYTES * 0.9);
-  expect(mostBytes - beforeBytes).toBeLessThan(48 * MIB);
+  expect(peakBytes - beforeBytes).toBeLessThan(48 * MIB);
 });
 
 it('waits for open snapshots', async () => {
@@ -77,16 +77,16 @@ describe('with a compaction backlog', () => {
     }
     await engine.flush();
     let waiting = true;
-    const asked: string[] = [];
+    const polled: string[] = [];
     vi.spyOn(ClassicLevel.prototype, 'getProperty').mockImplementation((name) => {
-      asked.push(name);
+      polled.push(name);
       return waiting && name === `leveldb.num-files-at-level${level}` ? tables : '0';
     });
     const compact = vi.spyOn(ClassicLevel.prototype, 'compactRange');
     const done = engine.reclaim(Buffer.from([0x00]), Buffer.from([0xff]));
-    await vi.waitUntil(() => asked.length > 5, { timeout: 30_000 });
+    await vi.waitUntil(() => polled.length > 5, { timeout: 30_000 });
     const before = compact.mock.calls.length;
-    await vi.waitUntil(() => asked.length > 12, { timeout: 30_000 });
+    await vi.waitUntil(() => polled.length > 12, { timeout: 30_000 });
     expect(compact).toHaveBeenCalledTimes(before);
     waiting = false;
     await done;
@@ -108,7 +108,7 @@ describe('closing a long-lived snapshot', () => {
   }
 
   /** Compacts everything, so that LevelDB writes no further table on its own. */
-  async function mergeAll(engine: StateEngine): Promise<void> {
+  async function compactAll(engine: StateEngine): Promise<void> {
     const get = vi.spyOn(ClassicLevel.prototype, 'getSync');
     engine.get(Buffer.from('k0'));
     const level = get.mock.contexts[0] as ClassicLevel<Uint8Array, Buffer>;
@@ -121,7 +121,7 @@ describe('closing a long-lived snapshot', () => {
     await writeAll(engine);
     const view = engine.snapshot();
     for (let i = 0; i < 4; i++) await writeAll(engine);
-    await mergeAll(engine);
+    await compactAll(engine);
     const beforeBytes = await engine.sizeBytes();
     const laterMs = performance.now() + HOUR_MS;
     vi.spyOn(performance, 'now').mockReturnValue(laterMs);
