@@ -6,7 +6,7 @@ import type { Malformed } from './format/types.js';
 import { writeHasToken, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
 
-export interface StampedCommand {
+interface StampedCommand {
   /** The leader's Unix time when it proposed the command. */
   readonly stampMs: number;
   readonly command: KvCommand;

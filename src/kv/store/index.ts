@@ -35,6 +35,6 @@ export { PURGE_RECORDS } from './state/export-cache.js';
 export type { KeyChange } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
-export type { Finding, FindingKind } from './verify/findings.js';
+export type { Finding } from './verify/findings.js';
 export type { ListedRecord, RecordListing } from './verify/record-listing.js';
 export type { ScanThrottle } from './verify/throttled-scan.js';

@@ -1,8 +1,10 @@
 /**
  * Runs key and list requests independently of sockets. The listener and the simulator's clients share this code.
  */
+
 import type { KvOutcome, KvService } from '../../api/index.js';
 import {
+  EMPTY_BODY,
   type HttpResponse,
   headersRecord,
   problemResponse,
@@ -12,9 +14,9 @@ import {
 import { type ListHead, parseListHead } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
 import { parseKvHead, renderKvOutcome } from './operations.js';
-import { EMPTY_BODY, KV_PATH, type KvHead, valueTooLarge } from './request.js';
+import { KV_PATH, type KvHead, valueTooLarge } from './request.js';
 
-export interface Exchange {
+interface Exchange {
   readonly method: string;
   /** The path and query, as in the request line. */
   readonly url: string;
@@ -30,11 +32,11 @@ export interface ExchangeResponse {
   readonly body: Buffer;
 }
 
-export interface ExchangeOptions {
+interface ExchangeOptions {
   readonly valueBytes: number;
 }
 
-export type TargetKind = 'key' | 'list' | 'other';
+type TargetKind = 'key' | 'list' | 'other';
 
 export function targetKind(target: string): TargetKind {
   if (!target.startsWith('/v1/kv')) return 'other';

@@ -21,7 +21,7 @@ export function decodeBase64url(text: string): Buffer | null {
   return bytes.toString('base64url') === digits ? bytes : null;
 }
 
-export type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
+type KeyDecoding = { readonly ok: true; readonly key: Buffer } | Rejection;
 
 /** Percent-decodes `text[from..to)`, then base64url-decodes it if requested. `what` names the input in errors. */
 export function decodeKey(

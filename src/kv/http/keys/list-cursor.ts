@@ -31,9 +31,7 @@ export function encodeCursor(bounds: Bounds, next: Buffer): string {
   return Buffer.concat([Buffer.of(VERSION), digestOf(bounds), next]).toString('base64url');
 }
 
-export type CursorDecoding =
-  | { readonly ok: true; readonly next: Buffer }
-  | { readonly ok: false; readonly detail: string };
+type CursorDecoding = { readonly ok: true; readonly next: Buffer } | { readonly ok: false; readonly detail: string };
 
 export function decodeCursor(text: string, bounds: Bounds): CursorDecoding {
   const bytes = decodeBase64url(text);

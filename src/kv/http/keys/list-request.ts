@@ -18,7 +18,7 @@ import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
 import { type Bounds, decodeCursor } from './list-cursor.js';
 import { parseContext, parseReadMode } from './request.js';
 
-export const LIST_ALLOW = 'GET, HEAD';
+const LIST_ALLOW = 'GET, HEAD';
 const LIMIT_DEFAULT = 100;
 const LIMIT_MAX = 1_000;
 /** An empty value counts as absent, so that a client's paging loop needs no special first request. */
@@ -101,7 +101,7 @@ function smaller(a: Buffer, b: Buffer): Buffer {
 }
 
 /** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
-export function prefixSuccessor(prefix: Buffer): Buffer | null {
+function prefixSuccessor(prefix: Buffer): Buffer | null {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;
   if (length === 0) return null;

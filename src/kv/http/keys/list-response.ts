@@ -5,7 +5,7 @@ import { keyMembers, valueMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';
 
-export const PAGE_BYTES_MAX = 4 * 1_048_576;
+const PAGE_BYTES_MAX = 4 * 1_048_576;
 
 export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: number): HttpResponse {
   if (outcome.kind === 'failed') return problemResponse(outcome.error, epoch);
@@ -30,5 +30,6 @@ function renderItem(item: ListedItem, keysOnly: boolean): string {
   const value = keysOnly ? '' : `${valueMembers(item.value)},`;
   const expiry = item.expiresInMs === null ? '' : `,"expires_in":${Math.max(0, Math.ceil(item.expiresInMs))}`;
   const type = JSON.stringify(item.contentType);
-  return `{${keyMembers(item.key)},${value}"revision":"${item.revision}","version":${item.version},"content_type":${type}${expiry}}`;
+  const key = keyMembers(item.key);
+  return `{${key},${value}"revision":"${item.revision}","version":${item.version},"content_type":${type}${expiry}}`;
 }

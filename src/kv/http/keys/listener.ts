@@ -1,6 +1,6 @@
 /**
- * Serves `/v1/kv` directly on `node:http`. This is the hot path, and Express handles only a sixth as many small requests
- * per second.
+ * Serves `/v1/kv` directly on `node:http`. This is the hot path, and Express handles only a sixth as many small
+ * requests per second.
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -17,11 +17,17 @@ import {
 } from '../server/body-reader.js';
 import { requestIdOf } from '../server/request-headers.js';
 import type { Call, Responder } from '../server/responder.js';
-import { type HttpResponse, problemResponse, type Rejection, rejectionResponse } from '../server/response.js';
+import {
+  EMPTY_BODY,
+  type HttpResponse,
+  problemResponse,
+  type Rejection,
+  rejectionResponse,
+} from '../server/response.js';
 import { runKv, runList } from './exchange.js';
 import { parseListHead } from './list-request.js';
 import { parseKvHead } from './operations.js';
-import { EMPTY_BODY, type KvHead, valueTooLarge } from './request.js';
+import { type KvHead, valueTooLarge } from './request.js';
 
 export class KvListener {
   readonly #kv: KvService;

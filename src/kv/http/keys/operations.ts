@@ -2,14 +2,15 @@
  * Defines the HTTP operations on `/v1/kv/{key}` and renders their outcomes (see docs/api.md). Routing, the `Allow`
  * header, metric labels and the OpenAPI document derive from `KEY_OPERATIONS`.
  */
+
 import * as z from 'zod';
 import { component, keyEncoding } from '../../api/admin/schemas.js';
 import type { KvOutcome } from '../../api/index.js';
 import { duration, enc, json, timeout } from '../server/openapi-parts.js';
 import { CONTENT_TYPE_DEFAULT, matchesRevision } from '../server/request-headers.js';
-import { epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
+import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { keyMembers } from './key-text.js';
-import { createHeadParser, EMPTY_BODY, idempotencyOf, type KeyOperation, type KvHead } from './request.js';
+import { createHeadParser, idempotencyOf, type KeyOperation, type KvHead } from './request.js';
 
 export const keyFields = {
   key: z.string(),
@@ -128,7 +129,8 @@ function renderFound(head: KvHead, outcome: KvOutcome & { kind: 'found' }, epoch
 
 function renderStored(head: KvHead, outcome: KvOutcome & { kind: 'stored' }, epoch: number): HttpResponse {
   const { revision, version, shard } = outcome;
-  const body = `{${keyMembers(head.key)},"revision":"${revision}","version":${version},"shard":${JSON.stringify(shard)}}`;
+  const key = keyMembers(head.key);
+  const body = `{${key},"revision":"${revision}","version":${version},"shard":${JSON.stringify(shard)}}`;
   const response = jsonResponse(outcome.created ? 201 : 200, body, epoch);
   response.headers.push('ETag', `"${revision}"`);
   return response;

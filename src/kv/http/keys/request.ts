@@ -1,5 +1,5 @@
 /**
- * Parses the request line and headers of `/v1/kv/{key}`, so that an invalid request is rejected before its body is read.
+ * Parses the URL and headers of `/v1/kv/{key}`, so that an invalid request is rejected before its body is read.
  */
 
 import { createHash } from 'node:crypto';
@@ -221,8 +221,6 @@ export function idempotencyOf(head: KvHead, payload: Buffer | string): Idempoten
   const digest = createHash('sha256').update(text).update(payload).digest();
   return { key: head.idempotencyKey, fingerprint: new Uint8Array(digest.subarray(0, 16)) };
 }
-
-export const EMPTY_BODY = Buffer.alloc(0);
 
 export function valueTooLarge(valueBytes: number): Rejection {
   return fail('value_too_large', `the value must be at most ${valueBytes} bytes`);

@@ -5,7 +5,7 @@
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
-import { EMPTY_BODY } from '../keys/request.js';
+import { EMPTY_BODY } from './response.js';
 
 /**
  * A transfer is stalled if it advances by less than `PROGRESS_BYTES` in this time. Without eviction, a few dozen dead

@@ -100,3 +100,5 @@ export function headersRecord(response: HttpResponse): Record<string, string> {
   }
   return record;
 }
+
+export const EMPTY_BODY = Buffer.alloc(0);

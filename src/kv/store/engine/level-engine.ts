@@ -45,7 +45,7 @@ export interface LevelEngineOptions {
   readonly writeBufferBytes: number;
 }
 
-export interface LevelEngineQueues {
+interface LevelEngineQueues {
   readonly flushes: SerialQueue;
   readonly reclaims: SerialQueue;
 }

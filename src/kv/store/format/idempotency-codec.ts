@@ -12,7 +12,7 @@ import { crc32cOf } from './checksum.js';
 import { hashPair } from './digest.js';
 
 export const FINGERPRINT_BYTES = 16;
-export const IDEMPOTENCY_ROW_BYTES = 48;
+const IDEMPOTENCY_ROW_BYTES = 48;
 
 const FORMAT = 1;
 const CRC_AT = 4;

@@ -25,7 +25,7 @@ const EXPIRES_AT = 32;
 const TEXT_AT = 40;
 const RECORD_SEED = 0x51ab0de5;
 
-export interface RecordFields {
+interface RecordFields {
   readonly slot: number;
   readonly contentType: string;
   readonly revision: number;

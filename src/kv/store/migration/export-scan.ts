@@ -24,7 +24,7 @@ import { SubjectKind, type TrackedChange } from '../state/change-table.js';
 import { recordsPerRead } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 
-export type ExportPass = 'keys' | 'idempotency';
+type ExportPass = 'keys' | 'idempotency';
 
 /** The position of an export. Valid only with the same slots. */
 export type ExportCursor = RecordsCursor | ChangesCursor;

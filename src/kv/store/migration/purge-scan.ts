@@ -284,7 +284,9 @@ export class PurgeScan {
     const expected = this.#totals.get(slot)!;
     if (sameTotals(read, expected)) return;
     throw new CorruptStateError(
-      `slot ${slot} has ${read.keys} keys, ${read.idempotency} idempotency records and ${read.bytes} bytes; expected ${expected.keys}, ${expected.idempotency} and ${expected.bytes}${sameCounts(read, expected) ? ' with a different digest' : ''}`,
+      `slot ${slot} has ${read.keys} keys, ${read.idempotency} idempotency records and ${read.bytes} bytes; ` +
+        `expected ${expected.keys}, ${expected.idempotency} and ${expected.bytes}` +
+        (sameCounts(read, expected) ? ' with a different digest' : ''),
     );
   }
 

@@ -17,7 +17,7 @@ import type { RowReader } from './slot-table.js';
 export const SubjectKind = { Key: 0, Idempotency: 1 } as const;
 export type SubjectKind = (typeof SubjectKind)[keyof typeof SubjectKind];
 
-export interface Subject {
+interface Subject {
   readonly kind: SubjectKind;
   readonly key: Uint8Array;
   /** The idempotency key, or empty for a plain key. */

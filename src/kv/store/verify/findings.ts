@@ -4,7 +4,7 @@
  */
 import { NO_SLOTS, normalizeSlots, type SlotRange, type SlotRanges } from '../../../shardctrl/index.js';
 
-export type FindingKind =
+type FindingKind =
   /** A row is corrupt: its checksum, format or key is invalid. */
   | 'rotten'
   /** A slot's records do not match its totals. */

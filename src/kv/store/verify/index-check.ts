@@ -5,7 +5,7 @@
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { addHash, hashPair, subtractHash } from '../format/digest.js';
 
-export type IndexKind = 'index' | 'expiry' | 'idempotencyExpiry';
+type IndexKind = 'index' | 'expiry' | 'idempotencyExpiry';
 
 interface Balance {
   readonly seed: number;

@@ -17,7 +17,7 @@ function countDetail(read: number, memory: number, what: string): string[] {
 }
 
 /** Describes how a slot's records differ from its totals, or returns null. */
-export function totalsMismatch(read: SlotArrays, memory: SlotArrays, slot: number): string | null {
+function totalsMismatch(read: SlotArrays, memory: SlotArrays, slot: number): string | null {
   if (sameCounts(read, memory, slot) && sameDigest(read, memory, slot)) return null;
   const details = [
     ...countDetail(read.keys[slot]!, memory.keys[slot]!, 'key'),

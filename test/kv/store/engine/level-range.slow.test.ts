@@ -75,7 +75,7 @@ describe('row versions', () => {
   const ROW = Buffer.from('b');
 
   /**
-   * Creates two level-2 tables (`a` and `k`) and one above them. That one splits when `ROW` grows, and its first half can
+   * Creates two level-2 tables (`a` and `k`) and one above them. It splits when `ROW` grows, and its first half can
    * then be compacted alone.
    */
   async function prepareTables(): Promise<void> {

@@ -130,7 +130,7 @@ describe('a record', () => {
 
   it('has a stable encoding for known and custom content types', () => {
     expect(hex(row)).toBe(
-      // format, type, slot, checksums of head and value, length of the value, revision, version, expiry, content type, value
+      // format, type, slot, header CRC, value CRC, value length, revision, version, expiry, content type, value
       bytesOf(
         '01ff3412',
         'b5a28235',

@@ -32,7 +32,7 @@ const TRAILER_BYTES = 8;
 /** The file is read in chunks because it may not fit in memory. */
 const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
-export interface LevelTable {
+interface LevelTable {
   readonly sizeBytes: number;
   readonly lastKey: Buffer;
   /** The encoded edit field that added the table. */

@@ -56,7 +56,7 @@ function readFragment(file: Buffer, from: number): Fragment {
   return { kind: 'fragment', type, data: file.subarray(at + HEADER_BYTES, end), end };
 }
 
-export interface RecordWalk {
+interface RecordWalk {
   /** Offset after the last whole logical record that `visit` accepted. */
   readonly end: number;
   /** Why the walk stopped before the end of the file, or null. */
