@@ -1,5 +1,5 @@
 /** The client's error classes, and parsing of error responses. */
-import type { ErrorCode } from '../api/index.js';
+import { ERRORS, type ErrorCode } from '../api/errors.js';
 import type { HttpResponse } from './http-send.js';
 
 export interface Problem {
@@ -49,32 +49,7 @@ export class OutcomeUnknown extends QuorateError {
   }
 }
 
-const CODES: Readonly<Record<ErrorCode, true>> = {
-  key_not_found: true,
-  not_found: true,
-  method_not_allowed: true,
-  invalid_key: true,
-  invalid_argument: true,
-  invalid_body: true,
-  precondition_failed: true,
-  value_too_large: true,
-  key_too_large: true,
-  wrong_shard: true,
-  cross_slot: true,
-  plan_impossible: true,
-  conflict: true,
-  unauthenticated: true,
-  permission_denied: true,
-  overloaded: true,
-  no_leader: true,
-  slot_moving: true,
-  unavailable: true,
-  outcome_unknown: true,
-  internal: true,
-  not_implemented: true,
-};
-
-const isCode = (code: unknown): code is ErrorCode => typeof code === 'string' && Object.hasOwn(CODES, code);
+const isCode = (code: unknown): code is ErrorCode => typeof code === 'string' && Object.hasOwn(ERRORS, code);
 const isFields = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null;
 
 /** Returns the revision in the ETag header, or null. */

@@ -1,7 +1,7 @@
 /** Tests the sorted map behind the simulated engine. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { OrderedRows } from '../../../support/engine/ordered-rows.js';
+import { OrderedRows } from './ordered-rows.js';
 
 type Model = Map<string, string>;
 
