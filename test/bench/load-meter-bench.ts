@@ -12,6 +12,7 @@ const ROUNDS = 100;
 const keys = Array.from({ length: KEYS }, (_, i) => Buffer.from(`user/key/${String(i * 7919).padStart(10, '0')}`));
 const slots = Uint16Array.from(keys, slotOfKey);
 const meter = new LoadMeter(systemClock, systemRandom);
+meter.start();
 let sum = 0;
 
 function measure(title: string, one: (i: number) => void): void {

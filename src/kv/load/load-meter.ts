@@ -61,14 +61,17 @@ export class LoadMeter implements RequestCounter {
   #landmarkMs: number;
   #weight = 1;
   #untilNextSample = 1;
-  #timer: Timer;
+  #timer: Timer | null = null;
 
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
     this.#random = random;
     this.#startedMs = clock.monotonicMs();
     this.#landmarkMs = this.#startedMs;
-    this.#timer = clock.after(TICK_MS, () => this.#tick());
+  }
+
+  start(): void {
+    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
   }
 
   countRead(slot: number): boolean {
@@ -171,6 +174,6 @@ export class LoadMeter implements RequestCounter {
   }
 
   close(): void {
-    this.#timer.cancel();
+    this.#timer?.cancel();
   }
 }

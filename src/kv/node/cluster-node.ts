@@ -195,6 +195,7 @@ export class ClusterNode {
 
   async #start(): Promise<void> {
     const { self, maps, event } = this.#context;
+    this.#keys.start();
     this.#mapWatcher.start();
     this.#peers.start();
     this.#controllerTasks.start();

@@ -52,6 +52,10 @@ export class KeyServices {
     return this.router.admitted + this.#forwards.received;
   }
 
+  start(): void {
+    this.meter.start();
+  }
+
   close(): void {
     this.router.close();
     this.meter.close();

@@ -13,6 +13,10 @@ class World {
   readonly scheduler = new SimScheduler();
   readonly meter = new LoadMeter(new SimClock(this.scheduler), new SimRandom(7));
 
+  constructor() {
+    this.meter.start();
+  }
+
   /** `perSecond` reads and half as many writes of the key, evenly. */
   async send(
     slot: number,

@@ -14,6 +14,7 @@ async function world() {
   const clock = new SimClock(scheduler);
   const controller = await MemoryController.cluster(3, 3);
   const meter = new LoadMeter(clock, new SimRandom(3));
+  meter.start();
   const driver = new BalanceDriver({
     clock,
     loads: {
