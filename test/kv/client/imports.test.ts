@@ -11,7 +11,8 @@ it('loads no server module and no native addon', async () => {
     metafile: true,
     write: false,
   });
-  const allowed = /^(src\/kv\/client\/|src\/shardctrl\/model\/(slots|slot-ranges)\.ts$|node:|axios$)/;
+  const allowed =
+    /^(src\/kv\/client\/|src\/shardctrl\/model\/(slots|slot-ranges)\.ts$|src\/kv\/api\/errors\.ts$|node:|axios$)/;
   const packages = Object.values(metafile.outputs).flatMap(({ imports }) => imports.map(({ path }) => path));
   expect([...Object.keys(metafile.inputs), ...packages].filter((path) => !allowed.test(path))).toEqual([]);
 });
