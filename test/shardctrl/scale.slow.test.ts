@@ -25,6 +25,7 @@ import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
 import { planBySize } from '../../src/shardctrl/planner/size-planner.js';
 import { SimRandom } from '../support/random.js';
 import { MemoryController, nodeOf, receiptOf } from './support/memory-controller.js';
+import { shrinkWithoutConfirmation } from './support/plan-world.js';
 
 /** Sums user and system time, because Linux only samples the split and either part alone may read 0. */
 function cpuMs(run: () => void): number {
@@ -263,4 +264,12 @@ it('opens the state in bounded pages', async () => {
   expect(opened.stateHash()).toBe(machine.stateHash());
   const wholeBytes = JSON.stringify(controller.map).length;
   expect(Math.max(...pagesBytes)).toBeLessThan(4 * wholeBytes);
+});
+
+it('truncates the warnings about retired shards', async () => {
+  const plan = await shrinkWithoutConfirmation(103);
+  expect(plan.status).toBe('done');
+  expect(plan.warnings).toHaveLength(100);
+  expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(99);
+  expect(plan.warnings.at(-1)).toBe('likewise for 3 more shards');
 });

@@ -24,7 +24,7 @@ const MEASURE_MS = 1_000;
 /** Timeout of one attempt, after which the leader is looked up again. */
 const ATTEMPT_MS = 2_500;
 
-export interface BalanceServiceOptions {
+interface BalanceServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get'>;
   readonly rpc: Rpc;

@@ -30,7 +30,9 @@ export function describeBalance(status: BalanceStatus): string {
   if (assessment === null) return `no load report from ${names(silent)}`;
   const { worst } = assessment;
   if (worst === null) return `no shard is more than ${settings.limit_percent} % above its fair share`;
-  const overload = `${shardName(worst.shard)} carries ${percent(worst.share)} of ${RESOURCES[worst.resource]} (fair: ${percent(worst.fairShare)})`;
+  const overload =
+    `${shardName(worst.shard)} carries ${percent(worst.share)} of ${RESOURCES[worst.resource]} (fair: ` +
+    `${percent(worst.fairShare)})`;
   return `${overload}${describeDuration(status)}: ${describeRemedy(assessment)}`;
 }
 
@@ -52,7 +54,8 @@ function describeRemedy({ moves, hot, rest }: Assessment): string {
   if (hottest !== undefined) {
     const { slot, share, resource } = hottest;
     parts.push(
-      `slot ${slot} alone is ${percent(share)} of ${RESOURCES[resource]}, so moving it cannot help: spread its keys over other hash tags`,
+      `slot ${slot} alone is ${percent(share)} of ${RESOURCES[resource]}, so moving it cannot help: spread ` +
+        'its keys over other hash tags',
     );
   } else if (moved === 0) parts.push('no other shard has capacity for any of its slots');
   return parts.join('; ');

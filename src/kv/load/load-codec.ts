@@ -15,7 +15,7 @@ const SIZE_BYTES = 10;
 /** Maximum number of keys in one report. */
 const KEYS_MAX = 1_000;
 
-export interface SlotSize {
+interface SlotSize {
   readonly slot: number;
   readonly bytes: number;
 }

@@ -44,7 +44,7 @@ export interface KeyRate {
   readonly deviation: number;
 }
 
-export interface HeavyKeys {
+interface HeavyKeys {
   readonly keys: readonly KeyRate[];
   /** Upper bound on the rate of any unlisted key, in requests per second. */
   readonly floor: number;

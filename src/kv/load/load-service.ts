@@ -27,7 +27,7 @@ import type { LoadMeter } from './load-meter.js';
 
 const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
 
-export interface LoadServiceOptions {
+interface LoadServiceOptions {
   readonly self: NodeId;
   readonly host: Pick<ReplicaHost, 'groups' | 'get'>;
   readonly rpc: Rpc;
@@ -37,7 +37,7 @@ export interface LoadServiceOptions {
 }
 
 /** All numbers are in requests per second. */
-export interface KeyLoad {
+interface KeyLoad {
   readonly key: Buffer;
   readonly rate: number;
   /** Error bound: the sketch's error plus two standard deviations of sampling. */

@@ -12,7 +12,7 @@ interface Counter {
   index: number;
 }
 
-export interface KeyCount {
+interface KeyCount {
   readonly key: string;
   /** Between the key's true weight and that weight plus `error`. */
   readonly count: number;

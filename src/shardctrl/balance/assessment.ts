@@ -30,7 +30,7 @@ export interface WeightedShard {
 }
 
 /** Shares are fractions of the cluster total. */
-export interface ShardUsage {
+interface ShardUsage {
   readonly id: GroupId;
   readonly load: number;
   readonly bytes: number;
@@ -47,7 +47,7 @@ export interface Overload {
 }
 
 /** A slot that would overload any shard on its own, so moving it cannot help. */
-export interface HotSlot {
+interface HotSlot {
   readonly slot: number;
   readonly shard: GroupId;
   readonly resource: Resource;
@@ -108,7 +108,9 @@ function computeShares(allShards: readonly WeightedShard[], usage: SlotUsage): C
 function sharesOf(shards: readonly WeightedShard[], usage: SlotUsage): SlotShares {
   const fractions = (amounts: Float64Array, minTotal: number): Float64Array => {
     const total = shards.reduce((sum, { slots }) => sum + sumOf(amounts, slots), 0);
-    return total < minTotal ? new Float64Array(SLOT_COUNT) : amounts.map((amount) => amount / total);
+    const shares = new Float64Array(SLOT_COUNT);
+    if (total >= minTotal) for (let slot = 0; slot < shares.length; slot++) shares[slot] = amounts[slot]! / total;
+    return shares;
   };
   return { load: fractions(usage.load, LOAD_MIN_PER_S), bytes: fractions(usage.bytes, BYTES_MIN) };
 }
@@ -159,6 +161,7 @@ function hotSlots(
 }
 
 function movesBetween(before: Int32Array, after: Int32Array): SlotMove[] {
-  const moved = [...before.keys()].filter((slot) => before[slot] !== after[slot]);
+  const moved: number[] = [];
+  for (let slot = 0; slot < before.length; slot++) if (before[slot] !== after[slot]) moved.push(slot);
   return groupMoves(moved.map((slot) => ({ slot, from: before[slot]!, to: after[slot]! })));
 }

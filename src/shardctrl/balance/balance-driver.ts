@@ -27,7 +27,7 @@ export interface LoadPort {
 }
 
 /** The part of the controller state that balancing reads. */
-export interface BalanceControllerView {
+interface BalanceControllerView {
   map(): ShardMap | null;
   runningPlan(): PlanState | null;
   changes(): readonly MemberChange[];
@@ -36,7 +36,7 @@ export interface BalanceControllerView {
   lastBalanceMs(): number | null;
 }
 
-export interface BalanceDriverOptions {
+interface BalanceDriverOptions {
   readonly clock: Clock;
   readonly loads: LoadPort;
   readonly shards: Pick<ShardPort, 'probeCommit' | 'probeWritable'>;

@@ -24,14 +24,19 @@ class RebalancePlanner {
   readonly #shares: SlotShares;
   readonly #owner: Int32Array;
   readonly #limit: number;
-  /** Slots by owner, to avoid scanning all slots for each of up to 1,024 shards. */
+  /** Non-empty slots by owner, to avoid scanning all slots for each of up to 1,024 shards. */
   readonly #owned = new Map<GroupId, Set<number>>();
+  /** Shards that own a slot with no load and no data. Such slots never move. */
+  readonly #ownsEmptySlot = new Set<GroupId>();
 
   constructor(shares: SlotShares, owner: Int32Array, limit: number) {
     this.#shares = shares;
     this.#owner = owner;
     this.#limit = limit;
-    for (let slot = 0; slot < owner.length; slot++) this.#ownedBy(owner[slot]!).add(slot);
+    for (let slot = 0; slot < owner.length; slot++) {
+      if (shares.load[slot]! > 0 || shares.bytes[slot]! > 0) this.#ownedBy(owner[slot]!).add(slot);
+      else this.#ownsEmptySlot.add(owner[slot]!);
+    }
   }
 
   #ownedBy(shard: GroupId): Set<number> {
@@ -72,10 +77,9 @@ class RebalancePlanner {
     destinations: readonly ShardShares[],
   ): { slot: number; destination: ShardShares }[] {
     const moved: { slot: number; destination: ShardShares }[] = [];
-    const owned = this.#ownedBy(source.id).size;
     const tryMove = (slot: number): boolean => {
       // Keep one slot: a shard without slots is excluded from balancing.
-      if (owned - moved.length < 2) return false;
+      if (this.#ownedBy(source.id).size === 1 && !this.#ownsEmptySlot.has(source.id)) return false;
       const destination = this.#destinationFor(slot, resource, destinations);
       if (destination === null) return false;
       this.#move(slot, source, destination);

@@ -70,7 +70,7 @@ export type RebuildStatus =
   | { readonly kind: 'draining' }
   | { readonly kind: 'retiring' };
 
-export interface LostReplica {
+interface LostReplica {
   readonly group: GroupId;
   readonly node: NodeId;
   readonly status: RebuildStatus;

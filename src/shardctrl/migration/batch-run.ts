@@ -155,7 +155,8 @@ export class BatchRun implements StallListener {
     const { from, to } = this.#batch;
     const { callTimeoutMs } = this.#scope.settings;
     return abort(
-      `${shardName(from)} and ${shardName(to)} were not ready to freeze within ${callTimeoutMs} ms in ${notReady} attempts`,
+      `${shardName(from)} and ${shardName(to)} were not ready to freeze within ${callTimeoutMs} ms in ` +
+        `${notReady} attempts`,
     );
   }
 

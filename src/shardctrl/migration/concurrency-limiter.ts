@@ -6,7 +6,7 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { ShardMap } from '../model/shard-map.js';
 
-export interface ConcurrencyLimits {
+interface ConcurrencyLimits {
   readonly total: number;
   readonly perNode: number;
 }

@@ -186,7 +186,9 @@ class PlanReconciler {
 
   async #fail(plan: PlanState, move: PlanMove): Promise<void> {
     const where = `${formatSlots(firstSlots(slotsToStart(move, plan.id, []), 1))} and following`;
-    const reason = `move ${move.id} (${shardName(move.from)} to ${shardName(move.to)}, slot ${where}) failed ${move.failures} times in a row, last: ${move.lastFailure ?? 'unknown'}`;
+    const reason =
+      `move ${move.id} (${shardName(move.from)} to ${shardName(move.to)}, slot ${where}) failed ` +
+      `${move.failures} times in a row, last: ${move.lastFailure ?? 'unknown'}`;
     this.#scope.event('error', 'plan failed', { plan: plan.id, reason });
     await this.#scope.propose({ kind: 'plan_failed', plan: plan.id, reason: reason.slice(0, 2_000) });
   }

@@ -97,5 +97,8 @@ function warningsOf(remaining: readonly RetiredShard[], waitedMs: number): reado
 function warningOf({ shard, hosting, silent }: RetiredShard, waitedMs: number): string {
   const nodes = [...hosting, ...silent].join(', ');
   const waited = `${Math.round(waitedMs / 1000)} s`;
-  return `${nodes} did not confirm deleting the data of ${shardName(shard)} within ${waited}; unreachable nodes delete it when they return`;
+  return (
+    `${nodes} did not confirm deleting the data of ${shardName(shard)} within ${waited}; unreachable ` +
+    'nodes delete it when they return'
+  );
 }

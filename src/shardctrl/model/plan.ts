@@ -15,9 +15,9 @@ import type { ShareBy } from './slot-stats.js';
 /** `p1`, `p2`, … */
 export type PlanId = string;
 /** `m1`, `m2`, … within a plan. */
-export type PlanMoveId = string;
+type PlanMoveId = string;
 
-export type PlanStatus = 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
+type PlanStatus = 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 
 /** The digest of no records. */
 export const ZERO_DIGEST = '0'.repeat(32);
@@ -58,7 +58,7 @@ export interface PlanMove extends SlotMove {
 }
 
 /** Set when a plan fails or is cancelled. No new batches start, and the plan finishes once none is in flight. */
-export interface PlanEnding {
+interface PlanEnding {
   readonly outcome: 'failed' | 'cancelled';
   readonly reason: string;
 }
@@ -112,7 +112,7 @@ export interface PlanState {
   readonly balance: readonly ShardBalance[];
 }
 
-export type BatchPhase =
+type BatchPhase =
   /** The destination may or may not have installed the slots. */
   | 'running'
   /** To be rolled back, unless the destination has already installed the slots. */

@@ -11,9 +11,7 @@ export type SlotRanges = readonly SlotRange[];
 export const NO_SLOTS: SlotRanges = Object.freeze([]);
 export const ALL_SLOTS: SlotRanges = Object.freeze([Object.freeze([0, SLOT_COUNT - 1] as const)]);
 
-export type ParsedSlots =
-  | { readonly ok: true; readonly slots: SlotRanges }
-  | { readonly ok: false; readonly detail: string };
+type ParsedSlots = { readonly ok: true; readonly slots: SlotRanges } | { readonly ok: false; readonly detail: string };
 
 /** Parses comma-separated slots and ranges in any order, such as `0-99,200`. The empty string is the empty set. */
 export function parseSlots(text: string): ParsedSlots {

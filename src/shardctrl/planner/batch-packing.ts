@@ -4,7 +4,7 @@ import type { SlotStats } from '../model/shard-port.js';
 import { eachSlot, type SlotRanges, slotsOf } from '../model/slot-ranges.js';
 import type { DataSize } from '../model/slot-stats.js';
 
-export interface BatchLimits {
+interface BatchLimits {
   readonly keys: number;
   readonly bytes: number;
   readonly slots: number;

@@ -25,7 +25,7 @@ export type Placement =
   | { readonly ok: true; readonly shards: readonly PlacedShard[]; readonly warnings: readonly string[] }
   | { readonly ok: false; readonly missing: string };
 
-export interface PlacementRequest {
+interface PlacementRequest {
   readonly nodes: readonly NodeEntry[];
   /** Existing shards, whose replicas count as node load. */
   readonly existing: readonly Pick<ShardEntry, 'members'>[];
@@ -71,12 +71,16 @@ export function placeShards(request: PlacementRequest): Placement {
 function checkReplicaCount(replicas: number, nodes: number): string | null {
   if (replicas > REPLICAS_MAX) return `a shard can have at most ${REPLICAS_MAX} replicas, requested ${replicas}`;
   if (nodes < REPLICAS_MIN) {
-    return `a shard needs at least ${REPLICAS_MIN} nodes, the cluster has ${nodes}: ${REPLICAS_MIN - nodes} more needed`;
+    const shortfall = REPLICAS_MIN - nodes;
+    return `a shard needs at least ${REPLICAS_MIN} nodes, the cluster has ${nodes}: ${shortfall} more needed`;
   }
   if (replicas < REPLICAS_MIN) return `a shard needs at least ${REPLICAS_MIN} replicas, requested ${replicas}`;
   if (replicas > nodes) {
     const shortfall = replicas - nodes;
-    return `${replicas} replicas per shard need ${replicas} nodes, the cluster has ${nodes}: ${shortfall} more ${shortfall === 1 ? 'node' : 'nodes'} needed`;
+    return (
+      `${replicas} replicas per shard need ${replicas} nodes, the cluster has ${nodes}: ${shortfall} more ` +
+      `${shortfall === 1 ? 'node' : 'nodes'} needed`
+    );
   }
   return null;
 }
@@ -87,7 +91,10 @@ function checkQuorum({ nodes, newShards }: PlacementRequest, replicas: number, d
   const needed = Math.floor(replicas / 2) + 1;
   if (newShards.length === 0 || up >= needed) return null;
   const are = down.length === 1 ? 'is' : 'are';
-  return `a new shard of ${replicas} replicas needs ${needed} nodes that are up, and there ${up === 1 ? 'is' : 'are'} ${up}: ${down.join(', ')} ${are} down`;
+  return (
+    `a new shard of ${replicas} replicas needs ${needed} nodes that are up, and there ` +
+    `${up === 1 ? 'is' : 'are'} ${up}: ${down.join(', ')} ${are} down`
+  );
 }
 
 /** An unlabelled node is its own host and zone. */
@@ -181,7 +188,8 @@ function warningsOf(
     const downHosts = down.filter((id) => degraded.some(({ hosts }) => hosts.some((node) => node.id === id)));
     const are = downHosts.length === 1 ? 'is' : 'are';
     warnings.push(
-      `too few nodes are up: ${names} ${degraded.length === 1 ? 'starts' : 'start'} with replicas missing, as ${downHosts.join(', ')} ${are} down`,
+      `too few nodes are up: ${names} ${degraded.length === 1 ? 'starts' : 'start'} with replicas missing, ` +
+        `as ${downHosts.join(', ')} ${are} down`,
     );
   }
   if (replicas === 2) warnings.push('shards of two replicas take no writes as soon as one of their nodes is away');
@@ -229,5 +237,9 @@ export function checkDrain(map: ShardMap, node: NodeId, rules: number): string |
   const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
   const largest = Math.max(...tooLarge.map((shard) => shard.members.length));
   const shortfall = largest - left;
-  return `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`;
+  return (
+    `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ` +
+    `${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ` +
+    `${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`
+  );
 }

@@ -111,7 +111,7 @@ export interface PlanForecast {
   readonly maxPauseMs: number;
 }
 
-export type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'>;
+type BatchSizes = Pick<DriverSettings, 'batchKeys' | 'batchBytes' | 'batchSlots'>;
 
 /** Returns null if the size of a moving slot is unknown. */
 export function forecastOf(

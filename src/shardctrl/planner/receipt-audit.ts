@@ -43,7 +43,7 @@ export interface LaterPlan {
   readonly moves: readonly Pick<PlanMove, 'from' | 'to' | 'moved'>[];
 }
 
-export interface AuditFault {
+interface AuditFault {
   readonly slots: SlotRanges;
   readonly detail: string;
 }
@@ -276,6 +276,7 @@ function checkOwnerChange(
   if (change === null) return report(`epoch ${epoch} moved no slots from ${route}`);
   if (change.from !== from || change.to !== to || !equalSlots(change.slots, slots))
     report(
-      `epoch ${epoch} moved slots ${formatSlots(change.slots)} from ${shardName(change.from)} to ${shardName(change.to)}`,
+      `epoch ${epoch} moved slots ${formatSlots(change.slots)} from ${shardName(change.from)} to ` +
+        `${shardName(change.to)}`,
     );
 }

@@ -42,7 +42,7 @@ export interface Participants {
   readonly targets: readonly { readonly id: GroupId; readonly weight: number }[];
 }
 
-export type ParticipantsResult =
+type ParticipantsResult =
   | { readonly ok: true; readonly participants: Participants; readonly sizes: SlotSizes | null }
   | { readonly ok: false; readonly missing: string };
 
@@ -93,7 +93,10 @@ function checkNames(map: ShardMap, created: readonly GroupId[], spec: Required<R
   if (weighted === undefined) return null;
   const additions =
     created.length === 0 ? 'none would be created' : `${created.map(shardName).join(', ')} would be created`;
-  return `${shardName(weighted[0])} cannot be given a weight: there is no such shard; there are ${known}, and ${additions}`;
+  return (
+    `${shardName(weighted[0])} cannot be given a weight: there is no such shard; there are ${known}, and ` +
+    `${additions}`
+  );
 }
 
 function checkStats(included: readonly ShardEntry[], { by, figures }: Required<ReshardSpec>): string | null {

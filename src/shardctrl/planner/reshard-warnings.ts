@@ -37,7 +37,8 @@ export function quorumWarnings(
   const [names, nodes] = [lost.map(({ id }) => shardName(id)).join(', '), downMembers.join(', ')];
   const [have, wait] = lost.length === 1 ? ['has', 'it gives or takes waits'] : ['have', 'they give or take waits'];
   return [
-    `${names} ${have} no majority while ${nodes} ${downMembers.length === 1 ? 'is' : 'are'} down: what ${wait} until then, and so does the end of the plan`,
+    `${names} ${have} no majority while ${nodes} ${downMembers.length === 1 ? 'is' : 'are'} down: what ` +
+      `${wait} until then, and so does the end of the plan`,
   ];
 }
 

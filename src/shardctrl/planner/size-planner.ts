@@ -14,7 +14,7 @@ import { groupMoves, type SlotMove } from '../model/plan.js';
 import { eachSlot, slotsOf } from '../model/slot-ranges.js';
 import type { Holding, Target } from './count-planner.js';
 
-export type SizeOf = (slot: number) => number;
+type SizeOf = (slot: number) => number;
 
 /** Returns at most one move per pair of shards, sorted by (from, to). The total size must be positive. */
 export function planBySize(holdings: readonly Holding[], targets: readonly Target[], sizeOf: SizeOf): SlotMove[] {

@@ -24,7 +24,7 @@ const envelope = z.object({
   command: controllerCommandSchema,
 });
 
-export type DecodedCommand =
+type DecodedCommand =
   | ({ readonly ok: true } & z.output<typeof envelope>)
   | { readonly ok: false; readonly detail: string };
 

@@ -3,46 +3,14 @@
 import { describe, expect, it } from 'vitest';
 import type { AdminContext } from '../../../src/kv/admin/admin-context.js';
 import { dryRunBalance } from '../../../src/kv/admin/dry-run.js';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-
-/** The first `count` hash tags whose slots the shard owns. */
-function tagsOf(cluster: SimCluster, shard: number, count: number): string[] {
-  const { slots } = cluster
-    .controller()
-    .map()!
-    .shards.find(({ id }) => id === shard)!;
-  const tags: string[] = [];
-  for (let i = 0; tags.length < count; i++) {
-    if (containsSlot(slots, slotOfKey(Buffer.from(`{tag${i}}`)))) tags.push(`{tag${i}}`);
-  }
-  return tags;
-}
-
-/** Sends two reads per write, cycling through keys and nodes, at `perSecond` requests in total. */
-async function sendLoad(
-  cluster: SimCluster,
-  keys: readonly string[],
-  perSecond: number,
-  seconds: number,
-): Promise<void> {
-  const nodes = [...cluster.machines.values()].filter(({ node }) => node !== null).map(({ id }) => id);
-  for (let i = 0; i < perSecond * seconds; i++) {
-    const key = keys[i % keys.length]!;
-    const at = nodes[Math.floor(i / keys.length) % nodes.length]!;
-    void cluster.send(at, i % 3 === 0 ? put(key, 'value') : get(key));
-    await cluster.scheduler.runFor(1_000 / perSecond);
-  }
-}
+import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { balance, sendLoad, tagsOf } from './helpers.js';
 
 const hot = async (cluster: SimCluster, id: string, limit = 10) =>
   unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit }, 3_000)));
-const balance = async (cluster: SimCluster, id: string) =>
-  unwrap(await cluster.settle(cluster.node(id).admin.balance({}, 3_000)));
-const line = async (cluster: SimCluster, id: string) =>
-  unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000))).balance;
 
 describe('hot slots and keys', () => {
   it('match the client load on every node', async () => {
@@ -116,40 +84,6 @@ describe('balancing', () => {
     expect(nothing).toMatchObject({ state: 'planned', moves: [] });
     expect(nothing.warnings![0]).toMatch(/^nothing to move: no shard is more than/);
     expect(cluster.controller().history()).toHaveLength(1);
-  });
-
-  it('reports a hot hash tag that no move can fix', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    const [tag] = tagsOf(cluster, 1, 1);
-    unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
-    await sendLoad(cluster, [`${tag}1`, `${tag}2`], 60, 30);
-    const report = await balance(cluster, 'n2');
-    expect(report.state).toBe('stuck');
-    expect(report.detail).toContain(`slot ${slotOfKey(Buffer.from(tag!))} alone is 100 % of the load`);
-    for (const id of ['n1', 'n2', 'n3']) expect(await line(cluster, id)).toMatchObject({ state: 'stuck', auto: false });
-  });
-
-  it('runs automatically once enabled, also after a controller failover', async () => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-    const set = await cluster.settle(cluster.node('n3').admin.setBalance({ auto: true, hold_s: 20 }, 3_000));
-    expect(unwrap(set)).toEqual({ auto: true, limit_percent: 30, hold_s: 20 });
-    const leader = cluster.leaderOf(0)!;
-    cluster.kill(leader);
-    await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
-    await cluster.start(leader);
-    await cluster.untilHealthy();
-    const tags = tagsOf(cluster, 2, 6);
-    for (let round = 0; round < 20 && cluster.controller().latestPlan() === null; round++) {
-      await sendLoad(cluster, tags, 70, 5);
-    }
-    const plan = cluster.controller().latestPlan();
-    expect(plan).toMatchObject({ kind: 'balance' });
-    expect(plan!.cause).toMatch(/^automatic: s2 carries 100 % of the load/);
-    await cluster.untilPlanEnds();
-    expect((await balance(cluster, 'n1')).auto).toBe(true);
-    await sendLoad(cluster, tags, 70, 30);
-    expect(cluster.controller().history()).toHaveLength(1);
-    expect(cluster.errors).toEqual([]);
   });
 
   it('fails within the deadline if the controller has no quorum', async () => {

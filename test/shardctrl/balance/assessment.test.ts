@@ -155,6 +155,9 @@ describe('assessBalance', () => {
     ];
     const assessment = assessBalance(lone, usageOf({ 0: 50, 10: 50 }), LIMIT);
     expect([assessment.worst?.shard, assessment.moves]).toEqual([2, []]);
+    const withEmptySlot = [lone[0]!, { id: 2, slots: [[10, 11]] as SlotRanges, weight: 1 }];
+    expect(movesOf(assessBalance(withEmptySlot, usageOf({ 0: 50, 10: 50 }), 1))).toEqual(['10 s2→s1']);
+    expect(movesOf(assessBalance(lone, usageOf({ 0: 50, 10: 50 }), 1))).toEqual([]);
   });
 
   it('proposes nothing for a single shard', () => {

@@ -10,7 +10,7 @@ import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebu
 import { SimRandom } from '../../support/random.js';
 import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.js';
 
-const SEEDS = 400;
+const SEEDS_PER_TEST = 100;
 const STEPS = 25;
 const NODES_MAX = 12;
 /** More changes in a row than any of these clusters needs. */
@@ -126,8 +126,8 @@ class RandomRun {
   }
 }
 
-it(`converges after ${STEPS} random operations`, async () => {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+it.each([1, 101, 201, 301])(`converges after ${STEPS} random operations (seeds from %i)`, async (first) => {
+  for (let seed = first; seed < first + SEEDS_PER_TEST; seed++) {
     const run = await RandomRun.begin(seed);
     run.run();
     expect(run.fault, `seed ${seed}`).toBeNull();

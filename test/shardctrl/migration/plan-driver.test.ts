@@ -8,25 +8,14 @@ import {
   eachSlot,
   formatSlots,
   isMoved,
-  type PlanState,
   SlotState,
   subtractSlots,
   unionSlots,
 } from '../../../src/shardctrl/index.js';
+import { slotCounts } from '../support/memory-controller.js';
 import { type Fault, PlanWorld } from '../support/plan-world.js';
 
-const slotCounts = (world: PlanWorld): number[] => world.controller.map.shards.map((shard) => countSlots(shard.slots));
 const maxPause = (world: PlanWorld): number => Math.max(...world.plan.moves.map((move) => move.pause_ms ?? 0));
-
-/** Shrinks to one shard while no node confirms the deletion of its replicas. */
-async function shrinkWithoutConfirmation(shards: number): Promise<PlanState> {
-  const world = await PlanWorld.make(shards);
-  world.removed = false;
-  for (const node of ['n1', 'n2', 'n3']) world.silent.add(node);
-  world.elect();
-  world.apply({ kind: 'reshard', shards: 1 });
-  return world.untilFinished();
-}
 
 /** Keeps writing 60 keys of a slot round-robin. */
 function busyKeys(world: PlanWorld, slot: number, everyMs: number): void {
@@ -50,7 +39,9 @@ describe('PlanDriver', () => {
       expect((await world.untilFinished()).status).toBe('done');
       world.expectConsistent();
       expect(world.controller.map.shards).toHaveLength(shards);
-      expect(Math.max(...slotCounts(world)) - Math.min(...slotCounts(world))).toBeLessThanOrEqual(1);
+      expect(Math.max(...slotCounts(world.controller)) - Math.min(...slotCounts(world.controller))).toBeLessThanOrEqual(
+        1,
+      );
     }
     expect(world.controller.machine.retired()).toHaveLength(2);
     expect(world.plan.warnings).toEqual([]);
@@ -598,62 +589,6 @@ describe('PlanDriver', () => {
     world.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
-  });
-
-  it('retires the empty shards left by a cancelled plan', async () => {
-    const world = await PlanWorld.make(2);
-    world.elect();
-    world.apply({ kind: 'reshard', shards: 3 });
-    world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
-    expect((await world.untilFinished()).status).toBe('cancelled');
-    expect(slotCounts(world)).toEqual([8_192, 8_192, 0]);
-    world.apply({ kind: 'reshard', shards: 2 });
-    expect((await world.untilFinished()).status).toBe('done');
-    expect(slotCounts(world)).toEqual([8_192, 8_192]);
-    world.expectConsistent();
-  });
-
-  it('finishes with a warning if retired replicas are not deleted', async () => {
-    const world = await PlanWorld.make(2);
-    world.removed = false;
-    world.elect();
-    world.apply({ kind: 'reshard', shards: 1 });
-    const plan = await world.untilFinished();
-    expect(plan.status).toBe('done');
-    for (const name of ['s2', 'n1', 'n2', 'n3']) expect(plan.warnings.join()).toContain(name);
-  });
-
-  it('waits for all retired shards together, and only briefly for unreachable nodes', async () => {
-    const plan = await shrinkWithoutConfirmation(3);
-    expect(plan.status).toBe('done');
-    expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(2);
-  });
-
-  it('truncates the warnings about retired shards', async () => {
-    const plan = await shrinkWithoutConfirmation(103);
-    expect(plan.status).toBe('done');
-    expect(plan.warnings).toHaveLength(100);
-    expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(99);
-    expect(plan.warnings.at(-1)).toBe('likewise for 3 more shards');
-  });
-
-  it('uses one reclaim run name across retries and leaders', async () => {
-    const world = await PlanWorld.make(2);
-    world.fill([[0, 9]], 1);
-    let calls = 0;
-    world.fault = ({ what }): Fault => {
-      if (what !== 'reclaim') return {};
-      if (++calls === 2) {
-        world.crash();
-        world.scheduler.after(200, () => world.elect());
-      }
-      return calls < 4 ? { response: 'lost' } : {};
-    };
-    world.elect();
-    world.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
-    expect((await world.untilFinished()).status).toBe('done');
-    expect(world.reclaimRuns.length).toBeGreaterThan(3);
-    expect(new Set(world.reclaimRuns)).toEqual(new Set(['p1']));
   });
 
   it('waits for a new shard to be created', async () => {

@@ -46,7 +46,7 @@ describe('sets of slots', () => {
         expect(isNormalized(ranges)).toBe(true);
         expect(countSlots(ranges)).toBe(expected.length);
       }
-      for (let slot = 0; slot <= 61; slot++) expect(containsSlot(right, slot)).toBe(inB.has(slot));
+      expect(list([[0, 61]]).filter((slot) => containsSlot(right, slot))).toEqual(sorted(b));
       expect(includesSlots(left, right)).toBe(b.every((s) => a.includes(s)));
       expect(equalSlots(left, right)).toBe(JSON.stringify(sorted(a)) === JSON.stringify(sorted(b)));
       expect(equalSlots(left, slotsOf(new Set([...a].reverse())))).toBe(true);

@@ -5,7 +5,9 @@
 
 import type { GroupId } from '../../../src/raft/index.js';
 import {
+  containsSlot,
   eachSlot,
+  intersectSlots,
   MoveOutcome,
   type SlotCommand,
   type SlotRanges,
@@ -78,15 +80,20 @@ const respond = (response: SlotResponse, effect: ((slot: FakeSlot) => void) | nu
 const OK: SlotResponse = { kind: 'ok' };
 const STALE: SlotResponse = { kind: 'stale' };
 
-export class FakeShard {
+class FakeShard {
   readonly id: GroupId;
+  readonly initialSlots: SlotRanges;
+  /** Created on first use. Other slots are empty and in their initial state. */
   readonly slots = new Map<number, FakeSlot>();
+  /** While false, the shard can hold only its initial slots. */
+  hasImported = false;
   revision = 0;
   index = 0;
   /** Sequence number of the latest dirty key. */
   dirtySequence = 0;
 
-  constructor(id: GroupId) {
+  constructor(id: GroupId, initialSlots: SlotRanges) {
+    this.initialSlots = initialSlots;
     this.id = id;
   }
 
@@ -94,13 +101,18 @@ export class FakeShard {
     let slot = this.slots.get(number);
     if (slot === undefined) {
       slot = new FakeSlot();
+      slot.state = this.stateOf(number);
       this.slots.set(number, slot);
     }
     return slot;
   }
 
+  stateOf(number: number): SlotState {
+    return this.slots.get(number)?.state ?? (containsSlot(this.initialSlots, number) ? SlotState.Own : SlotState.None);
+  }
+
   serves(number: number): boolean {
-    const state = this.slots.get(number)?.state;
+    const state = this.stateOf(number);
     return state === SlotState.Own || state === SlotState.Exporting;
   }
 
@@ -138,9 +150,7 @@ export class FakeShards {
   }
 
   create(id: GroupId, slots: SlotRanges = []): void {
-    const shard = new FakeShard(id);
-    for (const number of eachSlot(slots)) shard.slot(number).state = SlotState.Own;
-    this.all.set(id, shard);
+    this.all.set(id, new FakeShard(id, slots));
   }
 
   /** Writes a key, or deletes it if `value` is null. Returns false if no shard serves the slot. */
@@ -295,6 +305,7 @@ export class FakeShards {
   /** Returns the rejection, or null if the page was merged. */
   mergePage(to: GroupId, move: number, page: FakePage): SlotResponse | null {
     const shard = this.shard(to);
+    shard.hasImported = true;
     for (const number of page.keys()) {
       const slot = shard.slot(number);
       const joins = slot.state === SlotState.Importing && slot.move === move;
@@ -349,16 +360,16 @@ export class FakeShards {
   }
 
   #check(slots: SlotRanges): void {
+    const shards = [...this.all.values()].filter(
+      (shard) => shard.hasImported || intersectSlots(shard.initialSlots, slots).length > 0,
+    );
     for (const number of eachSlot(slots)) {
-      const serving = [...this.all.values()].filter((shard) => shard.serves(number));
+      const serving = shards.filter((shard) => shard.serves(number));
       if (serving.length > 1)
         this.#fail(`slot ${number} is served by ${serving.map((shard) => `s${shard.id}`).join(' and ')}`);
       if (serving.length === 1) this.checkData(serving[0]!, number);
-      const holders = [...this.all.values()].filter((shard) => {
-        const state = shard.slots.get(number)?.state;
-        return state === SlotState.Frozen || shard.serves(number);
-      });
-      if (holders.length === 0) this.#fail(`nobody holds slot ${number} any more`);
+      if (serving.length === 0 && !shards.some((shard) => shard.stateOf(number) === SlotState.Frozen))
+        this.#fail(`nobody holds slot ${number} any more`);
     }
   }
 

@@ -2,7 +2,7 @@
 
 import { ALL_SLOTS, type ShardMap, withMapDefaults } from '../../../src/shardctrl/index.js';
 
-export interface MapOptions {
+interface MapOptions {
   readonly labels?: Readonly<Record<string, Readonly<Record<string, string>>>>;
   readonly draining?: readonly string[];
   readonly controller?: readonly string[];

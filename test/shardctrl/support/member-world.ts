@@ -45,7 +45,7 @@ export interface MemberCall {
   readonly handle: MemberDriverHandle;
 }
 
-export interface MemberDriverHandle {
+interface MemberDriverHandle {
   readonly driver: MemberDriver;
   /** The stale state it sees after being isolated; null while it leads. */
   cutOff: ControllerView | null;

@@ -11,7 +11,7 @@ import {
   type CopyResponse,
   type CutoverRequest,
   type CutoverResponse,
-  countSlots,
+  containsSlot,
   type DriverSettings,
   eachSlot,
   isFinished,
@@ -25,6 +25,7 @@ import {
   type SlotResponse,
   SlotState,
   type SlotStats,
+  subtractSlots,
 } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';
@@ -49,7 +50,7 @@ export interface Fault {
   readonly duplicateAfterMs?: number;
 }
 
-export interface DriverHandle {
+interface DriverHandle {
   readonly driver: PlanDriver;
   /** The stale state it sees after being isolated; null while it leads. */
   cutOff: ControllerView | null;
@@ -121,7 +122,7 @@ export class PlanWorld {
       if (!this.shards.all.has(id)) this.scheduler.after(20, () => this.shards.all.has(id) || this.shards.create(id));
     }
     for (const id of this.controller.machine.retired()) {
-      this.scheduler.after(30, () => this.removed && this.shards.all.delete(id));
+      if (this.removed) this.scheduler.after(30, () => this.shards.all.delete(id));
     }
   }
 
@@ -439,17 +440,19 @@ export class PlanWorld {
     if (known !== hosted) throw new Error(`the map has shards ${known}, nodes have ${hosted}`);
     for (const entry of map.shards) {
       const shard = this.shards.shard(entry.id);
-      for (const slot of eachSlot(entry.slots)) {
-        if (shard.slots.get(slot)?.state !== SlotState.Own)
-          throw new Error(`s${entry.id} does not serve its slot ${slot}`);
-        this.shards.checkData(shard, slot);
+      const moved = [
+        ...subtractSlots(entry.slots, shard.initialSlots),
+        ...subtractSlots(shard.initialSlots, entry.slots),
+      ];
+      // All other slots were never touched or written.
+      for (const slot of new Set([...eachSlot(moved), ...shard.slots.keys(), ...this.shards.acknowledged.keys()])) {
+        const owned = containsSlot(entry.slots, slot);
+        const state = shard.stateOf(slot);
+        if (state !== (owned ? SlotState.Own : SlotState.None))
+          throw new Error(`s${entry.id} has slot ${slot} in state ${state}`);
+        if (owned) this.shards.checkData(shard, slot);
+        else if (shard.slots.get(slot)?.isEmpty === false) throw new Error(`s${entry.id} keeps data of slot ${slot}`);
       }
-      let owned = 0;
-      for (const slot of shard.slots.values()) {
-        if (slot.state === SlotState.Own) owned++;
-        else if (slot.state !== SlotState.None || !slot.isEmpty) throw new Error(`left-overs at s${entry.id}`);
-      }
-      if (owned !== countSlots(entry.slots)) throw new Error(`s${entry.id} serves slots that are not its own`);
     }
   }
 }
@@ -464,4 +467,14 @@ function settled<T>(work: () => T): () => T {
       throw error;
     };
   }
+}
+
+/** Shrinks to one shard while no node confirms the deletion of its replicas. */
+export async function shrinkWithoutConfirmation(shards: number): Promise<PlanState> {
+  const world = await PlanWorld.make(shards);
+  world.removed = false;
+  for (const node of ['n1', 'n2', 'n3']) world.silent.add(node);
+  world.elect();
+  world.apply({ kind: 'reshard', shards: 1 });
+  return world.untilFinished();
 }

@@ -93,7 +93,9 @@ export const registerNode = defineCommand('register_node', { node: nodeSchema },
   }
   const known = map.nodes.find((other) => other.id === node.id);
   if (known !== undefined && known.incarnation !== node.incarnation) {
-    const reason = `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk was lost or its name is used twice; join under a new name`;
+    const reason =
+      `${node.id} is registered with incarnation ${known.incarnation}, not ${node.incarnation}: its disk ` +
+      'was lost or its name is used twice; join under a new name';
     return { kind: 'refused', reason };
   }
   const clone = map.nodes.find((other) => other.incarnation === node.incarnation && other.id !== node.id);

@@ -1,7 +1,9 @@
-/** Automatic balancing with full disks. A full shard rejects writes and so looks underloaded. */
+/** Sustained overload and automatic balancing on a simulated cluster. */
+
 import { expect, it } from 'vitest';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { balance, sendLoad, tagsOf } from './helpers.js';
 
 /** Keys in `count` slots of the shard. */
 function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
@@ -56,4 +58,41 @@ it('moves slots off a shard with nearly full disks', async () => {
   const plan = cluster.controller().latestPlan();
   expect(plan).toMatchObject({ kind: 'balance', status: 'done' });
   expect(new Set(plan?.moves.map(({ from }) => from))).toEqual(new Set([full.id]));
+});
+
+const line = async (cluster: SimCluster, id: string) =>
+  unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000))).balance;
+
+it('reports a hot hash tag that no move can fix', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const [tag] = tagsOf(cluster, 1, 1);
+  unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
+  await sendLoad(cluster, [`${tag}1`, `${tag}2`], 60, 30);
+  const report = await balance(cluster, 'n2');
+  expect(report.state).toBe('stuck');
+  expect(report.detail).toContain(`slot ${slotOfKey(Buffer.from(tag!))} alone is 100 % of the load`);
+  for (const id of ['n1', 'n2', 'n3']) expect(await line(cluster, id)).toMatchObject({ state: 'stuck', auto: false });
+});
+
+it('runs automatically once enabled, also after a controller failover', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+  const set = await cluster.settle(cluster.node('n3').admin.setBalance({ auto: true, hold_s: 20 }, 3_000));
+  expect(unwrap(set)).toEqual({ auto: true, limit_percent: 30, hold_s: 20 });
+  const leader = cluster.leaderOf(0)!;
+  cluster.kill(leader);
+  await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
+  await cluster.start(leader);
+  await cluster.untilHealthy();
+  const tags = tagsOf(cluster, 2, 6);
+  for (let round = 0; round < 20 && cluster.controller().latestPlan() === null; round++) {
+    await sendLoad(cluster, tags, 70, 5);
+  }
+  const plan = cluster.controller().latestPlan();
+  expect(plan).toMatchObject({ kind: 'balance' });
+  expect(plan!.cause).toMatch(/^automatic: s2 carries 100 % of the load/);
+  await cluster.untilPlanEnds();
+  expect((await balance(cluster, 'n1')).auto).toBe(true);
+  await sendLoad(cluster, tags, 70, 30);
+  expect(cluster.controller().history()).toHaveLength(1);
+  expect(cluster.errors).toEqual([]);
 });

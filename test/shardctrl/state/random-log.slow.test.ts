@@ -11,8 +11,9 @@ const STEPS = 400;
 
 /** Result kinds of commands that changed nothing. */
 const WITHOUT_EFFECT = /^(nothing|refused|malformed|conflict|change_conflict|plan_impossible|unknown_.*)$/;
-const KINDS = `balance balance_settings batch_aborted batch_done cancel_batch change_members change_settings drain_node give_up_members
-  members_changed move plan_control plan_failed plan_finished prefer_leader publish register_node remove_node reshard shard_retired start_batch`;
+const KINDS = `balance balance_settings batch_aborted batch_done cancel_batch change_members change_settings
+  drain_node give_up_members members_changed move plan_control plan_failed plan_finished prefer_leader publish
+  register_node remove_node reshard shard_retired start_batch`;
 
 /** Adds the command kinds that had an effect to `effective`. Returns the final state digest. */
 async function run(seed: number, effective: Set<string>): Promise<string> {

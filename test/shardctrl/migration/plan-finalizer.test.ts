@@ -1,0 +1,53 @@
+/** The end of a plan: reclaiming space and retiring shards. */
+
+import { expect, it } from 'vitest';
+import { slotCounts } from '../support/memory-controller.js';
+import { type Fault, PlanWorld, shrinkWithoutConfirmation } from '../support/plan-world.js';
+
+it('retires the empty shards left by a cancelled plan', async () => {
+  const world = await PlanWorld.make(2);
+  world.elect();
+  world.apply({ kind: 'reshard', shards: 3 });
+  world.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' });
+  expect((await world.untilFinished()).status).toBe('cancelled');
+  expect(slotCounts(world.controller)).toEqual([8_192, 8_192, 0]);
+  world.apply({ kind: 'reshard', shards: 2 });
+  expect((await world.untilFinished()).status).toBe('done');
+  expect(slotCounts(world.controller)).toEqual([8_192, 8_192]);
+  world.expectConsistent();
+});
+
+it('finishes with a warning if retired replicas are not deleted', async () => {
+  const world = await PlanWorld.make(2);
+  world.removed = false;
+  world.elect();
+  world.apply({ kind: 'reshard', shards: 1 });
+  const plan = await world.untilFinished();
+  expect(plan.status).toBe('done');
+  for (const name of ['s2', 'n1', 'n2', 'n3']) expect(plan.warnings.join()).toContain(name);
+});
+
+it('waits for all retired shards together, and only briefly for unreachable nodes', async () => {
+  const plan = await shrinkWithoutConfirmation(3);
+  expect(plan.status).toBe('done');
+  expect(plan.warnings.filter((warning) => /did not confirm .* within 10 s/.test(warning))).toHaveLength(2);
+});
+
+it('uses one reclaim run name across retries and leaders', async () => {
+  const world = await PlanWorld.make(2);
+  world.fill([[0, 9]], 1);
+  let calls = 0;
+  world.fault = ({ what }): Fault => {
+    if (what !== 'reclaim') return {};
+    if (++calls === 2) {
+      world.crash();
+      world.scheduler.after(200, () => world.elect());
+    }
+    return calls < 4 ? { response: 'lost' } : {};
+  };
+  world.elect();
+  world.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
+  expect((await world.untilFinished()).status).toBe('done');
+  expect(world.reclaimRuns.length).toBeGreaterThan(3);
+  expect(new Set(world.reclaimRuns)).toEqual(new Set(['p1']));
+});
