@@ -80,6 +80,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
 /** Runs the scenarios that the seed draws, for as long as `isPassing` holds. */
 export async function runScenarios(context: ScenarioContext, isPassing: () => boolean): Promise<void> {
   for (const [name, { randomLabel, probability, play }] of Object.entries(SCENARIOS)) {
+    // The prefix is part of the stream label; changing it would change every seed.
     const random = context.random.fork(`epilogue ${randomLabel}`);
     if (!random.chance(probability)) continue;
     if (isPassing()) await settle(context, name);

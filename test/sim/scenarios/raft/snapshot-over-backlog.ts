@@ -75,11 +75,12 @@ async function leaveBehind(
 
 function saturate(engine: StateEngine): Spy {
   const { prototype } = AppliedState;
-  const original = Object.getOwnPropertyDescriptor(prototype, 'saturated')!;
-  Object.defineProperty(prototype, 'saturated', {
+  const getter: keyof AppliedState = 'saturated';
+  const original = Object.getOwnPropertyDescriptor(prototype, getter)!;
+  Object.defineProperty(prototype, getter, {
     get(this: AppliedState): boolean {
       return this.engine === engine || original.get!.call(this) === true;
     },
   });
-  return () => Object.defineProperty(prototype, 'saturated', original);
+  return () => Object.defineProperty(prototype, getter, original);
 }
