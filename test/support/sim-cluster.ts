@@ -16,7 +16,7 @@ import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 
 const MIB = 1024 * 1024;
-export const RAFT: RaftSettings = {
+const RAFT: RaftSettings = {
   heartbeatMs: 100,
   electionTimeoutMs: 1_000,
   snapshotLogBytes: 16 * MIB,

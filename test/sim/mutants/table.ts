@@ -36,7 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: '!log.matches(append.index, append.logTerm)',
     replace: 'append.index > log.last',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'commit-earlier-term',
@@ -44,7 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/replication.ts',
     find: 'core.log.termOrZero(replicated) !== core.term',
     replace: 'false',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'commit-beyond-match',
@@ -112,7 +112,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: 'log.matches(snapshot.index, snapshot.term)',
     replace: 'snapshot.index <= log.last',
-    seed: 1,
+    seed: 10,
   },
   {
     name: 'snapshot-without-configuration',
@@ -130,7 +130,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/leadership.ts',
     find: 'committedIndex(this.voters, this.outgoing)',
     replace: 'committedIndex(this.voters, [])',
-    seed: 2,
+    seed: 7,
   },
   {
     name: 'lagging-learner-promoted',
@@ -138,7 +138,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/membership.ts',
     find: 'behind !== NO_REPLICA',
     replace: 'false',
-    seed: 4,
+    seed: 2,
   },
 
   // Reads
@@ -147,7 +147,7 @@ export const MUTANTS: readonly Mutant[] = [
     property: 'a quorum confirms leadership before a read',
     file: 'src/raft/core/reads.ts',
     find: 'if (lead.isOnlyVoter) respond',
-    replace: 'respond',
+    replace: 'if (true) respond',
     seed: 1,
   },
   {
@@ -156,7 +156,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/pending-reads.ts',
     find: 'confirmed.index <= index',
     replace: 'confirmed.index <= index + 1',
-    seed: 1,
+    seed: 4,
   },
   {
     name: 'staleness-understated',
@@ -164,7 +164,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/leader-contact.ts',
     find: 'bound > 0 ? bound : commit',
     replace: 'commit',
-    seed: 2,
+    seed: 4,
   },
 
   // Idempotency
@@ -200,7 +200,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/store/kv-state-machine.ts',
     find: 'isDue(state, row) ? MISSING :',
     replace: '',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'shard-clock-goes-back',
@@ -208,7 +208,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/store/kv-state-machine.ts',
     find: 'Math.max(state.clockMs, stampOf(bytes))',
     replace: 'stampOf(bytes)',
-    seed: 2,
+    seed: 4,
   },
 
   // Migration

@@ -55,7 +55,7 @@ function idealsOf(shares: readonly Share[]): number[] {
 }
 
 /** `within` is the allowed distance from the ideal. */
-export function checkShares(shares: readonly Share[], within: number): string | null {
+function checkShares(shares: readonly Share[], within: number): string | null {
   const ideals = idealsOf(shares);
   for (const [i, { name, stays, before, after }] of shares.entries()) {
     const ideal = ideals[i]!;
