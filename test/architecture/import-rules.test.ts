@@ -21,13 +21,14 @@ const ADAPTERS = [
   /^src\/raft\/transport\//,
   /^src\/kv\/(store\/engine|http|cli)\//,
   /^src\/kv\/client\/(axios-send|system-ports)\.ts$/,
-  /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|start-node|system-ports))\.ts$/,
+  /^src\/kv\/(config\/config-file|telemetry\/telemetry|node\/(identity|listeners|start-node|system-ports))\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios)$|@opentelemetry\/(sdk|exporter))/;
 const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
-const SLOT_HASHING = /^src\/shardctrl\/model\/slot(s|-ranges)\.ts$/;
+/** Slot and address helpers without dependencies, which any module may import directly. */
+const STANDALONE = /^src\/(shardctrl\/model\/slot(s|-ranges)|raft\/transport\/address)\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; imports: string[]; calls: string[] } {
@@ -89,7 +90,7 @@ it.each(Object.entries(LAYERS))('imports only lower layers within %s', (folder, 
 
 it.each(['src/raft/', 'src/shardctrl/', 'src/kv/store/'])('imports %s only through an index', (folder) => {
   const isPrivate = (to: string): boolean =>
-    to.startsWith(folder) && !to.endsWith('/index.ts') && !SLOT_HASHING.test(to);
+    to.startsWith(folder) && !to.endsWith('/index.ts') && !STANDALONE.test(to);
   expect(importsWhere((from, to) => !from.startsWith(folder) && isPrivate(to))).toEqual([]);
 });
 
@@ -97,9 +98,9 @@ it('keeps the consensus core free of dependencies', () => {
   expect(importsWhere((from, to) => from.startsWith('src/raft/core/') && !to.startsWith('src/raft/core/'))).toEqual([]);
 });
 
-it.each(['src/kv/client/', 'src/kv/http/'])('lets %s depend only on the API and slot hashing', (folder) => {
+it.each(['src/kv/client/', 'src/kv/http/'])('lets %s depend only on the API and standalone helpers', (folder) => {
   const allowed = (path: string): boolean =>
-    path.startsWith(folder) || path.startsWith('src/kv/api/') || SLOT_HASHING.test(path);
+    path.startsWith(folder) || path.startsWith('src/kv/api/') || STANDALONE.test(path);
   expect(importsWhere((from, to) => allowed(from) && inSrc(to) && !allowed(to))).toEqual([]);
 });
 

@@ -7,7 +7,7 @@ import type { Clock } from '../../src/raft/index.js';
 import { corruptBlock } from '../kv/store/engine/level-image.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimRandom } from '../support/random.js';
-import { SimEngines } from '../support/sim-engine.js';
+import { SimEngines } from '../support/engine/sim-engine.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
 
 stateEngineContract('LevelDB', async () => {

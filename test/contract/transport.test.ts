@@ -3,6 +3,7 @@ import type { Transport } from '../../src/raft/index.js';
 import { TcpWorld } from '../raft/transport/tcp-world.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimNetwork } from '../support/network.js';
+import { SimTransport } from '../support/transport/sim-transport.js';
 import { SimRandom } from '../support/random.js';
 import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.js';
 
@@ -13,7 +14,7 @@ class SimWorld implements TransportWorld {
 
   async open(identity: TransportIdentity): Promise<Transport> {
     const clock = new SimClock(this.#scheduler);
-    const transport = this.#network.open({ ...identity, address: this.address(identity.self), clock });
+    const transport = new SimTransport(this.#network, { ...identity, address: this.address(identity.self), clock });
     this.#opened.push(transport);
     return transport;
   }

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { Channel, type PeerAddress } from '../../src/raft/index.js';
 import { SimClock, SimScheduler } from './clock.js';
-import { type NetworkFaults, SimNetwork, type SimTransport } from './network.js';
+import { type NetworkFaults, SimNetwork } from './network.js';
+import { SimTransport } from './transport/sim-transport.js';
 import { SimRandom } from './random.js';
 
 /** Three connected nodes and a log of all they see. */
@@ -21,7 +22,7 @@ class Trio {
   open(self: string): void {
     const clock = new SimClock(this.scheduler);
     const incarnation = `${self}-i`;
-    const node = this.network.open({ self, address: self, incarnation, clusterId: () => 'c', clock });
+    const node = new SimTransport(this.network, { self, address: self, incarnation, clusterId: () => 'c', clock });
     for (const channel of Object.values(Channel)) {
       node.onFrame(channel, (from, frame) => this.log.push(`${from}>${self}/${channel}/${frame.toString()}`));
     }

@@ -6,11 +6,29 @@
  * tolerate it: single frames can be lost and, on `unordered` channels, duplicated or reordered.
  */
 import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
-import type { SimScheduler } from './clock.js';
+import type { SimClock, SimScheduler } from './clock.js';
 import type { SimRandom } from './random.js';
-import { type SimConnection, SimTransport, type SimTransportOptions } from './transport/sim-transport.js';
 
-export { SimTransport, type SimTransportOptions } from './transport/sim-transport.js';
+/** A process's transport, as seen by the network and its connections. */
+export interface Endpoint {
+  readonly self: NodeId;
+  readonly address: string;
+  readonly clock: SimClock;
+  die(): void;
+  isUp(peer: NodeId): boolean;
+  receive(connection: Connection, channel: Channel, frame: Buffer): void;
+  inboundEnded(connection: Connection): void;
+  outboundEnded(connection: Connection): void;
+  dropInbound(connection: Connection): void;
+}
+
+interface Connection {
+  readonly from: Endpoint;
+  readonly to: Endpoint;
+  readonly toOpen: boolean;
+  abort(): void;
+  unblock(): void;
+}
 
 export interface NetworkFaults {
   /** One-way latency. Each link gets a mean within this range, with jitter around it. */
@@ -105,11 +123,11 @@ export class SimNetwork {
   readonly #random: SimRandom;
   /** By sender and receiver. */
   readonly #directions = new Map<NodeId, Map<NodeId, Direction>>();
-  readonly #endpoints = new Map<string, SimTransport>();
+  readonly #endpoints = new Map<string, Endpoint>();
   /** The last node to listen on each address, so that partitions also apply to dead nodes. */
   readonly #owners = new Map<string, NodeId>();
   readonly #deadHosts = new Set<NodeId>();
-  readonly #connections = new Set<SimConnection>();
+  readonly #connections = new Set<Connection>();
   /** By receiver and kind. */
   readonly #replayable = new Map<NodeId, Map<number, Replayable[]>>();
   #rpcDelays: RpcDelay[] = [];
@@ -124,14 +142,12 @@ export class SimNetwork {
 
   // Controls for tests.
 
-  /** Opens the transport of a process. Throws if the address is in use. */
-  open(options: SimTransportOptions): SimTransport {
-    if (this.#endpoints.has(options.address)) throw new Error(`invariant: ${options.address} is in use`);
-    this.restart(options.self);
-    const transport = new SimTransport(this, options);
-    this.#endpoints.set(options.address, transport);
-    this.#owners.set(options.address, options.self);
-    return transport;
+  /** Attaches the transport of a process. Throws if the address is in use. */
+  attach(transport: Endpoint): void {
+    if (this.#endpoints.has(transport.address)) throw new Error(`invariant: ${transport.address} is in use`);
+    this.restart(transport.self);
+    this.#endpoints.set(transport.address, transport);
+    this.#owners.set(transport.address, transport.self);
   }
 
   setFaults(faults: Partial<NetworkFaults>): void {
@@ -199,7 +215,7 @@ export class SimNetwork {
     for (const transport of [...this.#endpoints.values()]) if (transport.self === node) transport.die();
   }
 
-  /** Brings a dead host back. Its process returns with `open`. */
+  /** Brings a dead host back. Its process returns with `attach`. */
   restart(node: NodeId): void {
     if (this.#deadHosts.delete(node)) this.#unblock();
   }
@@ -208,7 +224,7 @@ export class SimNetwork {
     for (const connection of this.#connections) connection.unblock();
   }
 
-  endpointOf(node: NodeId): SimTransport | null {
+  endpointOf(node: NodeId): Endpoint | null {
     for (const transport of this.#endpoints.values()) if (transport.self === node) return transport;
     return null;
   }
@@ -228,7 +244,7 @@ export class SimNetwork {
     return blocked || (this.#deadHosts.size > 0 && (this.#deadHosts.has(from) || this.#deadHosts.has(to)));
   }
 
-  endpointAt(address: string): SimTransport | null {
+  endpointAt(address: string): Endpoint | null {
     return this.#endpoints.get(address) ?? null;
   }
 
@@ -237,7 +253,7 @@ export class SimNetwork {
     return this.#owners.get(address) ?? guess;
   }
 
-  closed(transport: SimTransport): void {
+  closed(transport: Endpoint): void {
     if (this.#endpoints.get(transport.address) === transport) this.#endpoints.delete(transport.address);
   }
 
@@ -268,15 +284,15 @@ export class SimNetwork {
     }
   }
 
-  #dialled(a: NodeId, b: NodeId): SimConnection[] {
+  #dialled(a: NodeId, b: NodeId): Connection[] {
     return [...this.#connections].filter(({ from, to }) => from.self === a && to.self === b);
   }
 
-  register(connection: SimConnection): void {
+  register(connection: Connection): void {
     this.#connections.add(connection);
   }
 
-  unregister(connection: SimConnection): void {
+  unregister(connection: Connection): void {
     this.#connections.delete(connection);
   }
 

@@ -9,9 +9,10 @@ import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/i
 import type { ControllerStateMachine } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
-import { SimNetwork, type SimTransport } from './network.js';
+import { SimNetwork } from './network.js';
+import { SimTransport } from './transport/sim-transport.js';
 import { SimRandom } from './random.js';
-import { type CrashKind, SimEngines } from './sim-engine.js';
+import { type CrashKind, SimEngines } from './engine/sim-engine.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
 
@@ -156,7 +157,7 @@ export class SimCluster {
     const { address, incarnation, labels } = machine;
     const clusterId = (): string | null => machine.clusterId;
     const admit = (peer: { readonly node: string }): string | null => machine.node?.admit(peer.node) ?? null;
-    const transport = this.network.open({ self: id, address, incarnation, clusterId, admit, clock });
+    const transport = new SimTransport(this.network, { self: id, address, incarnation, clusterId, admit, clock });
     const random = this.random.fork(`${id}-life-${++this.#starts}`);
     const log = new SimLog({ disk: machine.disk, clock, random: random.fork('log') });
     machine.clock = clock;

@@ -10,7 +10,7 @@ import {
 } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimRandom } from '../../support/random.js';
-import { SimEngines } from '../../support/sim-engine.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 

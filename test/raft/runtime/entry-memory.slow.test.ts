@@ -14,7 +14,7 @@ import {
   ReplicaHost,
 } from '../../../src/raft/index.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
-import { SimEngines } from '../../support/sim-engine.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import { workerUrl } from '../log/bundled-worker.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';

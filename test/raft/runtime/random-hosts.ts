@@ -8,7 +8,7 @@ import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.j
 import { DurableLog } from '../../support/durable-log.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
-import type { CrashKind } from '../../support/sim-engine.js';
+import type { CrashKind } from '../../support/engine/sim-engine.js';
 import { recoverAfterPowerCut } from '../../support/sim-log.js';
 import { type Applied, ChainMachine } from './chain-machine.js';
 import { GroupModel } from './group-model.js';

@@ -12,9 +12,10 @@ import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runti
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
 import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.js';
-import { SimNetwork, type SimTransport } from '../../support/network.js';
+import { SimNetwork } from '../../support/network.js';
+import { SimTransport } from '../../support/transport/sim-transport.js';
 import { SimRandom } from '../../support/random.js';
-import { SimEngines } from '../../support/sim-engine.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
 
@@ -100,7 +101,7 @@ export class WorldNode {
     const clock = new SimClock(scheduler);
     const stream = random.fork(`${this.id} life ${++this.#starts}`);
     const log = new SimLog({ disk: this.disk, clock, random: stream.fork('log'), ...this.logOptions });
-    const transport = network.open({
+    const transport = new SimTransport(network, {
       self: this.id,
       address: this.id,
       incarnation: `i-${this.id}`,

@@ -10,10 +10,11 @@ import { LogFullError } from '../../../src/raft/log/index.js';
 import { SimClock, type SimScheduler } from '../../support/clock.js';
 import { type DiskCopy, SimDisk } from '../../support/disk.js';
 import { DurableLog, type PersistedState } from '../../support/durable-log.js';
-import type { SimNetwork, SimTransport } from '../../support/network.js';
+import type { SimNetwork } from '../../support/network.js';
+import { SimTransport } from '../../support/transport/sim-transport.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import type { SimRandom } from '../../support/random.js';
-import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/sim-engine.js';
+import { type EnginesCopy, NO_SPACE, SimEngines } from '../../support/engine/sim-engine.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { SHORT_PAUSE_MS } from '../common/constants.js';
 import type { Trace } from '../common/trace.js';
@@ -277,7 +278,7 @@ export class SimNode {
     });
     if (log === null) return;
     network.restart(id);
-    const transport = network.open({
+    const transport = new SimTransport(network, {
       self: id,
       address,
       incarnation: this.#incarnation,

@@ -4,8 +4,7 @@
  */
 import { Channel, type Timer } from '../../../src/raft/index.js';
 import { DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
-import type { Direction, SimNetwork } from '../network.js';
-import type { SimTransport } from './sim-transport.js';
+import type { Direction, Endpoint, SimNetwork } from '../network.js';
 
 const FRAME_OVERHEAD_BYTES = 64;
 /** Maximum delay of a repeatable request, which leaves its operation half done for a while. */
@@ -13,8 +12,8 @@ const HELD_MS = 1_000;
 
 interface Ends {
   readonly network: SimNetwork;
-  readonly from: SimTransport;
-  readonly to: SimTransport;
+  readonly from: Endpoint;
+  readonly to: Endpoint;
   /** Identities presented in the handshake. */
   readonly fromIdentity: Identity;
   readonly toIdentity: Identity;
@@ -24,8 +23,8 @@ export class SimConnection {
   readonly #network: SimNetwork;
   readonly #forward: Readonly<Direction>;
   readonly #back: Readonly<Direction>;
-  readonly from: SimTransport;
-  readonly to: SimTransport;
+  readonly from: Endpoint;
+  readonly to: Endpoint;
   readonly fromIdentity: Identity;
   readonly toIdentity: Identity;
   /** The dialling side is open. */

@@ -24,7 +24,6 @@ import type { SimClock } from '../clock.js';
 import type { SimNetwork } from '../network.js';
 import { SimConnection } from './sim-connection.js';
 
-export type { SimConnection } from './sim-connection.js';
 
 export interface SimTransportOptions {
   readonly self: NodeId;
@@ -66,6 +65,7 @@ export class SimTransport implements Transport {
     this.clock = options.clock;
     this.random = network.randomOfNode(options.self);
     this.#options = options;
+    network.attach(this);
   }
 
   identity(): Identity {
@@ -252,7 +252,7 @@ export class SimTransport implements Transport {
     const back = (response: T | 'gone'): void =>
       network.carry(place, this.self, () => this.clock.run(() => onResponse(response)));
     network.carry(this.self, place, () => {
-      const remote = network.endpointAt(address);
+      const remote = network.endpointAt(address) as SimTransport | null;
       if (remote === null) back('gone');
       else remote.clock.run(() => back(handle(remote, hello)));
     });

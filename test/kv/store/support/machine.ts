@@ -19,7 +19,7 @@ import {
   type ViewableRows,
 } from '../../../../src/raft/index.js';
 import { SLOT_COUNT } from '../../../../src/shardctrl/index.js';
-import { SimEngines } from '../../../support/sim-engine.js';
+import { SimEngines } from '../../../support/engine/sim-engine.js';
 
 /** Buffers the rows of the current apply round, as the Raft runtime does. */
 class RoundRows implements ViewableRows {

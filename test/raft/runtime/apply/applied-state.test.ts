@@ -7,7 +7,7 @@ import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/app
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
-import { SimEngines } from '../../../support/sim-engine.js';
+import { SimEngines } from '../../../support/engine/sim-engine.js';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],

@@ -5,11 +5,11 @@
  * batches still in flight may survive. As in LevelDB, the oldest writes become durable on their own once
  * `unflushedBytesMax` have accumulated.
  */
-import { EngineCorruptError } from '../../src/kv/store/engine/errors.js';
-import type { Clock, Random, StateEngine, StateEngines } from '../../src/raft/index.js';
-import { type OwnOp, SimEngineDisk } from './engine/sim-engine-disk.js';
-import { SimEngine, type SimEngineOperation } from './engine/sim-engine-handle.js';
-import { never } from './process-gone.js';
+import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
+import type { Clock, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
+import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';
+import { SimEngine, type SimEngineOperation } from './sim-engine-handle.js';
+import { never } from '../process-gone.js';
 
 export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */
