@@ -89,8 +89,7 @@ it.each(Object.entries(LAYERS))('imports only lower layers within %s', (folder, 
 });
 
 it.each(['src/raft/', 'src/shardctrl/', 'src/kv/store/'])('imports %s only through an index', (folder) => {
-  const isPrivate = (to: string): boolean =>
-    to.startsWith(folder) && !to.endsWith('/index.ts') && !STANDALONE.test(to);
+  const isPrivate = (to: string): boolean => to.startsWith(folder) && !to.endsWith('/index.ts') && !STANDALONE.test(to);
   expect(importsWhere((from, to) => !from.startsWith(folder) && isPrivate(to))).toEqual([]);
 });
 

@@ -20,7 +20,7 @@ export interface LogFixture {
   dispose(): Promise<void>;
 }
 
-export const confOf = (...ids: number[]): ConfState => ({
+const confOf = (...ids: number[]): ConfState => ({
   voters: ids.map((id) => ({ id, node: `n${id}` })),
   outgoing: [],
   learners: [],
@@ -54,7 +54,7 @@ export const snapshotAt = (at: number, ofTerm: number, engine = `e${at}`): Snaps
 });
 
 /** Converts payloads to text for `toEqual`. */
-export function plain(group: RecoveredGroup | undefined) {
+function plain(group: RecoveredGroup | undefined) {
   if (group === undefined) return undefined;
   const entries = group.entries.map((e) => `${e.index}:${e.term}:${e.kind}:${Buffer.from(e.data).toString('latin1')}`);
   return { ...group, compacted: { ...group.compacted }, entries };

@@ -6,8 +6,8 @@ import { openLevelEngines } from '../../src/kv/store/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
 import { corruptBlock } from '../kv/store/engine/level-image.js';
 import { systemClock } from '../raft/transport/system-clock.js';
-import { SimRandom } from '../support/random.js';
 import { SimEngines } from '../support/engine/sim-engine.js';
+import { SimRandom } from '../support/random.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
 
 stateEngineContract('LevelDB', async () => {

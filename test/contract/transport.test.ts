@@ -3,8 +3,8 @@ import type { Transport } from '../../src/raft/index.js';
 import { TcpWorld } from '../raft/transport/tcp-world.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimNetwork } from '../support/network.js';
-import { SimTransport } from '../support/transport/sim-transport.js';
 import { SimRandom } from '../support/random.js';
+import { SimTransport } from '../support/transport/sim-transport.js';
 import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.js';
 
 class SimWorld implements TransportWorld {

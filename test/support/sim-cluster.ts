@@ -9,12 +9,12 @@ import type { Clock, PeerAddress, RaftSettings, Replica } from '../../src/raft/i
 import type { ControllerStateMachine } from '../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
-import { SimNetwork } from './network.js';
-import { SimTransport } from './transport/sim-transport.js';
-import { SimRandom } from './random.js';
 import { type CrashKind, SimEngines } from './engine/sim-engine.js';
+import { SimNetwork } from './network.js';
+import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
 import { SimLog } from './sim-log.js';
+import { SimTransport } from './transport/sim-transport.js';
 
 const MIB = 1024 * 1024;
 const RAFT: RaftSettings = {

@@ -12,7 +12,7 @@ function malformed(what: string): QuorateError {
 const isFields = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-export function readJson(response: HttpResponse): Fields {
+function readJson(response: HttpResponse): Fields {
   let body: unknown;
   try {
     body = JSON.parse(response.body.toString('utf8'));

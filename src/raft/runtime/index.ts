@@ -1,7 +1,7 @@
 /** The runtime: drives Raft cores with a log, a transport and state engines. */
 export type { ProposalRejection, ProposalWaiter } from './apply/pending-proposals.js';
-export { isCorruption, isUnreadable, ReplicaCorruptError } from './context/corruption.js';
-export { type EventLevel, type EventSink, type RaftSettings, TICKS_PER_HEARTBEAT } from './context/environment.js';
+export { isUnreadable, ReplicaCorruptError } from './context/corruption.js';
+export type { EventSink, RaftSettings } from './context/environment.js';
 export { ClockJumpDetector, wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';

@@ -1,8 +1,8 @@
 /** The TCP transport between nodes, and the wire format of Raft messages. */
 
-export { type HostPort, parseAddress } from './address.js';
+export { parseAddress } from './address.js';
 export type { Identity } from './handshake.js';
-export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits, type TransportStats } from './link-context.js';
+export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits } from './link-context.js';
 export { MalformedFrame } from './malformed-frame.js';
 export {
   decodeMessages,

@@ -14,7 +14,7 @@ export type FinalState = ReadonlyMap<string, LastSeen | null>;
 
 const READERS = 16;
 
-export async function readAll(
+async function readAll(
   endpoints: readonly string[],
   keys: readonly string[],
   history: HistoryRecorder,
@@ -53,7 +53,7 @@ export async function listedKeys(client: QuorateClient, prefix: string): Promise
 const isWrite = (op: Operation): boolean => op.kind === 'put' || op.kind === 'delete';
 
 /** Describes each key whose final state contradicts its acknowledged writes. */
-export function missingWrites(operations: readonly Operation[], finals: FinalState): readonly string[] {
+function missingWrites(operations: readonly Operation[], finals: FinalState): readonly string[] {
   const byKey = new Map<string, Operation[]>();
   for (const op of operations.filter(isWrite)) {
     const writes = byKey.get(op.key) ?? [];

@@ -44,7 +44,7 @@ export async function controlPlan(cluster: LocalCluster, id: string, action: Pla
   }
 }
 
-export async function planOf(cluster: LocalCluster, id: string): Promise<PlanView | null> {
+async function planOf(cluster: LocalCluster, id: string): Promise<PlanView | null> {
   for (const node of cluster.running) {
     const response = await fetch(`${node.http}/v1/admin/reshard/${id}`, { signal: AbortSignal.timeout(2_000) }).catch(
       () => null,

@@ -30,7 +30,7 @@ export class JumpingClock {
 }
 
 /** A linear congruential generator. */
-export function seededRandom(seed: number) {
+function seededRandom(seed: number) {
   let state = seed >>> 0;
   return {
     next() {

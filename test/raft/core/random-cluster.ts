@@ -46,7 +46,7 @@ export function confOf(voters: readonly number[], learners: readonly number[] = 
 }
 
 /** mulberry32 */
-export function prng(seed: number): () => number {
+function prng(seed: number): () => number {
   let state = seed >>> 0;
   return () => {
     state = (state + 0x6d2b79f5) >>> 0;

@@ -12,7 +12,6 @@ export type LogOp =
 
 export type LogImage = ReadonlyMap<GroupId, RecoveredGroup>;
 
-export const EMPTY_IMAGE: LogImage = new Map();
 const NO_HARD_STATE = { term: 0 as Term, vote: 0, commit: 0 as Index };
 
 export function applyOp(image: LogImage, op: LogOp): LogImage {

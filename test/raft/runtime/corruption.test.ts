@@ -9,8 +9,8 @@ import {
   term,
 } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
+import { SimRandom } from '../../support/random.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 

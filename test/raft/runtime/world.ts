@@ -11,12 +11,12 @@ import {
 import { decodeSnapshotFrame, type SnapshotFrame } from '../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.js';
 import { SimNetwork } from '../../support/network.js';
-import { SimTransport } from '../../support/transport/sim-transport.js';
 import { SimRandom } from '../../support/random.js';
-import { SimEngines } from '../../support/engine/sim-engine.js';
 import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
+import { SimTransport } from '../../support/transport/sim-transport.js';
 import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';
 
 export const GROUP = 7;

@@ -7,9 +7,9 @@
  */
 import { EngineCorruptError } from '../../../src/kv/store/engine/errors.js';
 import type { Clock, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
+import { never } from '../process-gone.js';
 import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';
 import { SimEngine, type SimEngineOperation } from './sim-engine-handle.js';
-import { never } from '../process-gone.js';
 
 export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */

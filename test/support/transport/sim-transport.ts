@@ -24,7 +24,6 @@ import type { SimClock } from '../clock.js';
 import type { SimNetwork } from '../network.js';
 import { SimConnection } from './sim-connection.js';
 
-
 export interface SimTransportOptions {
   readonly self: NodeId;
   /** Any string that is unique among open transports. */

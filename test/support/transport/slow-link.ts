@@ -4,7 +4,7 @@ import { DEFAULT_LIMITS } from '../../../src/raft/transport/index.js';
 import { SendQueue } from '../../../src/raft/transport/send-queue.js';
 import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.js';
 import type { SimClock } from '../clock.js';
-import { SimTransport } from './sim-transport.js';
+import type { SimTransport } from './sim-transport.js';
 
 const MIB = 1024 * 1024;
 

@@ -21,7 +21,7 @@ import {
 import { RECORD_HEADER_BYTES, RecordType, type RecordView } from './record-codec.js';
 import { copyBodies } from './recovered-bodies.js';
 
-export const NO_HARD_STATE: HardState = { term: 0 as Term, vote: 0, commit: index(0) };
+const NO_HARD_STATE: HardState = { term: 0 as Term, vote: 0, commit: index(0) };
 const NO_SNAPSHOT: SnapshotRecord = {
   index: index(0),
   term: term(0),

@@ -4,8 +4,7 @@ import { tableRows } from '../../../../src/kv/store/state/slot-table.js';
 import { type SlotRanges, slotOfKey, slotsOf } from '../../../../src/shardctrl/index.js';
 import { Machine } from './machine.js';
 
-export const slotsOfKeys = (...keys: readonly string[]): SlotRanges =>
-  slotsOf(keys.map((key) => slotOfKey(Buffer.from(key))));
+const slotsOfKeys = (...keys: readonly string[]): SlotRanges => slotsOf(keys.map((key) => slotOfKey(Buffer.from(key))));
 
 export const A: SlotRanges = slotsOfKeys('{a}');
 export const B: SlotRanges = slotsOfKeys('{b}');

@@ -6,8 +6,8 @@ import { type ConfState, type EngineSnapshot, index, type StateEngine, term } fr
 import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 import { SimEngines } from '../../../support/engine/sim-engine.js';
+import { SimRandom } from '../../../support/random.js';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],

@@ -15,7 +15,7 @@ export interface ShardWithKeys {
 }
 
 /** Several elections on disks with 150 ms syncs. */
-export const REQUEST_TIMEOUT_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 const KEYS = Array.from({ length: 100 }, (_, i) => Buffer.from(`at-hand/${i}`));
 
 /** Returns each shard with two of its keys, or nothing if any node is unhealthy. */

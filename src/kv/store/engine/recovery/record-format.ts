@@ -1,5 +1,5 @@
 /**
- * LevelDB's record format, used by its logs and by its MANIFEST (doc/log_format.md of LevelDB).
+ * LevelDB's record format, used by its logs and by its MANIFEST (db/log_format.h in LevelDB).
  *
  *   file     := block*                      blocks of 32 KiB, the last one may be shorter
  *   block    := record* trailer?            trailer: fewer than 7 bytes at the end of a block, zeros

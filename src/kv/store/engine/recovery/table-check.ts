@@ -1,6 +1,6 @@
 /**
  * Verifies the block checksums of LevelDB's tables, which the Node binding never checks. A flipped bit would otherwise
- * return wrong data or, in a filter block, hide a row. See table/format.cc and doc/table_format.md in LevelDB.
+ * return wrong data or, in a filter block, hide a row. See table/format.cc in LevelDB.
  *
  *   table    := block* footer               data blocks, filter block, meta index, index; each checked by its trailer
  *   block    := content, type u8, crc u32le type: 0 plain, 1 Snappy; masked CRC-32C over content and type
