@@ -1,3 +1,4 @@
+/** Tests the list and counter models. */
 import { describe, expect, it } from 'vitest';
 import { appendModel, counterModel } from './append-model.js';
 import { HistoryRecorder, type Operation } from './history.js';
@@ -13,8 +14,8 @@ const message = (history: readonly Operation[], model: typeof comma | typeof cou
 const list = (drawing: string): string | null => message(told(drawing), comma);
 const counter = (drawing: string): string | null => message(told(drawing), counterModel);
 
-describe('a list of appends', () => {
-  it('may show concurrent appends in any order, an open one late or never', () => {
+describe('appendModel', () => {
+  it('accepts concurrent appends in any order, and an open append late or never', () => {
     expect(
       list(`
         a: [append k 1 → stored]  [append k 2 → ?
@@ -24,7 +25,7 @@ describe('a list of appends', () => {
     ).toBeNull();
   });
 
-  it('never loses an acknowledged append', () => {
+  it('rejects a lost append', () => {
     expect(
       list(`
         a: [append k 1 → stored]  [append k 2 → stored]
@@ -33,7 +34,7 @@ describe('a list of appends', () => {
     ).toContain('b get k → found "2"');
   });
 
-  it("never shows one client's appends in another order, twice, or not any more", () => {
+  it('rejects reordered, duplicated or vanished appends', () => {
     const appends = 'a: [append k 1 → stored]  [append k 2 → stored]';
     expect(list(`${appends}  [get k → 2,1]`)).toContain('key k ');
     expect(list(`${appends}  [get k → 1,2,2]`)).toContain('key k ');
@@ -42,7 +43,7 @@ describe('a list of appends', () => {
     expect(list(`${appends}  [get k → 1,2]`)).toBeNull();
   });
 
-  it('never shows two readers different orders', () => {
+  it('rejects readers that see different orders', () => {
     expect(
       list(`
         a: [append k 1 → stored]
@@ -53,14 +54,14 @@ describe('a list of appends', () => {
     ).toContain('key k ');
   });
 
-  it('says what is no list', () => {
+  it('reports a value or operation that does not belong to a list', () => {
     const history = told('a: [append k 1 → stored]  [get k → half]  [get k → 7]');
     const result = checkLinearizable(appendModel(), history);
     expect(!result.ok && result.kind === 'violation' && result.violation.message).toContain('a get k → found "half"');
-    expect(() => checkLinearizable(comma, told('a: [put k 1 → stored]'))).toThrow('put is no operation of a list');
+    expect(() => checkLinearizable(comma, told('a: [put k 1 → stored]'))).toThrow('put is not a list operation');
   });
 
-  it('is judged with thousands of appends by many clients', () => {
+  it('checks 1,600 appends from 16 clients', () => {
     const recorder = new HistoryRecorder();
     const elements: string[] = [];
     for (let round = 0; round < 100; round++) {
@@ -85,8 +86,8 @@ describe('a list of appends', () => {
   });
 });
 
-describe('a counter', () => {
-  it('may count an open addition late or never', () => {
+describe('counterModel', () => {
+  it('accepts an open addition applied late or never', () => {
     expect(
       counter(`
         a: [add k 5 → stored]  [add k 2 → ?
@@ -96,7 +97,7 @@ describe('a counter', () => {
     ).toBeNull();
   });
 
-  it('never loses an addition, nor counts it twice', () => {
+  it('rejects a lost or duplicated addition', () => {
     expect(
       counter(`
         a: [add k 5 → stored]  [add k 2 → stored]
@@ -111,7 +112,7 @@ describe('a counter', () => {
     ).toContain('found "10"');
   });
 
-  it('may go down', () => {
+  it('supports negative additions', () => {
     const down = 'a: [add k 5 → stored]  [add k -2 → stored]';
     expect(counter(`${down}  [get k → 3]`)).toBeNull();
     expect(counter(`${down}  [get k → 5]`)).toContain('found "5"');

@@ -1,16 +1,13 @@
 /**
- * Objects that clients build on conditional writes: a list that is appended to and a counter that is added to. One
- * operation here is a whole read-modify-write cycle of the client, from its first request to the answer that ended it; a
- * cycle that gave up after a failed precondition is recorded as failed.
- *
- * A list shows the order of all appends in every read: that orders everything before the search begins.
+ * Models of an append-only list and a counter, which clients build on conditional writes. One operation is a whole
+ * read-modify-write cycle; a cycle abandoned after a failed precondition is recorded as failed.
  */
 import { z } from 'zod';
 import type { Operation, Outcome } from './history.js';
 import { joinRetries } from './idempotent-retries.js';
 import { type Model, type Prepared, REFUSED, type Step, type Task } from './model.js';
 
-/** A list as a path in a tree of all lists: equal lists are the same node. */
+/** A list, interned as a trie node so that equal lists are identical objects. */
 export interface ListNode {
   readonly id: number;
   readonly parent: ListNode | null;
@@ -19,8 +16,8 @@ export interface ListNode {
 }
 
 /**
- * `split`: the elements of a value as stored, or null where it is no list; default: a JSON array of strings. Appends never lead to
- * what is no list, so a store that shows it is in the wrong, not the history.
+ * Creates a list model. `split` parses a stored value (by default a JSON array of strings) and returns null if it is
+ * malformed. Reading a malformed value is a violation.
  */
 export function appendModel(split: SplitList = elementsIn): Model<ListNode> {
   const lists = new Lists(split);
@@ -38,7 +35,7 @@ const jsonList = z.array(z.string());
 
 type SplitList = (value: string) => readonly string[] | null;
 
-/** null: the value is no list. */
+/** Parses a JSON array of strings. Returns null for anything else. */
 export function elementsIn(value: string): readonly string[] | null {
   try {
     return jsonList.safeParse(JSON.parse(value)).data ?? null;
@@ -70,13 +67,13 @@ class Lists {
     const known = this.#byValue.get(value);
     if (known !== undefined) return known;
     const elements = this.#split(value);
-    // A root of its own: no append leads there.
+    // A malformed value gets a separate root, which no append can reach.
     const node = elements?.reduce((list, element) => this.append(list, element), this.root) ?? { ...this.root };
     this.#byValue.set(value, node);
     return node;
   }
 
-  /** The list that an operation showed. */
+  /** Returns the list that an outcome reports, or null. */
   seen(outcome: Outcome): ListNode | null {
     if (outcome.kind === 'missing') return this.root;
     if (outcome.kind === 'found') return this.of(outcome.value);
@@ -91,7 +88,7 @@ function elementsOf(list: ListNode): string[] {
 }
 
 function appendStep(lists: Lists, state: ListNode, op: Operation): Step<ListNode> {
-  if (op.kind !== 'append' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is no operation of a list`);
+  if (op.kind !== 'append' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is not a list operation`);
   const next = op.kind === 'append' ? lists.append(state, op.value!) : state;
   const seen = lists.seen(op.outcome);
   return seen === null || seen === next ? { ok: true, state: next } : REFUSED;
@@ -111,7 +108,7 @@ function prepareAppends(lists: Lists, operations: readonly Operation[]): Prepare
   return { ok: true, init: lists.root, tasks };
 }
 
-/** The longest list of all, and for each element the first return of an operation that showed it. */
+/** Finds the longest observed list and the earliest return time at which each element was observed. */
 function readings(
   lists: Lists,
   operations: readonly Operation[],
@@ -124,7 +121,7 @@ function readings(
     const seen = lists.seen(outcome);
     if (seen === null) continue;
     if (seen.length > longest.length) longest = seen;
-    // What comes before a marked element was marked with it.
+    // The ancestors of a marked node are already marked.
     for (let node = seen; node.parent !== null && !marked.has(node); node = node.parent) {
       marked.add(node);
       if (!firstSeen.has(node.element)) firstSeen.set(node.element, end!);
@@ -133,35 +130,35 @@ function readings(
   return { longest, firstSeen };
 }
 
-/** Open operations: those whose element was seen did happen; without the others nothing is missing. */
+/** Completes an open append whose element was observed. Returns null for an open operation that can be dropped. */
 function settle(operation: Operation, firstSeen: ReadonlyMap<string, number>, unique: boolean): Operation | null {
   if (operation.return !== null) return operation;
   const seen = operation.kind === 'append' ? firstSeen.get(operation.value!) : undefined;
   if (seen === undefined) return null;
-  // Seen before it was called: that is for the search to find.
+  // An element observed before its append was called is left for the search to report.
   return unique && seen >= operation.call ? { ...operation, return: seen, outcome: { kind: 'stored' } } : operation;
 }
 
 const LAST = Number.MAX_SAFE_INTEGER;
 
-/** Appends by their place in the longest list, reads between them by their length, appends that nobody saw at the end. */
+/** Ranks appends by position in the longest list and reads by length. Unobserved appends come last. */
 function rankOf(lists: Lists, { kind, value, outcome, return: end }: Operation, places: ReadonlyMap<string, number>) {
   if (end === null) return null;
   if (kind === 'get') {
     const seen = lists.seen(outcome) ?? lists.root;
-    // What is no list has no place among them.
+    // A malformed value has no rank.
     return seen.parent === null && seen !== lists.root ? null : 2 * seen.length;
   }
   const place = places.get(value!);
   return place === undefined ? LAST : 2 * place + 1;
 }
 
-/** `add` with a whole number, `get` with the sum; a missing key counts as 0, and what is no number as no sum there can be. */
+/** An integer counter. A missing key counts as 0; reading a non-integer is a violation. */
 export const counterModel: Model<number> = {
   name: 'counter',
   init: () => 0,
   step: (state, op) => {
-    if (op.kind !== 'add' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is no operation of a counter`);
+    if (op.kind !== 'add' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is not a counter operation`);
     const next = op.kind === 'add' ? state + wholeNumber(op.value!) : state;
     const seen = sumSeen(op.outcome);
     return seen === null || seen === next ? { ok: true, state: next } : REFUSED;
@@ -192,15 +189,15 @@ function sumSeen(outcome: Outcome): number | null {
   return outcome.kind === 'stored' && outcome.value !== undefined ? numberIn(outcome.value) : null;
 }
 
-/** NaN: the value is no whole number. */
+/** Parses an integer. Returns NaN for anything else. */
 export function numberIn(value: string): number {
   const number = Number(value);
   return Number.isSafeInteger(number) && value.trim() !== '' ? number : Number.NaN;
 }
 
-/** What a client adds is its own. */
+/** Parses the operand of `add`. A bad operand is a bug in the test, so it throws. */
 function wholeNumber(text: string): number {
   const number = numberIn(text);
-  if (Number.isNaN(number)) throw new Error(`invariant: ${text} is no whole number`);
+  if (Number.isNaN(number)) throw new Error(`invariant: ${text} is not an integer`);
   return number;
 }

@@ -1,14 +1,12 @@
 /**
- * Linearizability by its definition: tries every order that respects real time, without memory, hints or pruning. For
- * histories of a few operations of one key; what the fast checker is compared with.
- *
- * Retries are played as the store does it: the first attempt that takes effect is answered, the others get its answer.
+ * Reference checker that tries every order consistent with real time, without caching or pruning. As in the store, the
+ * first applied attempt of an idempotent write determines the response to all its retries.
  */
 import type { Operation, Outcome } from './history.js';
 import { sameAnswer, sameRequest } from './idempotent-retries.js';
 import { type Model, REFUSED, type Step } from './model.js';
 
-/** Of one key. Takes time that grows with the factorial of their number. */
+/** Checks the history of one key in factorial time. */
 export function isLinearizable<State>(model: Model<State>, history: readonly Operation[]): boolean {
   const operations = history.filter(({ outcome }) => outcome.kind !== 'failed');
   return new BruteForce(model, operations).extends(model.init(), operations, []);
@@ -23,7 +21,7 @@ class BruteForce<State> {
     this.#operations = operations;
   }
 
-  /** Whether `pending` can follow on `state`, which was reached by `done`. */
+  /** Returns whether `pending` can be linearized from `state`, the result of `done`. */
   extends(state: State, pending: readonly Operation[], done: readonly Operation[]): boolean {
     if (pending.every(({ return: end }) => end === null)) return true;
     return pending.some((next) => {
@@ -43,7 +41,7 @@ class BruteForce<State> {
     const first = done.find((other) => other.idempotencyKey === op.idempotencyKey && this.#barred(other, op));
     if (first !== undefined && !sameRequest(first, op))
       return op.outcome.kind === 'unknown' ? { ok: true, state } : REFUSED;
-    // What an attempt without an answer did is what the others were told that it did.
+    // An unanswered attempt has the outcome reported to the other attempts.
     const answers = this.#operations.filter(
       (other) =>
         other.idempotencyKey === op.idempotencyKey && sameRequest(op, other) && other.outcome.kind !== 'unknown',
@@ -56,7 +54,7 @@ class BruteForce<State> {
     return first === undefined ? this.#model.step(state, { ...op, outcome }) : { ok: true, state };
   }
 
-  /** Of different requests under one key of which none was answered, the checker does not know that one bars the others. */
+  /** Returns whether `first` suppresses `op`. Different requests are treated as independent if none was answered. */
   #barred(first: Operation, op: Operation): boolean {
     const answered = this.#operations.some(
       (other) => other.idempotencyKey === op.idempotencyKey && other.outcome.kind !== 'unknown',

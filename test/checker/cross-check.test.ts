@@ -1,4 +1,4 @@
-/** The fast checker and the definition agree, on histories that are right, nearly right, and nonsense. */
+/** Compares the checker with brute force on valid, mutated and random histories. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { appendModel, counterModel } from './append-model.js';
@@ -11,7 +11,7 @@ import { checkLinearizable } from './wgl.js';
 
 const SEED = 20_171;
 
-/** Fails on disagreement; counts the verdicts, so that a test can show that it has seen both. */
+/** Throws on disagreement. Counts verdicts so that a test can assert that both occurred. */
 function compare<State>(model: Model<State>, history: readonly Operation[], seen: { yes: number; no: number }): void {
   const expected = isLinearizable(model, history);
   const result = checkLinearizable(model, history);
@@ -23,7 +23,7 @@ function compare<State>(model: Model<State>, history: readonly Operation[], seen
   if (!result.ok && result.kind === 'violation') checkShortest(model, history, result.violation.prefix.length);
 }
 
-/** One return fewer, and it is linearizable. */
+/** Asserts that the reported prefix is the shortest failing one. */
 function checkShortest<State>(model: Model<State>, history: readonly Operation[], length: number): void {
   const ends = [
     ...new Set(history.flatMap(({ return: end, outcome }) => (end === null || outcome.kind === 'failed' ? [] : [end]))),
@@ -111,7 +111,7 @@ const nonsense = (draft: fc.Arbitrary<Draft>): fc.Arbitrary<Operation[]> =>
     })),
   );
 
-/** What a real store answered, with something bent. */
+/** A valid history with at most one mutation. */
 const bent = fc
   .record({
     seed: fc.integer({ min: 1, max: 1_000_000 }),
@@ -166,8 +166,8 @@ function bendHistory(history: Operation[], victim: number, how: string): Operati
 const renamed = (outcome: Outcome): Outcome =>
   outcome.kind === 'found' ? { ...outcome, value: Number(outcome.value.slice(1)) % 2 === 0 ? 'even' : 'odd' } : outcome;
 
-describe('the fast checker agrees with the definition', () => {
-  it('on what an exact register answered, and on the same with something bent', () => {
+describe('checkLinearizable agrees with brute force', () => {
+  it('on valid and mutated register histories', () => {
     const seen = { yes: 0, no: 0 };
     fc.assert(
       fc.property(bent, (history) => compare(registerModel, history, seen)),
@@ -177,7 +177,7 @@ describe('the fast checker agrees with the definition', () => {
     expect(seen.no).toBeGreaterThan(200);
   });
 
-  it('on random operations of a register, with values, revisions and idempotency keys that clash', () => {
+  it('on random register histories with colliding values, revisions and idempotency keys', () => {
     const seen = { yes: 0, no: 0 };
     const draft: fc.Arbitrary<Draft> = fc.oneof({ weight: 3, arbitrary: put }, remove, { weight: 3, arbitrary: get });
     fc.assert(

@@ -1,7 +1,6 @@
 /**
- * Linearizable histories of a given size, made by running an exact register under a seeded schedule: clients call, the
- * register takes effect at an instant between call and return, some answers are lost (and some of those writes never
- * happen, or happen much later). For the checker's own tests and measurements.
+ * Generates linearizable histories by running a correct register under a seeded schedule. Some responses are lost, and
+ * some of those writes are applied late or never.
  */
 import type { Condition, Operation, Outcome } from './history.js';
 
@@ -9,11 +8,11 @@ export interface GeneratorOptions {
   readonly seed: number;
   readonly keys: number;
   readonly operations: number;
-  /** Each has one operation open at a time. */
+  /** Each client has one operation in flight at a time. */
   readonly clients: number;
-  /** Whether answers tell revision and version. */
+  /** Whether responses include revision and version. */
   readonly revisions: boolean;
-  /** Share of operations whose answer is lost, 0 to 1. */
+  /** Probability of losing a request or a response, 0 to 1. */
   readonly unknown: number;
 }
 
@@ -48,7 +47,7 @@ class Generator {
   readonly #random: () => number;
   readonly #cells = new Map<string, Cell>();
   readonly #done: Operation[] = [];
-  /** Lost answers whose write may still happen. */
+  /** Abandoned operations that may still be applied. */
   readonly #adrift: Open[] = [];
   #time = 0;
   #calls = 0;
@@ -107,7 +106,7 @@ class Generator {
     if (outcome === null) this.#adrift.push({ draft, outcome });
   }
 
-  /** Now and then a write that was given up happens after all. */
+  /** Occasionally applies or drops an abandoned operation. */
   #drift(): void {
     if (this.#adrift.length === 0 || this.#random() >= 0.01) return;
     const [late] = this.#adrift.splice(Math.floor(this.#random() * this.#adrift.length), 1);
@@ -133,7 +132,7 @@ class Generator {
       return { kind: 'precondition_failed', ...(told ? { revision } : {}) };
     }
     if (kind === 'delete' && cell.value === null) return { kind: 'missing' };
-    // Revisions are drawn from a counter that all keys of a shard share.
+    // Leave gaps, because all keys of a shard share one revision counter.
     cell.revision += 1 + Math.floor(this.#random() * 3);
     const created = cell.value === null;
     cell.value = value;

@@ -1,13 +1,13 @@
 /**
- * Histories as JSON lines, for files and other checkers:
+ * Reads and writes histories as JSON Lines:
  *
  *   {"format":"quorate-history","version":1}
  *   {"id":0,"client":"c1","op":"put","key":"k","value":"a","call":1,"return":4,"outcome":"stored","revision":7}
  *   {"id":1,"client":"c2","op":"get","key":"k","value":"a","call":2,"return":5,"outcome":"found","revision":7}
- *   {"id":2,"client":"c1","op":"put","key":"k","value":"b","if_match":7,"call":6,"return":null,"outcome":"unknown","reason":"timeout"}
+ *   {"id":2,"client":"c1","op":"delete","key":"k","if_match":7,"call":6,"return":null,"outcome":"unknown"}
  *
- * `value`: what a write writes, or what a get found. `result`: what append and add are known to have left. `if_match` is
- * a revision or "*", `if_none_match` is "*"; `idempotency_key`, `version`, `created` and `reason` where they apply.
+ * `value` is the value written or read. `result` is the value after an append or add. `if_match` is a revision or "*";
+ * `if_none_match` is "*". `idempotency_key`, `version`, `created` and `reason` are optional.
  */
 import { z } from 'zod';
 import { type Condition, type Operation, type Outcome, problemOf } from './history.js';
@@ -45,12 +45,12 @@ export function writeHistory(operations: readonly Operation[]): string {
   return `${[head, ...operations.map(toLine)].map((line) => JSON.stringify(line)).join('\n')}\n`;
 }
 
-/** Throws `HistoryFormatError`, which names the line. */
+/** Parses a history file. Throws `HistoryFormatError` with the line number if it is malformed. */
 export function readHistory(text: string): Operation[] {
   const [head = '', ...lines] = text.split('\n');
   const header = z.looseObject({ format: z.string(), version: z.number() }).safeParse(parse(head, 1));
   if (!header.success || header.data.format !== FORMAT) {
-    throw new HistoryFormatError(`line 1: this is no history: it should begin with {"format":"${FORMAT}",…}`);
+    throw new HistoryFormatError(`line 1: not a history file: it should begin with {"format":"${FORMAT}",…}`);
   }
   if (header.data.version !== VERSION) {
     throw new HistoryFormatError(
@@ -61,7 +61,7 @@ export function readHistory(text: string): Operation[] {
   const ids = new Set<number>();
   return lines.map((line, index) => {
     const operation = readLine(line, index + 2);
-    if (ids.has(operation.id)) throw new HistoryFormatError(`line ${index + 2}: id ${operation.id} stands twice`);
+    if (ids.has(operation.id)) throw new HistoryFormatError(`line ${index + 2}: id ${operation.id} appears twice`);
     ids.add(operation.id);
     return operation;
   });
@@ -80,7 +80,7 @@ function parse(text: string, number: number): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new HistoryFormatError(`line ${number}: no JSON`);
+    throw new HistoryFormatError(`line ${number}: invalid JSON`);
   }
 }
 

@@ -1,3 +1,4 @@
+/** Tests recording, validation and serialization of histories. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { generate } from './generated-history.js';
@@ -7,8 +8,8 @@ import { HistoryFormatError, readHistory, writeHistory } from './history-lines.j
 const invocation = { client: 'a', kind: 'put', key: 'k', value: 'v' } as const;
 const HEAD = '{"format":"quorate-history","version":1}';
 
-describe('the recorder', () => {
-  it('tells answered, refused and open operations apart, in order of their calls', () => {
+describe('HistoryRecorder', () => {
+  it('records completed, failed and open operations in call order', () => {
     const recorder = new HistoryRecorder();
     const [a, b, c, d] = [0, 1, 2, 3].map(() => recorder.invoke(invocation)) as [number, number, number, number];
     recorder.unknown(b, 'timeout');
@@ -24,7 +25,7 @@ describe('the recorder', () => {
     expect(() => assertHistory(operations)).not.toThrow();
   });
 
-  it('gives every event a time of its own, also while the clock stands still or goes back', () => {
+  it('assigns increasing times even if the clock stalls or goes back', () => {
     const clock = [10, 10, 10, 9.5, 10.25];
     const recorder = new HistoryRecorder(() => clock.shift()!);
     const first = recorder.invoke(invocation);
@@ -42,7 +43,7 @@ describe('the recorder', () => {
     ]);
   });
 
-  it('refuses to end an operation twice, or one that was never called', () => {
+  it('throws when ending an operation twice or an unknown operation', () => {
     const recorder = new HistoryRecorder();
     const id = recorder.invoke(invocation);
     recorder.unknown(id, 'timeout');
@@ -51,7 +52,7 @@ describe('the recorder', () => {
   });
 });
 
-describe('a history that contradicts itself is refused', () => {
+describe('assertHistory', () => {
   const good: Operation = {
     ...{ id: 0, client: 'a', kind: 'put', key: 'k', value: 'v', condition: { kind: 'none' }, idempotencyKey: null },
     ...{ call: 1, return: 2, outcome: { kind: 'stored' } },
@@ -63,18 +64,18 @@ describe('a history that contradicts itself is refused', () => {
     ['put needs a value', { value: null }],
     ['get takes no value', { kind: 'get' }],
     ['put cannot end as found', { outcome: { kind: 'found', value: 'v' } }],
-    ['no time', { call: Number.NaN }],
-  ])('%s', (message, change) => {
+    ['not finite', { call: Number.NaN }],
+  ])('throws "%s"', (message, change) => {
     expect(() => assertHistory([{ ...good, ...change }])).toThrow(message);
   });
 
-  it('stands twice', () => {
-    expect(() => assertHistory([good, good])).toThrow('stands twice');
+  it('rejects a duplicate id', () => {
+    expect(() => assertHistory([good, good])).toThrow('appears twice');
   });
 });
 
-describe('JSON lines', () => {
-  it('give back every history that was written', () => {
+describe('history file', () => {
+  it('round-trips generated histories', () => {
     const options = fc.record({
       seed: fc.nat(),
       keys: fc.constant(3),
@@ -92,7 +93,7 @@ describe('JSON lines', () => {
     );
   });
 
-  it('look as documented', () => {
+  it('matches the documented format', () => {
     const recorder = new HistoryRecorder();
     const put = recorder.invoke({ ...invocation, condition: { kind: 'revision', revision: 4 }, idempotencyKey: 'x' });
     recorder.ok(put, { kind: 'stored', revision: 7, version: 2, created: false });
@@ -121,18 +122,18 @@ describe('JSON lines', () => {
 
   const line = '{"id":0,"client":"a","op":"get","key":"k","call":1,"return":2,"outcome":"found","value":"v"}';
   it.each([
-    ['', 'line 1: no JSON'],
-    ['{"format":"other","version":1}', 'line 1: this is no history'],
+    ['', 'line 1: invalid JSON'],
+    ['{"format":"other","version":1}', 'line 1: not a history file'],
     ['{"format":"quorate-history","version":2}', 'history format 2 is unknown'],
-    [`${HEAD}\n{"id":0`, 'line 2: no JSON'],
+    [`${HEAD}\n{"id":0`, 'line 2: invalid JSON'],
     [`${HEAD}\n${line.replace('"a"', '7')}`, 'line 2: .*client'],
     [`${HEAD}\n${line.replace('"key"', '"kee"')}`, 'line 2: .*kee'],
     [`${HEAD}\n${line.replace(',"value":"v"', '')}`, 'line 2: found without a value'],
     [`${HEAD}\n${line.replace('"return":2', '"return":0')}`, 'line 2: .*before its call'],
     [`${HEAD}\n${line.replace('"v"', '"v","revision":null')}`, 'line 2: only a failed precondition'],
     [`${HEAD}\n${line.replace('"v"', '"v","if_match":"*","if_none_match":"*"')}`, 'line 2: .*exclude each other'],
-    [`${HEAD}\n${line}\n${line}`, 'line 3: id 0 stands twice'],
-  ])('are refused by their line: %s', (text, message) => {
+    [`${HEAD}\n${line}\n${line}`, 'line 3: id 0 appears twice'],
+  ])('reports the malformed line in %s', (text, message) => {
     expect(() => readHistory(text)).toThrow(HistoryFormatError);
     expect(() => readHistory(text)).toThrow(new RegExp(message, 's'));
   });

@@ -1,24 +1,22 @@
 /**
- * What clients did and saw: one record an operation, with the instants at which it was called and answered. The record
- * is all that the checkers know of the cluster, so it says exactly as much as a client can know: an operation whose
- * answer never came may have taken effect at any time after its call, or never.
+ * Client operation histories and their recorder. An operation without a response is open: it may take effect at any
+ * time after its call, or never.
  *
- * Times are in any one unit that only grows (event numbers, milliseconds). An operation comes before another only if it
- * returned at a strictly smaller time than the other was called: equal times count as concurrent.
+ * Times use any monotonic unit. An operation precedes another only if it returned strictly before the other's call.
  */
 
 export type OperationKind = 'put' | 'get' | 'delete' | 'append' | 'add';
 
-/** Of put and delete; same shape as in src/kv/store/format/types.ts. */
+/** Precondition of a put or delete. */
 export type Condition =
   | { readonly kind: 'none' }
   | { readonly kind: 'exists' }
   | { readonly kind: 'absent' }
   | { readonly kind: 'revision'; readonly revision: number };
 
-/** What is not told (no `revision`, `version`, …) is not checked. */
+/** Result of an operation. Omitted fields are not checked. */
 export type Outcome =
-  /** `value`: of append and add, what the key holds after it, where the client knows. */
+  /** `value` is the key's value after an append or add, if known. */
   | {
       readonly kind: 'stored';
       readonly revision?: number;
@@ -29,11 +27,11 @@ export type Outcome =
   | { readonly kind: 'deleted'; readonly revision?: number }
   | { readonly kind: 'found'; readonly value: string; readonly revision?: number; readonly version?: number }
   | { readonly kind: 'missing' }
-  /** `revision`: the key's at that time; null: there was no such key; absent: not told. */
+  /** `revision` is the key's current revision, or null if the key did not exist. */
   | { readonly kind: 'precondition_failed'; readonly revision?: number | null }
-  /** Definitely not applied: refused, or never sent. Kept for reports; the checkers pass over it. */
+  /** Definitely not applied. Kept for reports and ignored by the checkers. */
   | { readonly kind: 'failed'; readonly reason: string }
-  /** Still open, timed out, connection lost. `return` is null. */
+  /** In flight, timed out or disconnected. */
   | { readonly kind: 'unknown'; readonly reason: string };
 
 export type Answer = Exclude<Outcome, { readonly kind: 'failed' | 'unknown' }>;
@@ -42,10 +40,10 @@ export interface Invocation {
   readonly client: string;
   readonly kind: OperationKind;
   readonly key: string;
-  /** What put stores, append adds to the list, add adds to the counter (decimal). Long values: a name or digest will do. */
+  /** Operand of put, append or add (decimal). A digest can replace a long value. */
   readonly value?: string;
   readonly condition?: Condition;
-  /** Operations of one key with the same idempotency key are attempts at one write. */
+  /** Operations with the same key and idempotency key are attempts at one write. */
   readonly idempotencyKey?: string;
 }
 
@@ -55,12 +53,12 @@ export interface Operation {
   readonly client: string;
   readonly kind: OperationKind;
   readonly key: string;
-  /** null where the kind takes none. */
+  /** Null for get and delete. */
   readonly value: string | null;
   readonly condition: Condition;
   readonly idempotencyKey: string | null;
   readonly call: number;
-  /** null exactly if the outcome is unknown. */
+  /** Null if and only if the outcome is unknown. */
   readonly return: number | null;
   readonly outcome: Outcome;
 }
@@ -68,21 +66,18 @@ export interface Operation {
 const NO_CONDITION: Condition = { kind: 'none' };
 const OPEN: Outcome = { kind: 'unknown', reason: 'open' };
 
-/**
- * Records operations as they happen, in one process. Every event gets a time of its own, larger than all before it, so
- * that the order in which events were recorded is kept whole even where the clock stands still.
- */
+/** Records operations in one process. Event times increase strictly, which preserves order if the clock stalls. */
 export class HistoryRecorder {
   readonly #now: (() => number) | null;
   readonly #operations: Operation[] = [];
-  #last_thousandths = 0;
+  #lastThousandths = 0;
 
-  /** `now`: a clock that times follow, kept to thousandths of its unit; without one, times are event numbers. */
+  /** @param now Clock, recorded to a thousandth of its unit. Without one, times are event numbers. */
   constructor(now: (() => number) | null = null) {
     this.#now = now;
   }
 
-  /** Call it before the request leaves. Returns the operation's id; it stands as unknown until it is ended. */
+  /** Starts an operation and returns its id. Call this before sending the request. */
   invoke(invocation: Invocation): number {
     const id = this.#operations.length;
     const { client, kind, key, value = null, condition = NO_CONDITION, idempotencyKey = null } = invocation;
@@ -102,22 +97,22 @@ export class HistoryRecorder {
     return id;
   }
 
-  /** Call it after the answer has arrived. A precondition that failed and a missing key are answers, too. */
+  /** Records a response after it arrives, including a failed precondition or a missing key. */
   ok(id: number, answer: Answer): void {
     this.#end(id, this.#tick(), answer);
   }
 
-  /** Certainly not applied. */
+  /** Records that the operation was not and will never be applied. */
   fail(id: number, reason: string): void {
     this.#end(id, this.#tick(), { kind: 'failed', reason });
   }
 
-  /** Applied or not, perhaps later. */
+  /** Records that the operation may have been applied, or may be applied later. */
   unknown(id: number, reason: string): void {
     this.#end(id, null, { kind: 'unknown', reason });
   }
 
-  /** In order of their calls; open ones are unknown. */
+  /** Returns all operations in call order. Those in flight have an unknown outcome. */
   operations(): readonly Operation[] {
     return this.#operations.slice();
   }
@@ -130,29 +125,29 @@ export class HistoryRecorder {
   }
 
   #tick(): number {
-    const next = this.#last_thousandths + (this.#now === null ? 1000 : 1);
-    this.#last_thousandths = this.#now === null ? next : Math.max(next, Math.floor(this.#now() * 1000));
-    return this.#last_thousandths / 1000;
+    const next = this.#lastThousandths + (this.#now === null ? 1000 : 1);
+    this.#lastThousandths = this.#now === null ? next : Math.max(next, Math.floor(this.#now() * 1000));
+    return this.#lastThousandths / 1000;
   }
 }
 
-/** Throws if the history contradicts itself; nothing that a store does can make it do so. */
+/** Throws if the history is malformed, which indicates a recording bug rather than a store bug. */
 export function assertHistory(operations: readonly Operation[]): void {
   const ids = new Set<number>();
   for (const operation of operations) {
     const problem = problemOf(operation);
     if (problem !== null) throw new Error(`invariant: operation #${operation.id}: ${problem}`);
-    if (ids.has(operation.id)) throw new Error(`invariant: operation #${operation.id} stands twice in the history`);
+    if (ids.has(operation.id)) throw new Error(`invariant: operation #${operation.id} appears twice in the history`);
     ids.add(operation.id);
   }
 }
 
-/** What makes this no possible record, or null. */
+/** Returns why the record is malformed, or null if it is valid. */
 export function problemOf(operation: Operation): string | null {
   const { kind, value, call, outcome } = operation;
-  if (!Number.isFinite(call)) return 'its call is no time';
+  if (!Number.isFinite(call)) return 'call time is not finite';
   if ((operation.return === null) !== (outcome.kind === 'unknown'))
-    return 'no return goes with an unknown outcome only';
+    return 'return must be null for an unknown outcome only';
   if (operation.return !== null && !(operation.return >= call))
     return `it returned (${operation.return}) before its call`;
   const takesValue = kind === 'put' || kind === 'append' || kind === 'add';
@@ -169,7 +164,7 @@ const OUTCOMES: Readonly<Record<OperationKind, ReadonlySet<Outcome['kind']>>> = 
   delete: new Set(['deleted', 'missing', 'precondition_failed', 'failed', 'unknown'] as const),
 };
 
-/** One line for people: `#7 c3 put k "v" → stored revision 5 [10, 20]`. */
+/** Formats an operation, for example `#7 c3 put k "v" → stored revision 5 [10, 20]`. */
 export function describeOperation(operation: Operation): string {
   const { id, client, kind, key, value, condition, idempotencyKey, call, outcome } = operation;
   const parts = [`#${id} ${client} ${kind} ${key}`];

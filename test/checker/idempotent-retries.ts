@@ -1,7 +1,6 @@
 /**
- * Attempts at one write (same key, same idempotency key) become one operation: it has its effect between the first call
- * of all and the first return of those that got an answer, and all answers are the first one (http-api.md, F50). A
- * history uses no idempotency key again after the ten minutes that the store remembers it.
+ * Merges attempts with the same key and idempotency key into one operation, from the earliest call to the earliest
+ * response. All responses must agree. A history must not reuse an idempotency key beyond its ten-minute retention.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Operation, Outcome } from './history.js';
@@ -10,7 +9,7 @@ export type Joined =
   | { readonly ok: true; readonly operations: readonly Operation[] }
   | { readonly ok: false; readonly reason: string; readonly operations: readonly Operation[] };
 
-/** Operations of one key, none of them failed. */
+/** Merges the retries among one key's operations. Failed operations must already be removed. */
 export function joinRetries(operations: readonly Operation[]): Joined {
   const single: Operation[] = [];
   const attempts = new Map<string, Operation[]>();
@@ -22,7 +21,7 @@ export function joinRetries(operations: readonly Operation[]): Joined {
   for (const [idempotencyKey, tries] of attempts) {
     const joined = joinAttempts(tries);
     if (joined === null) {
-      const reason = `idempotency key ${idempotencyKey} was answered in more than one way`;
+      const reason = `idempotency key ${idempotencyKey} has conflicting responses`;
       return { ok: false, reason, operations: tries.filter(({ outcome }) => outcome.kind !== 'unknown') };
     }
     single.push(...joined);
@@ -30,12 +29,12 @@ export function joinRetries(operations: readonly Operation[]): Joined {
   return { ok: true, operations: single };
 }
 
-/** null: they had more than one effect. */
+/** Returns null if the responses conflict. */
 function joinAttempts(attempts: readonly Operation[]): readonly Operation[] | null {
   const answered = attempts.filter(({ outcome }) => outcome.kind !== 'unknown');
   const [answer] = answered;
   if (answer === undefined) {
-    // Whichever request came first has barred the others; which one, nobody knows.
+    // It is unknown which request arrived first, so keep each distinct one.
     return groupRequests(attempts).map((same) => ({ ...same[0]!, call: Math.min(...same.map(({ call }) => call)) }));
   }
   const outcome = answered.reduce<Outcome | null>(
@@ -48,7 +47,7 @@ function joinAttempts(attempts: readonly Operation[]): readonly Operation[] | nu
   return [{ ...answer, call, return: Math.min(...answered.map((each) => each.return!)), outcome }];
 }
 
-/** All that the two tell, if they can be the same answer. */
+/** Combines the fields of two outcomes. Returns null if they conflict. */
 export function sameAnswer(a: Outcome, b: Outcome): Outcome | null {
   if (a.kind !== b.kind) return null;
   const other: Readonly<Record<string, unknown>> = { ...b };

@@ -1,13 +1,10 @@
-/** One call for tests of the whole store: what is wrong with the history of its keys, in words, or nothing. */
+/** Runs the linearizability and revision checks on a history of puts, gets and deletes. */
 import type { Operation } from './history.js';
 import { registerModel } from './register-model.js';
 import { checkRevisions } from './revision-oracle.js';
 import { type CheckOptions, checkLinearizable } from './wgl.js';
 
-/**
- * Puts, gets and deletes, against the register model and the revision oracle. null: all is well. A history that is too
- * large to be judged is a complaint, too: a test that cannot fail proves nothing.
- */
+/** Returns a failure report, or null if both checks pass. An undecided history counts as a failure. */
 export function judgeHistory(history: readonly Operation[], options: CheckOptions = {}): string | null {
   const linearizable = checkLinearizable(registerModel, history, options);
   const revisions = checkRevisions(history);

@@ -1,22 +1,19 @@
-/**
- * The operations that are still to be placed, as Lowe's doubly linked list of calls and returns in order of time: what
- * may come next are the calls before the first return. Removal and its undoing are constant time.
- */
+/** The operations not yet linearized, as Lowe's doubly linked list of call and return events in time order. */
 import type { Task } from './model.js';
 
 export class PendingSet {
-  /** Event 2i is the call of task i, 2i + 1 its return; `#head` comes before all, also stands for the end. */
+  /** Event 2i is the call of task i and 2i + 1 its return. `#head` is the sentinel of the circular list. */
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   readonly #head: number;
-  /** One bit a placed task. */
+  /** Bit set of placed tasks. */
   readonly #placed: Int32Array;
   readonly #returns: Float64Array;
   /** The last word of `#placed` that has a bit set, or -1. */
   #highWord = -1;
   size: number;
 
-  /** Tasks in order of their calls, all with returns. */
+  /** `tasks` must be in call order and must all have returned. */
   constructor(tasks: readonly Task[]) {
     const count = tasks.length;
     this.size = count;
@@ -53,7 +50,7 @@ export class PendingSet {
     this.size--;
   }
 
-  /** In the reverse order of removals. */
+  /** Undoes the most recent removal. */
   restore(task: number): void {
     this.#link(2 * task + 1);
     this.#link(2 * task);
@@ -62,7 +59,7 @@ export class PendingSet {
     this.size++;
   }
 
-  /** Tasks called before the first return. */
+  /** Returns the tasks that may come next: those called before the first pending return. */
   candidates(): number[] {
     const found: number[] = [];
     for (let event = this.#next[this.#head]!; (event & 1) === 0 && event !== this.#head; event = this.#next[event]!) {
@@ -78,7 +75,7 @@ export class PendingSet {
     return event === this.#head ? Number.POSITIVE_INFINITY : this.#returns[event >> 1]!;
   }
 
-  /** Names the set exactly: all tasks before the first pending one are placed, none beyond the highest word. */
+  /** Identifies the set. Omits the leading words, which are all ones, and the trailing ones, which are zero. */
   fingerprint(): string {
     const first = this.#next[this.#head]! >> 1;
     let text = String(first);

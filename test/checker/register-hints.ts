@@ -1,25 +1,24 @@
 /**
- * What can be said of a register's operations before the search. Two facts of the model carry it:
- * - Revisions grow from write to write. So writes with known revisions stand in that order, and whatever saw a revision
- *   stands between its write and the next (ranks).
- * - A value that only one operation writes comes from there. So a write whose answer was lost, but whose value was seen,
- *   did happen, before the first that saw it returned, and has the revision that was seen; and no such value is
- *   replaced before all that saw it have been placed (`needs`).
+ * Derives search hints for the register model from two facts:
+ *
+ * Revisions increase, so they order the writes, and a read falls between its revision's write and the next (`rank`).
+ *
+ * A unique value identifies its write. If it was read, the write took effect before that read returned, and it cannot
+ * be overwritten until all its reads are placed (`needs`).
  */
 
 import type { Operation, Outcome } from './history.js';
 import { joinRetries } from './idempotent-retries.js';
 import type { Prepared, Task } from './model.js';
-import type { RegisterState } from './register-model.js';
 
 interface Sightings {
-  /** The first return of an operation that saw the value. */
+  /** Earliest return time of a read of the value. */
   readonly return: number;
   readonly revision: number | undefined;
   readonly version: number | undefined;
 }
 
-export function prepareRegister(operations: readonly Operation[], init: RegisterState): Prepared<RegisterState> {
+export function prepareRegister<State extends { readonly version: number | null }>(operations: readonly Operation[], init: State): Prepared<State> {
   const joined = joinRetries(operations);
   if (!joined.ok) return joined;
   const writes = new Map<string, number>();
@@ -49,7 +48,7 @@ function sightings(operations: readonly Operation[]): Map<string, Sightings> {
   return seen;
 }
 
-/** Adds to a put what those who saw its value know of it. */
+/** Completes a put with information from the reads of its value. */
 function settle(
   operation: Operation,
   writes: ReadonlyMap<string, number>,
@@ -58,9 +57,9 @@ function settle(
   const { kind, value, outcome } = operation;
   if (kind !== 'put' || outcome.kind === 'precondition_failed') return operation;
   const sighting = seen.get(value!);
-  // Values that nobody saw are all alike.
+  // Unread values are interchangeable.
   if (sighting === undefined) return { ...operation, value: null };
-  // Seen before it was called: that is for the search to find.
+  // A value read before its put was called is left for the search to report.
   if (writes.get(value!) !== 1 || sighting.return < operation.call) return operation;
   const told: Outcome = outcome.kind === 'stored' ? outcome : { kind: 'stored' };
   return {
@@ -73,7 +72,7 @@ function settle(
 const pick = <Name extends string>(name: Name, value: number | undefined): { [Each in Name]?: number } =>
   (value === undefined ? {} : { [name]: value }) as { [Each in Name]?: number };
 
-/** Of a write; what saw its revision comes right after. */
+/** Rank of a write. Reads of its revision rank one higher. */
 export const writeRank = (revision: number): number => 2 * revision;
 
 function rankOf({ outcome }: Operation): number | null {

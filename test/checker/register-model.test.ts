@@ -1,4 +1,4 @@
-/** The classics: what a register must never show, and what it may, however odd it looks. */
+/** Tests the register model against classic anomalies and unusual but legal histories. */
 import { describe, expect, it } from 'vitest';
 import { registerModel } from './register-model.js';
 import { told } from './told-history.js';
@@ -15,14 +15,14 @@ const accepted = (drawing: string): void => {
   expect(result.ok ? null : result.kind === 'violation' ? result.violation.message : result.message).toBeNull();
 };
 
-/** The message names the key and these operations. */
+/** Asserts a violation whose message names the key and these operations. */
 const rejected = (drawing: string, ...named: string[]): void => {
   const { message } = violationOf(drawing);
   for (const part of ['key k ', ...named]) expect(message).toContain(part);
 };
 
-describe('a register never shows', () => {
-  it('a stale value after the write that replaced it was acknowledged (F12)', () => {
+describe('registerModel rejects', () => {
+  it('a stale read after an acknowledged write', () => {
     rejected(
       `
       a: [put k one → stored]  [put k two → stored]
@@ -33,7 +33,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a value that went back: two reads in a row see new, then old, while the write is open', () => {
+  it('reads of the new and then the old value during a write', () => {
     rejected(
       `
       a: [put k one → stored]  [put k two → stored                              ]
@@ -54,7 +54,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a lost write: acknowledged, then missing (F32, F53)', () => {
+  it('the loss of an acknowledged write', () => {
     rejected(
       `
       a: [put k one → stored]
@@ -64,7 +64,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a value that nobody wrote, or not yet', () => {
+  it('a read of a value that has not been written', () => {
     rejected(
       `
       a: [put k one → stored]
@@ -88,7 +88,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('writes in another order than they happened in', () => {
+  it('writes that violate real-time order', () => {
     rejected(
       `
       a: [put k one → stored]                           [get k → one]
@@ -105,7 +105,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('writes in different orders to different readers', () => {
+  it('readers that disagree on the write order', () => {
     rejected(
       `
       a: [put k one → stored                ]
@@ -117,13 +117,13 @@ describe('a register never shows', () => {
     );
   });
 
-  it('two effects for one idempotency key (F50)', () => {
+  it('two effects for one idempotency key', () => {
     rejected(
       `
       a: [put k one id=x → ?
       a:                     [put k one id=x → stored 5]  [put k one id=x → stored 9]
       `,
-      'idempotency key x was answered in more than one way',
+      'idempotency key x has conflicting responses',
       'stored revision 5',
       'stored revision 9',
     );
@@ -147,7 +147,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a key that comes back after it was deleted', () => {
+  it('a deleted key that reappears', () => {
     rejected(
       `
       a: [put k one → stored 1]  [delete k → deleted 2]
@@ -157,7 +157,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a revision that a write used before, also across a delete', () => {
+  it('a revision reused after a delete', () => {
     rejected(
       `
       a: [put k one → stored 5]  [delete k → deleted 6]  [put k two → stored 6]
@@ -166,7 +166,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a value under a revision that is not its own', () => {
+  it('a value with the wrong revision', () => {
     rejected(
       `
       a: [put k one → stored 5]  [put k two → stored 6]  [get k → two 5]
@@ -175,7 +175,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a version that skips, repeats or is not 1 after a new create', () => {
+  it('a version that skips or does not restart at 1', () => {
     rejected(
       `
       a: [put k one → stored 1 v1]  [put k two → stored 2 v3]
@@ -190,7 +190,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('a condition that failed although it held, or held although it could not', () => {
+  it('a wrongly evaluated precondition', () => {
     rejected(
       `
       a: [put k one → stored 1]  [put k two if=1 → refused 1]
@@ -223,7 +223,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('an open write both done and not done', () => {
+  it('an open write that is observed and then undone', () => {
     rejected(
       `
       a: [put k one → stored]  [put k two → ?
@@ -233,7 +233,7 @@ describe('a register never shows', () => {
     );
   });
 
-  it('an open write done twice, with another between', () => {
+  it('an open write applied twice', () => {
     rejected(
       `
       a: [put k one → ?
@@ -244,7 +244,7 @@ describe('a register never shows', () => {
   });
 });
 
-describe('a register may show', () => {
+describe('registerModel accepts', () => {
   it('either value while a write is open, and then only the new one', () => {
     accepted(`
       a: [put k one → stored]  [put k two → stored                            ]
@@ -263,14 +263,14 @@ describe('a register may show', () => {
     `);
   });
 
-  it('an open delete by what it removed', () => {
+  it('an open delete that takes effect', () => {
     accepted(`
       a: [put k one → stored]  [delete k → ?
       b:                                      [get k → one]  [get k → missing]  [delete k → missing]
     `);
   });
 
-  it('an open write only by the version or the revision that is missing in between', () => {
+  it('a version gap explained by an open write, if a revision is free for it', () => {
     accepted(`
       a: [put k one → stored 1 v1]  [put k two → ?
       b:                                            [put k three → stored 7 v3]
@@ -284,7 +284,7 @@ describe('a register may show', () => {
     );
   });
 
-  it('the first answer to every attempt at one write (F50)', () => {
+  it('retries that repeat the first response', () => {
     accepted(`
       a: [put k one id=x → ?
       a:                     [put k one id=x → stored 5]                          [put k one id=x → stored 5]
@@ -292,20 +292,20 @@ describe('a register may show', () => {
     `);
   });
 
-  it('the effect of an idempotent write at its first attempt, before the one that was answered', () => {
+  it('an idempotent write applied by its unanswered first attempt', () => {
     accepted(`
       a: [put k one id=x → ?                                    [put k one id=x → stored 5]
       b:                     [get k → one]  [put k two → stored 6]                           [get k → two 6]
     `);
   });
 
-  it('revisions with gaps: all keys of a shard draw from one counter', () => {
+  it('gaps between revisions', () => {
     accepted(`
       a: [put k one → stored 5]  [put k two → stored 900]  [delete k → deleted 1000]  [put k three → stored 1001]
     `);
   });
 
-  it('the only order that leaves room for a revision, even if another with the same end was tried before', () => {
+  it('the only order that leaves a revision free, after trying another with the same final value', () => {
     accepted(`
       a: [put k one → stored 5  ]
       b:   [put k two → stored  ]
@@ -315,14 +315,14 @@ describe('a register may show', () => {
     `);
   });
 
-  it('what was refused and certainly not applied, nowhere', () => {
+  it('a failed write that is never observed', () => {
     const history = told(`
       a: [put k one → stored]  [put k two → stored]  [get k → one]
     `).map((op) => (op.value === 'two' ? { ...op, outcome: { kind: 'failed', reason: 'no_leader' } as const } : op));
     expect(checkLinearizable(registerModel, history).ok).toBe(true);
   });
 
-  it('other things under other keys', () => {
+  it('independent keys', () => {
     accepted(`
       a: [put k one → stored 5]  [put l two → stored 6]  [get k → one 5]
       b:                         [get l → missing]
@@ -330,8 +330,8 @@ describe('a register may show', () => {
   });
 });
 
-describe('a violation', () => {
-  it('comes with the shortest prefix, the return that broke it and the longest order that fits', () => {
+describe('violation report', () => {
+  it('contains the shortest prefix, the culprit and the longest valid order', () => {
     const violation = violationOf(`
       a: [put k one → stored 1]  [put k two → stored 2  ]                    [put k four → stored 8]
       b:                           [get k → two 2]  [get k → one 1]  [get k → two 2]
@@ -350,7 +350,7 @@ describe('a violation', () => {
     expect(violation.longest?.blocked.length).toBeGreaterThan(0);
   });
 
-  it('reads like this', () => {
+  it('has a readable message', () => {
     const { message } = violationOf(`
       a: [put k one → stored 1]  [put k two → stored 2]
       b:                                                 [get k → one 1]
@@ -363,7 +363,7 @@ describe('a violation', () => {
       '  #0 a put k "one" → stored revision 1',
       'leaves value "one", revision 1; then none of these can come next:',
       '  #1 a put k "two" → stored revision 2',
-      '    by the revisions comes after #2 b get k → found "one" revision 1',
+      '    must come after #2 b get k → found "one" revision 1',
     ]);
   });
 });

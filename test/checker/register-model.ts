@@ -1,12 +1,9 @@
 /**
- * A key as the HTTP API shows it: put, get, delete and their conditions, with a revision that only grows and a version
- * that counts writes since the key was created (http-api.md).
+ * Models one key of the HTTP API (docs/api.md): conditional put and delete, get, revisions and versions.
  *
- * Where a write's answer is lost, its revision is known only to be larger than all before. The state keeps that as a
- * lower bound until something shows the number; so it stands for all concrete states that are possible.
+ * After a write with an unknown revision, the state holds a lower bound until an operation reports the exact number.
  *
- * Expiry is no operation of a client. A history with TTLs records it as a delete with an unknown outcome and the
- * condition of the put's revision, called when the time begins at which the key may be gone.
+ * Record TTL expiry as an open delete conditional on the put's revision, called at the earliest expiry time.
  */
 import type { Condition, Operation, Outcome } from './history.js';
 import { type Model, REFUSED, type Step } from './model.js';
@@ -14,13 +11,13 @@ import { prepareRegister, writeRank } from './register-hints.js';
 
 export interface RegisterState {
   readonly present: boolean;
-  /** null: of a write whose value no operation has seen. */
+  /** Null if the key is missing or the value is never read. */
   readonly value: string | null;
-  /** Of the last write or removal; 0 before the first. */
+  /** Revision of the last put or delete; initially 0. */
   readonly revision: number;
-  /** False: the revision is this or larger. */
+  /** False if `revision` is only a lower bound. */
   readonly exact: boolean;
-  /** 0 if the key is missing; null: not kept, because no operation tells it. */
+  /** 0 if the key is missing; null if the history reports no versions. */
   readonly version: number | null;
 }
 
@@ -61,7 +58,7 @@ function step(state: RegisterState, op: Operation): Step<RegisterState> {
   }
 }
 
-/** The key with this revision, if that is possible. */
+/** Narrows the state to an exact revision. Returns null if that is impossible. */
 function withRevision(state: RegisterState, revision: number): RegisterState | null {
   if (!state.present) return null;
   if (state.exact) return state.revision === revision ? state : null;
@@ -83,7 +80,7 @@ function write(before: RegisterState, op: Operation): Step<RegisterState> {
   const revision = told ?? state.revision + 1;
   const exact = told !== null;
   if (op.kind === 'delete') {
-    // A delete of nothing is answered as missing and draws no revision.
+    // Deleting a missing key returns `missing` and consumes no revision.
     if (!state.present) return outcome.kind === 'unknown' ? { ok: true, state } : REFUSED;
     const version = state.version === null ? null : 0;
     return { ok: true, state: { present: false, value: null, revision, exact, version } };
@@ -106,7 +103,7 @@ function find(state: RegisterState, outcome: Extract<Outcome, { kind: 'found' }>
   return matched === null ? REFUSED : { ok: true, state: matched };
 }
 
-/** Of get and of a delete, whose conditions (all but none) fail on a missing key. */
+/** Checks a `missing` outcome. With if-match, the outcome would have been a failed precondition instead. */
 function miss(state: RegisterState, condition: Condition): Step<RegisterState> {
   if (state.present || condition.kind === 'exists' || condition.kind === 'revision') return REFUSED;
   return { ok: true, state };
@@ -130,6 +127,6 @@ function refuse(state: RegisterState, condition: Condition, told: number | null 
 function describe({ present, value, revision, exact, version }: RegisterState): string {
   const numbered = `${exact ? 'revision' : 'revision at least'} ${revision}`;
   if (!present) return revision === 0 ? 'no key, never written' : `no key (removed at ${numbered})`;
-  const shown = value === null ? 'a value that nobody has seen' : `value ${JSON.stringify(value)}`;
+  const shown = value === null ? 'an unread value' : `value ${JSON.stringify(value)}`;
   return `${shown}, ${numbered}${version === null ? '' : `, version ${version}`}`;
 }

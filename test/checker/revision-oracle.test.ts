@@ -1,3 +1,4 @@
+/** Tests the revision checks. */
 import { describe, expect, it } from 'vitest';
 import { generate } from './generated-history.js';
 import { checkRevisions } from './revision-oracle.js';
@@ -8,15 +9,15 @@ function complaint(drawing: string): string | null {
   return result.ok ? null : result.message;
 }
 
-describe('the revision oracle', () => {
-  it('accepts what exact registers answer', () => {
+describe('checkRevisions', () => {
+  it('accepts generated histories', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const history = generate({ seed, keys: 5, operations: 2_000, clients: 16, revisions: true, unknown: 0.05 });
       expect(checkRevisions(history)).toEqual({ ok: true });
     }
   });
 
-  it('accepts one revision seen by many, by failed conditions and by retries', () => {
+  it('accepts one revision reported by reads, failed preconditions and retries', () => {
     expect(
       complaint(`
         a: [put k one id=x → stored 5]  [put k one id=x → stored 5]  [get k → one 5]  [put k two if=4 → refused 5]
@@ -25,7 +26,7 @@ describe('the revision oracle', () => {
     ).toBeNull();
   });
 
-  it('complains of a revision that falls from one operation to the next', () => {
+  it('rejects a decreasing revision', () => {
     expect(
       complaint(`
         a: [put k one → stored 5]
@@ -46,7 +47,7 @@ describe('the revision oracle', () => {
     ).toContain('revision 5 came after revision 6');
   });
 
-  it('complains of a write that does not go beyond what was seen before it', () => {
+  it('rejects a write that reuses an observed revision', () => {
     expect(
       complaint(`
         a: [get k → one 5]
@@ -55,7 +56,7 @@ describe('the revision oracle', () => {
     ).toContain('revision 5');
   });
 
-  it('complains of a revision with two writes or two values', () => {
+  it('rejects a revision with two writes or two values', () => {
     expect(
       complaint(`
         a: [put k one → stored 5]
@@ -76,7 +77,7 @@ describe('the revision oracle', () => {
     ).toContain('revision 5 has two values');
   });
 
-  it('lets concurrent operations be answered in any order, and keys have revisions of their own', () => {
+  it('does not order concurrent operations or different keys', () => {
     expect(
       complaint(`
         a: [put k one → stored 5 ]

@@ -1,7 +1,6 @@
 /**
- * A cheap look at the revisions of each key, in one sweep: they grow with real time (whatever returned before an
- * operation was called, the operation shows no smaller revision, and a write a larger one), every revision belongs to
- * one write, and to one value. Weaker than linearizability, but never too large, and its message is short.
+ * Checks that each key's revisions increase in real time and that each belongs to one write and one value. This is
+ * weaker than linearizability, but needs no search and gives shorter reports.
  */
 import { describeOperation, type Operation } from './history.js';
 import { joinRetries } from './idempotent-retries.js';
@@ -12,18 +11,18 @@ export type RevisionResult =
   | {
       readonly ok: false;
       readonly key: string;
-      /** The two that contradict each other. */
+      /** The conflicting operations. */
       readonly operations: readonly Operation[];
       readonly message: string;
     };
 
-/** What an operation showed of a revision. */
+/** A revision reported by an operation. */
 interface Fact {
   readonly operation: Operation;
   readonly revision: number;
-  /** It drew the revision; otherwise it saw it. */
+  /** True if the operation created the revision. */
   readonly wrote: boolean;
-  /** undefined: it did not see it; null: a removal. */
+  /** Undefined if not reported; null for a delete. */
   readonly value: string | null | undefined;
 }
 
@@ -48,7 +47,7 @@ function factOf(operation: Operation): Fact[] {
   const { revision } = outcome;
   switch (outcome.kind) {
     case 'stored':
-      // What append and add left is theirs to know only if it was told.
+      // For append and add, the operand is not the resulting value.
       return [{ operation, revision, wrote: true, value: operation.kind === 'put' ? value : outcome.value }];
     case 'deleted':
       return [{ operation, revision, wrote: true, value: null }];
@@ -76,7 +75,7 @@ function checkValues(key: string, facts: readonly Fact[]): RevisionResult {
   return HOLDS;
 }
 
-/** In order of calls, against the largest revision of all that had returned strictly before. */
+/** Compares each operation with the largest revision returned strictly before its call. */
 function checkOrder(key: string, facts: readonly Fact[]): RevisionResult {
   const byCall = [...facts].sort((a, b) => a.operation.call - b.operation.call || a.operation.id - b.operation.id);
   const byReturn = [...facts].sort((a, b) => a.operation.return! - b.operation.return!);

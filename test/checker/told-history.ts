@@ -1,12 +1,13 @@
 /**
- * Short histories for tests, drawn as people draw them: one line a client, time from left to right.
+ * Parses timeline diagrams into histories for tests. Each line is a client, and time runs from left to right.
  *
  *   a: [put k v1 → stored 5]                [get k → v1 5]
  *   b:        [put k v2 → ?
  *
- * `[` is the call, `]` the return; an operation that ends in `?` is open. `put k v`, `get k`, `delete k`, `append k v`,
- * `add k n`; then perhaps `if=5`, `if=*`, `if-none=*`, `id=x`; then `→` and `stored`, `deleted`, `missing`, `refused` or
- * the value that was found, then perhaps the revision (`none`: told that there was no key) and `v3` for version 3.
+ * `[` is the call and `]` the return; `?` leaves the operation open. Revision `none` means the key did not exist.
+ *
+ *   request  = (put k v | get k | delete k | append k v | add k n) [if=5 | if=* | if-none=*] [id=x]
+ *   response = (stored | deleted | missing | refused | <value>) [<revision> | none] [v<version>]
  */
 import type { Condition, Operation, OperationKind, Outcome } from './history.js';
 
@@ -69,7 +70,7 @@ function outcomeOf(request: string, answer: string): Outcome {
         ? { kind: 'precondition_failed', revision: null }
         : { kind: 'precondition_failed', ...drawn };
     default:
-      if (!request.trim().startsWith('get')) throw new Error(`invariant: what is the answer ${word}?`);
+      if (!request.trim().startsWith('get')) throw new Error(`invariant: unknown response ${word}`);
       return { kind: 'found', value: word, ...drawn, ...counted };
   }
 }

@@ -1,8 +1,9 @@
+/** Tests the search cache. */
 import { describe, expect, it } from 'vitest';
 import { VisitedConfigurations } from './visited-configurations.js';
 
-describe('visited configurations', () => {
-  it('are known by what was placed and by the state', () => {
+describe('VisitedConfigurations', () => {
+  it('identifies a configuration by placed operations and state', () => {
     const visited = new VisitedConfigurations();
     expect(visited.add('1', 'a', 0, [])).toBe(true);
     expect(visited.add('1', 'a', 0, [])).toBe(false);
@@ -10,7 +11,7 @@ describe('visited configurations', () => {
     expect(visited.add('1', 'b', 0, [])).toBe(true);
   });
 
-  it('are searched again at less cost, or with fewer open operations used, and not with more of either', () => {
+  it('revisits a configuration only at lower cost or with fewer open operations used', () => {
     const visited = new VisitedConfigurations();
     expect(visited.add('1', 'a', 7, [1, 1])).toBe(true);
     expect(visited.add('1', 'a', 6, [1, 1])).toBe(true);

@@ -1,12 +1,11 @@
 /**
- * Configurations that were searched, or are being searched: the placed operations and the state (Lowe's memory). How
- * many open operations of each group were used, and what the state costs, is compared, not matched: whoever has used
- * fewer can do all that one who has used more can.
+ * Lowe's cache of visited configurations (placed operations and state). An entry also covers configurations that cost
+ * more or have used more open operations, since those permit no additional continuation.
  */
 export class VisitedConfigurations {
   readonly #known = new Map<string, (readonly number[])[]>();
 
-  /** False if this configuration, or one that is at least as good, was added before. */
+  /** Adds a configuration. Returns false if an earlier entry covers it. */
   add(placed: string, state: string, cost: number, used: readonly number[]): boolean {
     const name = `${placed} ${state}`;
     const known = this.#known.get(name);

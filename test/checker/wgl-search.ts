@@ -1,15 +1,6 @@
 /**
- * The search for a linearization of one key's operations: Wing and Gong 1993 with Lowe's memory of visited
- * configurations (Lowe 2017, as in Porcupine), iterative. A configuration is the set of operations placed so far and the
- * state they leave. Next can come whatever was called before the first return among those not placed.
- *
- * What makes it fast, none of which changes the result:
- * - An operation that fits and leaves the state as it is (a read) is placed at once, for good: any linearization of the
- *   rest stays one with it moved to the front.
- * - Of operations that do the same, only the one that returned first is tried.
- * - Open operations, which may be left out, are tried last; of those that do the same, in order of their calls, so that
- *   a count stands for the set. A configuration is not searched again if it was with fewer of them used.
- * - Ranks and `needs` (model.ts) refuse at once what could only fail later.
+ * Searches for a linearization of one key's operations: Wing and Gong 1993, with the cache of Lowe 2017, as in
+ * Porcupine. The pruning rules and their reasons are in docs/design/checker.md.
  */
 import type { Operation } from './history.js';
 import type { Model, Task } from './model.js';
@@ -19,19 +10,19 @@ import { VisitedConfigurations } from './visited-configurations.js';
 export interface Blocked {
   readonly operation: Operation;
   /**
-   * `state`: it cannot happen in the state reached. `order`: `other` has a smaller revision and must come first. `seen`:
-   * it would replace for good what `other` has still to see. `later`: it fits, but nothing that follows does.
+   * `state`: invalid in the current state. `order`: `other` has a lower rank. `seen`: it would overwrite a value that
+   * `other` must read. `later`: valid, but every continuation fails.
    */
   readonly because: 'state' | 'order' | 'seen' | 'later';
   readonly other: Operation | null;
 }
 
-/** The longest order that was found, and why it ends there. */
+/** The longest valid order found, and why it cannot be extended. */
 export interface PartialOrder {
   readonly order: readonly Operation[];
-  /** The state after it, in words. */
+  /** Description of the resulting state. */
   readonly state: string;
-  /** All that could come next by time. */
+  /** The operations that real-time order allows next. */
   readonly blocked: readonly Blocked[];
 }
 
@@ -40,7 +31,7 @@ export type SearchResult =
   | { readonly kind: 'violation'; readonly longest: PartialOrder; readonly steps: number }
   | { readonly kind: 'too_large'; readonly steps: number };
 
-/** `definite`: index of a task that must be placed; else `group`: of a group of open ones. */
+/** Places the completed task at index `definite`, or the next open task of `group`. The other index is -1. */
 interface Move<State> {
   readonly definite: number;
   readonly group: number;
@@ -52,13 +43,13 @@ interface Frame<State> {
   readonly state: State;
   readonly moves: readonly Move<State>[];
   next: number;
-  /** The move that was made from here. */
+  /** The move being explored. */
   made: Move<State> | null;
 }
 
-/** Same for operations that no model can tell apart. */
+/** Returns a key that is equal for interchangeable tasks. */
 const signatureOf = ({ op, rank, needs }: Task): string =>
-  // Why an answer got lost tells nothing of what was done.
+  // The reason for an unknown outcome is irrelevant.
   JSON.stringify([op.kind, op.value, op.condition, op.outcome.kind === 'unknown' ? null : op.outcome, rank, needs]);
 
 export class WglSearch<State> {
@@ -66,15 +57,15 @@ export class WglSearch<State> {
   readonly #maxSteps: number;
   readonly #definite: readonly Task[];
   readonly #signatures: readonly number[];
-  /** Open tasks that do the same, by call. */
+  /** Groups of interchangeable open tasks, each in call order. */
   readonly #groups: readonly (readonly Task[])[];
   readonly #used: number[];
   readonly #pending: PendingSet;
   readonly #visited = new VisitedConfigurations();
-  /** Ascending; the task that is placed next among those with ranks has the rank at `#ranked`. */
+  /** All ranks, ascending. `#ranked` indexes the next one to place. */
   readonly #ranks: readonly number[];
   #ranked = 0;
-  /** Tasks not yet placed that need a token. */
+  /** Number of pending tasks that need each token. */
   readonly #needed = new Map<string, number>();
   readonly #stack: Frame<State>[] = [];
   #longest: PartialOrder | null = null;
@@ -132,10 +123,10 @@ export class WglSearch<State> {
     this.#stack.push({ state, moves: this.#pending.size === 0 ? [] : this.#moves(state), next: 0, made: null });
   }
 
-  /** Places the operation, unless that leads to where the search has been. */
+  /** Makes the move. Returns false if it leads to a visited configuration. */
   #make(frame: Frame<State>, move: Move<State>): boolean {
     this.#place(move);
-    // A move without alternative need not be remembered: its configuration is as good as the one before.
+    // Forced moves are not cached, since the preceding configuration covers them.
     if (
       frame.moves.length > 1 &&
       !this.#visited.add(
@@ -176,14 +167,14 @@ export class WglSearch<State> {
     if (token !== null) this.#needed.set(token, (this.#needed.get(token) ?? 0) + by);
   }
 
-  /** What can come next. One move only, if it is one that is never wrong. */
+  /** Lists the valid moves. A move that leaves the state unchanged is always safe and is returned alone. */
   #moves(state: State): Move<State>[] {
     const fingerprint = this.#model.fingerprint(state);
     const cost = this.#costOf(state);
     const unchanged = (next: State): boolean =>
       this.#model.fingerprint(next) === fingerprint && this.#costOf(next) >= cost;
     const moves: Move<State>[] = [];
-    /** The first to return of each signature. */
+    /** The earliest-returning candidate for each signature. */
     const first = new Map<number, number>();
     for (const index of this.#pending.candidates()) {
       const known = first.get(this.#signatures[index]!);
@@ -220,7 +211,7 @@ export class WglSearch<State> {
     return this.#model.cost?.(state) ?? 0;
   }
 
-  /** A rank that is still to come, but cannot after this step; -1: none. */
+  /** Returns a pending rank that this step makes unreachable, or -1. */
   #passes(to: State, task: Task): number {
     const next = this.#ranks[this.#ranked + (task.rank === null ? 0 : 1)];
     return next !== undefined && this.#model.reached !== undefined && next <= this.#model.reached(to) ? next : -1;
@@ -230,7 +221,7 @@ export class WglSearch<State> {
     return task.rank !== null && task.rank !== this.#ranks[this.#ranked];
   }
 
-  /** Whether the step leaves a state for good that an operation still to be placed has seen. */
+  /** Returns whether the step replaces a token that another pending task needs. */
   #abandons(from: State, to: State, task: Task): boolean {
     const before = this.#model.token?.(from) ?? null;
     if (before === null || before === this.#model.token!(to)) return false;

@@ -1,4 +1,4 @@
-/** Size: the checker must be done in seconds with what a long run of many clients records, and say so if it cannot. */
+/** Tests the checker's cost on large histories and its step limit. */
 import { describe, expect, it } from 'vitest';
 import { type GeneratorOptions, generate } from './generated-history.js';
 import { HistoryRecorder, type Operation } from './history.js';
@@ -7,7 +7,7 @@ import { registerModel } from './register-model.js';
 import { told } from './told-history.js';
 import { checkLinearizable } from './wgl.js';
 
-/** A read near the end shows what the key held long before. */
+/** Makes a late read return an early value. */
 function withStaleRead(history: readonly Operation[]): { history: Operation[]; victim: Operation } {
   const reads = history.filter(({ outcome }) => outcome.kind === 'found');
   const victim = reads[Math.floor(reads.length * 0.9)]!;
@@ -20,23 +20,23 @@ const large: Omit<GeneratorOptions, 'seed'> = {
 };
 
 describe('large histories', () => {
-  it.each([1, 2, 3])('10,000 operations of 64 clients on 50 keys take about two steps each (seed %i)', (seed) => {
+  it.each([1, 2, 3])('checks 10,000 operations in under two steps each (seed %i)', (seed) => {
     const result = checkLinearizable(registerModel, generate({ ...large, seed }));
     expect(result).toMatchObject({ ok: true, keys: 50, operations: 10_000 });
     if (result.ok) expect(result.steps).toBeLessThan(20_000);
   });
 
-  it('take little more where answers tell no revisions', () => {
+  it('needs under three steps per operation without revisions', () => {
     const result = checkLinearizable(registerModel, generate({ ...large, seed: 4, revisions: false }));
     expect(result.ok && result.steps).toBeLessThan(30_000);
   });
 
-  it('on a single key stay near linear, with hundreds of lost answers', () => {
+  it('stays near linear on one key with hundreds of lost responses', () => {
     const result = checkLinearizable(registerModel, generate({ ...large, keys: 1, clients: 16, seed: 5 }));
     expect(result.ok && result.steps).toBeLessThan(150_000);
   });
 
-  it.each([1, 2, 3])('one stale read among 10,000 operations is found and named (seed %i)', (seed) => {
+  it.each([1, 2, 3])('finds one stale read among 10,000 operations (seed %i)', (seed) => {
     const { history, victim } = withStaleRead(generate({ ...large, seed }));
     const result = checkLinearizable(registerModel, history);
     expect(result).toMatchObject({ ok: false, kind: 'violation', violation: { key: victim.key, shortest: true } });
@@ -45,7 +45,7 @@ describe('large histories', () => {
     }
   });
 
-  it('gives the same result for the same history, whatever the order of its records', () => {
+  it('gives the same result for any record order', () => {
     const { history } = withStaleRead(generate({ ...large, operations: 2_000, seed: 8 }));
     const keyOrder = [...history].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : b.id - a.id));
     const once = checkLinearizable(registerModel, keyOrder);
@@ -53,7 +53,7 @@ describe('large histories', () => {
   });
 });
 
-/** Many concurrent writes that nobody can order, then a read of nonsense: the search has to give up. */
+/** Builds an expensive history: 40 concurrent writes followed by two conflicting reads. */
 function hopeless(): Operation[] {
   const recorder = new HistoryRecorder();
   const open = Array.from({ length: 40 }, (_, client) =>
@@ -68,8 +68,8 @@ function hopeless(): Operation[] {
   return [...recorder.operations()];
 }
 
-describe('a history that is too large', () => {
-  it('is told apart from a good one and from a bad one', () => {
+describe('step limit', () => {
+  it('reports too_large instead of a verdict', () => {
     const history = generate({ ...large, operations: 500, keys: 2, seed: 1 });
     const result = checkLinearizable(registerModel, history, { maxSteps: 20 });
     expect(result).toEqual({
@@ -81,7 +81,7 @@ describe('a history that is too large', () => {
     expect(judgeHistory(history, { maxSteps: 20 })).toContain('not decided');
   });
 
-  it('names only the keys that were not decided', () => {
+  it('lists only the undecided keys', () => {
     const result = checkLinearizable(registerModel, hopeless(), { maxSteps: 300 });
     expect(result).toMatchObject({ ok: false, kind: 'too_large', tooLarge: ['k'] });
   });
@@ -93,7 +93,7 @@ describe('a history that is too large', () => {
   });
 });
 
-it('takes writes for alike whose answers were lost, for whatever reason: else any number of them would have to be tried', () => {
+it('treats open writes as interchangeable regardless of their error text', () => {
   const recorder = new HistoryRecorder();
   const lose = (kind: 'put' | 'delete', i: number): void => {
     const id = recorder.invoke({ client: `c${i}`, kind, key: 'k', ...(kind === 'put' ? { value: `v${i}` } : {}) });
@@ -106,8 +106,8 @@ it('takes writes for alike whose answers were lost, for whatever reason: else an
   expect(result).toMatchObject({ ok: false, kind: 'violation' });
 });
 
-describe('judging a history', () => {
-  it('is silent about a good one, and gives both checkers their say about a bad one', () => {
+describe('checkHistory', () => {
+  it('returns null for a valid history and both reports for an invalid one', () => {
     expect(judgeHistory(generate({ ...large, seed: 9 }))).toBeNull();
     const complaint = judgeHistory(told('a: [put k one → stored 5]  [put k two → stored 4]'));
     expect(complaint).toContain('key k is not linearizable');

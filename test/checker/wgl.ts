@@ -1,37 +1,36 @@
 /**
- * Is a history linearizable? Key by key (locality), each by `WglSearch`. Of a key that is not, the shortest prefix of
- * its history that cannot be linearized is sought: prefixes of linearizable histories are linearizable, so bisection
- * finds the return at which it went wrong. In a prefix, what has not returned yet is open.
+ * Checks linearizability key by key and explains violations. Prefixes of a linearizable history are linearizable, so
+ * bisection finds the shortest failing prefix.
  */
 import { assertHistory, describeOperation, type Operation } from './history.js';
 import { type Model, type Prepared, plainTasks } from './model.js';
 import { type Blocked, type PartialOrder, type SearchResult, WglSearch } from './wgl-search.js';
 
 export interface CheckOptions {
-  /** Of the model, for each key and prefix tried; more, and the key is `too_large`. Default 2 million. */
+  /** Limit on model steps per key and prefix, beyond which the key is `too_large`. Default 2 million. */
   readonly maxSteps?: number;
 }
 
 export interface Violation {
   readonly key: string;
-  /** The shortest prefix of the key's history that cannot be linearized, in order of calls; what returned later is open. */
+  /** The shortest failing prefix, in call order. Operations that returned later are open. */
   readonly prefix: readonly Operation[];
-  /** The operations with whose return it went wrong. */
+  /** The operations whose return ends the prefix. */
   readonly culprits: readonly Operation[];
-  /** False if a shorter prefix was too large to be judged. */
+  /** False if a shorter prefix hit the step limit. */
   readonly shortest: boolean;
-  /** What is contradictory without any search, or null. */
+  /** A contradiction found without searching, or null. */
   readonly reason: string | null;
-  /** null with a `reason`. */
+  /** Null if `reason` is set. */
   readonly longest: PartialOrder | null;
-  /** All of this for people. */
+  /** Human-readable report. */
   readonly message: string;
 }
 
 export type CheckResult =
   | { readonly ok: true; readonly keys: number; readonly operations: number; readonly steps: number }
   | { readonly ok: false; readonly kind: 'violation'; readonly violation: Violation }
-  /** Neither shown to be linearizable nor not: the search for these keys ended at `maxSteps`. All others are linearizable. */
+  /** These keys hit `maxSteps` and are undecided. All others are linearizable. */
   | { readonly ok: false; readonly kind: 'too_large'; readonly tooLarge: readonly string[]; readonly message: string };
 
 interface Contradiction {
@@ -68,7 +67,7 @@ export function checkLinearizable<State>(
   return { ok: false, kind: 'too_large', tooLarge, message };
 }
 
-/** Those that may have had an effect, by key (in the order of their code units), in order of calls. */
+/** Groups the non-failed operations by key. Keys are sorted, and operations are in call order. */
 export function byKey(history: readonly Operation[]): Map<string, Operation[]> {
   const keys = new Map<string, Operation[]>();
   for (const operation of history) {
@@ -91,7 +90,7 @@ function checkKey<State>(model: Model<State>, operations: readonly Operation[], 
   return new WglSearch(model, prepared.tasks, maxSteps).run(prepared.init);
 }
 
-/** What a client knew at time `end`. */
+/** Returns the history as of time `end`. */
 function prefixUntil(operations: readonly Operation[], end: number): Operation[] {
   return operations
     .filter(({ call }) => call <= end)
@@ -114,7 +113,7 @@ function explain<State>(
   let failure = whole;
   let low = 0;
   let high = returns.length - 1;
-  // What was called after the last return cannot have been seen by anyone.
+  // Operations called after the last return cannot have been observed.
   let prefix = prefixUntil(operations, returns[high]!);
   while (low < high) {
     const middle = (low + high) >> 1;
@@ -140,7 +139,7 @@ function explain<State>(
   return { ...found, reason: null, longest, message: [...head, ...orderLines(longest)].join('\n') };
 }
 
-/** What `prepare` has made of the operations is no reading for people: the same order in terms of the history. */
+/** Replaces the operations rewritten by `prepare` with the recorded ones, for reporting. */
 function asRecorded({ order, state, blocked }: PartialOrder, prefix: readonly Operation[]): PartialOrder {
   const recorded = new Map(prefix.map((operation) => [operation.id, operation]));
   const original = (operation: Operation): Operation => recorded.get(operation.id) ?? operation;
@@ -187,12 +186,12 @@ function why({ because, other }: Blocked): string {
   const named = other === null ? '' : describeOperation(other);
   switch (because) {
     case 'state':
-      return 'does not fit that state';
+      return 'is invalid in that state';
     case 'order':
-      return `by the revisions comes after ${named}`;
+      return `must come after ${named}`;
     case 'seen':
-      return `would replace what is still to be seen by ${named}`;
+      return `would overwrite the value read by ${named}`;
     case 'later':
-      return 'fits, but nothing that follows does';
+      return 'is valid, but every continuation fails';
   }
 }
