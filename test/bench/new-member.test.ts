@@ -5,7 +5,7 @@ import { logMeasurement } from '../e2e/support/report.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { fillForeground, foregroundOn } from './foreground.js';
 import { runLoad } from './http-load.js';
-import { addMember, fillWithData, joined } from './new-member.js';
+import { addMember, fillWithData, joinNode } from './new-member.js';
 
 const KEYS = 1_000;
 const CLIENTS = 8;
@@ -22,7 +22,7 @@ afterAll(() => cluster.close());
 describe('a new member of a shard that holds data', () => {
   it('is sent all of it while clients go on: no request fails, and it has what the others have', async () => {
     const load = { ...foregroundOn(cluster, KEYS, CLIENTS), intervalMs: 20, warmupMs: 0, durationMs: 0 };
-    await joined(cluster, 'n4');
+    await joinNode(cluster, 'n4');
     const arrival = addMember(cluster, 'n4', 60_000);
     const clients = await runLoad(load, arrival);
     logMeasurement('a new member', { ...(await arrival), requests: clients.requests, p99Ms: clients.p99Ms });

@@ -38,7 +38,7 @@ export async function fillWithData(cluster: LocalCluster, { mib, valueBytes }: D
 }
 
 /** Starts a further node, and resolves once it is one of the cluster. It has no replica yet. */
-export async function joined(cluster: LocalCluster, id: string): Promise<LocalNode> {
+export async function joinNode(cluster: LocalCluster, id: string): Promise<LocalNode> {
   const node = await cluster.join(id);
   await until(`${id} to be a node`, PATIENCE_MS, async () => {
     const { nodes } = await cluster.clusterView();
@@ -47,7 +47,7 @@ export async function joined(cluster: LocalCluster, id: string): Promise<LocalNo
   return node;
 }
 
-export interface Arrival extends Stream {
+export interface AddMemberResult extends Stream {
   /** From the order until the node is a voting member. */
   readonly memberMs: number;
 }
@@ -61,7 +61,7 @@ interface Stream {
 }
 
 /** Makes the node a member of the shard, and resolves once it is one. */
-export async function addMember(cluster: LocalCluster, id: string, limitMs: number): Promise<Arrival> {
+export async function addMember(cluster: LocalCluster, id: string, limitMs: number): Promise<AddMemberResult> {
   const client = new QuorateClient({ endpoints: cluster.endpoints });
   const orderedMs = Date.now();
   try {

@@ -9,7 +9,7 @@ import { readFlags, share, whole } from '../command-line.js';
 import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 import { atShareOfPeak, type Foreground, fillForeground, foregroundOn, resultRow } from './foreground.js';
 import { type LoadResult, runLoad } from './http-load.js';
-import { addMember, fillWithData, joined } from './new-member.js';
+import { addMember, fillWithData, joinNode } from './new-member.js';
 import { cpuShares, type Memory, mib, pidOf, watchMemory } from './process-usage.js';
 
 const flags = readFlags(
@@ -26,7 +26,7 @@ const DATA = { mib: flags.mib, valueBytes: flags['value-kib'] * 1024 };
 const SHARE = flags.share;
 const MEASURE_MS = flags.seconds * 1000;
 const KEYS = 10_000;
-const NEWCOMER = 'n4';
+const NEW_NODE = 'n4';
 const QUIET_MS = 300_000;
 const QUIET_SHARE = 0.1;
 /** As slow as a very small machine. */
@@ -59,7 +59,7 @@ async function measured<T>(cluster: LocalCluster, load: Foreground, work: () => 
 }
 
 function memoryRow(node: LocalNode, sender: string, before: Peaks, during: Peaks): string {
-  const does = node.id === sender ? 'sends' : node.id === NEWCOMER ? 'receives' : 'follows';
+  const does = node.id === sender ? 'sends' : node.id === NEW_NODE ? 'receives' : 'follows';
   const [calm, most] = [before.get(pidOf(node))!, during.get(pidOf(node))!];
   const change = (from: number, to: number): string =>
     `${mib(from).padStart(9)} -> ${mib(to).padStart(9)} (${to < from ? '-' : '+'}${mib(Math.abs(to - from))})`;
@@ -74,14 +74,14 @@ async function run(cluster: LocalCluster): Promise<void> {
   const wroteSeconds = ((performance.now() - beganMs) / 1000).toFixed(1);
   console.log(`${mib(bytes ?? 0)} in values of ${flags['value-kib']} KiB, written in ${wroteSeconds} s`);
   const load = foregroundOn(cluster, KEYS, flags.clients);
-  await joined(cluster, NEWCOMER);
+  await joinNode(cluster, NEW_NODE);
   await whenQuiet(cluster);
 
   const { peak, paced } = await atShareOfPeak(load, SHARE, MEASURE_MS);
   console.log(resultRow('peak', peak));
   const before = await measured(cluster, paced, () => sleep(MEASURE_MS));
   console.log(resultRow(`${SHARE} of it`, before.clients));
-  const during = await measured(cluster, paced, () => addMember(cluster, NEWCOMER, ARRIVAL_MS));
+  const during = await measured(cluster, paced, () => addMember(cluster, NEW_NODE, ARRIVAL_MS));
   console.log(resultRow('meanwhile', during.clients));
   console.log(`  p99 ${(during.clients.p99Ms / before.clients.p99Ms).toFixed(1)}x of that before`);
 
@@ -89,7 +89,7 @@ async function run(cluster: LocalCluster): Promise<void> {
   const speed = `${mib(((bytes ?? 0) * 1000) / streamMs)}/s`;
   const again = streams === 1 ? '' : `, of ${streams} that were begun`;
   console.log(
-    `snapshot from ${sender} to ${NEWCOMER} in ${(streamMs / 1000).toFixed(1)} s, ${speed}${again}; a member after ${(memberMs / 1000).toFixed(1)} s`,
+    `snapshot from ${sender} to ${NEW_NODE} in ${(streamMs / 1000).toFixed(1)} s, ${speed}${again}; a member after ${(memberMs / 1000).toFixed(1)} s`,
   );
   console.log('most memory in use, before and meanwhile:');
   for (const node of cluster.nodes) console.log(memoryRow(node, sender, before.peaks, during.peaks));

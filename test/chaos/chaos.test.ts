@@ -7,7 +7,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { readHistory } from '../checker/history-lines.js';
+import { readHistory } from '../checker/history-file.js';
 import { EXIT } from './exit-codes.js';
 
 const PROGRAM = join(import.meta.dirname, 'main.ts');

@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { appendModel, counterModel } from './append-model.js';
 import { HistoryRecorder, type Operation } from './history.js';
-import { told } from './told-history.js';
-import { checkLinearizable } from './wgl.js';
+import { parseDiagram } from './history-diagram.js';
+import { checkLinearizable } from './linearizability.js';
 
 const comma = appendModel((value) => (value === '-' ? [] : value.split(',')));
 const message = (history: readonly Operation[], model: typeof comma | typeof counterModel): string | null => {
@@ -11,8 +11,8 @@ const message = (history: readonly Operation[], model: typeof comma | typeof cou
   if (result.ok) return null;
   return result.kind === 'violation' ? result.violation.message : result.message;
 };
-const list = (drawing: string): string | null => message(told(drawing), comma);
-const counter = (drawing: string): string | null => message(told(drawing), counterModel);
+const list = (diagram: string): string | null => message(parseDiagram(diagram), comma);
+const counter = (diagram: string): string | null => message(parseDiagram(diagram), counterModel);
 
 describe('appendModel', () => {
   it('accepts concurrent appends in any order, and an open append late or never', () => {
@@ -55,10 +55,12 @@ describe('appendModel', () => {
   });
 
   it('reports a value or operation that does not belong to a list', () => {
-    const history = told('a: [append k 1 → stored]  [get k → half]  [get k → 7]');
+    const history = parseDiagram('a: [append k 1 → stored]  [get k → half]  [get k → 7]');
     const result = checkLinearizable(appendModel(), history);
     expect(!result.ok && result.kind === 'violation' && result.violation.message).toContain('a get k → found "half"');
-    expect(() => checkLinearizable(comma, told('a: [put k 1 → stored]'))).toThrow('put is not a list operation');
+    expect(() => checkLinearizable(comma, parseDiagram('a: [put k 1 → stored]'))).toThrow(
+      'put is not a list operation',
+    );
   });
 
   it('checks 1,600 appends from 16 clients', () => {
@@ -79,8 +81,8 @@ describe('appendModel', () => {
     expect(message(history, comma)).toBeNull();
     const swapped = history.map((op) => {
       if (op.id !== history.length - 1 || op.outcome.kind !== 'found') return op;
-      const bent = [...elements.slice(0, 40), elements[41]!, elements[40]!, ...elements.slice(42)];
-      return { ...op, outcome: { ...op.outcome, value: bent.join(',') } };
+      const reordered = [...elements.slice(0, 40), elements[41]!, elements[40]!, ...elements.slice(42)];
+      return { ...op, outcome: { ...op.outcome, value: reordered.join(',') } };
     });
     expect(message(swapped, comma)).toContain('key k ');
   });

@@ -4,8 +4,8 @@
  */
 import { z } from 'zod';
 import type { Operation, Outcome } from './history.js';
-import { joinRetries } from './idempotent-retries.js';
-import { type Model, type Prepared, REFUSED, type Step, type Task } from './model.js';
+import { mergeRetries } from './idempotent-retries.js';
+import { INVALID_STEP, type Model, type Prepared, type Step, type Task } from './model.js';
 
 /** A list, interned as a trie node so that equal lists are identical objects. */
 export interface ListNode {
@@ -19,8 +19,8 @@ export interface ListNode {
  * Creates a list model. `split` parses a stored value (by default a JSON array of strings) and returns null if it is
  * malformed. Reading a malformed value is a violation.
  */
-export function appendModel(split: SplitList = elementsIn): Model<ListNode> {
-  const lists = new Lists(split);
+export function appendModel(split: SplitList = parseList): Model<ListNode> {
+  const lists = new ListTrie(split);
   return {
     name: 'list of appends',
     init: () => lists.root,
@@ -36,7 +36,7 @@ const jsonList = z.array(z.string());
 type SplitList = (value: string) => readonly string[] | null;
 
 /** Parses a JSON array of strings. Returns null for anything else. */
-export function elementsIn(value: string): readonly string[] | null {
+export function parseList(value: string): readonly string[] | null {
   try {
     return jsonList.safeParse(JSON.parse(value)).data ?? null;
   } catch {
@@ -44,7 +44,7 @@ export function elementsIn(value: string): readonly string[] | null {
   }
 }
 
-class Lists {
+class ListTrie {
   readonly root: ListNode = { id: 0, parent: null, element: '', length: 0 };
   readonly #children = new Map<string, ListNode>();
   readonly #byValue = new Map<string, ListNode>();
@@ -87,30 +87,30 @@ function elementsOf(list: ListNode): string[] {
   return elements.reverse();
 }
 
-function appendStep(lists: Lists, state: ListNode, op: Operation): Step<ListNode> {
+function appendStep(lists: ListTrie, state: ListNode, op: Operation): Step<ListNode> {
   if (op.kind !== 'append' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is not a list operation`);
   const next = op.kind === 'append' ? lists.append(state, op.value!) : state;
   const seen = lists.seen(op.outcome);
-  return seen === null || seen === next ? { ok: true, state: next } : REFUSED;
+  return seen === null || seen === next ? { ok: true, state: next } : INVALID_STEP;
 }
 
-function prepareAppends(lists: Lists, operations: readonly Operation[]): Prepared<ListNode> {
-  const joined = joinRetries(operations);
+function prepareAppends(lists: ListTrie, operations: readonly Operation[]): Prepared<ListNode> {
+  const joined = mergeRetries(operations);
   if (!joined.ok) return joined;
   const appends = joined.operations.filter(({ kind }) => kind === 'append');
   const unique = new Set(appends.map(({ value }) => value)).size === appends.length;
-  const { longest, firstSeen } = readings(lists, joined.operations);
+  const { longest, firstSeen } = observations(lists, joined.operations);
   const places = new Map(elementsOf(longest).map((element, index) => [element, index]));
   const tasks = joined.operations.flatMap((operation): Task[] => {
-    const op = settle(operation, firstSeen, unique);
+    const op = resolveOpen(operation, firstSeen, unique);
     return op === null ? [] : [{ op, rank: unique ? rankOf(lists, op, places) : null, needs: null }];
   });
   return { ok: true, init: lists.root, tasks };
 }
 
 /** Finds the longest observed list and the earliest return time at which each element was observed. */
-function readings(
-  lists: Lists,
+function observations(
+  lists: ListTrie,
   operations: readonly Operation[],
 ): { longest: ListNode; firstSeen: Map<string, number> } {
   const marked = new Set<ListNode>();
@@ -131,7 +131,7 @@ function readings(
 }
 
 /** Completes an open append whose element was observed. Returns null for an open operation that can be dropped. */
-function settle(operation: Operation, firstSeen: ReadonlyMap<string, number>, unique: boolean): Operation | null {
+function resolveOpen(operation: Operation, firstSeen: ReadonlyMap<string, number>, unique: boolean): Operation | null {
   if (operation.return !== null) return operation;
   const seen = operation.kind === 'append' ? firstSeen.get(operation.value!) : undefined;
   if (seen === undefined) return null;
@@ -142,7 +142,11 @@ function settle(operation: Operation, firstSeen: ReadonlyMap<string, number>, un
 const LAST = Number.MAX_SAFE_INTEGER;
 
 /** Ranks appends by position in the longest list and reads by length. Unobserved appends come last. */
-function rankOf(lists: Lists, { kind, value, outcome, return: end }: Operation, places: ReadonlyMap<string, number>) {
+function rankOf(
+  lists: ListTrie,
+  { kind, value, outcome, return: end }: Operation,
+  places: ReadonlyMap<string, number>,
+) {
   if (end === null) return null;
   if (kind === 'get') {
     const seen = lists.seen(outcome) ?? lists.root;
@@ -159,17 +163,17 @@ export const counterModel: Model<number> = {
   init: () => 0,
   step: (state, op) => {
     if (op.kind !== 'add' && op.kind !== 'get') throw new Error(`invariant: ${op.kind} is not a counter operation`);
-    const next = op.kind === 'add' ? state + wholeNumber(op.value!) : state;
+    const next = op.kind === 'add' ? state + parseOperand(op.value!) : state;
     const seen = sumSeen(op.outcome);
-    return seen === null || seen === next ? { ok: true, state: next } : REFUSED;
+    return seen === null || seen === next ? { ok: true, state: next } : INVALID_STEP;
   },
   fingerprint: String,
   reached: (sum) => 2 * sum - 1,
   describe: (sum) => `the sum ${sum}`,
   prepare: (operations) => {
-    const joined = joinRetries(operations);
+    const joined = mergeRetries(operations);
     if (!joined.ok) return joined;
-    const grows = joined.operations.every(({ kind, value }) => kind !== 'add' || wholeNumber(value!) > 0);
+    const grows = joined.operations.every(({ kind, value }) => kind !== 'add' || parseOperand(value!) > 0);
     const tasks = joined.operations
       .filter(({ kind, return: end }) => kind === 'add' || end !== null)
       .map((op): Task => ({ op, rank: grows ? sumRank(op) : null, needs: null }));
@@ -185,19 +189,19 @@ function sumRank({ kind, outcome }: Operation): number | null {
 
 function sumSeen(outcome: Outcome): number | null {
   if (outcome.kind === 'missing') return 0;
-  if (outcome.kind === 'found') return numberIn(outcome.value);
-  return outcome.kind === 'stored' && outcome.value !== undefined ? numberIn(outcome.value) : null;
+  if (outcome.kind === 'found') return parseInteger(outcome.value);
+  return outcome.kind === 'stored' && outcome.value !== undefined ? parseInteger(outcome.value) : null;
 }
 
 /** Parses an integer. Returns NaN for anything else. */
-export function numberIn(value: string): number {
+export function parseInteger(value: string): number {
   const number = Number(value);
   return Number.isSafeInteger(number) && value.trim() !== '' ? number : Number.NaN;
 }
 
 /** Parses the operand of `add`. A bad operand is a bug in the test, so it throws. */
-function wholeNumber(text: string): number {
-  const number = numberIn(text);
+function parseOperand(text: string): number {
+  const number = parseInteger(text);
   if (Number.isNaN(number)) throw new Error(`invariant: ${text} is not an integer`);
   return number;
 }

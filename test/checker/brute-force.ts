@@ -3,8 +3,8 @@
  * first applied attempt of an idempotent write determines the response to all its retries.
  */
 import type { Operation, Outcome } from './history.js';
-import { sameAnswer, sameRequest } from './idempotent-retries.js';
-import { type Model, REFUSED, type Step } from './model.js';
+import { mergeOutcomes, sameRequest } from './idempotent-retries.js';
+import { INVALID_STEP, type Model, type Step } from './model.js';
 
 /** Checks the history of one key in factorial time. */
 export function isLinearizable<State>(model: Model<State>, history: readonly Operation[]): boolean {
@@ -38,24 +38,24 @@ class BruteForce<State> {
 
   #step(state: State, op: Operation, done: readonly Operation[]): Step<State> {
     if (op.idempotencyKey === null) return this.#model.step(state, op);
-    const first = done.find((other) => other.idempotencyKey === op.idempotencyKey && this.#barred(other, op));
+    const first = done.find((other) => other.idempotencyKey === op.idempotencyKey && this.#suppresses(other, op));
     if (first !== undefined && !sameRequest(first, op))
-      return op.outcome.kind === 'unknown' ? { ok: true, state } : REFUSED;
+      return op.outcome.kind === 'unknown' ? { ok: true, state } : INVALID_STEP;
     // An unanswered attempt has the outcome reported to the other attempts.
     const answers = this.#operations.filter(
       (other) =>
         other.idempotencyKey === op.idempotencyKey && sameRequest(op, other) && other.outcome.kind !== 'unknown',
     );
     const outcome = answers.reduce<Outcome | null>(
-      (known, other) => (known === null ? null : sameAnswer(known, other.outcome)),
+      (known, other) => (known === null ? null : mergeOutcomes(known, other.outcome)),
       answers[0]?.outcome ?? op.outcome,
     );
-    if (outcome === null) return REFUSED;
+    if (outcome === null) return INVALID_STEP;
     return first === undefined ? this.#model.step(state, { ...op, outcome }) : { ok: true, state };
   }
 
   /** Returns whether `first` suppresses `op`. Different requests are treated as independent if none was answered. */
-  #barred(first: Operation, op: Operation): boolean {
+  #suppresses(first: Operation, op: Operation): boolean {
     const answered = this.#operations.some(
       (other) => other.idempotencyKey === op.idempotencyKey && other.outcome.kind !== 'unknown',
     );

@@ -1,9 +1,9 @@
 /** Tests recording, validation and serialization of histories. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { generate } from './generated-history.js';
 import { assertHistory, HistoryRecorder, type Operation } from './history.js';
-import { HistoryFormatError, readHistory, writeHistory } from './history-lines.js';
+import { HistoryFormatError, readHistory, writeHistory } from './history-file.js';
+import { generateHistory } from './history-generator.js';
 
 const invocation = { client: 'a', kind: 'put', key: 'k', value: 'v' } as const;
 const HEAD = '{"format":"quorate-history","version":1}';
@@ -86,7 +86,7 @@ describe('history file', () => {
     });
     fc.assert(
       fc.property(options, (each) => {
-        const history = generate(each);
+        const history = generateHistory(each);
         expect(readHistory(writeHistory(history))).toEqual(history);
       }),
       { seed: 7, numRuns: 100 },

@@ -135,7 +135,7 @@ export class HistoryRecorder {
 export function assertHistory(operations: readonly Operation[]): void {
   const ids = new Set<number>();
   for (const operation of operations) {
-    const problem = problemOf(operation);
+    const problem = validateOperation(operation);
     if (problem !== null) throw new Error(`invariant: operation #${operation.id}: ${problem}`);
     if (ids.has(operation.id)) throw new Error(`invariant: operation #${operation.id} appears twice in the history`);
     ids.add(operation.id);
@@ -143,7 +143,7 @@ export function assertHistory(operations: readonly Operation[]): void {
 }
 
 /** Returns why the record is malformed, or null if it is valid. */
-export function problemOf(operation: Operation): string | null {
+export function validateOperation(operation: Operation): string | null {
   const { kind, value, call, outcome } = operation;
   if (!Number.isFinite(call)) return 'call time is not finite';
   if ((operation.return === null) !== (outcome.kind === 'unknown'))

@@ -5,12 +5,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Operation, Outcome } from './history.js';
 
-export type Joined =
+export type MergeResult =
   | { readonly ok: true; readonly operations: readonly Operation[] }
   | { readonly ok: false; readonly reason: string; readonly operations: readonly Operation[] };
 
 /** Merges the retries among one key's operations. Failed operations must already be removed. */
-export function joinRetries(operations: readonly Operation[]): Joined {
+export function mergeRetries(operations: readonly Operation[]): MergeResult {
   const single: Operation[] = [];
   const attempts = new Map<string, Operation[]>();
   for (const operation of operations) {
@@ -19,7 +19,7 @@ export function joinRetries(operations: readonly Operation[]): Joined {
     else attempts.get(operation.idempotencyKey)!.push(operation);
   }
   for (const [idempotencyKey, tries] of attempts) {
-    const joined = joinAttempts(tries);
+    const joined = mergeAttempts(tries);
     if (joined === null) {
       const reason = `idempotency key ${idempotencyKey} has conflicting responses`;
       return { ok: false, reason, operations: tries.filter(({ outcome }) => outcome.kind !== 'unknown') };
@@ -30,7 +30,7 @@ export function joinRetries(operations: readonly Operation[]): Joined {
 }
 
 /** Returns null if the responses conflict. */
-function joinAttempts(attempts: readonly Operation[]): readonly Operation[] | null {
+function mergeAttempts(attempts: readonly Operation[]): readonly Operation[] | null {
   const answered = attempts.filter(({ outcome }) => outcome.kind !== 'unknown');
   const [answer] = answered;
   if (answer === undefined) {
@@ -38,7 +38,7 @@ function joinAttempts(attempts: readonly Operation[]): readonly Operation[] | nu
     return groupRequests(attempts).map((same) => ({ ...same[0]!, call: Math.min(...same.map(({ call }) => call)) }));
   }
   const outcome = answered.reduce<Outcome | null>(
-    (known, other) => (known === null || !sameRequest(answer, other) ? null : sameAnswer(known, other.outcome)),
+    (known, other) => (known === null || !sameRequest(answer, other) ? null : mergeOutcomes(known, other.outcome)),
     answer.outcome,
   );
   if (outcome === null) return null;
@@ -48,7 +48,7 @@ function joinAttempts(attempts: readonly Operation[]): readonly Operation[] | nu
 }
 
 /** Combines the fields of two outcomes. Returns null if they conflict. */
-export function sameAnswer(a: Outcome, b: Outcome): Outcome | null {
+export function mergeOutcomes(a: Outcome, b: Outcome): Outcome | null {
   if (a.kind !== b.kind) return null;
   const other: Readonly<Record<string, unknown>> = { ...b };
   const contradicts = Object.entries(a).some(([name, value]) => name in other && other[name] !== value);

@@ -6,7 +6,7 @@ import type { Operation } from './history.js';
 
 export type Step<State> = { readonly ok: true; readonly state: State } | { readonly ok: false };
 
-export const REFUSED: { readonly ok: false } = { ok: false };
+export const INVALID_STEP: { readonly ok: false } = { ok: false };
 
 /** An operation to linearize, with hints that prune the search without changing its result. */
 export interface Task {

@@ -8,34 +8,37 @@
  */
 
 import type { Operation, Outcome } from './history.js';
-import { joinRetries } from './idempotent-retries.js';
+import { mergeRetries } from './idempotent-retries.js';
 import type { Prepared, Task } from './model.js';
 
-interface Sightings {
+interface Observation {
   /** Earliest return time of a read of the value. */
   readonly return: number;
   readonly revision: number | undefined;
   readonly version: number | undefined;
 }
 
-export function prepareRegister<State extends { readonly version: number | null }>(operations: readonly Operation[], init: State): Prepared<State> {
-  const joined = joinRetries(operations);
+export function prepareRegister<State extends { readonly version: number | null }>(
+  operations: readonly Operation[],
+  init: State,
+): Prepared<State> {
+  const joined = mergeRetries(operations);
   if (!joined.ok) return joined;
   const writes = new Map<string, number>();
   for (const { kind, value } of joined.operations) {
     if (kind === 'put') writes.set(value!, (writes.get(value!) ?? 0) + 1);
   }
-  const seen = sightings(joined.operations);
+  const seen = observations(joined.operations);
   const tasks = joined.operations
     .filter(({ kind, outcome }) => kind !== 'get' || outcome.kind !== 'unknown')
-    .map((operation) => settle(operation, writes, seen))
+    .map((operation) => completePut(operation, writes, seen))
     .map((op): Task => ({ op, rank: rankOf(op), needs: needsOf(op, writes) }));
   const versions = tasks.some(({ op: { outcome } }) => 'version' in outcome && outcome.version !== undefined);
   return { ok: true, init: versions ? init : { ...init, version: null }, tasks };
 }
 
-function sightings(operations: readonly Operation[]): Map<string, Sightings> {
-  const seen = new Map<string, Sightings>();
+function observations(operations: readonly Operation[]): Map<string, Observation> {
+  const seen = new Map<string, Observation>();
   for (const { outcome, return: end } of operations) {
     if (outcome.kind !== 'found') continue;
     const known = seen.get(outcome.value);
@@ -49,23 +52,23 @@ function sightings(operations: readonly Operation[]): Map<string, Sightings> {
 }
 
 /** Completes a put with information from the reads of its value. */
-function settle(
+function completePut(
   operation: Operation,
   writes: ReadonlyMap<string, number>,
-  seen: ReadonlyMap<string, Sightings>,
+  seen: ReadonlyMap<string, Observation>,
 ): Operation {
   const { kind, value, outcome } = operation;
   if (kind !== 'put' || outcome.kind === 'precondition_failed') return operation;
-  const sighting = seen.get(value!);
+  const observation = seen.get(value!);
   // Unread values are interchangeable.
-  if (sighting === undefined) return { ...operation, value: null };
+  if (observation === undefined) return { ...operation, value: null };
   // A value read before its put was called is left for the search to report.
-  if (writes.get(value!) !== 1 || sighting.return < operation.call) return operation;
-  const told: Outcome = outcome.kind === 'stored' ? outcome : { kind: 'stored' };
+  if (writes.get(value!) !== 1 || observation.return < operation.call) return operation;
+  const reported: Outcome = outcome.kind === 'stored' ? outcome : { kind: 'stored' };
   return {
     ...operation,
-    return: Math.min(operation.return ?? sighting.return, sighting.return),
-    outcome: { ...pick('revision', sighting.revision), ...pick('version', sighting.version), ...told },
+    return: Math.min(operation.return ?? observation.return, observation.return),
+    outcome: { ...pick('revision', observation.revision), ...pick('version', observation.version), ...reported },
   };
 }
 

@@ -1,29 +1,29 @@
 /** Tests the register model against classic anomalies and unusual but legal histories. */
 import { describe, expect, it } from 'vitest';
+import { parseDiagram } from './history-diagram.js';
+import { checkLinearizable, type Violation } from './linearizability.js';
 import { registerModel } from './register-model.js';
-import { told } from './told-history.js';
-import { checkLinearizable, type Violation } from './wgl.js';
 
-function violationOf(drawing: string): Violation {
-  const result = checkLinearizable(registerModel, told(drawing));
-  if (result.ok || result.kind !== 'violation') throw new Error(`accepted: ${drawing}`);
+function violationOf(diagram: string): Violation {
+  const result = checkLinearizable(registerModel, parseDiagram(diagram));
+  if (result.ok || result.kind !== 'violation') throw new Error(`accepted: ${diagram}`);
   return result.violation;
 }
 
-const accepted = (drawing: string): void => {
-  const result = checkLinearizable(registerModel, told(drawing));
+const expectAccepted = (diagram: string): void => {
+  const result = checkLinearizable(registerModel, parseDiagram(diagram));
   expect(result.ok ? null : result.kind === 'violation' ? result.violation.message : result.message).toBeNull();
 };
 
 /** Asserts a violation whose message names the key and these operations. */
-const rejected = (drawing: string, ...named: string[]): void => {
-  const { message } = violationOf(drawing);
+const expectRejected = (diagram: string, ...named: string[]): void => {
+  const { message } = violationOf(diagram);
   for (const part of ['key k ', ...named]) expect(message).toContain(part);
 };
 
 describe('registerModel rejects', () => {
   it('a stale read after an acknowledged write', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]  [put k two → stored]
       b:                                             [get k → one]
@@ -34,7 +34,7 @@ describe('registerModel rejects', () => {
   });
 
   it('reads of the new and then the old value during a write', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]  [put k two → stored                              ]
       b:                         [get k → two]  [get k → one]
@@ -44,7 +44,7 @@ describe('registerModel rejects', () => {
   });
 
   it('a lost update: two conditional puts on one revision both succeed', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1]  [put k two   if=1 → stored 2]
       b:                         [put k three if=1 → stored 3]
@@ -55,7 +55,7 @@ describe('registerModel rejects', () => {
   });
 
   it('the loss of an acknowledged write', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]
       b:                       [get k → missing]
@@ -65,21 +65,21 @@ describe('registerModel rejects', () => {
   });
 
   it('a read of a value that has not been written', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]
       b:                       [get k → ghost]
       `,
       'b get k → found "ghost"',
     );
-    rejected(
+    expectRejected(
       `
       a:                [put k one → stored]
       b: [get k → one]
       `,
       'b get k → found "one"',
     );
-    rejected(
+    expectRejected(
       `
       a:                [put k one → ?
       b: [get k → one]
@@ -89,14 +89,14 @@ describe('registerModel rejects', () => {
   });
 
   it('writes that violate real-time order', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]                           [get k → one]
       b:                       [put k two → stored]
       `,
       'a get k → found "one"',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 7]
       b:                         [put k two → stored 6]
@@ -106,7 +106,7 @@ describe('registerModel rejects', () => {
   });
 
   it('readers that disagree on the write order', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored                ]
       b: [put k two → stored                ]
@@ -118,7 +118,7 @@ describe('registerModel rejects', () => {
   });
 
   it('two effects for one idempotency key', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one id=x → ?
       a:                     [put k one id=x → stored 5]  [put k one id=x → stored 9]
@@ -127,7 +127,7 @@ describe('registerModel rejects', () => {
       'stored revision 5',
       'stored revision 9',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one id=x → stored 5]                         [put k one id=x → stored 5]
       b:                              [put k two → stored 6]                               [get k → one]
@@ -137,7 +137,7 @@ describe('registerModel rejects', () => {
   });
 
   it('two deletes that both removed the key', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]  [delete k → deleted  ]
       b:                         [delete k → deleted  ]
@@ -148,7 +148,7 @@ describe('registerModel rejects', () => {
   });
 
   it('a deleted key that reappears', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1]  [delete k → deleted 2]
       b:                                                 [get k → one 1]
@@ -158,7 +158,7 @@ describe('registerModel rejects', () => {
   });
 
   it('a revision reused after a delete', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 5]  [delete k → deleted 6]  [put k two → stored 6]
       `,
@@ -167,7 +167,7 @@ describe('registerModel rejects', () => {
   });
 
   it('a value with the wrong revision', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 5]  [put k two → stored 6]  [get k → two 5]
       `,
@@ -176,13 +176,13 @@ describe('registerModel rejects', () => {
   });
 
   it('a version that skips or does not restart at 1', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1 v1]  [put k two → stored 2 v3]
       `,
       'version 3',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1 v1]  [delete k → deleted 2]  [put k two → stored 3 v2]
       `,
@@ -191,31 +191,31 @@ describe('registerModel rejects', () => {
   });
 
   it('a wrongly evaluated precondition', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1]  [put k two if=1 → refused 1]
       `,
       'precondition_failed',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one if-none=* → refused none]
       `,
       'precondition_failed',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1]  [put k two if-none=* → stored 2]
       `,
       'if-none-match *',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one if=* → stored 2]
       `,
       'if-match *',
     );
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1]  [delete k if=1 → missing]
       `,
@@ -224,7 +224,7 @@ describe('registerModel rejects', () => {
   });
 
   it('an open write that is observed and then undone', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored]  [put k two → ?
       b:                                       [get k → two]  [get k → one]
@@ -234,7 +234,7 @@ describe('registerModel rejects', () => {
   });
 
   it('an open write applied twice', () => {
-    rejected(
+    expectRejected(
       `
       a: [put k one → ?
       b:                 [get k → one]  [put k two → stored]  [get k → one]
@@ -246,36 +246,36 @@ describe('registerModel rejects', () => {
 
 describe('registerModel accepts', () => {
   it('either value while a write is open, and then only the new one', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored]  [put k two → stored                            ]
       b:                         [get k → one] [get k → two] [get k → two]
     `);
   });
 
   it('an open write at any later time, or never', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored]  [put k two → ?
       b:                                       [get k → one]  [get k → one]
     `);
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored]  [put k two → ?
       b:                                       [put k three → stored]  [get k → three]  [get k → two]
     `);
   });
 
   it('an open delete that takes effect', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored]  [delete k → ?
       b:                                      [get k → one]  [get k → missing]  [delete k → missing]
     `);
   });
 
   it('a version gap explained by an open write, if a revision is free for it', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored 1 v1]  [put k two → ?
       b:                                            [put k three → stored 7 v3]
     `);
-    rejected(
+    expectRejected(
       `
       a: [put k one → stored 1 v1]  [put k two → ?
       b:                                            [put k three → stored 2 v3]
@@ -285,7 +285,7 @@ describe('registerModel accepts', () => {
   });
 
   it('retries that repeat the first response', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one id=x → ?
       a:                     [put k one id=x → stored 5]                          [put k one id=x → stored 5]
       b:                                                  [put k two → stored 6]                               [get k → two]
@@ -293,20 +293,20 @@ describe('registerModel accepts', () => {
   });
 
   it('an idempotent write applied by its unanswered first attempt', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one id=x → ?                                    [put k one id=x → stored 5]
       b:                     [get k → one]  [put k two → stored 6]                           [get k → two 6]
     `);
   });
 
   it('gaps between revisions', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored 5]  [put k two → stored 900]  [delete k → deleted 1000]  [put k three → stored 1001]
     `);
   });
 
   it('the only order that leaves a revision free, after trying another with the same final value', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored 5  ]
       b:   [put k two → stored  ]
       c:     [put k three → stored  ]
@@ -316,14 +316,14 @@ describe('registerModel accepts', () => {
   });
 
   it('a failed write that is never observed', () => {
-    const history = told(`
+    const history = parseDiagram(`
       a: [put k one → stored]  [put k two → stored]  [get k → one]
     `).map((op) => (op.value === 'two' ? { ...op, outcome: { kind: 'failed', reason: 'no_leader' } as const } : op));
     expect(checkLinearizable(registerModel, history).ok).toBe(true);
   });
 
   it('independent keys', () => {
-    accepted(`
+    expectAccepted(`
       a: [put k one → stored 5]  [put l two → stored 6]  [get k → one 5]
       b:                         [get l → missing]
     `);

@@ -6,7 +6,7 @@
  * Record TTL expiry as an open delete conditional on the put's revision, called at the earliest expiry time.
  */
 import type { Condition, Operation, Outcome } from './history.js';
-import { type Model, REFUSED, type Step } from './model.js';
+import { INVALID_STEP, type Model, type Step } from './model.js';
 import { prepareRegister, writeRank } from './register-hints.js';
 
 export interface RegisterState {
@@ -52,7 +52,7 @@ function step(state: RegisterState, op: Operation): Step<RegisterState> {
     case 'missing':
       return miss(state, op.condition);
     case 'precondition_failed':
-      return refuse(state, op.condition, outcome.revision);
+      return failPrecondition(state, op.condition, outcome.revision);
     case 'failed':
       return { ok: true, state };
   }
@@ -68,60 +68,67 @@ function withRevision(state: RegisterState, revision: number): RegisterState | n
 function write(before: RegisterState, op: Operation): Step<RegisterState> {
   const { condition, outcome } = op;
   let state = before;
-  if (condition.kind === 'absent' && state.present) return REFUSED;
-  if (condition.kind === 'exists' && !state.present) return REFUSED;
+  if (condition.kind === 'absent' && state.present) return INVALID_STEP;
+  if (condition.kind === 'exists' && !state.present) return INVALID_STEP;
   if (condition.kind === 'revision') {
     const matched = withRevision(state, condition.revision);
-    if (matched === null) return REFUSED;
+    if (matched === null) return INVALID_STEP;
     state = matched;
   }
-  const told = 'revision' in outcome ? (outcome.revision ?? null) : null;
-  if (told !== null && told <= state.revision) return REFUSED;
-  const revision = told ?? state.revision + 1;
-  const exact = told !== null;
+  const reported = 'revision' in outcome ? (outcome.revision ?? null) : null;
+  if (reported !== null && reported <= state.revision) return INVALID_STEP;
+  const revision = reported ?? state.revision + 1;
+  const exact = reported !== null;
   if (op.kind === 'delete') {
     // Deleting a missing key returns `missing` and consumes no revision.
-    if (!state.present) return outcome.kind === 'unknown' ? { ok: true, state } : REFUSED;
+    if (!state.present) return outcome.kind === 'unknown' ? { ok: true, state } : INVALID_STEP;
     const version = state.version === null ? null : 0;
     return { ok: true, state: { present: false, value: null, revision, exact, version } };
   }
   const version = state.version === null ? null : state.version + 1;
   if (outcome.kind === 'stored') {
-    if (outcome.created !== undefined && outcome.created === state.present) return REFUSED;
-    if (!sameVersion(outcome.version, version)) return REFUSED;
+    if (outcome.created !== undefined && outcome.created === state.present) return INVALID_STEP;
+    if (!sameVersion(outcome.version, version)) return INVALID_STEP;
   }
   return { ok: true, state: { present: true, value: op.value, revision, exact, version } };
 }
 
-const sameVersion = (told: number | undefined, version: number | null): boolean =>
-  told === undefined || version === null || told === version;
+const sameVersion = (reported: number | undefined, version: number | null): boolean =>
+  reported === undefined || version === null || reported === version;
 
 function find(state: RegisterState, outcome: Extract<Outcome, { kind: 'found' }>): Step<RegisterState> {
-  if (!state.present || state.value !== outcome.value || !sameVersion(outcome.version, state.version)) return REFUSED;
+  if (!state.present || state.value !== outcome.value || !sameVersion(outcome.version, state.version))
+    return INVALID_STEP;
   if (outcome.revision === undefined) return { ok: true, state };
   const matched = withRevision(state, outcome.revision);
-  return matched === null ? REFUSED : { ok: true, state: matched };
+  return matched === null ? INVALID_STEP : { ok: true, state: matched };
 }
 
 /** Checks a `missing` outcome. With if-match, the outcome would have been a failed precondition instead. */
 function miss(state: RegisterState, condition: Condition): Step<RegisterState> {
-  if (state.present || condition.kind === 'exists' || condition.kind === 'revision') return REFUSED;
+  if (state.present || condition.kind === 'exists' || condition.kind === 'revision') return INVALID_STEP;
   return { ok: true, state };
 }
 
-function refuse(state: RegisterState, condition: Condition, told: number | null | undefined): Step<RegisterState> {
-  if (condition.kind === 'none') return REFUSED;
+function failPrecondition(
+  state: RegisterState,
+  condition: Condition,
+  reported: number | null | undefined,
+): Step<RegisterState> {
+  if (condition.kind === 'none') return INVALID_STEP;
   if (!state.present) {
-    return condition.kind === 'absent' || (told !== undefined && told !== null) ? REFUSED : { ok: true, state };
+    return condition.kind === 'absent' || (reported !== undefined && reported !== null)
+      ? INVALID_STEP
+      : { ok: true, state };
   }
-  if (condition.kind === 'exists' || told === null) return REFUSED;
-  if (told === undefined) {
+  if (condition.kind === 'exists' || reported === null) return INVALID_STEP;
+  if (reported === undefined) {
     const holds = condition.kind === 'revision' && state.exact && state.revision === condition.revision;
-    return holds ? REFUSED : { ok: true, state };
+    return holds ? INVALID_STEP : { ok: true, state };
   }
-  if (condition.kind === 'revision' && condition.revision === told) return REFUSED;
-  const matched = withRevision(state, told);
-  return matched === null ? REFUSED : { ok: true, state: matched };
+  if (condition.kind === 'revision' && condition.revision === reported) return INVALID_STEP;
+  const matched = withRevision(state, reported);
+  return matched === null ? INVALID_STEP : { ok: true, state: matched };
 }
 
 function describe({ present, value, revision, exact, version }: RegisterState): string {

@@ -1,25 +1,32 @@
 /** Tests the revision checks. */
 import { describe, expect, it } from 'vitest';
-import { generate } from './generated-history.js';
+import { parseDiagram } from './history-diagram.js';
+import { generateHistory } from './history-generator.js';
 import { checkRevisions } from './revision-oracle.js';
-import { told } from './told-history.js';
 
-function complaint(drawing: string): string | null {
-  const result = checkRevisions(told(drawing));
+function violationOf(diagram: string): string | null {
+  const result = checkRevisions(parseDiagram(diagram));
   return result.ok ? null : result.message;
 }
 
 describe('checkRevisions', () => {
   it('accepts generated histories', () => {
     for (let seed = 1; seed <= 20; seed++) {
-      const history = generate({ seed, keys: 5, operations: 2_000, clients: 16, revisions: true, unknown: 0.05 });
+      const history = generateHistory({
+        seed,
+        keys: 5,
+        operations: 2_000,
+        clients: 16,
+        revisions: true,
+        unknown: 0.05,
+      });
       expect(checkRevisions(history)).toEqual({ ok: true });
     }
   });
 
   it('accepts one revision reported by reads, failed preconditions and retries', () => {
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one id=x → stored 5]  [put k one id=x → stored 5]  [get k → one 5]  [put k two if=4 → refused 5]
         b:                                                           [get k → one 5]  [delete k → deleted 9]
       `),
@@ -28,19 +35,19 @@ describe('checkRevisions', () => {
 
   it('rejects a decreasing revision', () => {
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one → stored 5]
         b:                         [put k two → stored 4]
       `),
     ).toContain('key k: revision 4 came after revision 5');
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one → stored 5]  [put k two → stored 6]
         b:                                                 [get k → one 5]
       `),
     ).toContain('b get k → found "one" revision 5');
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one → stored 5]  [get k → two 6]
         b:                                         [put k three if=3 → refused 5]
       `),
@@ -49,7 +56,7 @@ describe('checkRevisions', () => {
 
   it('rejects a write that reuses an observed revision', () => {
     expect(
-      complaint(`
+      violationOf(`
         a: [get k → one 5]
         b:                 [delete k → deleted 5]
       `),
@@ -58,19 +65,19 @@ describe('checkRevisions', () => {
 
   it('rejects a revision with two writes or two values', () => {
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one → stored 5]
         b: [put k two → stored 5]
       `),
     ).toContain('two writes have revision 5');
     expect(
-      complaint(`
+      violationOf(`
         a: [get k → one 5]
         b: [get k → two 5]
       `),
     ).toContain('revision 5 has two values');
     expect(
-      complaint(`
+      violationOf(`
         a: [delete k → deleted 5]
         b: [get k → two 5]
       `),
@@ -79,7 +86,7 @@ describe('checkRevisions', () => {
 
   it('does not order concurrent operations or different keys', () => {
     expect(
-      complaint(`
+      violationOf(`
         a: [put k one → stored 5 ]
         b:   [put k two → stored 4 ]
         c:                            [put l one → stored 3]

@@ -3,8 +3,8 @@
  * weaker than linearizability, but needs no search and gives shorter reports.
  */
 import { describeOperation, type Operation } from './history.js';
-import { joinRetries } from './idempotent-retries.js';
-import { byKey } from './wgl.js';
+import { mergeRetries } from './idempotent-retries.js';
+import { groupByKey } from './linearizability.js';
 
 export type RevisionResult =
   | { readonly ok: true }
@@ -26,19 +26,19 @@ interface Fact {
   readonly value: string | null | undefined;
 }
 
-const HOLDS: RevisionResult = { ok: true };
+const OK: RevisionResult = { ok: true };
 
 export function checkRevisions(history: readonly Operation[]): RevisionResult {
-  for (const [key, operations] of byKey(history)) {
-    const joined = joinRetries(operations);
-    if (!joined.ok) return broken(key, joined.reason, joined.operations);
+  for (const [key, operations] of groupByKey(history)) {
+    const joined = mergeRetries(operations);
+    if (!joined.ok) return violation(key, joined.reason, joined.operations);
     const facts = joined.operations.flatMap(factOf);
     const result = checkValues(key, facts);
     if (!result.ok) return result;
     const order = checkOrder(key, facts);
     if (!order.ok) return order;
   }
-  return HOLDS;
+  return OK;
 }
 
 function factOf(operation: Operation): Fact[] {
@@ -64,15 +64,15 @@ function checkValues(key: string, facts: readonly Fact[]): RevisionResult {
     const others = known.get(fact.revision) ?? {};
     known.set(fact.revision, others);
     if (fact.wrote && others.write !== undefined) {
-      return broken(key, `two writes have revision ${fact.revision}`, [others.write.operation, fact.operation]);
+      return violation(key, `two writes have revision ${fact.revision}`, [others.write.operation, fact.operation]);
     }
     if (fact.value !== undefined && others.value !== undefined && others.value.value !== fact.value) {
-      return broken(key, `revision ${fact.revision} has two values`, [others.value.operation, fact.operation]);
+      return violation(key, `revision ${fact.revision} has two values`, [others.value.operation, fact.operation]);
     }
     if (fact.wrote) others.write = fact;
     if (fact.value !== undefined) others.value ??= fact;
   }
-  return HOLDS;
+  return OK;
 }
 
 /** Compares each operation with the largest revision returned strictly before its call. */
@@ -89,13 +89,13 @@ function checkOrder(key: string, facts: readonly Fact[]): RevisionResult {
     if (largest === null) continue;
     if (fact.revision < largest.revision || (fact.wrote && fact.revision === largest.revision)) {
       const what = `revision ${fact.revision} came after revision ${largest.revision}`;
-      return broken(key, what, [largest.operation, fact.operation]);
+      return violation(key, what, [largest.operation, fact.operation]);
     }
   }
-  return HOLDS;
+  return OK;
 }
 
-function broken(key: string, what: string, operations: readonly Operation[]): RevisionResult {
+function violation(key: string, what: string, operations: readonly Operation[]): RevisionResult {
   const lines = operations.map((operation) => `  ${describeOperation(operation)}`);
   return { ok: false, key, operations, message: [`key ${key}: ${what}:`, ...lines].join('\n') };
 }

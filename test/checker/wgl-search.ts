@@ -69,7 +69,7 @@ export class WglSearch<State> {
   readonly #needed = new Map<string, number>();
   readonly #stack: Frame<State>[] = [];
   #longest: PartialOrder | null = null;
-  #leastLeft = Number.POSITIVE_INFINITY;
+  #minPending = Number.POSITIVE_INFINITY;
   #steps = 0;
 
   constructor(model: Model<State>, tasks: readonly Task[], maxSteps: number) {
@@ -110,7 +110,7 @@ export class WglSearch<State> {
         if (this.#make(frame, move)) this.#push(move.state);
         continue;
       }
-      this.#noteStuck(frame);
+      this.#recordDeadEnd(frame);
       this.#stack.pop();
       const parent = this.#stack.at(-1);
       if (parent === undefined) return { kind: 'violation', longest: this.#longest!, steps: this.#steps };
@@ -204,7 +204,9 @@ export class WglSearch<State> {
     if (this.#outOfRank(task)) return null;
     this.#steps++;
     const step = this.#model.step(state, task.op);
-    return step.ok && !this.#abandons(state, step.state, task) && this.#passes(step.state, task) < 0 ? step : null;
+    return step.ok && !this.#losesNeededToken(state, step.state, task) && this.#skippedRank(step.state, task) < 0
+      ? step
+      : null;
   }
 
   #costOf(state: State): number {
@@ -212,7 +214,7 @@ export class WglSearch<State> {
   }
 
   /** Returns a pending rank that this step makes unreachable, or -1. */
-  #passes(to: State, task: Task): number {
+  #skippedRank(to: State, task: Task): number {
     const next = this.#ranks[this.#ranked + (task.rank === null ? 0 : 1)];
     return next !== undefined && this.#model.reached !== undefined && next <= this.#model.reached(to) ? next : -1;
   }
@@ -222,7 +224,7 @@ export class WglSearch<State> {
   }
 
   /** Returns whether the step replaces a token that another pending task needs. */
-  #abandons(from: State, to: State, task: Task): boolean {
+  #losesNeededToken(from: State, to: State, task: Task): boolean {
     const before = this.#model.token?.(from) ?? null;
     if (before === null || before === this.#model.token!(to)) return false;
     return (this.#needed.get(before) ?? 0) > (task.needs === before ? 1 : 0);
@@ -232,14 +234,16 @@ export class WglSearch<State> {
     return this.#stack.flatMap(({ made }) => (made === null ? [] : [made.task.op]));
   }
 
-  #noteStuck(frame: Frame<State>): void {
-    if (this.#pending.size >= this.#leastLeft) return;
-    this.#leastLeft = this.#pending.size;
-    const blocked = this.#pending.candidates().map((index) => this.#whyNot(frame.state, this.#definite[index]!));
+  #recordDeadEnd(frame: Frame<State>): void {
+    if (this.#pending.size >= this.#minPending) return;
+    this.#minPending = this.#pending.size;
+    const blocked = this.#pending
+      .candidates()
+      .map((index) => this.#explainBlocked(frame.state, this.#definite[index]!));
     this.#longest = { order: this.#order(), state: this.#model.describe(frame.state), blocked };
   }
 
-  #whyNot(state: State, task: Task): Blocked {
+  #explainBlocked(state: State, task: Task): Blocked {
     const operation = task.op;
     const pending = (wanted: (other: Task) => boolean): Operation =>
       this.#definite.find((other, index) => this.#pending.has(index) && wanted(other))!.op;
@@ -249,11 +253,11 @@ export class WglSearch<State> {
     }
     const step = this.#model.step(state, operation);
     if (!step.ok) return { operation, because: 'state', other: null };
-    if (this.#abandons(state, step.state, task)) {
+    if (this.#losesNeededToken(state, step.state, task)) {
       const token = this.#model.token!(state);
       return { operation, because: 'seen', other: pending((other) => other !== task && other.needs === token) };
     }
-    const passed = this.#passes(step.state, task);
+    const passed = this.#skippedRank(step.state, task);
     if (passed < 0) return { operation, because: 'later', other: null };
     return { operation, because: 'order', other: pending((other) => other !== task && other.rank === passed) };
   }

@@ -1,7 +1,7 @@
 /** Each oracle catches what it is there for, shown by histories that were doctored, and is quiet about those that were not. */
 import { describe, expect, it } from 'vitest';
 import type { Operation } from '../../checker/history.js';
-import { told } from '../../checker/told-history.js';
+import { parseDiagram } from '../../checker/history-diagram.js';
 import { ACCOUNTS, judgeBank, OPENING_BALANCE } from './bank-oracle.js';
 import { judgeCounter } from './counter-oracle.js';
 import { judgeScans, type Scan } from './list-oracle.js';
@@ -13,7 +13,7 @@ const raised = (operation: Operation, value: string): Operation => ({
 });
 
 describe('the counter oracle', () => {
-  const honest = told(`
+  const honest = parseDiagram(`
     a: [add k 1 → stored]              [get k → 2 7 v2]
     b:           [add k 1 → stored]
   `);
@@ -26,8 +26,8 @@ describe('the counter oracle', () => {
 
   it('is quiet about increments whose outcome nobody knows', () => {
     const drawing = 'a: [add k 1 → ?    [get k → 1 7 v1]';
-    expect(judgeCounter(told(drawing), [])).toEqual([]);
-    expect(judgeCounter(told('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
+    expect(judgeCounter(parseDiagram(drawing), [])).toEqual([]);
+    expect(judgeCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
   });
 
   it('finds a write that took effect twice (F50)', () => {
@@ -107,7 +107,7 @@ describe('the oracle of passing keys', () => {
     const items = shown === null ? [] : [{ key: 'k', value: shown }];
     const times = { call: list.indexOf('('), return: list.indexOf(')') };
     const scan: Scan = { client: 'list1', prefix: 'k', limit: 9, items, outcome, ...times };
-    return judgePassing([scan], told(drawing)).join('\n');
+    return judgePassing([scan], parseDiagram(drawing)).join('\n');
   };
 
   it('finds a list that is older than what had been acknowledged when it began', () => {
@@ -157,7 +157,7 @@ describe('the oracle of passing keys', () => {
 
 describe('the bank oracle', () => {
   const read = (value: string): readonly string[] => {
-    const [get] = told('a: [get bank → x 5]') as [Operation];
+    const [get] = parseDiagram('a: [get bank → x 5]') as [Operation];
     return judgeBank([{ ...get, outcome: { kind: 'found', value, revision: 5 } }]);
   };
   const holding = (balances: readonly number[]): string => JSON.stringify({ transfer: 't', balances });
@@ -173,6 +173,6 @@ describe('the bank oracle', () => {
     expect(read(holding([-1, 2 * OPENING_BALANCE + 1, ...even.slice(2)]))[0]).toContain('an account is overdrawn');
     expect(read('{}')[0]).toContain('what is read is no bank');
     expect(read('half a val')[0]).toContain('what is read is no bank');
-    expect(judgeBank(told('a: [get bank → missing]'))[0]).toContain('the bank is gone');
+    expect(judgeBank(parseDiagram('a: [get bank → missing]'))[0]).toContain('the bank is gone');
   });
 });

@@ -1,7 +1,7 @@
 /** What a run leaves behind in its directory: the timeline, the histories, and where something went wrong the nodes' logs. */
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeHistory } from '../../checker/history-lines.js';
+import { writeHistory } from '../../checker/history-file.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import type { NamedRun } from '../chaos-run.js';
 import { WORKLOADS } from '../workloads/catalogue.js';

@@ -1,6 +1,6 @@
 /** The page, the timeline and the verdict, from records of runs that never were. */
 import { describe, expect, it } from 'vitest';
-import { told } from '../../checker/told-history.js';
+import { parseDiagram } from '../../checker/history-diagram.js';
 import { EXIT } from '../exit-codes.js';
 import type { FaultSpan } from '../journal.js';
 import { availabilityOf, gapsOf, longestGapOf } from '../watch/availability.js';
@@ -68,7 +68,9 @@ const RECORD: RunRecord = {
     stalls: [],
   },
   samples: SAMPLES,
-  workloads: [{ name: 'register', operations: told('a: [put k v → stored 1] [get k → v 1] [put k w → ?'), extra: 0 }],
+  workloads: [
+    { name: 'register', operations: parseDiagram('a: [put k v → stored 1] [get k → v 1] [put k w → ?'), extra: 0 },
+  ],
   findings: [],
   skipped: ['clock: libfaketime is not installed'],
   interrupted: false,
@@ -184,7 +186,7 @@ describe('the timeline', () => {
       [0, 2, 1],
       [2, 3, 2],
     ]);
-    expect(countBySecond(told('a: [get k → missing]'), 1_000)).toEqual([
+    expect(countBySecond(parseDiagram('a: [get k → missing]'), 1_000)).toEqual([
       { answered: 1, failed: 0, unknown: 0, slowestMs: 17 },
     ]);
   });
@@ -194,7 +196,7 @@ describe('a run of a whole day', () => {
   it('is reported like any other', () => {
     const runMs = 24 * 3_600_000;
     const samples = Array.from({ length: runMs / 200 }, (_, i) => sample('s1', i * 200, true));
-    const [get] = told('a: [get k → 1]');
+    const [get] = parseDiagram('a: [get k → 1]');
     const operations = Array.from({ length: runMs / 1_000 }, (_, i) => [
       { ...get!, id: 2 * i, call: i * 1_000, return: i * 1_000 + 5 },
       { ...get!, id: 2 * i + 1, call: i * 1_000, return: null, outcome: { kind: 'unknown', reason: '' } as const },

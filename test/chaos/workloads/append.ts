@@ -2,8 +2,8 @@
  * Lists that are appended to by reading, adding and writing back under If-Match. Every read shows the order of all appends
  * before it, so the checker sees any that is lost, doubled or out of place.
  */
-import { appendModel, elementsIn } from '../../checker/append-model.js';
-import { checkLinearizable } from '../../checker/wgl.js';
+import { appendModel, parseList } from '../../checker/append-model.js';
+import { checkLinearizable } from '../../checker/linearizability.js';
 import type { SimRandom } from '../../support/random.js';
 import { Clients } from './clients.js';
 import type { Attempt, RecordingClient } from './recording-client.js';
@@ -68,7 +68,7 @@ class AppendRun implements WorkloadRun {
     // Nothing has been written yet: whatever became of the read, the append has not happened.
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;
-    const before = found === null ? [] : elementsIn(found.value);
+    const before = found === null ? [] : parseList(found.value);
     if (before === null) return client.misread(key, found!.value);
     const elements = [...before, element];
     const guard = found === null ? { ifNoneMatch: '*' as const } : { ifMatch: String(found.revision) };

@@ -3,7 +3,7 @@
  * with 501 today: until then all accounts are the value of one key and a transfer is a write under If-Match, which asks the
  * same of the store within one slot, but only of a single key.
  */
-import { judgeHistory } from '../../checker/judge-history.js';
+import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
 import { ACCOUNTS, balancesIn, judgeBank, OPENING_BALANCE } from '../oracles/bank-oracle.js';
 import { Clients } from './clients.js';
@@ -57,7 +57,7 @@ class BankRun implements WorkloadRun {
 
   judge() {
     const operations = this.history.operations();
-    const complaint = judgeHistory(operations);
+    const complaint = checkHistory(operations);
     const complaints = [...judgeBank(operations), ...(complaint === null ? [] : [complaint])];
     return [...this.#clients.strange(), ...complaints.map((message) => this.#clients.finding(message))];
   }

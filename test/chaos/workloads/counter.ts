@@ -4,8 +4,8 @@
  * get its first answer. Every write raises the key's version by one, so version and value stay equal exactly if every
  * increment took effect exactly once (F50).
  */
-import { counterModel, numberIn } from '../../checker/append-model.js';
-import { checkLinearizable } from '../../checker/wgl.js';
+import { counterModel, parseInteger } from '../../checker/append-model.js';
+import { checkLinearizable } from '../../checker/linearizability.js';
 import type { SimRandom } from '../../support/random.js';
 import { judgeCounter, type RepeatedWrite } from '../oracles/counter-oracle.js';
 import { pause } from '../pause.js';
@@ -49,7 +49,7 @@ class CounterRun implements WorkloadRun {
     const read = await client.read(key);
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;
-    const before = numberIn(found?.value ?? '0');
+    const before = parseInteger(found?.value ?? '0');
     if (Number.isNaN(before)) return client.misread(key, found!.value);
     const value = String(before + 1);
     const idempotencyKey = `${client.name}-${this.#number++}`;

@@ -3,7 +3,7 @@
  * once, in byte order, with its value, also across reshards and lost nodes (F65); and the others as they were while the list was read.
  */
 import { QuorateError } from '../../../src/kv/client/index.js';
-import { judgeHistory } from '../../checker/judge-history.js';
+import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
 import { judgeScans, type Scan } from '../oracles/list-oracle.js';
 import { judgePassing } from '../oracles/passing-oracle.js';
@@ -79,7 +79,7 @@ class ListRun implements WorkloadRun {
   }
 
   judge() {
-    const keyed = judgeHistory(this.history.operations());
+    const keyed = checkHistory(this.history.operations());
     const listed = judgeScans(this.#scans, new Map(this.#fixed.map((key) => [key, key])));
     const passing = judgePassing(this.#scans, this.history.operations());
     const complaints = [...listed, ...passing, ...(keyed === null ? [] : [keyed])];

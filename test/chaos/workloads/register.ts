@@ -1,5 +1,5 @@
 /** Registers: puts, gets and deletes, with and without conditions, some of them without an idempotency key. */
-import { judgeHistory } from '../../checker/judge-history.js';
+import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
 import { Clients } from './clients.js';
 import type { Guard, RecordingClient } from './recording-client.js';
@@ -58,7 +58,7 @@ class RegisterRun implements WorkloadRun {
   }
 
   judge() {
-    const complaint = judgeHistory(this.history.operations());
+    const complaint = checkHistory(this.history.operations());
     return [...this.#clients.strange(), ...(complaint === null ? [] : [this.#clients.finding(complaint)])];
   }
 

@@ -1,8 +1,8 @@
 /** Checks a cluster's final state against a recorded history, for lost writes and linearizability. */
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import type { HistoryRecorder, Operation } from '../../checker/history.js';
+import { checkLinearizable } from '../../checker/linearizability.js';
 import { registerModel } from '../../checker/register-model.js';
-import { checkLinearizable } from '../../checker/wgl.js';
 
 export interface LastSeen {
   readonly revision: number;

@@ -6,7 +6,7 @@
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { appendModel } from '../../checker/append-model.js';
 import { HistoryRecorder } from '../../checker/history.js';
-import { checkLinearizable } from '../../checker/wgl.js';
+import { checkLinearizable } from '../../checker/linearizability.js';
 import { clientOf, type SimCluster } from './scenario-world.js';
 
 interface Client {
@@ -14,13 +14,13 @@ interface Client {
   readonly client: QuorateClient;
 }
 
-export interface Appended {
+export interface AppendResult {
   /** Appends by what became of them. `refused`: certainly not applied. */
   readonly acknowledged: number;
   readonly refused: number;
   readonly unknown: number;
   /** What is wrong with the lists, in words; none where all is well. */
-  readonly complaints: readonly string[];
+  readonly violations: readonly string[];
 }
 
 export class Appenders {
@@ -79,34 +79,34 @@ export class Appenders {
   }
 
   /** Lets the appends under way come to their end, and judges the lists. */
-  async stop(): Promise<Appended> {
+  async stop(): Promise<AppendResult> {
     this.#running = false;
     await this.#cluster.settle(this.#loops, 120_000);
-    const complaints: string[] = [];
+    const violations: string[] = [];
     for (const key of this.#lists) {
       const id = this.#history.invoke({ client: 'reader', kind: 'get', key });
       const found = await this.#cluster.settle(this.#clients[0]!.client.get(key));
       const value = found === null ? '[]' : String(found.value);
       this.#history.ok(id, { kind: 'found', value });
-      complaints.push(...this.#complaintsOf(key, JSON.parse(value) as string[]));
+      violations.push(...this.#checkList(key, JSON.parse(value) as string[]));
     }
     for (const { client } of this.#clients) client.close();
     const verdict = checkLinearizable(appendModel(), this.#history.operations());
-    if (!verdict.ok) complaints.push(verdict.kind === 'violation' ? verdict.violation.message : verdict.message);
-    return { ...this.#counts, complaints };
+    if (!verdict.ok) violations.push(verdict.kind === 'violation' ? verdict.violation.message : verdict.message);
+    return { ...this.#counts, violations };
   }
 
-  #complaintsOf(key: string, list: readonly string[]): string[] {
-    const complaints: string[] = [];
-    if (new Set(list).size < list.length) complaints.push(`${key} shows an element twice: ${list}`);
+  #checkList(key: string, list: readonly string[]): string[] {
+    const violations: string[] = [];
+    if (new Set(list).size < list.length) violations.push(`${key} shows an element twice: ${list}`);
     for (const { name } of this.#clients) {
       const acknowledged = this.#acknowledged.get(`${key} ${name}`) ?? [];
       const shown = list.filter((element) => acknowledged.includes(element));
       if (String(shown) !== String(acknowledged)) {
-        complaints.push(`${key} shows of ${name}'s appends ${shown}, acknowledged were ${acknowledged}`);
+        violations.push(`${key} shows of ${name}'s appends ${shown}, acknowledged were ${acknowledged}`);
       }
     }
-    return complaints;
+    return violations;
   }
 }
 

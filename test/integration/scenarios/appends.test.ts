@@ -3,15 +3,15 @@ import { describe, expect, it } from 'vitest';
 import { networkFaults } from '../../sim/faults/catalog.js';
 import { Appenders } from './appenders.js';
 import {
-  expectExact,
-  idsOf,
+  expectBalancedShards,
   keysNamed,
   mapOf,
-  planDone,
+  nodeIds,
   putAll,
   reshard,
   SimCluster,
   startReshard,
+  waitForPlan,
   wrongKeys,
 } from './scenario-world.js';
 
@@ -43,14 +43,14 @@ describe('appends', () => {
       await reshard(cluster, shards);
       expect(appenders.acknowledged).toBeGreaterThan(before);
     }
-    expectExact(cluster, 1);
+    expectBalancedShards(cluster, 1);
     const [last] = mapOf(cluster).shards;
     const members = last!.members.map(({ node }) => node);
-    for (const id of idsOf(cluster)) if (!members.includes(id)) cluster.kill(id);
+    for (const id of nodeIds(cluster)) if (!members.includes(id)) cluster.kill(id);
     await cluster.until(() => cluster.leaderOf(last!.id) !== null, 'the last shard to have a leader');
     const { acknowledged, ...rest } = await appenders.stop();
     expect(acknowledged).toBeGreaterThan(20);
-    expect(rest).toEqual({ refused: 0, unknown: 0, complaints: [] });
+    expect(rest).toEqual({ refused: 0, unknown: 0, violations: [] });
     for (const id of members) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
   });
 
@@ -60,15 +60,15 @@ describe('appends', () => {
     const plan = await startReshard(cluster, 4);
     await cluster.until(() => mapOf(cluster).epoch > 4, 'the plan to be midway');
     await restartShard(cluster, 1);
-    await planDone(cluster, plan);
+    await waitForPlan(cluster, plan);
     await restartShard(cluster, 3);
     const back = await startReshard(cluster, 2);
     await restartShard(cluster, 2);
-    await planDone(cluster, back);
-    expectExact(cluster, 2);
+    await waitForPlan(cluster, back);
+    expectBalancedShards(cluster, 2);
     const { acknowledged, ...rest } = await appenders.stop();
     expect(acknowledged).toBeGreaterThan(100);
-    expect(rest).toEqual({ refused: 0, unknown: 0, complaints: [] });
+    expect(rest).toEqual({ refused: 0, unknown: 0, violations: [] });
     expect(cluster.errors).toEqual([]);
   });
 
@@ -98,9 +98,9 @@ describe('appends', () => {
     network.setFaults({ loss: 0, duplicate: 0, reorder: 0, reset: 0, held: 0, late: 0 });
     http.faults.loss = 0;
     await cluster.untilHealthy();
-    const { acknowledged, complaints } = await appenders.stop();
-    expect(complaints).toEqual([]);
+    const { acknowledged, violations } = await appenders.stop();
+    expect(violations).toEqual([]);
     expect(acknowledged).toBeGreaterThan(100);
-    expectExact(cluster, 2);
+    expectBalancedShards(cluster, 2);
   });
 });

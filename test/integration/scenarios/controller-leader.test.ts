@@ -3,13 +3,13 @@ import { describe, expect, it } from 'vitest';
 import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import {
   allMaps,
-  idsOf,
   keysNamed,
   mapOf,
-  planDone,
+  nodeIds,
   putAll,
   SimCluster,
   startMove,
+  waitForPlan,
   wrongKeys,
 } from './scenario-world.js';
 
@@ -61,10 +61,10 @@ describe('the leader of the controller', () => {
       expect([step, seen]).toEqual([step, true]);
       const deposed = cluster.leaderOf(0)!;
       cluster.isolate(deposed);
-      const others = idsOf(cluster).filter((id) => id !== deposed);
+      const others = nodeIds(cluster).filter((id) => id !== deposed);
       const leads = (id: string): boolean => cluster.node(id).host.get(0)?.isReadyLeader === true;
       await cluster.until(() => others.some(leads), `a successor after ${step}`);
-      await planDone(cluster, plan);
+      await waitForPlan(cluster, plan);
       expect([step, published(move)]).toEqual([step, true]);
       expect([step, await wrongKeys(cluster, KEYS, same, others[0]!)]).toEqual([step, []]);
 

@@ -1,14 +1,14 @@
 /** Replicas that sleep, lag behind and restart while shards come and go. */
 import { describe, expect, it } from 'vitest';
 import {
-  expectExact,
-  idsOf,
+  expectBalancedShards,
   keysNamed,
   mapOf,
-  planDone,
+  nodeIds,
   putAll,
   SimCluster,
   startReshard,
+  waitForPlan,
   wrongKeys,
 } from './scenario-world.js';
 
@@ -19,13 +19,13 @@ describe('replicas that lag behind', () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 401, raft: { snapshotLogBytes: 2_000 } });
     const value = (round: number) => (key: string) => `${key} ${round} ${'.'.repeat(100)}`;
     await putAll(cluster, KEYS, value(0));
-    const sleeper = idsOf(cluster).find(
+    const sleeper = nodeIds(cluster).find(
       (id) => [0, 1, 2].every((group) => cluster.leaderOf(group) !== id) && cluster.node(id).host.has(1),
     )!;
-    const awake = idsOf(cluster).find((id) => id !== sleeper)!;
+    const awake = nodeIds(cluster).find((id) => id !== sleeper)!;
     const missed = cluster.replica(sleeper, 1).lastIndex;
     cluster.kill(sleeper);
-    await planDone(cluster, await startReshard(cluster, 3, awake));
+    await waitForPlan(cluster, await startReshard(cluster, 3, awake));
     for (const round of [1, 2, 3]) await putAll(cluster, KEYS, value(round), awake);
     await cluster.start(sleeper);
     await cluster.untilHealthy();
@@ -34,12 +34,12 @@ describe('replicas that lag behind', () => {
     // What it missed was in no log any more: it was given a state.
     expect(cluster.replica(sleeper, 1).status().firstIndex).toBeGreaterThan(missed + 1);
 
-    await planDone(cluster, await startReshard(cluster, 2, sleeper));
-    for (const id of idsOf(cluster)) cluster.kill(id, 'power-cut');
-    for (const id of idsOf(cluster)) await cluster.start(id);
+    await waitForPlan(cluster, await startReshard(cluster, 2, sleeper));
+    for (const id of nodeIds(cluster)) cluster.kill(id, 'power-cut');
+    for (const id of nodeIds(cluster)) await cluster.start(id);
     await cluster.untilHealthy();
-    for (const id of idsOf(cluster)) expect(await wrongKeys(cluster, KEYS, value(3), id)).toEqual([]);
-    expectExact(cluster, 2);
+    for (const id of nodeIds(cluster)) expect(await wrongKeys(cluster, KEYS, value(3), id)).toEqual([]);
+    expectBalancedShards(cluster, 2);
     expect(cluster.errors).toEqual([]);
   });
 
@@ -52,13 +52,13 @@ describe('replicas that lag behind', () => {
       // All shards have a replica on each of three nodes.
       for (const { members } of mapOf(cluster).shards) expect(members.map(({ node }) => node)).toContain(sleeper);
       cluster.machine(sleeper).clock!.pause();
-      const awake = idsOf(cluster).filter((id) => id !== sleeper);
+      const awake = nodeIds(cluster).filter((id) => id !== sleeper);
       const led = (group: number): boolean =>
         awake.some((id) => cluster.node(id).host.get(group)?.isReadyLeader === true);
       const groups = [0, ...mapOf(cluster).shards.map(({ id }) => id)];
       await cluster.until(() => groups.every(led), 'leaders among those who are awake');
       for (const shards of [3, 2]) {
-        await planDone(cluster, await startReshard(cluster, shards, awake[0]!));
+        await waitForPlan(cluster, await startReshard(cluster, shards, awake[0]!));
         round++;
         await putAll(cluster, KEYS, value, awake[1]!);
       }
@@ -72,8 +72,8 @@ describe('replicas that lag behind', () => {
           .node(id)
           .host.groups()
           .every((group) => group === 0 || known.includes(group));
-      await cluster.until(() => idsOf(cluster).every(gone), 'retired shards to be gone everywhere');
-      expectExact(cluster, 2);
+      await cluster.until(() => nodeIds(cluster).every(gone), 'retired shards to be gone everywhere');
+      expectBalancedShards(cluster, 2);
     }
     expect(cluster.errors).toEqual([]);
   });

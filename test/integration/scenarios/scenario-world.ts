@@ -12,7 +12,7 @@ export { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster
 export const keysNamed = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
-export const idsOf = (cluster: SimCluster): string[] => [...cluster.machines.keys()];
+export const nodeIds = (cluster: SimCluster): string[] => [...cluster.machines.keys()];
 
 /** As the controller's leader has it. */
 export function mapOf(cluster: SimCluster): ShardMap {
@@ -45,21 +45,21 @@ export function ownersOf(map: ShardMap): readonly number[] {
 
 export const ownerOf = (map: ShardMap, key: string): number => ownersOf(map)[slotOfKey(Buffer.from(key))]!;
 
-export function sharesOf(owners: readonly number[]): ReadonlyMap<number, number> {
+export function slotCounts(owners: readonly number[]): ReadonlyMap<number, number> {
   const shares = new Map<number, number>();
   for (const owner of owners) shares.set(owner, (shares.get(owner) ?? 0) + 1);
   return shares;
 }
 
 /** As many shards as asked for, each with its share of the slots and with members that really host it, and nobody else does. */
-export function expectExact(cluster: SimCluster, shards: number): void {
+export function expectBalancedShards(cluster: SimCluster, shards: number): void {
   const map = mapOf(cluster);
   expect(map.shards).toHaveLength(shards);
-  const shares = [...sharesOf(ownersOf(map)).values()];
+  const shares = [...slotCounts(ownersOf(map)).values()];
   expect(shares).toHaveLength(shards);
   expect(Math.max(...shares) - Math.min(...shares)).toBeLessThanOrEqual(1);
   for (const { id, members } of map.shards) {
-    const hosts = idsOf(cluster).filter((node) => cluster.node(node).host.has(id));
+    const hosts = nodeIds(cluster).filter((node) => cluster.node(node).host.has(id));
     expect(hosts).toEqual(members.map(({ node }) => node).sort());
     expect(hosts).toHaveLength(cluster.bootstrap.replicas!);
   }
@@ -77,7 +77,7 @@ export async function startMove(cluster: SimCluster, slots: string, to: string, 
 }
 
 /** Lets the plan come to its end, which must be `done`. */
-export async function planDone(cluster: SimCluster, id: string): Promise<PlanState> {
+export async function waitForPlan(cluster: SimCluster, id: string): Promise<PlanState> {
   await cluster.untilPlanEnds();
   const plan = cluster.controller().plan(id);
   expect({ status: plan?.status, reason: plan?.reason }).toEqual({ status: 'done', reason: null });
@@ -85,18 +85,18 @@ export async function planDone(cluster: SimCluster, id: string): Promise<PlanSta
 }
 
 export async function reshard(cluster: SimCluster, shards: number, at = 'n1'): Promise<PlanState> {
-  return planDone(cluster, await startReshard(cluster, shards, at));
+  return waitForPlan(cluster, await startReshard(cluster, shards, at));
 }
 
 /** The code with which a reshard is refused. */
-export async function refusedReshard(cluster: SimCluster, shards: number, at: string): Promise<string> {
+export async function reshardErrorCode(cluster: SimCluster, shards: number, at: string): Promise<string> {
   return errorOf(await cluster.settle(cluster.node(at).admin.reshard({ shards, dry_run: false }, 5_000))).code;
 }
 
 /** The production client over simulated HTTP. */
 export function clientOf(cluster: SimCluster, name: string, options: { direct?: boolean; at?: string } = {}) {
   const { scheduler, http, random } = cluster;
-  const endpoints = (options.at === undefined ? idsOf(cluster) : [options.at]).map((id) => `http://${id}`);
+  const endpoints = (options.at === undefined ? nodeIds(cluster) : [options.at]).map((id) => `http://${id}`);
   return new QuorateClient({
     endpoints,
     timeoutMs: 30_000,

@@ -6,17 +6,17 @@ import { formatSlots, type ShardMap, slotOfKey } from '../../../src/shardctrl/in
 import {
   clientOf,
   get,
-  idsOf,
   keysNamed,
   mapOf,
+  nodeIds,
   ownerOf,
-  planDone,
   put,
   putAll,
   reshard,
   SimCluster,
   startMove,
   unwrap,
+  waitForPlan,
   wrongKeys,
 } from './scenario-world.js';
 
@@ -41,7 +41,7 @@ describe('a shard that is down', () => {
     await putAll(cluster, KEYS, same);
     const map = mapOf(cluster);
     const down = membersOf(map, 2);
-    const up = idsOf(cluster).filter((id) => !down.includes(id));
+    const up = nodeIds(cluster).filter((id) => !down.includes(id));
     expect([down.length, up.length]).toEqual([3, 3]);
     for (const id of down) cluster.kill(id);
     const [fine, lost] = [keysOf(map, 1), keysOf(map, 2)];
@@ -67,7 +67,7 @@ describe('a shard that is down', () => {
     for (const id of down) expect(JSON.stringify(told)).toContain(`${id} is down`);
     for (const id of down) await cluster.start(id);
     await cluster.untilHealthy();
-    for (const id of idsOf(cluster)) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
+    for (const id of nodeIds(cluster)) expect(await wrongKeys(cluster, KEYS, same, id)).toEqual([]);
   });
 });
 
@@ -103,7 +103,7 @@ describe('a client with a wrong map', () => {
         wrong.push(`${key}: ${outcome.value} after ${least}`);
       open--;
     };
-    const ids = idsOf(cluster);
+    const ids = nodeIds(cluster);
     for (let n = 1; cluster.controller().runningPlan() !== null; n++) {
       open += ids.length;
       void write(MOVING[n % MOVING.length]!, n, ids[n % ids.length]!);
@@ -154,7 +154,7 @@ describe('a client with a wrong map', () => {
     // They have arrived before it wakes up: it looks at them with the map that it remembers.
     const alone = KEYS.map((key) => cluster.send(sleeper, get(key), { noForward: true, timeoutMs: 2_000 }));
     const passedOn = KEYS.map((key) => cluster.send(sleeper, get(key)));
-    const awake = idsOf(cluster).filter((id) => id !== sleeper);
+    const awake = nodeIds(cluster).filter((id) => id !== sleeper);
     const others = (group: number): boolean =>
       awake.some((id) => cluster.node(id).host.get(group)?.isReadyLeader === true);
     await cluster.until(() => others(0) && others(1) && others(2), 'leaders among those who are awake');
@@ -214,7 +214,7 @@ describe('a plan of which one source is dead', () => {
     });
 
     for (const id of dead) await cluster.start(id);
-    await planDone(cluster, plan);
+    await waitForPlan(cluster, plan);
     for (const key of inSlots(stuck, keys)) expect(ownerOf(mapOf(cluster), key)).toBe(3);
     expect(await wrongKeys(cluster, inSlots(stuck, keys), same, at)).toEqual([]);
   });
@@ -231,7 +231,7 @@ describe('shards that come and go all the time', () => {
       for (let n = 0; running; n++) {
         const key = keys[(i + 7 * n) % keys.length]!;
         const sentMs = cluster.scheduler.nowMs;
-        const outcome = await cluster.send(idsOf(cluster)[i % 4]!, n % 2 === 0 ? put(key, `${n}`) : get(key));
+        const outcome = await cluster.send(nodeIds(cluster)[i % 4]!, n % 2 === 0 ? put(key, `${n}`) : get(key));
         expect(outcome.kind).toBe(n % 2 === 0 ? 'stored' : 'found');
         slowestMs = Math.max(slowestMs, cluster.scheduler.nowMs - sentMs);
         count++;
@@ -283,7 +283,7 @@ describe('counts', () => {
     await putAll(cluster, keys.slice(0, 100), (key) => `${key} again`);
     for (const shards of [2, 4]) {
       if (shards === 4) await reshard(cluster, 4);
-      for (const id of idsOf(cluster)) {
+      for (const id of nodeIds(cluster)) {
         const view = unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000)));
         const counts = view.shards.map((shard) => shard.keys ?? Number.NaN);
         expect(counts).toHaveLength(shards);

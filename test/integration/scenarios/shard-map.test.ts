@@ -4,17 +4,17 @@ import type { ShardMap } from '../../../src/shardctrl/index.js';
 import {
   allMaps,
   errorOf,
-  expectExact,
-  idsOf,
+  expectBalancedShards,
   mapOf,
+  nodeIds,
   ownersOf,
-  planDone,
   reshard,
   SimCluster,
-  sharesOf,
+  slotCounts,
   startMove,
   startReshard,
   unwrap,
+  waitForPlan,
 } from './scenario-world.js';
 
 /** What happened to slots between the first and the last of these maps. */
@@ -26,8 +26,8 @@ function transferOf(maps: readonly ShardMap[]) {
   const [first, last] = [ids(maps[0]!), ids(maps.at(-1)!)];
   const staying = new Set([...first].filter((id) => last.has(id)));
   const moved = before.filter((owner, slot) => owner !== after[slot]).length;
-  const shares = sharesOf(after);
-  const least = [...sharesOf(before)].reduce((sum, [id, n]) => sum + Math.max(0, n - (shares.get(id) ?? 0)), 0);
+  const shares = slotCounts(after);
+  const least = [...slotCounts(before)].reduce((sum, [id, n]) => sum + Math.max(0, n - (shares.get(id) ?? 0)), 0);
   return {
     moved,
     beyondLeast: moved - least,
@@ -46,7 +46,7 @@ describe('growing and shrinking', () => {
     for (const shards of [3, 5, 2, 1]) {
       const from = mapOf(cluster).epoch;
       await reshard(cluster, shards, 'n4');
-      expectExact(cluster, shards);
+      expectBalancedShards(cluster, shards);
       const transfer = transferOf(allMaps(cluster).slice(from - 1));
       expect(transfer).toEqual({ moved: transfer.moved, beyondLeast: 0, betweenStaying: 0, movedTwice: 0 });
       expect(transfer.moved).toBeGreaterThan(0);
@@ -60,7 +60,7 @@ describe('growing and shrinking', () => {
     const done: number[] = [];
     let conflicts = 0;
     const client = async (shards: number, i: number): Promise<void> => {
-      const { admin } = cluster.node(idsOf(cluster)[i % 4]!);
+      const { admin } = cluster.node(nodeIds(cluster)[i % 4]!);
       for (;;) {
         const answer = await admin.reshard({ shards, dry_run: false }, 5_000);
         if (answer.ok) {
@@ -76,7 +76,7 @@ describe('growing and shrinking', () => {
     expect(conflicts).toBeGreaterThanOrEqual(9);
     await cluster.untilPlanEnds();
     expect([...done].sort()).toEqual([...wanted].sort());
-    expectExact(cluster, done.at(-1)!);
+    expectBalancedShards(cluster, done.at(-1)!);
     for (const map of allMaps(cluster)) ownersOf(map);
     expect(cluster.errors).toEqual([]);
   });
@@ -86,7 +86,7 @@ describe('an explicit move', () => {
   it('Move: changes owner and epoch, stays when nothing is asked for, and is undone by a reshard to the same number', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 103 });
     const first = mapOf(cluster);
-    await planDone(cluster, await startMove(cluster, '0-2999', 's2', 'n3'));
+    await waitForPlan(cluster, await startMove(cluster, '0-2999', 's2', 'n3'));
     const moved = mapOf(cluster);
     expect(moved.epoch).toBeGreaterThan(first.epoch);
     const expected = ownersOf(first).map((owner, slot) => (slot < 3_000 ? 2 : owner));
@@ -94,7 +94,7 @@ describe('an explicit move', () => {
     await cluster.scheduler.runFor(30_000);
     expect(mapOf(cluster)).toEqual(moved);
     await reshard(cluster, 2);
-    expectExact(cluster, 2);
+    expectBalancedShards(cluster, 2);
     expect(mapOf(cluster).epoch).toBeGreaterThan(moved.epoch);
   });
 });
@@ -102,7 +102,7 @@ describe('an explicit move', () => {
 /** What every running node answers when it is asked for each epoch. */
 async function answersOf(cluster: SimCluster, epochs: number): Promise<ReadonlyMap<string, string>> {
   const answers = new Map<string, string>();
-  for (const id of idsOf(cluster)) {
+  for (const id of nodeIds(cluster)) {
     if (cluster.machine(id).node === null) continue;
     const { admin } = cluster.node(id);
     const maps = Array.from({ length: epochs }, (_, i) => admin.map({ epoch: i + 1 }, 10_000));
@@ -163,8 +163,8 @@ describe('old and new maps', () => {
     const amid = await killLeader();
     expect(allMaps(cluster).slice(0, midway.length)).toEqual(midway);
     await cluster.start(amid);
-    await planDone(cluster, plan);
-    expectExact(cluster, 4);
+    await waitForPlan(cluster, plan);
+    expectBalancedShards(cluster, 4);
     const { epoch } = mapOf(cluster);
     await cluster.until(() => cluster.nodes.every(({ maps }) => maps.epoch === epoch), 'every node to know the map');
     for (const { maps } of cluster.nodes) expect(maps.map).toEqual(mapOf(cluster));

@@ -4,8 +4,8 @@
  */
 
 import { HistoryRecorder } from '../../checker/history.js';
+import { checkLinearizable } from '../../checker/linearizability.js';
 import { registerModel } from '../../checker/register-model.js';
-import { checkLinearizable } from '../../checker/wgl.js';
 import { SimScheduler } from '../../support/clock.js';
 import { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';

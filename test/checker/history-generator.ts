@@ -38,7 +38,7 @@ function randomFrom(seed: number): () => number {
   };
 }
 
-export function generate(options: GeneratorOptions): Operation[] {
+export function generateHistory(options: GeneratorOptions): Operation[] {
   return new Generator(options).run();
 }
 
@@ -48,7 +48,7 @@ class Generator {
   readonly #cells = new Map<string, Cell>();
   readonly #done: Operation[] = [];
   /** Abandoned operations that may still be applied. */
-  readonly #adrift: Open[] = [];
+  readonly #abandoned: Open[] = [];
   #time = 0;
   #calls = 0;
 
@@ -75,7 +75,7 @@ class Generator {
         open[client] = null;
         running--;
       }
-      this.#drift();
+      this.#applyAbandoned();
     }
     return this.#done.sort((a, b) => a.call - b.call);
   }
@@ -83,19 +83,19 @@ class Generator {
   #draft(client: number): Open['draft'] {
     const id = this.#calls++;
     const key = `k${Math.floor(this.#random() * this.#options.keys)}`;
-    const dice = this.#random();
-    const kind = dice < 0.5 ? 'get' : dice < 0.95 ? 'put' : 'delete';
+    const roll = this.#random();
+    const kind = roll < 0.5 ? 'get' : roll < 0.95 ? 'put' : 'delete';
     const value = kind === 'put' ? `v${id}` : null;
     const base = { id, client: `c${client}`, kind, key, value, idempotencyKey: null, call: this.#time } as const;
     return { ...base, condition: this.#condition(kind, key) };
   }
 
   #condition(kind: string, key: string): Condition {
-    const dice = this.#random();
+    const roll = this.#random();
     const revision = this.#cells.get(key)?.revision;
-    if (kind === 'get' || dice < 0.8) return { kind: 'none' };
-    if (dice < 0.85) return { kind: 'exists' };
-    if (dice < 0.9) return kind === 'put' ? { kind: 'absent' } : { kind: 'none' };
+    if (kind === 'get' || roll < 0.8) return { kind: 'none' };
+    if (roll < 0.85) return { kind: 'exists' };
+    if (roll < 0.9) return kind === 'put' ? { kind: 'absent' } : { kind: 'none' };
     return revision === undefined || !this.#options.revisions ? { kind: 'none' } : { kind: 'revision', revision };
   }
 
@@ -103,23 +103,23 @@ class Generator {
     const lost = outcome === null || this.#random() < this.#options.unknown;
     if (lost) this.#done.push({ ...draft, return: null, outcome: { kind: 'unknown', reason: 'lost' } });
     else this.#done.push({ ...draft, return: this.#time, outcome });
-    if (outcome === null) this.#adrift.push({ draft, outcome });
+    if (outcome === null) this.#abandoned.push({ draft, outcome });
   }
 
   /** Occasionally applies or drops an abandoned operation. */
-  #drift(): void {
-    if (this.#adrift.length === 0 || this.#random() >= 0.01) return;
-    const [late] = this.#adrift.splice(Math.floor(this.#random() * this.#adrift.length), 1);
+  #applyAbandoned(): void {
+    if (this.#abandoned.length === 0 || this.#random() >= 0.01) return;
+    const [late] = this.#abandoned.splice(Math.floor(this.#random() * this.#abandoned.length), 1);
     if (this.#random() < 0.5) this.#apply(late!.draft);
   }
 
   #apply({ kind, key, value, condition }: Open['draft']): Outcome {
     const cell = this.#cells.get(key) ?? { value: null, revision: 0, version: 0 };
     this.#cells.set(key, cell);
-    const told = this.#options.revisions;
+    const withRevisions = this.#options.revisions;
     if (kind === 'get') {
       if (cell.value === null) return { kind: 'missing' };
-      const numbers = told ? { revision: cell.revision, version: cell.version } : {};
+      const numbers = withRevisions ? { revision: cell.revision, version: cell.version } : {};
       return { kind: 'found', value: cell.value, ...numbers };
     }
     const holds =
@@ -129,7 +129,7 @@ class Generator {
         : cell.value !== null && (condition.kind === 'exists' || condition.revision === cell.revision));
     if (!holds) {
       const revision = cell.value === null ? null : cell.revision;
-      return { kind: 'precondition_failed', ...(told ? { revision } : {}) };
+      return { kind: 'precondition_failed', ...(withRevisions ? { revision } : {}) };
     }
     if (kind === 'delete' && cell.value === null) return { kind: 'missing' };
     // Leave gaps, because all keys of a shard share one revision counter.
@@ -138,7 +138,7 @@ class Generator {
     cell.value = value;
     cell.version = value === null ? 0 : cell.version + 1;
     const { revision, version } = cell;
-    if (kind === 'delete') return { kind: 'deleted', ...(told ? { revision } : {}) };
-    return { kind: 'stored', created, ...(told ? { revision, version } : {}) };
+    if (kind === 'delete') return { kind: 'deleted', ...(withRevisions ? { revision } : {}) };
+    return { kind: 'stored', created, ...(withRevisions ? { revision, version } : {}) };
   }
 }

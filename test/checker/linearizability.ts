@@ -53,7 +53,7 @@ export function checkLinearizable<State>(
   assertHistory(history);
   const maxSteps = options.maxSteps ?? MAX_STEPS;
   const tooLarge: string[] = [];
-  const keys = byKey(history);
+  const keys = groupByKey(history);
   let steps = 0;
   for (const [key, operations] of keys) {
     const result = checkKey(model, operations, maxSteps);
@@ -68,7 +68,7 @@ export function checkLinearizable<State>(
 }
 
 /** Groups the non-failed operations by key. Keys are sorted, and operations are in call order. */
-export function byKey(history: readonly Operation[]): Map<string, Operation[]> {
+export function groupByKey(history: readonly Operation[]): Map<string, Operation[]> {
   const keys = new Map<string, Operation[]>();
   for (const operation of history) {
     if (operation.outcome.kind === 'failed') continue;
@@ -154,7 +154,7 @@ function asRecorded({ order, state, blocked }: PartialOrder, prefix: readonly Op
   };
 }
 
-const SHOWN = 12;
+const MAX_SHOWN_OPERATIONS = 12;
 
 function headLines(
   model: string,
@@ -172,17 +172,17 @@ function contradictionLines({ reason, operations }: Contradiction): string[] {
 }
 
 function orderLines({ order, state, blocked }: PartialOrder): string[] {
-  const left = order.length - SHOWN;
+  const left = order.length - MAX_SHOWN_OPERATIONS;
   return [
     order.length === 0 ? 'No operation can come first:' : `The longest order that fits (${order.length} operations):`,
     ...(left > 0 ? [`  … ${left} more`] : []),
-    ...order.slice(-SHOWN).map((operation) => `  ${describeOperation(operation)}`),
+    ...order.slice(-MAX_SHOWN_OPERATIONS).map((operation) => `  ${describeOperation(operation)}`),
     `leaves ${state}; then none of these can come next:`,
-    ...blocked.map((each) => `  ${describeOperation(each.operation)}\n    ${why(each)}`),
+    ...blocked.map((each) => `  ${describeOperation(each.operation)}\n    ${describeBlocked(each)}`),
   ];
 }
 
-function why({ because, other }: Blocked): string {
+function describeBlocked({ because, other }: Blocked): string {
   const named = other === null ? '' : describeOperation(other);
   switch (because) {
     case 'state':

@@ -3,11 +3,11 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { appendModel, counterModel } from './append-model.js';
 import { isLinearizable } from './brute-force.js';
-import { generate } from './generated-history.js';
 import { type Condition, describeOperation, type Operation, type Outcome } from './history.js';
+import { generateHistory } from './history-generator.js';
+import { checkLinearizable } from './linearizability.js';
 import type { Model } from './model.js';
 import { registerModel } from './register-model.js';
-import { checkLinearizable } from './wgl.js';
 
 const SEED = 20_171;
 
@@ -39,7 +39,8 @@ function checkShortest<State>(model: Model<State>, history: readonly Operation[]
 
 const OPEN: Outcome = { kind: 'unknown', reason: 'open' };
 const revision = fc.integer({ min: 1, max: 4 });
-const told = <T>(arbitrary: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> => fc.option(arbitrary, { nil: undefined });
+const optional = <T>(arbitrary: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> =>
+  fc.option(arbitrary, { nil: undefined });
 const letter = fc.constantFrom('a', 'b', 'c');
 
 const defined = <T extends object>(fields: T): T =>
@@ -54,9 +55,13 @@ const condition: fc.Arbitrary<Condition> = fc.oneof(
 const interval = fc.tuple(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 0, max: 6 }));
 
 const stored = fc
-  .record({ revision: told(revision), version: told(fc.integer({ min: 1, max: 3 })), created: told(fc.boolean()) })
+  .record({
+    revision: optional(revision),
+    version: optional(fc.integer({ min: 1, max: 3 })),
+    created: optional(fc.boolean()),
+  })
   .map((fields): Outcome => ({ kind: 'stored', ...defined(fields) }) as Outcome);
-const refused = told(fc.option(revision)).map(
+const refused = optional(fc.option(revision)).map(
   (each): Outcome => defined({ kind: 'precondition_failed', revision: each }) as Outcome,
 );
 const lost = fc.constant(OPEN);
@@ -74,7 +79,7 @@ const remove = fc.record({
   condition,
   idempotencyKey: fc.option(fc.constantFrom('x', 'y'), { freq: 3 }),
   outcome: fc.oneof(
-    { weight: 3, arbitrary: told(revision).map((each) => defined({ kind: 'deleted', revision: each }) as Outcome) },
+    { weight: 3, arbitrary: optional(revision).map((each) => defined({ kind: 'deleted', revision: each }) as Outcome) },
     fc.constant<Outcome>({ kind: 'missing' }),
     refused,
     lost,
@@ -89,7 +94,7 @@ const get = fc.record({
     {
       weight: 4,
       arbitrary: fc
-        .record({ value: letter, revision: told(revision), version: told(fc.integer({ min: 1, max: 3 })) })
+        .record({ value: letter, revision: optional(revision), version: optional(fc.integer({ min: 1, max: 3 })) })
         .map((fields) => ({ kind: 'found', ...defined(fields) }) as Outcome),
     },
     fc.constant<Outcome>({ kind: 'missing' }),
@@ -99,7 +104,7 @@ const get = fc.record({
 
 type Draft = Pick<Operation, 'kind' | 'value' | 'condition' | 'idempotencyKey' | 'outcome'>;
 
-const nonsense = (draft: fc.Arbitrary<Draft>): fc.Arbitrary<Operation[]> =>
+const randomHistory = (draft: fc.Arbitrary<Draft>): fc.Arbitrary<Operation[]> =>
   fc.array(fc.tuple(draft, interval), { minLength: 1, maxLength: 6 }).map((drafts) =>
     drafts.map(([each, [call, length]], id) => ({
       ...each,
@@ -112,7 +117,7 @@ const nonsense = (draft: fc.Arbitrary<Draft>): fc.Arbitrary<Operation[]> =>
   );
 
 /** A valid history with at most one mutation. */
-const bent = fc
+const mutatedHistory = fc
   .record({
     seed: fc.integer({ min: 1, max: 1_000_000 }),
     operations: fc.integer({ min: 3, max: 7 }),
@@ -120,11 +125,11 @@ const bent = fc
     revisions: fc.boolean(),
     unknown: fc.constantFrom(0, 0.3, 0.6),
     victim: fc.nat({ max: 6 }),
-    bend: fc.constantFrom('nothing', 'revision', 'version', 'swap', 'lose', 'retry', 'rename'),
+    mutation: fc.constantFrom('nothing', 'revision', 'version', 'swap', 'lose', 'retry', 'rename'),
   })
-  .map(({ victim, bend, ...options }) => bendHistory(generate({ ...options, keys: 1 }), victim, bend));
+  .map(({ victim, mutation, ...options }) => mutateHistory(generateHistory({ ...options, keys: 1 }), victim, mutation));
 
-function bendHistory(history: Operation[], victim: number, how: string): Operation[] {
+function mutateHistory(history: Operation[], victim: number, how: string): Operation[] {
   const at = victim % history.length;
   const target = history[at]!;
   const replace = (fields: Partial<Operation>): Operation[] =>
@@ -170,7 +175,7 @@ describe('checkLinearizable agrees with brute force', () => {
   it('on valid and mutated register histories', () => {
     const seen = { yes: 0, no: 0 };
     fc.assert(
-      fc.property(bent, (history) => compare(registerModel, history, seen)),
+      fc.property(mutatedHistory, (history) => compare(registerModel, history, seen)),
       { seed: SEED, numRuns: 4_000 },
     );
     expect(seen.yes).toBeGreaterThan(500);
@@ -181,7 +186,7 @@ describe('checkLinearizable agrees with brute force', () => {
     const seen = { yes: 0, no: 0 };
     const draft: fc.Arbitrary<Draft> = fc.oneof({ weight: 3, arbitrary: put }, remove, { weight: 3, arbitrary: get });
     fc.assert(
-      fc.property(nonsense(draft), (history) => compare(registerModel, history, seen)),
+      fc.property(randomHistory(draft), (history) => compare(registerModel, history, seen)),
       { seed: SEED, numRuns: 8_000 },
     );
     expect(seen.yes).toBeGreaterThan(500);
@@ -192,14 +197,14 @@ describe('checkLinearizable agrees with brute force', () => {
     const seen = { yes: 0, no: 0 };
     const list = fc.array(letter, { maxLength: 3 }).map((elements) => JSON.stringify(elements));
     const base = { condition: fc.constant<Condition>({ kind: 'none' }), idempotencyKey: fc.constant(null) };
-    const after = told(list).map((value) => defined({ kind: 'stored', value }) as Outcome);
+    const after = optional(list).map((value) => defined({ kind: 'stored', value }) as Outcome);
     const found = list.map((value): Outcome => ({ kind: 'found', value }));
     const draft: fc.Arbitrary<Draft> = fc.oneof(
       fc.record({ ...base, kind: fc.constant('append'), value: letter, outcome: fc.oneof(after, lost) }),
       fc.record({ ...base, kind: fc.constant('get'), value: fc.constant(null), outcome: found }),
     );
     fc.assert(
-      fc.property(nonsense(draft), (history) => compare(appendModel(), history, seen)),
+      fc.property(randomHistory(draft), (history) => compare(appendModel(), history, seen)),
       { seed: SEED, numRuns: 4_000 },
     );
     expect(seen.yes).toBeGreaterThan(500);
@@ -210,7 +215,7 @@ describe('checkLinearizable agrees with brute force', () => {
     const seen = { yes: 0, no: 0 };
     const number = (min: number): fc.Arbitrary<string> => fc.integer({ min, max: 3 }).map(String);
     const base = { condition: fc.constant<Condition>({ kind: 'none' }), idempotencyKey: fc.constant(null) };
-    const after = told(number(0)).map((value) => defined({ kind: 'stored', value }) as Outcome);
+    const after = optional(number(0)).map((value) => defined({ kind: 'stored', value }) as Outcome);
     const found = number(0).map((value): Outcome => ({ kind: 'found', value }));
     const draft = (least: number): fc.Arbitrary<Draft> =>
       fc.oneof(
@@ -218,7 +223,9 @@ describe('checkLinearizable agrees with brute force', () => {
         fc.record({ ...base, kind: fc.constant('get'), value: fc.constant(null), outcome: found }),
       );
     fc.assert(
-      fc.property(fc.oneof(nonsense(draft(1)), nonsense(draft(-1))), (history) => compare(counterModel, history, seen)),
+      fc.property(fc.oneof(randomHistory(draft(1)), randomHistory(draft(-1))), (history) =>
+        compare(counterModel, history, seen),
+      ),
       { seed: SEED, numRuns: 4_000 },
     );
     expect(seen.yes).toBeGreaterThan(500);

@@ -1,11 +1,11 @@
 /** Tests the checker's cost on large histories and its step limit. */
 import { describe, expect, it } from 'vitest';
-import { type GeneratorOptions, generate } from './generated-history.js';
+import { checkHistory } from './check-history.js';
 import { HistoryRecorder, type Operation } from './history.js';
-import { judgeHistory } from './judge-history.js';
+import { parseDiagram } from './history-diagram.js';
+import { type GeneratorOptions, generateHistory } from './history-generator.js';
+import { checkLinearizable } from './linearizability.js';
 import { registerModel } from './register-model.js';
-import { told } from './told-history.js';
-import { checkLinearizable } from './wgl.js';
 
 /** Makes a late read return an early value. */
 function withStaleRead(history: readonly Operation[]): { history: Operation[]; victim: Operation } {
@@ -21,23 +21,23 @@ const large: Omit<GeneratorOptions, 'seed'> = {
 
 describe('large histories', () => {
   it.each([1, 2, 3])('checks 10,000 operations in under two steps each (seed %i)', (seed) => {
-    const result = checkLinearizable(registerModel, generate({ ...large, seed }));
+    const result = checkLinearizable(registerModel, generateHistory({ ...large, seed }));
     expect(result).toMatchObject({ ok: true, keys: 50, operations: 10_000 });
     if (result.ok) expect(result.steps).toBeLessThan(20_000);
   });
 
   it('needs under three steps per operation without revisions', () => {
-    const result = checkLinearizable(registerModel, generate({ ...large, seed: 4, revisions: false }));
+    const result = checkLinearizable(registerModel, generateHistory({ ...large, seed: 4, revisions: false }));
     expect(result.ok && result.steps).toBeLessThan(30_000);
   });
 
   it('stays near linear on one key with hundreds of lost responses', () => {
-    const result = checkLinearizable(registerModel, generate({ ...large, keys: 1, clients: 16, seed: 5 }));
+    const result = checkLinearizable(registerModel, generateHistory({ ...large, keys: 1, clients: 16, seed: 5 }));
     expect(result.ok && result.steps).toBeLessThan(150_000);
   });
 
   it.each([1, 2, 3])('finds one stale read among 10,000 operations (seed %i)', (seed) => {
-    const { history, victim } = withStaleRead(generate({ ...large, seed }));
+    const { history, victim } = withStaleRead(generateHistory({ ...large, seed }));
     const result = checkLinearizable(registerModel, history);
     expect(result).toMatchObject({ ok: false, kind: 'violation', violation: { key: victim.key, shortest: true } });
     if (!result.ok && result.kind === 'violation') {
@@ -46,7 +46,7 @@ describe('large histories', () => {
   });
 
   it('gives the same result for any record order', () => {
-    const { history } = withStaleRead(generate({ ...large, operations: 2_000, seed: 8 }));
+    const { history } = withStaleRead(generateHistory({ ...large, operations: 2_000, seed: 8 }));
     const keyOrder = [...history].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : b.id - a.id));
     const once = checkLinearizable(registerModel, keyOrder);
     expect(checkLinearizable(registerModel, history)).toEqual(once);
@@ -54,7 +54,7 @@ describe('large histories', () => {
 });
 
 /** Builds an expensive history: 40 concurrent writes followed by two conflicting reads. */
-function hopeless(): Operation[] {
+function expensiveHistory(): Operation[] {
   const recorder = new HistoryRecorder();
   const open = Array.from({ length: 40 }, (_, client) =>
     recorder.invoke({ client: `c${client}`, kind: 'put', key: 'k', value: `v${client % 20}` }),
@@ -70,7 +70,7 @@ function hopeless(): Operation[] {
 
 describe('step limit', () => {
   it('reports too_large instead of a verdict', () => {
-    const history = generate({ ...large, operations: 500, keys: 2, seed: 1 });
+    const history = generateHistory({ ...large, operations: 500, keys: 2, seed: 1 });
     const result = checkLinearizable(registerModel, history, { maxSteps: 20 });
     expect(result).toEqual({
       ok: false,
@@ -78,17 +78,17 @@ describe('step limit', () => {
       tooLarge: ['k0', 'k1'],
       message: 'not decided within 20 steps: key k0, key k1',
     });
-    expect(judgeHistory(history, { maxSteps: 20 })).toContain('not decided');
+    expect(checkHistory(history, { maxSteps: 20 })).toContain('not decided');
   });
 
   it('lists only the undecided keys', () => {
-    const result = checkLinearizable(registerModel, hopeless(), { maxSteps: 300 });
+    const result = checkLinearizable(registerModel, expensiveHistory(), { maxSteps: 300 });
     expect(result).toMatchObject({ ok: false, kind: 'too_large', tooLarge: ['k'] });
   });
 
   it('does not hide a violation of another key', () => {
-    const bad = told('a: [put bad one → stored]  [get bad → two]').map((op) => ({ ...op, id: op.id + 1_000 }));
-    const result = checkLinearizable(registerModel, [...hopeless(), ...bad], { maxSteps: 300 });
+    const bad = parseDiagram('a: [put bad one → stored]  [get bad → two]').map((op) => ({ ...op, id: op.id + 1_000 }));
+    const result = checkLinearizable(registerModel, [...expensiveHistory(), ...bad], { maxSteps: 300 });
     expect(result).toMatchObject({ ok: false, kind: 'violation', violation: { key: 'bad' } });
   });
 });
@@ -108,9 +108,9 @@ it('treats open writes as interchangeable regardless of their error text', () =>
 
 describe('checkHistory', () => {
   it('returns null for a valid history and both reports for an invalid one', () => {
-    expect(judgeHistory(generate({ ...large, seed: 9 }))).toBeNull();
-    const complaint = judgeHistory(told('a: [put k one → stored 5]  [put k two → stored 4]'));
-    expect(complaint).toContain('key k is not linearizable');
-    expect(complaint).toContain('revision 4 came after revision 5');
+    expect(checkHistory(generateHistory({ ...large, seed: 9 }))).toBeNull();
+    const report = checkHistory(parseDiagram('a: [put k one → stored 5]  [put k two → stored 4]'));
+    expect(report).toContain('key k is not linearizable');
+    expect(report).toContain('revision 4 came after revision 5');
   });
 });

@@ -13,9 +13,9 @@ import type { Condition, Operation, OperationKind, Outcome } from './history.js'
 
 const OPERATION = /\[(?<request>[^\]→]*)→(?<answer>[^\]?]*)(?<end>[\]?])/g;
 
-export function told(drawing: string): Operation[] {
+export function parseDiagram(diagram: string): Operation[] {
   const operations: Operation[] = [];
-  for (const line of drawing.split('\n')) {
+  for (const line of diagram.split('\n')) {
     const client = /^\s*(\w+):/.exec(line)?.[1];
     if (client === undefined) continue;
     for (const match of line.matchAll(OPERATION)) {
@@ -56,21 +56,21 @@ function outcomeOf(request: string, answer: string): Outcome {
   const [word = '', ...numbers] = answer.split(/\s+/);
   const version = numbers.find((each) => each.startsWith('v'));
   const revision = numbers.find((each) => !each.startsWith('v'));
-  const counted = version === undefined ? {} : { version: Number(version.slice(1)) };
-  const drawn = revision === undefined ? {} : { revision: Number(revision) };
+  const versionField = version === undefined ? {} : { version: Number(version.slice(1)) };
+  const revisionField = revision === undefined ? {} : { revision: Number(revision) };
   switch (word) {
     case 'stored':
-      return { kind: 'stored', ...drawn, ...counted };
+      return { kind: 'stored', ...revisionField, ...versionField };
     case 'deleted':
-      return { kind: 'deleted', ...drawn };
+      return { kind: 'deleted', ...revisionField };
     case 'missing':
       return { kind: 'missing' };
     case 'refused':
       return revision === 'none'
         ? { kind: 'precondition_failed', revision: null }
-        : { kind: 'precondition_failed', ...drawn };
+        : { kind: 'precondition_failed', ...revisionField };
     default:
       if (!request.trim().startsWith('get')) throw new Error(`invariant: unknown response ${word}`);
-      return { kind: 'found', value: word, ...drawn, ...counted };
+      return { kind: 'found', value: word, ...revisionField, ...versionField };
   }
 }

@@ -10,7 +10,7 @@
  * `if_none_match` is "*". `idempotency_key`, `version`, `created` and `reason` are optional.
  */
 import { z } from 'zod';
-import { type Condition, type Operation, type Outcome, problemOf } from './history.js';
+import { type Condition, type Operation, type Outcome, validateOperation } from './history.js';
 
 const FORMAT = 'quorate-history';
 const VERSION = 1;
@@ -71,7 +71,7 @@ function readLine(text: string, number: number): Operation {
   const parsed = lineSchema.safeParse(parse(text, number));
   if (!parsed.success) throw new HistoryFormatError(`line ${number}: ${z.prettifyError(parsed.error)}`);
   const operation = fromLine(parsed.data, number);
-  const problem = problemOf(operation);
+  const problem = validateOperation(operation);
   if (problem !== null) throw new HistoryFormatError(`line ${number}: ${problem}`);
   return operation;
 }
@@ -130,18 +130,24 @@ function outcomeOf(line: Line, number: number): Outcome {
   if (line.revision === null && kind !== 'precondition_failed') {
     throw new HistoryFormatError(`line ${number}: only a failed precondition has revision null`);
   }
-  const told = typeof line.revision === 'number' ? { revision: line.revision } : {};
-  const counted = version === undefined ? {} : { version };
+  const revisionField = typeof line.revision === 'number' ? { revision: line.revision } : {};
+  const versionField = version === undefined ? {} : { version };
   switch (kind) {
     case 'stored': {
-      const made = created === undefined ? {} : { created };
-      return { kind, ...told, ...counted, ...made, ...(result === undefined ? {} : { value: result }) };
+      const createdField = created === undefined ? {} : { created };
+      return {
+        kind,
+        ...revisionField,
+        ...versionField,
+        ...createdField,
+        ...(result === undefined ? {} : { value: result }),
+      };
     }
     case 'deleted':
-      return { kind, ...told };
+      return { kind, ...revisionField };
     case 'found':
       if (typeof line.value !== 'string') throw new HistoryFormatError(`line ${number}: found without a value`);
-      return { kind, value: line.value, ...told, ...counted };
+      return { kind, value: line.value, ...revisionField, ...versionField };
     case 'missing':
       return { kind };
     case 'precondition_failed':
