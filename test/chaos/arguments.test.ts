@@ -1,4 +1,4 @@
-/** Wrong usage is told in one line that names the option, before anything is started. */
+/** Tests command-line parsing and usage errors. */
 import { describe, expect, it } from 'vitest';
 import { type ChaosOptions, commandOf, parseArguments } from './arguments.js';
 
@@ -11,8 +11,8 @@ function optionsOf(line: string): ChaosOptions {
 }
 const namesOf = (line: string): string[] => optionsOf(line).nemeses.map(({ name }) => name);
 
-describe('the command line of a chaos run', () => {
-  it('reads what the issue asks for', () => {
+describe('parseArguments', () => {
+  it('parses a typical command line', () => {
     const options = optionsOf('--time 5m --nemesis kill,partition,reshard --seed 7');
     expect(options).toMatchObject({ time_ms: 300_000, seed: '7', nodes: 3, shards: 2, replicas: 3, reshard: true });
     expect(options.nemeses.map(({ name }) => name)).toEqual([
@@ -34,27 +34,27 @@ describe('the command line of a chaos run', () => {
     '--nemesis all,kill',
     '--endpoints http://127.0.0.1:1,http://127.0.0.1:2/ --seed x',
     '--endpoints http://127.0.0.1:1 --nemesis members',
-  ])('tells how to do the same again: %s', (line) => {
+  ])('round-trips through the rerun command: %s', (line) => {
     const options = optionsOf(line);
     const again = commandOf(options);
     expect(again).toMatch(/^npm run chaos -- /);
     expect(optionsOf(again.slice('npm run chaos -- '.length))).toEqual(options);
   });
 
-  it('does everything by default, and draws a seed', () => {
+  it('defaults to all nemeses, all workloads and a random seed', () => {
     const options = optionsOf('');
     expect(options).toMatchObject({ seed: '42', reshard: true, members: true, time_ms: 60_000, limitMs: 10_000 });
     expect(options.workloads.map(({ name }) => name)).toEqual(['register', 'append', 'counter', 'list', 'bank']);
     expect(namesOf('').length).toBeGreaterThan(15);
   });
 
-  it('takes variants, and nothing twice', () => {
+  it('accepts variants and removes duplicates', () => {
     expect(namesOf('--nemesis partition:ring,kill:all,kill:all')).toEqual(['partition:ring', 'kill:all']);
     expect(optionsOf('--nemesis none')).toMatchObject({ nemeses: [], reshard: false, members: false });
     expect(optionsOf('--nemesis members')).toMatchObject({ nemeses: [], reshard: false, members: true });
   });
 
-  it('has only what needs no processes for a cluster that is not its own', () => {
+  it('enables only API-driven nemeses for an external cluster', () => {
     const options = optionsOf('--endpoints http://127.0.0.1:7001/,http://127.0.0.1:7002');
     expect(options).toMatchObject({ nemeses: [], reshard: true, members: false });
     expect(options.endpoints).toEqual(['http://127.0.0.1:7001', 'http://127.0.0.1:7002']);
@@ -85,7 +85,7 @@ describe('the command line of a chaos run', () => {
     ['--frobnicate', "Unknown option '--frobnicate'"],
     ['surprise', "Unexpected argument 'surprise'"],
     ['--time', "Option '--time <value>' argument missing"],
-  ])('refuses %s', (line, message) => {
+  ])('rejects %s', (line, message) => {
     const parsed = parse(line);
     expect(parsed.kind).toBe('wrong');
     expect(parsed.kind === 'wrong' && parsed.message).toContain(message);

@@ -1,4 +1,4 @@
-/** The command line of `npm run chaos`, read and checked before anything is started. */
+/** Parses and validates the command line of `npm run chaos`. */
 import { parseArgs } from 'node:util';
 import { FAMILIES, MEMBERS, NEMESES, nemesesNamed, RESHARD } from './nemeses/catalogue.js';
 import type { Nemesis } from './nemeses/nemesis.js';
@@ -11,9 +11,9 @@ export interface ChaosOptions {
   readonly time_ms: number;
   readonly nemeses: readonly Nemesis[];
   readonly reshard: boolean;
-  /** Nodes come and go, members and leaders of shards change; of a cluster that is not ours, leaders only. */
+  /** Replace nodes, change shard members and transfer leaders. An external cluster gets transfers only. */
   readonly members: boolean;
-  /** Named one by one: what cannot be done then is an error, not something to skip. */
+  /** Names as given to `--nemesis`; empty for `all`. */
   readonly nemesisNames: readonly string[];
   readonly workloads: readonly Workload[];
   readonly seed: string;
@@ -21,11 +21,11 @@ export interface ChaosOptions {
   readonly shards: number;
   readonly replicas: number;
   readonly network: Network;
-  /** Of a cluster that is not ours; empty: one of our own. */
+  /** Endpoints of an external cluster; empty to start a local one. */
   readonly endpoints: readonly string[];
-  /** Where report and histories go. */
+  /** Report directory. */
   readonly out: string;
-  /** From heal until every shard serves. */
+  /** Time allowed for every shard to recover after a fault heals. */
   readonly limitMs: number;
 }
 
@@ -56,7 +56,7 @@ const OPTIONS = {
 type Values = ReturnType<typeof read>['values'];
 const read = (args: readonly string[]) => parseArgs({ args: [...args], options: OPTIONS, strict: true });
 
-/** `drawSeed`: for a run that was not given one. */
+/** `drawSeed` supplies the seed if `--seed` is absent. */
 export function parseArguments(args: readonly string[], drawSeed: () => string): Parsed {
   try {
     const { values } = read(args);
@@ -95,10 +95,7 @@ function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
   };
 }
 
-/**
- * The command that does the same again. Same seed, same faults on the same victims at about the same times: processes are not as exact as a
- * simulator. All that shapes the run is named, defaults too: they may be others in the build that it is tried with.
- */
+/** Builds the command that repeats a run. Spells out defaults, since they may differ in another build. */
 export function commandOf(options: ChaosOptions): string {
   const {
     time_ms: timeMs,
@@ -151,7 +148,7 @@ function words(name: string, text: string): readonly string[] {
     .split(',')
     .map((word) => word.trim())
     .filter((word) => word !== '');
-  return found.length === 0 ? wrong(`--${name}: names nothing; --list shows what there is`) : found;
+  return found.length === 0 ? wrong(`--${name}: empty list; see --list`) : found;
 }
 
 type Wishes = Pick<ChaosOptions, 'nemeses' | 'reshard' | 'members'>;
@@ -203,9 +200,9 @@ function endpointsOf(text: string | undefined): readonly string[] {
   });
 }
 
-/** What shapes a cluster of our own says nothing about one that is there already. */
+/** Rejects options that only apply to a local cluster. */
 function refuseForeign(values: Values): void {
   for (const name of ['nodes', 'shards', 'replicas', 'network'] as const) {
-    if (values[name] !== undefined) wrong(`--${name}: excludes --endpoints, whose cluster has its shape already`);
+    if (values[name] !== undefined) wrong(`--${name}: excludes --endpoints; it only applies to a local cluster`);
   }
 }

@@ -1,4 +1,4 @@
-/** What a run does when one of its clients fails, against something that only looks like a cluster. */
+/** Tests how a run handles a failing workload, against a stub HTTP server. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -45,8 +45,8 @@ const broken = async (): Promise<void> => {
   throw new Error('a mistake of the harness');
 };
 
-describe('a client that fails', () => {
-  it.each(['prepare', 'run'] as const)('in %s leaves no keys in a cluster of others', async (when) => {
+describe('a failing workload', () => {
+  it.each(['prepare', 'run'] as const)('leaves no keys in an external cluster when %s throws', async (when) => {
     removed.length = 0;
     const { record } = await runWith([workload('clumsy', { [when]: broken })]);
     expect(record.journal.crashes.map(({ text }) => text)).toEqual([
@@ -55,7 +55,7 @@ describe('a client that fails', () => {
     expect(removed).toEqual(['/v1/kv/chaos/left']);
   });
 
-  it('hides nothing of what others have found', async () => {
+  it('does not hide findings of other workloads', async () => {
     const finding = { workload: 'careful', message: 'a key is lost' };
     const judge = (): never => {
       throw new Error('a mistake of the judge');
@@ -76,7 +76,7 @@ function runWith(workloads: readonly Workload[]): ReturnType<typeof runChaos> {
   const { port } = server.address() as AddressInfo;
   const args = ['--endpoints', `http://127.0.0.1:${port}`, '--time', '1s', '--nemesis', 'none'];
   const parsed = parseArguments(args, () => '1');
-  if (parsed.kind !== 'run') throw new Error('invariant: these arguments are right');
+  if (parsed.kind !== 'run') throw new Error('invariant: the arguments are valid');
   const plan = {
     nemeses: [],
     skipped: [],

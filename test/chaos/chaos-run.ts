@@ -1,6 +1,6 @@
 /**
- * A run from its first process to its last: cluster, clients and probes are started, the lanes do harm until the time is up,
- * then comes calm, in which everything must be served and every plan must end; then what the clients saw is judged.
+ * Orchestrates a run: starts the cluster, workloads and probes, injects faults, waits for recovery and checks the
+ * histories.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -21,19 +21,19 @@ import { ClusterWatch } from './watch/cluster-watch.js';
 import { ServiceProbe } from './watch/service-probe.js';
 import type { Finding, WorkloadRun } from './workloads/workload.js';
 
-/** In the calm, for what was begun: a plan or a new member copies little here, but the machine may be slow. */
+/** Time allowed for pending operations to finish during recovery. Generous, for slow machines. */
 const END_LIMIT_MS = 60_000;
-/** Clients answer within ten seconds; whoever does not end long after that hangs. */
+/** Requests time out after 10 s, so a workload that takes this long to stop is hung. */
 const WORKLOAD_LIMIT_MS = 60_000;
 const MAX_SHOWN = 200;
 
 export interface ChaosPorts {
   readonly say: (line: string) => void;
-  /** Somebody wants it to end. */
+  /** Ends the run early. */
   readonly interrupt: AbortSignal;
-  /** What must be taken away should this process have to end at once; null: nothing any more. */
+  /** Registers the testbed for cleanup on a forced exit; null once it is closed. */
   readonly onSite: (site: LocalSite | null) => void;
-  /** Called while the logs of the nodes are still there. */
+  /** Called before the node logs are deleted. */
   readonly beforeClose: (site: LocalSite, wrong: boolean) => void;
 }
 
@@ -50,7 +50,7 @@ export interface NamedRun {
 export async function runChaos(options: ChaosOptions, plan: Feasible, ports: ChaosPorts): Promise<RunResult> {
   const random = new SimRandom(options.seed);
   const beganMs = performance.now();
-  // The run's own clock begins when the cluster stands.
+  // Reset once the cluster is up.
   let zeroMs = beganMs;
   const journal = new Journal(() => performance.now() - zeroMs, ports.say);
   const foreign = options.endpoints.length > 0;
@@ -106,7 +106,7 @@ class Course {
     setMaxListeners(0, this.#clientsStop.signal);
     const { journal, random, site } = ports;
     this.#endpoints = site === null ? options.endpoints : site.seats.endpoints;
-    // A cluster of others may have seen this seed before; keys must be new.
+    // The timestamp keeps keys unique when a seed is reused on an external cluster.
     this.#prefix = `chaos/${options.seed}-${Date.now().toString(36)}/`;
     const now = (): number => journal.now();
     const common = { endpoints: this.#endpoints, prefix: this.#prefix, now };
@@ -128,7 +128,7 @@ class Course {
     await this.#watch.start();
     await Promise.all(this.runs.map(({ run }) => run.prepare()));
     this.#probe.start();
-    // What the others saw, and what this one saw until then, is judged all the same.
+    // Histories are still checked if a client throws.
     const failed = (error: unknown): void => journal.crash(`a client failed: ${(error as Error).stack}`);
     const clients = Promise.all(this.runs.map(({ run }) => run.run().catch(failed)));
     const over = firstOf(this.#options.time_ms, [interrupt, journal.crashed]);
@@ -178,7 +178,7 @@ class Course {
     await this.#members.run();
   }
 
-  /** Nothing is wrong with the cluster any more: now it must serve, and what it has begun must end. */
+  /** Recovery phase: with all faults healed, every shard must serve and pending operations must finish. */
   async #calm(reshards: ReshardLane): Promise<void> {
     const { journal, site } = this.#ports;
     for (const id of site?.ids ?? []) site?.start(id);
@@ -189,7 +189,7 @@ class Course {
       journal.stall(`${unserved} not served within ${this.#options.limitMs / 1000} s of calm`);
     }
     await Promise.all([reshards.finish(END_LIMIT_MS), this.#members?.finish(END_LIMIT_MS)]);
-    // After a crash it could only say in many words who is not there.
+    // After a crash this would only report the missing node again.
     if (journal.crashes.length === 0) await this.#members?.check(END_LIMIT_MS);
     this.#findings.push(...(this.#members?.findings ?? []));
   }
@@ -203,18 +203,17 @@ class Course {
         journal.stall(`${name}: ${(error as Error).message}`);
       }
     }
-    // The checker may take its time, and all of this process's: that is no time of the cluster.
+    // The checker blocks the event loop, which the probe would measure as downtime.
     await this.#watched();
     for (const { name, run } of this.runs) {
       try {
         this.#findings.push(...run.judge());
       } catch (error) {
-        journal.crash(`${name} cannot be judged: ${(error as Error).stack}`);
+        journal.crash(`checking ${name} failed: ${(error as Error).stack}`);
       }
     }
   }
 
-  /** The end of what is measured. */
   async #watched(): Promise<void> {
     this.#endMs ??= this.#ports.journal.now();
     await this.#probe.stop();
@@ -228,16 +227,15 @@ class Course {
     if (this.#ports.site === null) await this.#removeKeys();
   }
 
-  /** However the run has ended: nobody else knows of them. */
   async #removeKeys(): Promise<void> {
     try {
       await removeKeys(this.#endpoints, this.#prefix);
     } catch (error) {
-      this.#ports.journal.note(`keys that begin with ${this.#prefix} are left: ${(error as Error).message}`);
+      this.#ports.journal.note(`could not delete keys with prefix ${this.#prefix}: ${(error as Error).message}`);
     }
   }
 
-  /** So that it is worth keeping what the nodes have logged. */
+  /** True after any finding, crash or stall. */
   get wrong(): boolean {
     const { crashes, stalls } = this.#ports.journal;
     return this.#findings.length + crashes.length + stalls.length > 0;
@@ -273,10 +271,13 @@ class Course {
   }
 }
 
-/** Aborts when the time is up, or with the first of the signals. Not `AbortSignal.any`: what it makes may be collected while awaited. */
+/**
+ * Aborts after `timeMs` or with the first signal. The result of `AbortSignal.any` could be garbage-collected while
+ * awaited.
+ */
 function firstOf(timeMs: number, signals: readonly AbortSignal[]): AbortSignal {
   const first = new AbortController();
-  // A lane or a client at a time listens; there are many of them.
+  // Every driver adds listeners.
   setMaxListeners(0, first.signal);
   const timer = setTimeout(() => first.abort(), timeMs);
   const end = (): void => {

@@ -1,6 +1,6 @@
 /**
- * The harness as a program: wrong usage, its list, and one short real run with kills, reshards and nodes that come and go. How
- * long a shard may be away is not judged here, where the machine is shared: that is what longer runs are for.
+ * Runs the harness as a child process, including short runs on real clusters. The recovery limit is relaxed because the
+ * machine may be loaded.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -14,7 +14,7 @@ const PROGRAM = join(import.meta.dirname, 'main.ts');
 const out = mkdtempSync(join(tmpdir(), 'quorate-chaos-test-'));
 const children = new Set<ChildProcess>();
 afterAll(() => {
-  // Only where a test has failed; its nodes end with it.
+  // Children remain only after a failed test. Their nodes exit with them.
   for (const child of children) child.kill('SIGKILL');
   rmSync(out, { recursive: true, force: true });
 });
@@ -25,7 +25,7 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** `during`: called with what has been printed so far, each time there is more. */
+/** `during` receives the accumulated stdout after each chunk. */
 function chaos(
   args: readonly string[],
   during: (stdout: string, kill: (signal: NodeJS.Signals) => void) => void = () => undefined,
@@ -48,13 +48,13 @@ function chaos(
 }
 
 describe('npm run chaos', () => {
-  it('ends with 2 and one line where it is used wrongly', async () => {
+  it('exits 2 with a one-line usage error', async () => {
     const { code, stdout, stderr } = await chaos(['--nemesis', 'earthquake']);
     expect([code, stdout]).toEqual([EXIT.usage, '']);
     expect(stderr).toMatch(/^chaos: --nemesis earthquake: there is none of that name; .*\n$/);
   });
 
-  it('takes an address where no cluster is for wrong usage, not for a crash', async () => {
+  it('treats unreachable endpoints as a usage error', async () => {
     const { code, stdout, stderr } = await chaos(['--endpoints', 'http://127.0.0.1:1', '--out', out]);
     expect([code, stdout, stderr]).toEqual([
       EXIT.usage,
@@ -63,14 +63,14 @@ describe('npm run chaos', () => {
     ]);
   });
 
-  it('lists what there is', async () => {
+  it('lists nemeses and workloads', async () => {
     const { code, stdout } = await chaos(['--list']);
     expect(code).toBe(EXIT.ok);
     for (const name of ['kill:all', 'partition:bridge', 'disk-full', 'clock', 'reshard', 'members', 'bank'])
       expect(stdout).toContain(`  ${name} `);
   });
 
-  it('finds a cluster that kills, reshards and newcomers cannot harm, and leaves timeline and histories', async () => {
+  it('passes under kills, reshards and joins, and writes the report files', async () => {
     const wishes = ['--time', '12s', '--nemesis', 'kill:one,reshard,members', '--seed', '3', '--network', 'proxy'];
     const { code, stdout, stderr } = await chaos([...wishes, '--limit', '60s', '--out', out]);
     expect({ code, stdout: stdout.includes('OK: no promise broken'), stderr }, stdout).toEqual({
@@ -97,7 +97,7 @@ describe('npm run chaos', () => {
     }
   }, 180_000);
 
-  it('ends early when it is asked to, with a report, and leaves no process', async () => {
+  it('reports and leaves no processes after SIGINT', async () => {
     const wishes = ['--time', '5m', '--nemesis', 'stop:one', '--workload', 'bank', '--seed', '4', '--network', 'proxy'];
     let asked = false;
     const { code, stdout } = await chaos([...wishes, '--limit', '60s', '--out', out], (printed, kill) => {

@@ -1,14 +1,14 @@
-/** How a run ended, as scripts see it. */
+/** Exit codes of the harness. */
 export const EXIT = {
   ok: 0,
-  /** The store broke a promise: a history that cannot be, a lost or doubled key, an increment that counted twice. */
+  /** A safety violation, such as a non-linearizable history or a lost key. */
   violation: 1,
   usage: 2,
-  /** Nothing wrong was seen, but some shard was not served in time after the faults had ended, or a plan, a join or a drain did not end. */
+  /** A shard did not recover in time, or a plan, join or drain did not finish. */
   noProgress: 3,
-  /** A node ended by itself, or the harness failed. */
+  /** A node exited unexpectedly, or the harness failed. */
   crash: 4,
-  /** Ended by Ctrl-C, with nothing wrong until then. */
+  /** Interrupted before any failure. */
   interrupted: 130,
 } as const;
 

@@ -1,4 +1,4 @@
-/** What cannot be done on a machine is said, never left out silently. */
+/** Tests that unsupported nemeses are reported as skipped. */
 import { describe, expect, it } from 'vitest';
 import { feasible, type Machine } from './feasible.js';
 import { NEMESES, nemesesNamed } from './nemeses/catalogue.js';
@@ -14,8 +14,8 @@ const wishes = (network: 'auto' | 'proxy' | 'namespaces', ...names: readonly str
   nemeses: names.flatMap((name) => nemesesNamed(name) ?? []),
 });
 
-describe('what can be done here', () => {
-  it('is less without root, and says what is missing', () => {
+describe('planRun', () => {
+  it('skips unsupported nemeses with a reason', () => {
     const checked = feasible({ ...LANES, network: 'auto', reshard: true, nemeses: NEMESES }, PLAIN);
     expect(checked.ok && checked.plan.network).toBe('proxy');
     expect(checked.ok && checked.plan.skipped).toEqual([
@@ -24,7 +24,7 @@ describe('what can be done here', () => {
     ]);
   });
 
-  it('prefers packets to proxies, unless links are to be slow and the kernel cannot do that', () => {
+  it('prefers namespaces unless netem is needed and missing', () => {
     const networkOf = (machine: Machine, ...names: readonly string[]) => {
       const checked = feasible(wishes('auto', ...names), machine);
       return checked.ok && checked.plan.network;
@@ -34,7 +34,7 @@ describe('what can be done here', () => {
     expect(networkOf({ ...ROOT, netem: true }, 'partition', 'slow')).toBe('namespaces');
   });
 
-  it('is to let nodes come and go, except where they are not ours', () => {
+  it('replaces nodes only in a local cluster', () => {
     const asked = { ...wishes('auto'), members: true };
     expect(feasible(asked, PLAIN)).toMatchObject({ ok: true, plan: { replaces: true, skipped: [] } });
     expect(feasible({ ...asked, endpoints: ['http://127.0.0.1:7001'] }, PLAIN)).toMatchObject({
@@ -47,7 +47,7 @@ describe('what can be done here', () => {
     expect(feasible(wishes('auto', 'kill'), PLAIN)).toMatchObject({ ok: true, plan: { replaces: false } });
   });
 
-  it('is refused where nothing is left', () => {
+  it('fails if nothing requested is supported', () => {
     expect(feasible(wishes('auto', 'clock'), PLAIN)).toEqual({
       ok: false,
       message: expect.stringContaining('nothing of it can be done here: clock: libfaketime is not installed'),

@@ -1,4 +1,4 @@
-/** What of the wishes of a command line can be done on this machine, and why the rest cannot. Nothing is left out silently. */
+/** Decides which requested nemeses this machine supports, and records why others are skipped. */
 import type { ChaosOptions } from './arguments.js';
 import { succeeds } from './links/commands.js';
 import { hasNetem } from './links/namespace-links.js';
@@ -10,13 +10,13 @@ export interface Feasible {
   readonly network: 'proxy' | 'namespaces';
   readonly smallDisks: boolean;
   readonly faketime: string | null;
-  /** Nodes come and go. */
+  /** Whether nodes are added and drained. */
   readonly replaces: boolean;
   readonly skipped: readonly string[];
 }
 
 export interface Machine {
-  /** This process runs in namespaces of its own. */
+  /** This process runs in private namespaces. */
   readonly inside: boolean;
   readonly netem: boolean;
   readonly faketime: string | null;
@@ -30,13 +30,12 @@ export const lookAround = (inside: boolean): Machine => ({
 
 const needs = (nemeses: readonly Nemesis[], need: Need): boolean => nemeses.some((each) => each.needs.includes(need));
 
-/** Whether it would gain anything to run in namespaces of its own. */
+/** Whether the run would make use of private namespaces. */
 export const gainsByIsolation = ({ network, nemeses }: Pick<ChaosOptions, 'network' | 'nemeses'>): boolean =>
   network !== 'proxy' || needs(nemeses, 'small disks');
 
-/** Nodes of others are theirs to start and to end, and where their replicas are may have reasons. */
-const LEADERS_ONLY =
-  'members: nodes and members of a cluster that is not ours stay as they are; only leaders of its shards change';
+/** The harness does not own the processes or replica placement of an external cluster. */
+const LEADERS_ONLY = 'members: an external cluster gets leader transfers only';
 
 export type Feasibility =
   | { readonly ok: true; readonly plan: Feasible }
@@ -54,13 +53,12 @@ export function feasible(
       message: '--network namespaces: needs Linux, root, and the right to make namespaces (unshare, ip)',
     };
   const shaped = needs(nemeses, 'shaped links');
-  // Whatever can do all that is asked for; packets, where both can.
+  // Prefer namespaces, which drop real packets, if they support every requested nemesis.
   const chosen = network === 'auto' ? (inside && (netem || !shaped) ? 'namespaces' : 'proxy') : network;
   const lacking: Readonly<Record<Need, string | null>> = {
     'small disks': inside ? null : 'a small disk can only be mounted as root on Linux',
     'fake clocks': faketime === null ? 'libfaketime is not installed (or name it in QUORATE_CHAOS_FAKETIME)' : null,
-    'shaped links':
-      chosen === 'proxy' || netem ? null : 'this kernel has no netem for namespaces; with --network proxy it works',
+    'shaped links': chosen === 'proxy' || netem ? null : 'this kernel has no netem; use --network proxy',
   };
   const foreign = options.endpoints.length > 0;
   const skipped = members && foreign ? [LEADERS_ONLY] : [];

@@ -1,4 +1,4 @@
-/** Texts of `--help` and `--list`. */
+/** Output of `--help` and `--list`. */
 import { MEMBERS, MEMBERS_DESCRIBE, NEMESES, RESHARD, RESHARD_DESCRIBE } from './nemeses/catalogue.js';
 import { WORKLOADS } from './workloads/catalogue.js';
 

@@ -1,20 +1,23 @@
-/** What happened to the cluster during a run, on one clock: milliseconds since the run began. */
+/**
+ * Event log of a run. Timestamps are milliseconds since its start. Property names, in snake_case, are the format of
+ * `events.json`.
+ */
 
 export interface FaultSpan {
   readonly nemesis: string;
-  /** In words: `kill -9 n1, n3`. */
+  /** For example `kill -9 n1, n3`. */
   readonly what: string;
   readonly lane: 'faults' | 'reshards' | 'members';
   readonly began_ms: number;
-  /** When healing began; null: not yet. */
+  /** When healing began; null while active. */
   healedMs: number | null;
-  /** From there until every shard served; null: it never did, or it was not asked (what is no harm needs no healing). */
+  /** Time from healing until every shard served. Null on timeout, and outside the `faults` lane. */
   recoveredMs: number | null;
-  /** How a reshard or a change of nodes and members ended, and what else is worth saying. */
+  /** Result of a reshard or membership operation. */
   ended: string;
 }
 
-/** From then on this was so, until the next of the same group. */
+/** Holds until the group's next change. */
 export interface LeaderChange {
   readonly atMs: number;
   /** A shard, or `controller`. */
@@ -39,9 +42,9 @@ export class Journal {
   readonly leaders: LeaderChange[] = [];
   readonly epochs: EpochChange[] = [];
   readonly notes: Note[] = [];
-  /** Nodes that ended by themselves, and failures of the harness. */
+  /** Unexpected node exits and harness failures. */
   readonly crashes: Note[] = [];
-  /** Why the run counts as one without progress. */
+  /** Liveness failures. */
   readonly stalls: Note[] = [];
   readonly #now: () => number;
   readonly #say: (line: string) => void;
@@ -52,7 +55,7 @@ export class Journal {
     this.#say = say;
   }
 
-  /** Aborts at the first crash: what comes after it would only hide it. */
+  /** Aborts on the first crash, since further faults would obscure it. */
   get crashed(): AbortSignal {
     return this.#crashed.signal;
   }
@@ -76,13 +79,13 @@ export class Journal {
     return span;
   }
 
-  /** How something ended that is no harm. */
+  /** Records the result of a reshard or membership operation. */
   end(span: FaultSpan, ended: string): void {
     span.healedMs = this.#now();
     span.ended = ended;
   }
 
-  /** A note that is for the report only. */
+  /** Adds a note to the report without printing it. */
   remark(text: string): void {
     this.notes.push({ atMs: this.#now(), text });
   }

@@ -1,4 +1,4 @@
-/** `npm run chaos`: see README.md. */
+/** Entry point of `npm run chaos`. See docs/chaos.md. */
 import { randomInt } from 'node:crypto';
 import { type ChaosOptions, parseArguments } from './arguments.js';
 import { type ChaosPorts, runChaos } from './chaos-run.js';
@@ -19,7 +19,7 @@ function refuse(message: string): number {
   return EXIT.usage;
 }
 
-/** The first Ctrl-C ends the run early and reports; the second leaves at once, but leaves nothing behind. */
+/** The first signal ends the run with a report; the second cleans up and exits immediately. */
 function listenForSignals(): { readonly interrupt: AbortSignal; readonly onSite: (site: LocalSite | null) => void } {
   const asked = new AbortController();
   let site: LocalSite | null = null;
@@ -28,7 +28,7 @@ function listenForSignals(): { readonly interrupt: AbortSignal; readonly onSite:
       site?.abandon();
       process.exit(EXIT.interrupted);
     }
-    say('ending early; once more to leave at once');
+    say('stopping early; press Ctrl-C again to exit immediately');
     asked.abort();
   };
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, leave);
@@ -81,7 +81,7 @@ async function main(args: readonly string[]): Promise<number> {
 }
 
 try {
-  // Connections kept alive by HTTP agents must not keep the process.
+  // Exit explicitly, since keep-alive connections would hold the process open.
   process.exit(await main(process.argv.slice(2)));
 } catch (error) {
   process.stderr.write(`chaos: the harness failed: ${(error as Error).stack ?? String(error)}\n`);

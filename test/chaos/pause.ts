@@ -1,4 +1,4 @@
-/** Resolves after the time, or at once when the signal says so. Never rejects. */
+/** Abortable sleep. Resolves early on abort and never rejects. */
 export function pause(delayMs: number, signal?: AbortSignal): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {

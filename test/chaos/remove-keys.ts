@@ -1,4 +1,4 @@
-/** Takes the keys of a run away from a cluster that is not ours. */
+/** Deletes a run's keys from an external cluster. */
 import { QuorateClient } from '../../src/kv/client/index.js';
 
 const AT_ONCE = 16;

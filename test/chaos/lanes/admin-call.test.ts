@@ -1,4 +1,4 @@
-/** What an answer is worth: what the contract allows is a refusal, what it does not is a finding. */
+/** Tests the classification of admin responses. */
 import { describe, expect, it } from 'vitest';
 import type { RawResponse } from '../../e2e/support/raw-http.js';
 import { type AdminCall, outcomeOf } from './admin-call.js';
@@ -11,15 +11,15 @@ const answer = (status: number, body: string, type = 'application/problem+json')
 });
 const problem = (status: number, code: string): RawResponse => answer(status, JSON.stringify({ code, detail: 'why' }));
 
-describe('an answer to an administrator', () => {
-  it('is taken at its word where it says yes', () => {
+describe('outcomeOf', () => {
+  it('returns the body of a successful response', () => {
     expect(outcomeOf(CALL, answer(202, '{"state":"draining"}', 'application/json'))).toEqual({
       kind: 'ok',
       value: { state: 'draining' },
     });
   });
 
-  it('may refuse, or not know', () => {
+  it('distinguishes rejections from unknown outcomes', () => {
     expect(outcomeOf(CALL, problem(409, 'conflict'))).toEqual({
       kind: 'refused',
       code: 'conflict',
@@ -29,7 +29,7 @@ describe('an answer to an administrator', () => {
     expect(outcomeOf(CALL, problem(504, 'outcome_unknown'))).toMatchObject({ kind: 'unknown' });
   });
 
-  it('must not be what only this call is never told', () => {
+  it('accepts extra codes only if the call allows them', () => {
     const told = problem(400, 'invalid_argument');
     expect(outcomeOf(CALL, told)).toMatchObject({ kind: 'strange' });
     expect(outcomeOf({ ...CALL, mayAlso: ['invalid_argument'] }, told)).toMatchObject({ kind: 'refused' });
@@ -37,11 +37,11 @@ describe('an answer to an administrator', () => {
 
   it.each([
     ['an internal error', problem(500, 'internal')],
-    ['a code that nobody knows', problem(503, 'gremlins')],
-    ['no problem at all', answer(503, 'Service Unavailable', 'text/plain')],
-    ['a yes that is not JSON', answer(200, '<html>', 'text/html')],
+    ['an unknown code', problem(503, 'gremlins')],
+    ['a plain-text error', answer(503, 'Service Unavailable', 'text/plain')],
+    ['a success that is not JSON', answer(200, '<html>', 'text/html')],
     ['a problem that is not JSON', answer(503, 'oops')],
-  ])('must not be %s', (_, strange) => {
+  ])('flags %s', (_, strange) => {
     const outcome = outcomeOf(CALL, strange);
     expect(outcome.kind).toBe('strange');
     expect(outcome.kind === 'strange' && outcome.why).toMatch(/^DELETE \/v1\/admin\/nodes\/n1 was answered \d+ /);

@@ -1,10 +1,9 @@
 /**
- * One question to one node, as an administrator's script would ask it, and what its answer is worth. Not through the product's
- * client, which asks again and tells its caller only how it all ended: here every answer is looked at.
+ * Sends one admin request and classifies the response. Bypasses QuorateClient, whose retries would hide bad responses.
  */
 import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '../../e2e/support/raw-http.js';
 
-/** What may be answered while a cluster suffers, by a node with an old map, or where it cannot be done. */
+/** Error codes that any call may return under faults. */
 const EXPECTED: ReadonlySet<string> = new Set([
   'conflict',
   'no_leader',
@@ -22,17 +21,17 @@ export interface AdminCall {
   /** Without a query. */
   readonly path: string;
   readonly body?: object;
-  /** Codes that this call may be answered beside those that any may. */
+  /** Additional error codes allowed for this call. */
   readonly mayAlso?: readonly string[];
 }
 
 export type Outcome<T> =
   | { readonly kind: 'ok'; readonly value: T }
-  /** Certainly nothing has begun. */
+  /** Had no effect. */
   | { readonly kind: 'refused'; readonly code: string; readonly why: string }
-  /** It may have begun. */
+  /** May have taken effect. */
   | { readonly kind: 'unknown'; readonly why: string }
-  /** An answer that the contract does not allow; what has begun is unknown, too. */
+  /** Violates the API contract; the effect is unknown. */
   | { readonly kind: 'strange'; readonly why: string };
 
 export async function ask<T>(endpoint: string, call: AdminCall): Promise<Outcome<T>> {

@@ -1,25 +1,24 @@
-/** What all that the lane of members does has in common: somebody is asked, and answers that cannot be are findings. */
+/** Dependencies and helpers shared by membership operations. */
 import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { ClusterWatch } from '../watch/cluster-watch.js';
 import { type AdminCall, ask, type Outcome } from './admin-call.js';
 
 export interface DeedPorts {
-  /** Of nodes that are there now, members or not, and mostly running: any of them must do. */
+  /** Endpoints of the current nodes, including ones that are joining or leaving. */
   readonly endpoints: () => readonly string[];
   readonly watch: ClusterWatch;
   readonly journal: Journal;
-  /** No fault excuses this. */
+  /** Reports a violation. */
   readonly strange: (message: string) => void;
 }
 
-/** Asks a node that is drawn from the seed. */
+/** Calls a random node and reports an unexpected response. */
 export async function askAnyone<T>(ports: DeedPorts, random: SimRandom, call: AdminCall): Promise<Outcome<T>> {
   const outcome = await ask<T>(random.pick(ports.endpoints()), call);
   if (outcome.kind === 'strange') ports.strange(outcome.why);
   return outcome;
 }
 
-/** For a report: how something ended that did not go as it was asked for. */
 export const endingOf = (outcome: Exclude<Outcome<unknown>, { kind: 'ok' }>): string =>
   `${outcome.kind}: ${outcome.why}`;

@@ -1,7 +1,4 @@
-/**
- * One fault after the other: a nemesis drawn from the seed strikes, holds, heals; then every shard must be served within
- * the limit, and after a little calm the next one comes.
- */
+/** Injects one fault at a time: inject, hold, heal, then wait for every shard to recover. */
 import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { Nemesis } from '../nemeses/nemesis.js';
@@ -11,7 +8,7 @@ import type { ServiceProbe } from '../watch/service-probe.js';
 
 const HOLD_MS = { least: 1_500, most: 6_000 } as const;
 const CALM_MS = { least: 500, most: 2_500 } as const;
-/** A fault that came about is not to be waited for longer than this once it has been healed without effect. */
+/** Delay after a nemesis found no target. */
 const NO_VICTIM_MS = 500;
 
 export interface FaultLaneOptions {
@@ -20,13 +17,12 @@ export interface FaultLaneOptions {
   readonly journal: Journal;
   readonly probe: ServiceProbe;
   readonly random: SimRandom;
-  /** From heal until every shard serves. */
+  /** Time allowed for every shard to recover after healing. */
   readonly limitMs: number;
-  /** The time is up, or somebody wants the run to end. */
   readonly signal: AbortSignal;
 }
 
-/** Resolves with everything healed. */
+/** Runs until aborted. All faults are healed on return. */
 export async function runFaults(options: FaultLaneOptions): Promise<void> {
   const { nemeses, random, signal } = options;
   if (nemeses.length === 0) return;
@@ -34,7 +30,7 @@ export async function runFaults(options: FaultLaneOptions): Promise<void> {
   for (let round = 1; !signal.aborted; round++) {
     await pause(random.between(CALM_MS.least, CALM_MS.most), signal);
     if (signal.aborted) return;
-    // A bag, not a die: a short run meets every nemesis before any comes again.
+    // Draw without replacement so that short runs cover as many nemeses as possible.
     if (bag.length === 0) bag = random.shuffle(nemeses);
     await strike(bag.pop()!, random.fork(`round-${round}`), options);
   }

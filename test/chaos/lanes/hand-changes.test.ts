@@ -1,4 +1,4 @@
-/** Changes by hand: never below what every shard should have, never to nobody; and how their end is told. */
+/** Tests how manual membership changes are chosen and tracked. */
 import { describe, expect, it } from 'vitest';
 import { SimRandom } from '../../support/random.js';
 import { type ChangeBounds, drawChange, endOf } from './hand-changes.js';
@@ -14,8 +14,8 @@ const drawn = (members: string, within: ChangeBounds): string[] => {
   return [...new Set(all.map((change) => JSON.stringify(change)))].sort();
 };
 
-describe('a change of members by hand', () => {
-  it('replaces or adds where there is somebody else', () => {
+describe('drawChange', () => {
+  it('replaces or adds a member if a node is available', () => {
     expect(drawn('n1 n2 n3', bounds('n1 n2 n3 n4'))).toEqual([
       '{"add":["n4"],"remove":["n1"]}',
       '{"add":["n4"],"remove":["n2"]}',
@@ -24,24 +24,24 @@ describe('a change of members by hand', () => {
     ]);
   });
 
-  it('does nothing where there is nobody', () => {
+  it('returns null if no node is available', () => {
     expect(drawn('n1 n2 n3', bounds('n1 n2 n3'))).toEqual(['null']);
     expect(drawn('n1 n2', bounds('n1 n2'))).toEqual(['null']);
   });
 
-  it('takes back what a shard has more than it needs, and adds no more', () => {
+  it('shrinks an over-replicated shard and never grows it', () => {
     const four = drawn('n1 n2 n3 n4', bounds('n1 n2 n3 n4'));
     expect(four).toHaveLength(4);
     for (const change of four) expect(change).toMatch(/^\{"add":\[\],"remove":\["n[1-4]"\]\}$/);
     for (const change of drawn('n1 n2 n3 n4', bounds('n5'))) expect(change).not.toContain('"remove":[]');
   });
 
-  it('is for the newcomer first', () => {
+  it('prefers the joining node', () => {
     for (const change of drawn('n1 n2 n3', bounds('n4 n5 n6', 'n5'))) expect(change).toContain('"add":["n5"]');
   });
 });
 
-describe('its end', () => {
+describe('changeResult', () => {
   const change = { add: ['n4'], remove: ['n1'] };
   const seen = (members: string, waits_for: string | null = null) => ({
     id: 's1',
@@ -51,11 +51,11 @@ describe('its end', () => {
     waits_for,
   });
 
-  it('is not there while the shard waits for something', () => {
+  it('is null while the change is pending', () => {
     expect(endOf(change, seen('n1 n2 n3', 'requested by an operator: n4 to catch up'))).toBeNull();
   });
 
-  it('is what the members are then, also where the next change has begun by itself', () => {
+  it('reflects the members even if an automatic change has started', () => {
     expect(endOf(change, seen('n2 n3 n4'))).toBe('done');
     expect(endOf(change, seen('n2 n3 n4', 'n2 is drained: n5 to catch up'))).toBe('done');
     expect(endOf(change, seen('n1 n2 n3'))).toBe('not so: members are n1, n2, n3');

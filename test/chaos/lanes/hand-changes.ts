@@ -1,14 +1,13 @@
 /**
- * Members of shards, changed by hand: one is replaced, a shard gets one more than it needs, or gives that one up again. Each
- * change is followed to its end. Never are there fewer than every shard should have: the loss of a node must not be that of a
- * shard.
+ * Adds, replaces and removes shard members through the admin API and tracks each change. Never goes below the
+ * replication factor.
  */
 import type { MembersView } from '../../../src/kv/client/index.js';
 import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan } from '../journal.js';
 import { askAnyone, type DeedPorts } from './deed.js';
 
-/** How the product calls a change that somebody asked for. */
+/** Prefix of `waits_for` during a manual change. */
 const BY_HAND = 'requested by an operator';
 
 export interface Change {
@@ -25,9 +24,9 @@ interface OpenChange extends Change {
 export interface ChangeBounds {
   /** Nodes that may get a replica. */
   readonly able: readonly string[];
-  /** As many every shard should have. */
+  /** Replication factor. */
   readonly replicas: number;
-  /** A newcomer, whom replicas are for; or null. */
+  /** Node to add in preference to others. */
   readonly first: string | null;
 }
 
@@ -40,12 +39,12 @@ export class HandChanges {
     this.#ports = ports;
   }
 
-  /** In words: what has begun and has not ended. */
+  /** Descriptions of unfinished changes. */
   get open(): readonly string[] {
     return [...this.#open.values()].map(({ what }) => what);
   }
 
-  /** Begins one, of a shard drawn from the seed, where none is under way. */
+  /** Starts a change on a random shard that has none pending. */
   async begin(random: SimRandom, bounds: ChangeBounds): Promise<void> {
     const shards = (this.#ports.watch.view?.shards ?? []).filter(({ id }) => !this.#open.has(id));
     if (shards.length === 0) return;
@@ -55,7 +54,7 @@ export class HandChanges {
     if (change !== null) await this.#order(random, shard, change);
   }
 
-  /** The node's replica goes from shards that have so many members that they could not all find a place without it. */
+  /** Unblocks a drain by removing `node` from shards with more members than there will be nodes. */
   async makeRoom(random: SimRandom, node: string, places: number): Promise<void> {
     for (const { id: shard, members } of this.#ports.watch.view?.shards ?? []) {
       if (this.#open.has(shard) || !members.some((member) => member.node === node)) continue;
@@ -65,7 +64,7 @@ export class HandChanges {
     }
   }
 
-  /** null: nobody says, or they are being changed. */
+  /** Null if the request fails or a change is pending. */
   async #settledMembers(random: SimRandom, shard: string): Promise<readonly string[] | null> {
     const path = `/v1/admin/shards/${shard}/members`;
     const seen = await askAnyone<MembersView>(this.#ports, random, { method: 'GET', path });
@@ -85,7 +84,7 @@ export class HandChanges {
     this.#open.set(shard, { ...change, shard, what, span: journal.begin('members:change', what, 'members') });
   }
 
-  /** Looks once how far they are. */
+  /** Polls each pending change once. */
   async follow(random: SimRandom): Promise<void> {
     for (const change of [...this.#open.values()]) {
       const path = `/v1/admin/shards/${change.shard}/members`;
@@ -102,14 +101,14 @@ export class HandChanges {
 const describe = ({ add, remove }: Change): string =>
   [...add.map((node) => `${node} in`), ...remove.map((node) => `${node} out`)].join(', ');
 
-/** How a change has ended; null: it has not. */
+/** Describes the result, or returns null while the change is pending. */
 export function endOf({ add, remove }: Change, { members, waits_for }: MembersView): string | null {
   if (waits_for?.startsWith(BY_HAND) === true) return null;
   const done = add.every((node) => members.includes(node)) && !remove.some((node) => members.includes(node));
   return done ? 'done' : `not so: members are ${members.join(', ')}`;
 }
 
-/** null: there is nothing to change. */
+/** Picks a random valid change; null if there is none. */
 export function drawChange(members: readonly string[], bounds: ChangeBounds, random: SimRandom): Change | null {
   const { able, replicas, first } = bounds;
   const others = able.filter((node) => !members.includes(node));

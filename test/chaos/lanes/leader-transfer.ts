@@ -1,10 +1,10 @@
-/** The leadership of a shard goes to another of its members, by hand. The API knows none of the controller's. */
+/** Transfers a random shard's leadership. The API has no equivalent for the controller. */
 import type { ClusterView, LeaderView } from '../../../src/kv/client/index.js';
 import type { SimRandom } from '../../support/random.js';
 import { askAnyone, type DeedPorts, endingOf } from './deed.js';
 import { votersOf } from './roster.js';
 
-/** Resolves when it has ended, or nobody can say how. Does nothing where there is nobody to hand over to. */
+/** Does nothing if no shard has another voter. */
 export async function transferLeader(ports: DeedPorts, random: SimRandom): Promise<void> {
   const { watch, journal, strange } = ports;
   const drawn = drawTransfer(watch.view, random);
@@ -15,11 +15,11 @@ export async function transferLeader(ports: DeedPorts, random: SimRandom): Promi
     method: 'POST',
     path: `/v1/admin/shards/${shard}/transfer-leader`,
     body: { to },
-    // By the time it is asked the other one may be no member any more.
+    // The target may have been removed from the shard in the meantime.
     mayAlso: ['invalid_argument'],
   });
   if (outcome.kind === 'ok' && outcome.value.leader !== to)
-    strange(`${shard} was to be led by ${to}, and the answer was that ${outcome.value.leader} leads it`);
+    strange(`transfer of ${shard} to ${to} returned leader ${outcome.value.leader}`);
   journal.end(span, outcome.kind === 'ok' ? `in term ${outcome.value.term}` : endingOf(outcome));
 }
 

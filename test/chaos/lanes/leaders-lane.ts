@@ -1,4 +1,4 @@
-/** What remains of the lane of members where the cluster is not ours: leaders change, nodes and members stay as they are. */
+/** The `members` nemesis for external clusters: leader transfers only. */
 import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import type { Finding } from '../workloads/workload.js';
@@ -12,7 +12,7 @@ export type LeadersLaneOptions = Omit<DeedPorts, 'strange'> & {
   readonly signal: AbortSignal;
 };
 
-/** Until the signal says so; resolves with answers that no fault excuses. */
+/** Runs until aborted and returns any violations. */
 export async function changeLeaders({ random, signal, ...ports }: LeadersLaneOptions): Promise<readonly Finding[]> {
   const findings: Finding[] = [];
   const strange = (message: string): void => void findings.push({ workload: 'members', message });

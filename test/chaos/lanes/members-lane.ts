@@ -1,10 +1,8 @@
 /**
- * Nodes come and go, one after the other, whatever else goes on: a new one sits down in the vacant seat and joins; once it has
- * its share of replicas another one is drained, founders too and a lost one first; when that has left the cluster its process ends,
- * its files go, and the next newcomer has its addresses. In between leaders and members of shards are changed by hand.
+ * The `members` nemesis. Repeatedly joins a node on the vacant host, waits until it has replicas, then drains and
+ * deletes another. In between it transfers leaders and changes shard members.
  *
- * How long that takes under faults nobody promises. In the calm at the end what was begun must end, and the groups must have
- * the members that they should have.
+ * There is no deadline under faults; pending operations must finish in the recovery phase.
  */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 import type { SimRandom } from '../../support/random.js';
@@ -21,15 +19,15 @@ import type { RosterFlaws } from './roster-check.js';
 import { flawsByAll } from './roster-poll.js';
 
 const POLL_MS = 250;
-/** After a step that did something. */
+/** Delay between steps. */
 const PAUSE_MS = { least: 500, most: 2_000 } as const;
-/** With all seats taken: now a node may be lost, and be replaced. */
+/** Delay after a join. The extra node gives `wipe` and `corrupt` a chance to run. */
 const FULL_MS = { least: 2_000, most: 6_000 } as const;
-/** How long one that has left is still there, and must not serve. */
+/** How long a removed node keeps running, to check that it no longer serves. */
 const GHOST_MS_MAX = 2_000;
 const DEED_MS = { least: 1_500, most: 5_000 } as const;
 const TRANSFERS_OF_DEEDS = 0.55;
-/** Mostly a newcomer finds the cluster by itself; sometimes it is told where the newcomer is. */
+/** Chance per poll of adding the joining node through the admin API instead of waiting for discovery. */
 const FETCHES_OF_POLLS = 0.15;
 
 export interface MembersLaneOptions {
@@ -50,7 +48,7 @@ interface Arrival {
 interface Departure {
   readonly id: string;
   readonly span: FaultSpan;
-  /** It has certainly begun. */
+  /** The drain request was acknowledged. */
   asked: boolean;
 }
 
@@ -81,7 +79,7 @@ export class MembersLane {
     this.#nextDeedMs = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
   }
 
-  /** Until the signal says so; a node may be about to join or to leave then. */
+  /** Runs until aborted. A join or drain may still be pending on return. */
   async run(): Promise<void> {
     const { journal, signal } = this.#options;
     while (!signal.aborted) {
@@ -92,7 +90,7 @@ export class MembersLane {
     }
   }
 
-  /** In the calm: what has begun ends within the limit. */
+  /** Completes pending operations and records a stall for each that exceeds the limit. */
   async finish(limitMs: number): Promise<void> {
     const { journal } = this.#options;
     const endMs = journal.now() + limitMs;
@@ -113,14 +111,12 @@ export class MembersLane {
     ];
   }
 
-  /** Each round draws from a stream of its own, whatever those before it have drawn. */
+  /** A stream per round keeps its choices independent of earlier rounds. */
   #nextRandom(): SimRandom {
     return this.#options.random.fork(`members-${++this.#rounds}`);
   }
 
-  // ------------------------------------------------------------------------------------------------------- come and go
-
-  /** One look, and one step where one is due; resolves with how long to wait for the next. */
+  /** Performs the next step and returns the delay in ms before the following one. */
   async #advance(random: SimRandom, begins: boolean): Promise<number> {
     await this.#changes.follow(random.fork('follow'));
     const step = nextStep(this.#known(), begins);
@@ -166,15 +162,14 @@ export class MembersLane {
     this.#arrival = { id, peer, span: journal.begin('members:join', `${id} joins`, 'members') };
   }
 
-  /** The other way in: somebody of the cluster is told where it listens. */
   async #fetch({ id, peer }: Arrival, random: SimRandom): Promise<void> {
     const { watch, journal } = this.#options;
     if (belongs(watch.view, id)) return;
     const call = { method: 'POST', path: '/v1/admin/nodes', body: { peer } } as const;
     const outcome = await askAnyone<{ id: string }>(this.#ports, random, call);
-    if (outcome.kind !== 'ok') journal.remark(`${id} could not be fetched: ${outcome.why}`);
-    else if (outcome.value.id === id) journal.remark(`${id} was fetched`);
-    else this.#ports.strange(`${outcome.value.id} was fetched where ${id} listens`);
+    if (outcome.kind !== 'ok') journal.remark(`adding ${id} through the API failed: ${outcome.why}`);
+    else if (outcome.value.id === id) journal.remark(`${id} added through the API`);
+    else this.#ports.strange(`adding the address of ${id} returned node ${outcome.value.id}`);
   }
 
   #welcome(): void {
@@ -184,7 +179,7 @@ export class MembersLane {
     this.#arrival = null;
   }
 
-  /** From here on to the end of its process, whatever the answers are: it may have been heard. */
+  /** The choice is final, since a drain request that fails may still take effect. */
   #choose(id: string): void {
     const { site, journal } = this.#options;
     site.leaves(id);
@@ -196,11 +191,12 @@ export class MembersLane {
     const call = { method: 'DELETE', path: `/v1/admin/nodes/${id}` } as const;
     const outcome = await askAnyone<{ state: string }>(this.#ports, random, call);
     if (outcome.kind === 'ok') {
-      if (outcome.value.state !== 'draining') this.#ports.strange(`${id} was drained, and is ${outcome.value.state}`);
+      if (outcome.value.state !== 'draining')
+        this.#ports.strange(`drain of ${id} returned state ${outcome.value.state}`);
       this.#departure!.asked = true;
       return;
     }
-    // It has left already: an earlier answer was lost.
+    // Already removed: an earlier response was lost.
     if (outcome.kind === 'refused' && outcome.code === 'not_found') this.#departure!.asked = true;
     if (outcome.kind === 'refused' && outcome.code === 'plan_impossible')
       await this.#changes.makeRoom(random, id, site.ids.length - 1);
@@ -216,8 +212,6 @@ export class MembersLane {
     this.#departure = null;
   }
 
-  // ------------------------------------------------------------------------------------------------------------ by hand
-
   async #deed(random: SimRandom): Promise<void> {
     const { site, journal, replicas } = this.#options;
     if (random.chance(TRANSFERS_OF_DEEDS)) await transferLeader(this.#ports, random.fork('transfer'));
@@ -230,9 +224,7 @@ export class MembersLane {
     this.#nextDeedMs = journal.now() + random.between(DEED_MS.least, DEED_MS.most);
   }
 
-  // --------------------------------------------------------------------------------------------------------- in the end
-
-  /** What is said by all that are there and are not lost; waits for it to be as it should. */
+  /** Waits for all healthy nodes to report the expected membership, then records remaining problems. */
   async check(limitMs: number): Promise<void> {
     const { journal } = this.#options;
     const endMs = journal.now() + limitMs;
@@ -242,7 +234,7 @@ export class MembersLane {
       flaws = await this.#flaws();
     }
     for (const ghost of flaws.ghosts) this.#ports.strange(ghost);
-    for (const lack of flaws.lacks) journal.stall(`${lack}, ${limitMs / 1000} s after all had ended`);
+    for (const lack of flaws.lacks) journal.stall(`${lack} after waiting ${limitMs / 1000} s`);
     for (const excuse of flaws.excused) journal.note(excuse);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Shards grow, shrink and give slots away, one plan after the other, whatever else goes on. A plan must end by itself; that
- * is waited for in the calm at the end, since under faults it may rightly take as long as they last.
+ * The `reshard` nemesis. Runs grow, shrink and move plans one at a time, alongside other faults. Plans have a deadline
+ * only in the recovery phase.
  */
 import { OutcomeUnknown, type PlanView, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimRandom } from '../../support/random.js';
@@ -21,11 +21,11 @@ export interface ReshardLaneOptions {
   readonly journal: Journal;
   readonly random: SimRandom;
   readonly signal: AbortSignal;
-  /** Shards in the end, where the cluster is not ours: as many as there were. */
+  /** Restore the original shard count at the end. */
   readonly restore: boolean;
   /**
-   * A node is lost for good. Then a plan that retires a shard waits a minute for that node's files to go before it says that it is
-   * done; that all slots have moved is what can be asked of it in time.
+   * Whether a node is permanently lost. Retiring a shard then waits a minute for that node's cleanup, so only the slot
+   * moves have to finish in time.
    */
   readonly nodeLost: () => boolean;
 }
@@ -46,7 +46,7 @@ export class ReshardLane {
     this.#began = options.watch.shards.length;
   }
 
-  /** Until the signal says so; a plan may be under way then. */
+  /** Runs until aborted. A plan may still be running on return. */
   async run(): Promise<void> {
     const { random, signal } = this.#options;
     for (let round = 1; !signal.aborted; round++) {
@@ -57,7 +57,7 @@ export class ReshardLane {
     }
   }
 
-  /** In the calm: the plan under way ends within the limit, and a cluster of others gets its number of shards back. */
+  /** Waits for the running plan and restores the shard count if requested. */
   async finish(limitMs: number): Promise<void> {
     const { watch, restore } = this.#options;
     await this.#adopt();
@@ -79,7 +79,8 @@ export class ReshardLane {
       journal.note(`plan ${id} has moved all its slots, and still waits for a lost node`);
       return;
     }
-    const phases = plan?.moves.map(({ from, to, phase }) => `${from}→${to} ${phase}`).join(', ') ?? 'nobody knows it';
+    const phases =
+      plan?.moves.map(({ from, to, phase }) => `${from}→${to} ${phase}`).join(', ') ?? 'status unavailable';
     journal.stall(`plan ${id} did not end within ${limitMs / 1000} s of calm (${phases})`);
   }
 
@@ -106,13 +107,13 @@ export class ReshardLane {
       else this.#open = { id: plan.id, span };
     } catch (error) {
       if (!(error instanceof QuorateError)) throw error;
-      // Whether it has begun is seen when the latest plan is asked for.
+      // The plan may have started anyway.
       if (error instanceof OutcomeUnknown) await this.#adopt();
       else journal.remark(`reshard refused: ${what}: ${error.code}: ${error.detail}`);
     }
   }
 
-  /** A plan that runs although we were not told that it began. */
+  /** Starts tracking a running plan whose creation was not acknowledged. */
   async #adopt(): Promise<void> {
     if (this.#open !== null) return;
     const latest = await this.#client.planStatus().catch(() => null);

@@ -1,4 +1,4 @@
-/** What is wrong with the members of a calm cluster, and what cannot be helped. */
+/** Tests the final membership check. */
 import { describe, expect, it } from 'vitest';
 import { flawsOf, summed } from './roster-check.js';
 import { viewOf } from './views.js';
@@ -7,8 +7,8 @@ const flaws = (view: ReturnType<typeof viewOf>, { gone = [] as string[], spent =
   flawsOf(view, { replicas: 3, gone: new Set(gone), spent: new Set(spent) });
 const NONE = { ghosts: [], lacks: [], excused: [] };
 
-describe('the members of a calm cluster', () => {
-  it('are as many as they should be', () => {
+describe('membership check', () => {
+  it('reports wrong group sizes', () => {
     expect(flaws(viewOf('n2 n3 n4', { s1: 'n2 n3 n4' }), { gone: ['n1'] })).toEqual(NONE);
     expect(flaws(viewOf('n1 n2 n3 n4', { s1: 'n1 n2 n3 n4' }, 'n1 n2 n3'))).toEqual(NONE);
     expect(flaws(viewOf('n1 n2 n3', { s1: 'n1 n2' }))).toMatchObject({ lacks: ['s1 has 2 members of 3'] });
@@ -17,7 +17,7 @@ describe('the members of a calm cluster', () => {
     });
   });
 
-  it('are no nodes that have left, or never were there', () => {
+  it('reports removed and unknown members', () => {
     const view = viewOf('n2 n3 n4', { s1: 'n1? n2 n3' }, 'n1 n3 n4');
     expect(flaws(view, { gone: ['n1'] }).ghosts).toEqual([
       'n1 has left, and is a member of the controller',
@@ -26,7 +26,7 @@ describe('the members of a calm cluster', () => {
     expect(flaws(view).lacks).toContain('n1 is a member of s1, and no node of the cluster');
   });
 
-  it('all take part', () => {
+  it('reports inactive members', () => {
     expect(flaws(viewOf('n1 n2 n3 n4', { s1: 'n1 n2 n3 n4+' }, 'n1 n2 n3')).lacks).toEqual([
       'n4 does not take part in s1 (learner, ok)',
     ]);
@@ -36,14 +36,14 @@ describe('the members of a calm cluster', () => {
     ]);
   });
 
-  it('are excused where a node is lost', () => {
+  it('tolerates members on lost nodes', () => {
     expect(flaws(viewOf('n1 n2 n3', { s1: 'n1 n2 n3?' }), { spent: ['n3'] })).toEqual({
       ...NONE,
       excused: ['the controller has a member on n3, which is lost', 's1 has a member on n3, which is lost'],
     });
   });
 
-  it('are told once, whoever says it', () => {
+  it('merges identical reports from several nodes', () => {
     const lacks = ['s1 has 2 members of 3'];
     expect(
       summed([

@@ -1,23 +1,23 @@
-/** Whether the groups have the members that they should have, when nothing is under way any more. Pure. */
+/** Checks group membership in a quiescent cluster. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 import { controllerSize } from '../../../src/shardctrl/index.js';
 import { votersOf } from './roster.js';
 
 export interface Expected {
-  /** As many every shard should have. */
+  /** Replication factor. */
   readonly replicas: number;
-  /** Left for good. */
+  /** Drained and removed nodes. */
   readonly gone: ReadonlySet<string>;
-  /** Lost, and not replaced. */
+  /** Wiped or corrupted nodes that have not been replaced. */
   readonly spent: ReadonlySet<string>;
 }
 
 export interface RosterFlaws {
-  /** A node that has left is a member of something: that must never be. */
+  /** Removed nodes that are still members: a safety violation. */
   readonly ghosts: readonly string[];
-  /** What should have been repaired. */
+  /** Problems that the cluster should have repaired. */
   readonly lacks: readonly string[];
-  /** What cannot be repaired before a lost node is replaced. */
+  /** Problems that persist until a lost node is replaced. */
   readonly excused: readonly string[];
 }
 
@@ -74,7 +74,7 @@ const strangersIn = (group: string, nodes: readonly string[], view: ClusterView,
     .filter((node) => !gone.has(node) && !view.nodes.some(({ id }) => id === node))
     .map((node) => `${node} is a member of ${group}, and no node of the cluster`);
 
-/** What several nodes say, each flaw once, with those that say it. */
+/** Merges reports, listing each problem once with the nodes that saw it. */
 export function summed(all: readonly (RosterFlaws & { readonly by: string })[]): RosterFlaws {
   const once = (flaws: (each: RosterFlaws) => readonly string[]): string[] => {
     const by = new Map<string, string[]>();

@@ -1,4 +1,4 @@
-/** What each of several nodes says of the cluster's members, put together. */
+/** Runs the membership check on each node's view of the cluster. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 import { ask } from './admin-call.js';
 import { type Expected, flawsOf, type RosterFlaws, summed } from './roster-check.js';
@@ -9,12 +9,13 @@ interface Asked {
   readonly http: string;
 }
 
-/** Whoever does not answer is a flaw by itself. */
+/** A node that does not respond counts as a problem. */
 export async function flawsByAll(nodes: readonly Asked[], expected: Expected): Promise<RosterFlaws> {
   const found = await Promise.all(
     nodes.map(async ({ id, http }) => {
       const seen = await ask<ClusterView>(http, { method: 'GET', path: '/v1/cluster' });
-      if (seen.kind !== 'ok') return { by: id, ghosts: [], lacks: [`it does not tell (${seen.why})`], excused: [] };
+      if (seen.kind !== 'ok')
+        return { by: id, ghosts: [], lacks: [`cluster view unavailable (${seen.why})`], excused: [] };
       return { by: id, ...flawsOf(seen.value, expected) };
     }),
   );

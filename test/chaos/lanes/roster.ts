@@ -1,9 +1,9 @@
-/** Who belongs to the cluster and hosts what, as far as it is known; and what the lane of members does next. Pure. */
+/** Pure state machine that picks the next step of a rolling node replacement. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 
 type Shard = ClusterView['shards'][number];
 
-/** A voting member's replica, as it says itself; of one that says nothing it is `unknown`. */
+/** Roles that voters report. Unreachable replicas have the role `unknown`. */
 const VOTING: ReadonlySet<string> = new Set(['leader', 'follower', 'candidate']);
 
 export const votersOf = ({ members }: Shard): readonly string[] =>
@@ -15,8 +15,8 @@ export const belongs = (view: ClusterView | null, id: string): boolean =>
   view?.nodes.some((node) => node.id === id) === true;
 
 /**
- * A member that hosts its share. It gets none where no other node has two replicas that it could spare one of; nor while a node is
- * lost, since replicas are not spread then: that one is to be drained first.
+ * True once the node has joined and votes in a shard. No replica is expected if no node has two, or while a node is
+ * lost, which suspends rebalancing.
  */
 export function hasSettled(view: ClusterView | null, id: string, lost: boolean): boolean {
   if (view === null || !belongs(view, id)) return false;
@@ -27,20 +27,20 @@ export function hasSettled(view: ClusterView | null, id: string, lost: boolean):
 
 export interface Known {
   readonly view: ClusterView | null;
-  /** Nodes that sit here, in the order in which they came. */
+  /** Current nodes, oldest first. */
   readonly seated: readonly string[];
   readonly vacant: boolean;
   readonly spent: ReadonlySet<string>;
-  /** Sits here and is to become a member with replicas. */
+  /** The node that is joining. */
   readonly arriving: string | null;
-  /** Is to leave. */
+  /** The node chosen for draining. */
   readonly leaving: { readonly id: string; readonly asked: boolean } | null;
 }
 
 export type Step =
   | { readonly kind: 'seat' }
   | { readonly kind: 'arrived'; readonly id: string }
-  /** `candidates`: any of them will do. */
+  /** Pick one of `candidates` to drain. */
   | { readonly kind: 'choose'; readonly candidates: readonly string[] }
   | { readonly kind: 'drain'; readonly id: string }
   | { readonly kind: 'vacate'; readonly id: string }
@@ -49,13 +49,13 @@ export type Step =
 const WAIT: Step = { kind: 'wait' };
 
 /**
- * A node comes, then another one goes: so there are never fewer than in the beginning. A lost one goes first, and of the others
- * not the one that came last. `begins` false: what is under way is brought to its end, and nothing else is begun.
+ * Joins before draining, so the cluster never drops below its initial size. Drains a lost node first, otherwise any but
+ * the newest. If `mayStart` is false, only finishes pending work.
  */
 export function nextStep(known: Known, begins: boolean): Step {
   const { view, seated, vacant, spent, arriving, leaving } = known;
   if (leaving !== null) {
-    // Whoever has not been asked for certain is in the map still: that says nothing.
+    // Retry until the drain is acknowledged.
     if (!leaving.asked) return { kind: 'drain', id: leaving.id };
     return view !== null && !belongs(view, leaving.id) ? { kind: 'vacate', id: leaving.id } : WAIT;
   }

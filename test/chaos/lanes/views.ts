@@ -1,9 +1,9 @@
-/** Views of clusters that never were, for tests. */
+/** ClusterView fixtures. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 
 type Shard = ClusterView['shards'][number];
 
-/** `n1` leads where it comes first; `n4?` says nothing, `n4+` is being filled, `n4!` is damaged. */
+/** The first member leads. `n4?` is down, `n4+` a learner, `n4!` damaged. */
 export function shardOf(id: string, members: string): Shard {
   const parsed = members.split(' ').map((text, i) => {
     const node = text.replace(/[?+!]$/, '');

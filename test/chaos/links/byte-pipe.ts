@@ -1,14 +1,13 @@
 /**
- * One direction of one connection through a proxy: bytes go on as the weather of that direction allows. They are never
- * dropped inside a connection that goes on, since TCP would not do that either: a cut holds them back, a loss makes
- * them late, as its retransmission would.
+ * One direction of a proxied connection. Like TCP, it never drops bytes: a cut buffers them and packet loss delays
+ * them.
  */
 import type { Socket } from 'node:net';
 import type { Weather } from './links.js';
 
-/** Held back for one direction of one connection; beyond it the sender's own buffers fill, as on a real line. */
+/** Buffer limit, above which the sender gets backpressure. */
 const HELD_BYTES_MAX = 256 * 1024;
-/** How long TCP takes to notice that a segment was lost: its least timeout, and twice that for a second loss. */
+/** TCP's retransmission delay after one to two losses. */
 const RETRANSMIT_MS = { least: 200, most: 600 } as const;
 
 interface Held {
@@ -19,7 +18,7 @@ interface Held {
 export interface PipePorts {
   readonly weather: () => Weather;
   readonly chance: () => number;
-  /** The connection is to be broken. */
+  /** Resets the connection. */
   readonly reset: () => void;
 }
 
@@ -53,7 +52,7 @@ export class BytePipe {
     const lateMs =
       loss > 0 && chance() < loss ? RETRANSMIT_MS.least + chance() * (RETRANSMIT_MS.most - RETRANSMIT_MS.least) : 0;
     const dueMs = performance.now() + delayMs + chance() * jitterMs + lateMs;
-    // Bytes of a stream do not overtake each other.
+    // Preserve byte order.
     this.#lastMs = Math.max(this.#lastMs, dueMs);
     this.#held.push({ bytes, dueMs: this.#lastMs });
     this.#heldBytes += bytes.length;
@@ -61,7 +60,7 @@ export class BytePipe {
     this.flush();
   }
 
-  /** Passes on what is due. Called again when the weather changes. */
+  /** Forwards the chunks that are due. Call it when link conditions change. */
   flush(): void {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;

@@ -1,9 +1,9 @@
-/** Programs of the system, run to their end; what they said is in the error where they failed. */
+/** Runs system commands synchronously. */
 import { execFileSync } from 'node:child_process';
 
 const TIMEOUT_MS = 10_000;
 
-/** What it printed. */
+/** Returns stdout. Throws with stderr on failure. */
 export function command(name: string, ...args: readonly string[]): string {
   try {
     return execFileSync(name, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'], timeout: TIMEOUT_MS });

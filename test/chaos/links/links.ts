@@ -1,6 +1,6 @@
 /**
- * The network between nodes as nemeses see it: each direction between two nodes can be cut or made worse by itself. Two
- * adapters: proxies on loopback (`proxy-links.ts`, anywhere) and network namespaces (`namespace-links.ts`, as root).
+ * Interface for cutting or degrading each direction of a peer link. Implemented with TCP proxies and with network
+ * namespaces.
  */
 
 export interface Direction {
@@ -8,16 +8,16 @@ export interface Direction {
   readonly to: string;
 }
 
-/** What happens to the bytes of one direction. */
+/** Conditions of one direction of a link. */
 export interface Weather {
-  /** Nothing arrives, and nobody is told. */
+  /** Silently blocks all traffic. */
   readonly cut: boolean;
   readonly delayMs: number;
-  /** Added to the delay, up to this much; the order of bytes is kept. */
+  /** Maximum extra delay. Byte order is preserved. */
   readonly jitterMs: number;
-  /** Chance that a piece is lost; TCP sends it again, so it and all after it come late. */
+  /** Probability that a chunk needs retransmission, which also delays later chunks. */
   readonly loss: number;
-  /** Chance that a piece breaks its connection. */
+  /** Probability that a chunk resets its connection. */
   readonly reset: number;
 }
 
@@ -25,20 +25,20 @@ export const FAIR: Weather = { cut: false, delayMs: 0, jitterMs: 0, loss: 0, res
 
 export interface Links {
   readonly kind: 'proxy' | 'namespaces';
-  /** Whether it can do more than cut. */
+  /** Whether delay and loss are supported. */
   readonly shapes: boolean;
-  /** A node is at this place from now on; places are numbered as they were made. Its links are fair. */
+  /** Attaches a node to the host with this index, with healthy links. */
   sit(id: string, place: number): void;
-  /** It is gone: nothing of what was done to its links is left for whoever comes next. */
+  /** Detaches a node and clears the faults on its links. */
   leave(id: string): void;
-  /** What is not named stays as it was. */
+  /** Omitted conditions stay unchanged. */
   set(directions: readonly Direction[], weather: Partial<Weather>): Promise<void>;
-  /** Everything is fair again. */
+  /** Clears all faults. */
   heal(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Directions from or to a node. */
+/** Whether the direction starts or ends at the node. */
 export const touches = (id: string, { from, to }: Direction): boolean => from === id || to === id;
 
 export const directionName = ({ from, to }: Direction): string => `${from}→${to}`;
@@ -48,7 +48,7 @@ export function directionOf(name: string): Direction {
   return { from, to };
 }
 
-/** Both ways between every one of `some` and every one of `others`. */
+/** Both directions of every link between `some` and `others`. */
 export function bothWays(some: readonly string[], others: readonly string[]): Direction[] {
   return some.flatMap((a) =>
     others.flatMap((b) =>

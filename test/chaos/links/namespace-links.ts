@@ -1,10 +1,9 @@
 /**
- * Links of network namespaces: one for each place where a node can be, joined by veth pairs and a bridge, all inside the private
- * namespace of this run (`site/isolation.ts`), so that the kernel takes everything away with the last process.
+ * Links built from one network namespace per host, veth pairs and a bridge, all inside the run's private namespace
+ * (`testbed/isolation.ts`).
  *
- * A direction is cut by giving the sender a hardware address for the receiver that nobody has: its packets go out and
- * arrive nowhere, silently, also those of connections that are up. No firewall is needed. Where the kernel has netem, links
- * can be slow and lossy too.
+ * A cut points the sender's ARP entry at an unused MAC address. That silently drops packets, even on established
+ * connections, without a firewall. Delay and loss need netem.
  */
 import { mkdirSync } from 'node:fs';
 import type { NodeAddresses, NodeLaunch } from '../../e2e/support/local-cluster.js';
@@ -12,7 +11,7 @@ import { command, succeeds } from './commands.js';
 import { type Direction, directionName, directionOf, FAIR, type Links, touches, type Weather } from './links.js';
 
 const BRIDGE = 'chaos0';
-/** RFC 2544: for tests, never routed. The namespace is private anyway. */
+/** Reserved for testing by RFC 2544. */
 const NETWORK = '198.18.0';
 const HUB = 254;
 const HTTP_PORT = 7001;
@@ -23,7 +22,7 @@ const namespaceOf = (number: number): string => `place${number}`;
 const macOf = (number: number): string => `02:00:00:00:00:${number.toString(16).padStart(2, '0')}`;
 const ipOf = (number: number): string => `${NETWORK}.${number}`;
 
-/** Whether this kernel can delay and lose packets; asked of the loopback of the private namespace. */
+/** Probes for netem on the private namespace's loopback device. */
 export function hasNetem(): boolean {
   if (!succeeds('tc', 'qdisc', 'add', 'dev', 'lo', 'root', 'netem', 'delay', '1ms')) return false;
   command('tc', 'qdisc', 'del', 'dev', 'lo', 'root');
@@ -33,9 +32,9 @@ export function hasNetem(): boolean {
 export class NamespaceLinks implements Links {
   readonly kind = 'namespaces';
   readonly shapes: boolean;
-  /** Of all places, from one on. */
+  /** Host numbers, starting at 1. */
   readonly #all: readonly number[];
-  /** Who is there now. */
+  /** Host number by node ID. */
   readonly #numbers = new Map<string, number>();
   readonly #weather = new Map<string, Weather>();
 
@@ -47,7 +46,7 @@ export class NamespaceLinks implements Links {
   /** To be called within the private namespace only. */
   static open(places: number): NamespaceLinks {
     const links = new NamespaceLinks(places, hasNetem());
-    // Names of namespaces are files: on a file system of our own, which nobody has to tidy up.
+    // Named namespaces are files; a private tmpfs needs no cleanup.
     mkdirSync('/run/netns', { recursive: true });
     command('mount', '-t', 'tmpfs', 'quorate-chaos', '/run/netns');
     command('ip', 'link', 'add', BRIDGE, 'type', 'bridge');
@@ -110,7 +109,7 @@ export class NamespaceLinks implements Links {
     if (this.shapes) for (const id of new Set(directions.map(({ from }) => from))) this.#shape(id);
   }
 
-  /** netem works on all that a node sends: the worst of its directions decides. */
+  /** netem applies to all of a node's outgoing traffic, so use its worst direction. */
   #shape(id: string): void {
     const all = [...this.#weather].filter(([name]) => name.startsWith(`${id}→`)).map(([, weather]) => weather);
     const most = (of: (weather: Weather) => number): number => Math.max(0, ...all.map(of));
@@ -136,7 +135,7 @@ export class NamespaceLinks implements Links {
     if (this.shapes) for (const id of shaped) this.#shape(id);
   }
 
-  /** The kernel would do it too, once the last process of the run has ended. */
+  /** Best effort: the kernel also cleans up when the last process exits. */
   async close(): Promise<void> {
     for (const number of this.#all) succeeds('ip', 'netns', 'del', namespaceOf(number));
     succeeds('ip', 'link', 'del', BRIDGE);

@@ -1,6 +1,6 @@
 /**
- * A connection from one node to another through a proxy. All nodes dial the one address that a node advertises, so who
- * has dialled is read from its greeting, which then goes on unchanged: that makes each direction of each pair controllable.
+ * A peer connection through a proxy. All nodes dial the same address, so the proxy identifies the source from the
+ * handshake, which it forwards unchanged.
  */
 import { connect, type Socket } from 'node:net';
 import { decodeHello, HandshakeReader } from '../../../src/raft/transport/handshake.js';
@@ -36,12 +36,12 @@ export class ProxiedConnection {
     dialler.on('close', () => this.end());
   }
 
-  /** The node that dialled; null until its greeting has come. */
+  /** Source node; null until the handshake arrives. */
   get from(): string | null {
     return this.#from;
   }
 
-  /** The node that was behind the proxy when this began. */
+  /** The node behind the proxy when the connection opened. */
   get target(): string {
     return this.#ports.target;
   }
@@ -53,7 +53,7 @@ export class ProxiedConnection {
       if (greeting === null) return;
       this.#from = decodeHello(greeting.body).node;
     } catch {
-      // No node speaks like that: whatever it is, it is not for this proxy.
+      // Not a peer handshake.
       this.end();
       return;
     }
@@ -80,12 +80,12 @@ export class ProxiedConnection {
     for (const chunk of this.#early.splice(0)) there.take(chunk);
   }
 
-  /** The weather has changed. */
+  /** Call when link conditions change. */
   flush(): void {
     for (const pipe of this.#pipes) pipe.flush();
   }
 
-  /** Breaks it: both ends see a connection that was reset. */
+  /** Resets both ends. */
   end(): void {
     if (this.#ended) return;
     this.#ended = true;

@@ -1,4 +1,4 @@
-/** The proxies between nodes: they know who speaks, and do to each direction exactly what was asked. */
+/** Tests per-direction fault injection in the TCP proxies. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { encodeHello } from '../../../src/raft/transport/handshake.js';
@@ -11,7 +11,7 @@ import { ProxyLinks } from './proxy-links.js';
 
 const HOLD_MS = 150;
 
-/** A node of which only its port matters: keeps what arrives, and sends it back. */
+/** Fake node that records and echoes what it receives. */
 class Echo {
   readonly server: Server;
   readonly sockets = new Set<Socket>();
@@ -34,7 +34,7 @@ class Echo {
   }
 }
 
-/** The other end: says hello as the node that it is. */
+/** Fake peer that connects and sends a handshake. */
 class Dialler {
   readonly socket: Socket;
   echoed = '';
@@ -80,26 +80,26 @@ async function dialled(from: string): Promise<Dialler> {
   return dialler;
 }
 
-/** Nobody is behind it: whoever dials is turned away. */
+/** Expects the proxy to close a new connection. */
 async function refused(port: number): Promise<void> {
   const dialler = new Dialler(port, 'n1');
   diallers.push(dialler);
-  await until('to be turned away', 2_000, async () => dialler.closed);
+  await until('the connection to close', 2_000, async () => dialler.closed);
   expect(dialler.echoed).toBe('');
 }
 
 const seen = (what: () => string, text: string): Promise<boolean> =>
   until(`${text} to arrive`, 2_000, async () => what().includes(text));
 
-describe('links through proxies', () => {
-  it('pass bytes on, greeting included, both ways', async () => {
+describe('ProxyLinks', () => {
+  it('forwards the handshake and data in both directions', async () => {
     const n1 = await dialled('n1');
     n1.socket.write('hello');
     await seen(() => n1.echoed, 'hello');
     expect(echo.received.endsWith('hello')).toBe(true);
   });
 
-  it('hold back one direction without breaking anything, and deliver in order when healed', async () => {
+  it('buffers a cut direction and delivers in order after healing', async () => {
     const n1 = await dialled('n1');
     await links.set([{ from: 'n1', to: 'n2' }], { cut: true });
     n1.socket.write('first ');
@@ -113,7 +113,7 @@ describe('links through proxies', () => {
     expect(n1.closed).toBe(false);
   });
 
-  it('cut by who speaks, though all dial the same port', async () => {
+  it('cuts by source node', async () => {
     const [n1, n3] = [await dialled('n1'), await dialled('n3')];
     await links.set(bothWays(['n1'], ['n2']), { cut: true });
     n1.socket.write('from one');
@@ -123,7 +123,7 @@ describe('links through proxies', () => {
     expect(echo.received).not.toContain('from one');
   });
 
-  it('let nobody in through a cut, also not by a new connection', async () => {
+  it('applies a cut to new connections', async () => {
     await links.set(bothWays(['n1'], ['n2']), { cut: true });
     const n1 = new Dialler(proxyPort, 'n1');
     diallers.push(n1);
@@ -133,7 +133,7 @@ describe('links through proxies', () => {
     await seen(() => echo.received, 'n1');
   });
 
-  it('are slow when they are to be', async () => {
+  it('adds delay', async () => {
     const n1 = await dialled('n1');
     await links.set([{ from: 'n1', to: 'n2' }], { delayMs: 200 });
     const sentMs = performance.now();
@@ -142,7 +142,7 @@ describe('links through proxies', () => {
     expect(performance.now() - sentMs).toBeGreaterThanOrEqual(195);
   });
 
-  it('break connections and make pieces late when they are lossy, but never lose or mix bytes of one that goes on', async () => {
+  it('keeps the stream intact under loss, and injects resets', async () => {
     const n1 = await dialled('n1');
     await links.set([{ from: 'n1', to: 'n2' }], { loss: 0.5 });
     const pieces = Array.from({ length: 20 }, (_, i) => `<${i}>`);
@@ -157,7 +157,7 @@ describe('links through proxies', () => {
     expect(echo.received).not.toContain('the last');
   });
 
-  it('end with the node that was there, and know who is there next', async () => {
+  it('clears connections and faults when a node is replaced', async () => {
     const [n1, early] = [await dialled('n1'), await dialled('n3')];
     await links.set(bothWays(['n1'], ['n2']), { cut: true });
     n1.socket.write('held back');
@@ -167,7 +167,7 @@ describe('links through proxies', () => {
     await refused(proxyPort);
     links.sit('n4', 0);
     echo.received = '';
-    // What cut n2 off does not cut off n4.
+    // n4 does not inherit the partition of n2.
     await dialled('n1');
     expect(echo.received).not.toContain('held back');
     await links.set([{ from: 'n3', to: 'n4' }], { cut: true });
@@ -177,7 +177,7 @@ describe('links through proxies', () => {
     expect(echo.received).not.toContain('n3');
   });
 
-  it('have no patience with strangers', async () => {
+  it('closes connections with an invalid handshake', async () => {
     const stranger = connect(proxyPort, '127.0.0.1');
     const ended = new Promise((done) => stranger.once('close', done));
     stranger.on('error', () => undefined);
@@ -186,7 +186,7 @@ describe('links through proxies', () => {
     expect(echo.received).toBe('');
   });
 
-  it('hold little back: whoever sends on into a cut is not read any more', async () => {
+  it('applies backpressure during a cut', async () => {
     const n1 = await dialled('n1');
     await links.set([{ from: 'n1', to: 'n2' }], { cut: true });
     const block = Buffer.alloc(8 * 1024 * 1024, 'x');

@@ -1,16 +1,12 @@
-/**
- * Links through TCP proxies in this process: one in front of each place where a node can be, at the address that whoever is there
- * advertises as its own. At a place where nobody is, nobody is reached.
- */
+/** Links built from in-process TCP proxies, one per host. Each node advertises its proxy's address. */
 import { createServer, type Server } from 'node:net';
 import type { SimRandom } from '../../support/random.js';
 import { type Direction, directionName, directionOf, FAIR, type Links, touches, type Weather } from './links.js';
 import { ProxiedConnection } from './proxied-connection.js';
 
 export interface ProxiedPlace {
-  /** Where its proxy listens. */
   readonly proxyPort: number;
-  /** Where a node itself listens. */
+  /** The port of the node behind the proxy. */
   readonly peerPort: number;
 }
 
@@ -22,7 +18,7 @@ export class ProxyLinks implements Links {
   readonly #weather = new Map<string, Weather>();
   readonly #connections = new Set<ProxiedConnection>();
   readonly #servers: Server[] = [];
-  /** Who is where, by number of the place. */
+  /** Node ID by host index. */
   readonly #occupants = new Map<number, string>();
   readonly #random: SimRandom;
 
@@ -73,7 +69,7 @@ export class ProxyLinks implements Links {
   leave(id: string): void {
     for (const [place, occupant] of this.#occupants) if (occupant === id) this.#occupants.delete(place);
     for (const name of this.#weather.keys()) if (touches(id, directionOf(name))) this.#weather.delete(name);
-    // What is held back of what it said must not be taken for the word of whoever comes next.
+    // Buffered bytes must not leak to the next node on this host.
     for (const connection of [...this.#connections]) {
       if (connection.target === id || connection.from === id) connection.end();
     }

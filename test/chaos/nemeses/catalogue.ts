@@ -1,4 +1,4 @@
-/** All nemeses by name, and what is meant by the names that a user gives. */
+/** Registry of nemeses. */
 import { CLOCK } from './clock.js';
 import { CORRUPTIONS } from './corrupt.js';
 import { DISK_FULL } from './disk-full.js';
@@ -20,20 +20,19 @@ export const NEMESES: readonly Nemesis[] = [
   CLOCK,
 ];
 
-/** Runs beside all others, in a lane of its own (`reshard-lane.ts`), and needs no processes. */
+/** Runs alongside other faults; see `reshard-driver.ts`. */
 export const RESHARD = 'reshard';
-export const RESHARD_DESCRIBE = 'shards grow, shrink and give slots away, beside all other faults';
+export const RESHARD_DESCRIBE = 'add and remove shards and move slots, alongside other faults';
 
-/** Beside all others, too, in `members-lane.ts`. */
+/** Runs alongside other faults; see `membership-driver.ts`. */
 export const MEMBERS = 'members';
-export const MEMBERS_DESCRIBE =
-  'nodes join and are drained, members and leaders of shards change, beside all other faults';
+export const MEMBERS_DESCRIBE = 'replace nodes, change shard members and transfer leaders, alongside other faults';
 
 const familyOf = (name: string): string => name.split(':')[0]!;
 
 export const FAMILIES: readonly string[] = [...new Set(NEMESES.map(({ name }) => familyOf(name))), RESHARD, MEMBERS];
 
-/** A family means all its variants. null: there is none of that name. */
+/** Resolves a variant or a whole family. Null for an unknown name. */
 export function nemesesNamed(name: string): readonly Nemesis[] | null {
   const found = NEMESES.filter((each) => each.name === name || familyOf(each.name) === name);
   return found.length === 0 ? null : found;

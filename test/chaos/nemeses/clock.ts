@@ -1,4 +1,4 @@
-/** The wall clock of one node jumps, by seconds or by months, back or ahead, and later back to true time (F13). */
+/** Shifts one node's wall clock by seconds to months in either direction. */
 import type { Nemesis } from './nemesis.js';
 
 const OFFSETS_S = [-5_000_000, -3_600, -60, -2, 2, 60, 3_600, 5_000_000];

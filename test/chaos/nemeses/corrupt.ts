@@ -1,7 +1,4 @@
-/**
- * Bytes on the disk of one node change while it is down (F34, F38). The node must notice; what is damaged stays out of
- * service until its node is replaced, so that node is spent, and never more of them than every shard can spare.
- */
+/** Corrupts a file of a stopped node. Damaged replicas stay out of service, so the node is marked as lost. */
 import { closeSync, existsSync, fstatSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SimRandom } from '../../support/random.js';
@@ -18,7 +15,7 @@ function filesBelow(directory: string): string[] {
     .sort();
 }
 
-/** Inverts some bytes of the first three quarters: the end of a log may be a torn tail, which is no damage. */
+/** Flips bytes in the first three quarters only: corruption at the end of a log looks like a torn write. */
 export function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
   const handle = openSync(file, 'r+');
   try {
@@ -47,8 +44,8 @@ const nemesis = (variant: string, directory: string, pattern: RegExp, describe: 
     const root = join(site.dataDir(victim), directory);
     const files = filesBelow(root).filter((path) => pattern.test(path));
     const heal = async (): Promise<void> => site.start(victim);
-    // A node that has just joined, or is about to leave, has no replica.
-    if (files.length === 0) return { what: `kill -9 ${victim}, which holds nothing to damage`, heal };
+    // A joining or leaving node may have no replicas.
+    if (files.length === 0) return { what: `kill -9 ${victim} (no files to corrupt)`, heal };
     const file = random.pick(files);
     const flipped = flipBytes(file, random);
     return {
@@ -59,6 +56,6 @@ const nemesis = (variant: string, directory: string, pattern: RegExp, describe: 
 });
 
 export const CORRUPTIONS: readonly Nemesis[] = [
-  nemesis('log', 'log', /\.wal$/, 'bytes of the write-ahead log of a minority flipped while it is down'),
-  nemesis('state', 'state', /\.ldb$|MANIFEST|\.log$/, 'bytes of a LevelDB of a minority flipped while it is down'),
+  nemesis('log', 'log', /\.wal$/, 'flip bytes in the write-ahead log of a stopped node'),
+  nemesis('state', 'state', /\.ldb$|MANIFEST|\.log$/, 'flip bytes in a LevelDB file of a stopped node'),
 ];

@@ -1,4 +1,4 @@
-/** kill -9 of one node, of several (a majority of the cluster: nothing can be served), of all at once; then they start again. */
+/** Kills one node, a majority or all nodes with SIGKILL, then restarts them. */
 import type { SimRandom } from '../../support/random.js';
 import { drawVictims, type Site } from '../site/site.js';
 import { type Fault, type Nemesis, names } from './nemesis.js';

@@ -1,17 +1,14 @@
-/**
- * A nemesis does one kind of harm to a running cluster, to victims drawn from the seed, and undoes it again. Each stands in
- * a small file of its own; `catalogue.ts` knows all.
- */
+/** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
 import type { SimRandom } from '../../support/random.js';
 import type { Site } from '../site/site.js';
 
-/** What a nemesis needs of the place where it works, beyond processes and links. */
+/** An optional testbed capability. */
 export type Need = 'small disks' | 'fake clocks' | 'shaped links';
 
 export interface Fault {
-  /** In words, with its victims. */
+  /** Description, including the affected nodes. */
   readonly what: string;
-  /** Ends the harm as far as it can be ended; does not wait for the cluster. */
+  /** Undoes the fault where possible, without waiting for recovery. */
   heal(): Promise<void>;
 }
 
@@ -20,9 +17,8 @@ export interface Nemesis {
   readonly name: string;
   readonly describe: string;
   readonly needs: readonly Need[];
-  /** null: nothing can be done now (no victim is left). */
+  /** Returns null if there is no eligible target. */
   inject(site: Site, random: SimRandom): Promise<Fault | null>;
 }
 
-/** `n1, n2` */
 export const names = (ids: readonly string[]): string => ids.join(', ');

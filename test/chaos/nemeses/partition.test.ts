@@ -1,4 +1,4 @@
-/** The shapes of partitions are what their names say. */
+/** Tests the partition topologies. */
 import { describe, expect, it } from 'vitest';
 import { SimRandom } from '../../support/random.js';
 import { type Direction, directionName } from '../links/links.js';
@@ -7,7 +7,7 @@ import { SHAPES } from './partition.js';
 const random = new SimRandom('shapes');
 const nodes = (count: number): string[] => Array.from({ length: count }, (_, i) => `n${i + 1}`);
 
-/** Whom each node still exchanges messages with, in both directions, itself included. */
+/** Nodes connected to `id` in both directions, including itself. */
 function circle(ids: readonly string[], cuts: readonly Direction[], id: string): string[] {
   const cut = new Set(cuts.map(directionName));
   return ids.filter((other) => other === id || !(cut.has(`${id}→${other}`) || cut.has(`${other}→${id}`)));
@@ -38,7 +38,7 @@ describe('partitions', () => {
     expect(Math.min(...circles.map((each) => each.length))).toBeLessThanOrEqual(count / 2);
   });
 
-  it.each([5, 7, 9])('make a ring of %i nodes in which everyone sees a majority and no two the same', (count) => {
+  it.each([5, 7, 9])('give each of %i nodes in a ring a different majority', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.ring(ids, random);
     const circles = ids.map((id) => circle(ids, cuts, id));
@@ -47,12 +47,12 @@ describe('partitions', () => {
     for (const each of circles) expect(each.length).toBeLessThan(count);
   });
 
-  it('make a ring of three in which each is heard by one only', () => {
+  it('make a ring of three unidirectional', () => {
     const { cuts } = SHAPES.ring(nodes(3), random);
     expect(cuts.map(directionName)).toEqual(['n1→n3', 'n2→n1', 'n3→n2']);
   });
 
-  it.each([3, 4, 5, 7])('bridge %i nodes by one that hears all', (count) => {
+  it.each([3, 4, 5, 7])('bridge %i nodes through one that reaches all', (count) => {
     const ids = nodes(count);
     const { cuts } = SHAPES.bridge(ids, random);
     expect(circle(ids, cuts, 'n1')).toEqual(ids);

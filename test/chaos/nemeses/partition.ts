@@ -1,4 +1,4 @@
-/** Links that are cut, silently: packets go out and nobody gets them, in one direction or in both. */
+/** Symmetric and asymmetric network partitions. */
 import type { SimRandom } from '../../support/random.js';
 import { bothWays, type Direction, directionName } from '../links/links.js';
 import { drawVictims } from '../site/site.js';
@@ -9,7 +9,7 @@ export interface Shape {
   readonly cuts: readonly Direction[];
 }
 
-/** `ids` in an order drawn from the seed. */
+/** `ids` is already shuffled. */
 type Draw = (ids: readonly string[], random: SimRandom) => Shape;
 
 const isolate: Draw = ([alone = '', ...others]) => ({
@@ -17,7 +17,7 @@ const isolate: Draw = ([alone = '', ...others]) => ({
   cuts: bothWays([alone], others),
 });
 
-/** One node hears the others but is not heard, or the other way round (F40). */
+/** Cuts some of one node's links, either inbound or outbound. */
 const oneWay: Draw = ([from = '', ...others], random) => {
   const deaf = random.chance(0.5);
   const victims = others.slice(0, random.int(1, others.length));
@@ -31,7 +31,7 @@ const halves: Draw = (ids) => {
   return { what: `${names(smaller)} | ${names(larger)}`, cuts: bothWays(smaller, larger) };
 };
 
-/** Everyone has a majority, and no two have the same; with fewer than five nodes, each hears only the one before it. */
+/** Each node reaches a different majority. Below five nodes, each receives only from its predecessor. */
 const ring: Draw = (ids) => {
   const count = ids.length;
   const reach = Math.ceil(Math.floor(count / 2) / 2);
@@ -45,7 +45,7 @@ const ring: Draw = (ids) => {
   return { what: `ring ${ids.join('-')}`, cuts };
 };
 
-/** Two halves that do not hear each other, and one node that both hear. */
+/** Two disconnected halves and one node that reaches both. */
 const bridge: Draw = ([middle = '', ...others]) => {
   const left = others.slice(0, Math.floor(others.length / 2));
   const right = others.slice(left.length);
@@ -63,13 +63,13 @@ const nemesis = (variant: string, describe: string, draw: Draw): Nemesis => ({
   },
 });
 
-/** For tests: the shapes without a cluster. */
+/** Exported for tests. */
 export const SHAPES = { isolate, oneWay, halves, ring, bridge } as const;
 
 export const PARTITIONS: readonly Nemesis[] = [
   nemesis('isolate', 'one node cut off from all others', isolate),
-  nemesis('one-way', 'one node is not heard by some, or does not hear them', oneWay),
+  nemesis('one-way', 'inbound or outbound links of one node cut', oneWay),
   nemesis('halves', 'two halves, of which at most one has a majority', halves),
-  nemesis('ring', 'everyone has neighbours, no two the same', ring),
+  nemesis('ring', 'each node reaches only its neighbors', ring),
   nemesis('bridge', 'two halves joined by one node', bridge),
 ];

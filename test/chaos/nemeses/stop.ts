@@ -1,4 +1,4 @@
-/** SIGSTOP, later SIGCONT: a process that is there but does nothing, and believes no time has passed (F12). */
+/** Pauses processes with SIGSTOP and resumes them with SIGCONT. */
 import { drawVictims } from '../site/site.js';
 import type { Nemesis } from './nemesis.js';
 import { names } from './nemesis.js';

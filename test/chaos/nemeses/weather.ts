@@ -1,4 +1,4 @@
-/** Links that are slow (delay and jitter) or lossy (pieces come late, connections break). */
+/** Adds latency, packet loss and connection resets to links. */
 import type { SimRandom } from '../../support/random.js';
 import { bothWays, type Weather } from '../links/links.js';
 import type { Nemesis } from './nemesis.js';
@@ -7,7 +7,7 @@ type Draw = (random: SimRandom) => { readonly weather: Partial<Weather>; readonl
 
 const slow: Draw = (random) => {
   const [delayMs, jitterMs] = [random.int(20, 300), random.int(0, 300)];
-  return { weather: { delayMs, jitterMs }, what: `${delayMs} ms and up to ${jitterMs} ms more` };
+  return { weather: { delayMs, jitterMs }, what: `${delayMs} ms delay, ${jitterMs} ms jitter` };
 };
 
 const lossy: Draw = (random) => {
@@ -31,5 +31,5 @@ const nemesis = (name: string, describe: string, draw: Draw): Nemesis => ({
 
 export const WEATHERS: readonly Nemesis[] = [
   nemesis('slow', 'links with delay and jitter', slow),
-  nemesis('lossy', 'links that lose pieces and break connections', lossy),
+  nemesis('lossy', 'links with packet loss and connection resets', lossy),
 ];

@@ -1,6 +1,6 @@
 /**
- * The disk of a minority is gone: all of it, or the log alone. The cluster must go on without it and must not take it back
- * under its old name, since it has forgotten its votes (F25). So the node is spent.
+ * Deletes a node's data directory or log. The node has forgotten its votes and must not rejoin under the same ID, so it
+ * is marked as lost.
  */
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,13 +15,13 @@ const nemesis = (variant: string, below: string, describe: string): Nemesis => (
     if (victim === null || !site.spend(victim)) return null;
     await site.kill(victim);
     const directory = join(site.dataDir(victim), below);
-    // The directory itself may be the root of a mounted disk.
+    // Keep the directory, which may be a mount point.
     for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });
     return { what: `${variant === 'log' ? 'log' : 'disk'} of ${victim} wiped`, heal: async () => site.start(victim) };
   },
 });
 
 export const WIPES: readonly Nemesis[] = [
-  nemesis('all', '', 'the whole data directory of a minority removed while it is down'),
-  nemesis('log', 'log', 'the write-ahead log of a minority removed while it is down'),
+  nemesis('all', '', 'delete the data directory of a stopped node'),
+  nemesis('log', 'log', 'delete the write-ahead log of a stopped node'),
 ];

@@ -1,4 +1,4 @@
-/** No money appears or vanishes, and no account is overdrawn, in whatever anybody reads. */
+/** Checks that every read shows the same total and no negative balance. */
 import { z } from 'zod';
 import { describeOperation, type Operation } from '../../checker/history.js';
 
@@ -17,7 +17,7 @@ export function judgeBank(operations: readonly Operation[]): readonly string[] {
   });
 }
 
-/** null: the value is no bank. */
+/** Null if the value is malformed. */
 export function balancesIn(value: string): number[] | null {
   try {
     return bank.safeParse(JSON.parse(value)).data?.balances ?? null;

@@ -1,11 +1,11 @@
 /**
- * Every increment counted exactly once: what the model of a counter cannot see, because it knows nothing of versions, idempotency keys
- * and who was told what.
+ * Checks that each increment applied exactly once, using versions and idempotency keys, which the linearizability model
+ * ignores.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type Answer, describeOperation, type Operation } from '../../checker/history.js';
 
-/** The same request under the same idempotency key, answered twice. */
+/** Two responses to the same request and idempotency key. */
 export interface RepeatedWrite {
   readonly key: string;
   readonly idempotencyKey: string;
@@ -26,7 +26,7 @@ export function judgeCounter(operations: readonly Operation[], repeated: readonl
   ];
 }
 
-/** The counter is never deleted and every write adds one: version and value are the same number. */
+/** Every write adds one and nothing is deleted, so the version must equal the value. */
 function versionComplaint(operation: Operation): string[] {
   const { key, outcome } = operation;
   if (outcome.kind !== 'found' || outcome.version === undefined || outcome.version === Number(outcome.value)) return [];
@@ -35,7 +35,7 @@ function versionComplaint(operation: Operation): string[] {
   ];
 }
 
-/** Two clients that were both told that they raised it to the same number: one increment is lost. */
+/** Two increments with the same result mean a lost update. */
 function sharedIncrements(operations: readonly Operation[]): string[] {
   const raised = new Map<string, Operation>();
   return operations.flatMap((operation) => {
@@ -50,7 +50,7 @@ function sharedIncrements(operations: readonly Operation[]): string[] {
   });
 }
 
-/** The last read of each key lies between the increments acknowledged before it and those that may have happened by then. */
+/** The final value must lie between the acknowledged and the attempted number of increments. */
 function finalComplaints(operations: readonly Operation[]): string[] {
   const last = new Map<string, Operation>();
   for (const operation of operations) {

@@ -1,18 +1,18 @@
-/** A key that is there throughout appears exactly once in every complete list, in byte order and with its value. */
+/** Checks that each fixed key appears exactly once in a complete scan, in byte order and with its value. */
 
 export interface Scan {
   readonly client: string;
   readonly prefix: string;
-  /** Of one page. */
+  /** Page size. */
   readonly limit: number;
   readonly items: readonly { readonly key: string; readonly value: string }[];
   readonly call: number;
   readonly return: number;
-  /** A list that could not be ended says nothing of what is missing, but what it showed must be right. */
+  /** A failed scan may omit keys, but those it returned must be correct. */
   readonly outcome: 'listed' | 'failed';
 }
 
-/** `fixed`: keys that were there before the first list and are never written again, with their values. */
+/** `fixed` holds the entries written before the first scan and never changed. */
 export function judgeScans(scans: readonly Scan[], fixed: ReadonlyMap<string, string>): readonly string[] {
   return scans.flatMap((scan) => {
     const problems = problemsOf(scan, fixed);

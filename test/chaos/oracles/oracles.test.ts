@@ -1,4 +1,4 @@
-/** Each oracle catches what it is there for, shown by histories that were doctored, and is quiet about those that were not. */
+/** Tests each oracle on valid and invalid histories. */
 import { describe, expect, it } from 'vitest';
 import type { Operation } from '../../checker/history.js';
 import { parseDiagram } from '../../checker/history-diagram.js';
@@ -20,17 +20,17 @@ describe('the counter oracle', () => {
   const [first, second, read] = honest as [Operation, Operation, Operation];
   const numbered = [raised(first, '1'), raised(second, '2'), read];
 
-  it('is quiet where each increment counted once', () => {
+  it('accepts increments applied once', () => {
     expect(judgeCounter(numbered, [])).toEqual([]);
   });
 
-  it('is quiet about increments whose outcome nobody knows', () => {
+  it('accepts increments with unknown outcomes', () => {
     const drawing = 'a: [add k 1 → ?    [get k → 1 7 v1]';
     expect(judgeCounter(parseDiagram(drawing), [])).toEqual([]);
     expect(judgeCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
   });
 
-  it('finds a write that took effect twice (F50)', () => {
+  it('finds a write applied twice', () => {
     const twice: Operation = { ...read, outcome: { kind: 'found', value: '2', revision: 7, version: 3 } };
     expect(judgeCounter([...numbered.slice(0, 2), twice], [])[0]).toContain(
       '3 writes took effect, but the counter shows 2',
@@ -42,16 +42,16 @@ describe('the counter oracle', () => {
     expect(judgeCounter([...numbered.slice(0, 2), lost], [])[0]).toContain('2 increments were acknowledged');
   });
 
-  it('finds one that nobody made', () => {
+  it('finds a phantom increment', () => {
     const more: Operation = { ...read, outcome: { kind: 'found', value: '3', revision: 7, version: 3 } };
     expect(judgeCounter([...numbered.slice(0, 2), more], [])[0]).toContain('2 were tried, but it shows 3');
   });
 
-  it('finds two that led to the same number', () => {
+  it('finds two increments with the same result', () => {
     expect(judgeCounter([raised(first, '2'), raised(second, '2'), read], [])[0]).toContain('led to the same number');
   });
 
-  it('finds a repeated write that was answered otherwise', () => {
+  it('finds a retry with a different response', () => {
     const answers = [
       { kind: 'stored', revision: 5, version: 1, created: true },
       { kind: 'stored', revision: 6, version: 2, created: false },
@@ -75,11 +75,11 @@ describe('the list oracle', () => {
   });
   const saysOf = (each: Scan): string => judgeScans([each], fixed).join('\n');
 
-  it('is quiet about keys that come and go between those that stay', () => {
+  it('ignores transient keys', () => {
     expect(saysOf(scan(['l/1', 'l/1-5', 'l/2', 'l/3', 'l/4']))).toBe('');
   });
 
-  it('finds a key that is missing, doubled, out of order, foreign or altered (F65)', () => {
+  it('finds missing, duplicate, misordered, out-of-prefix and altered keys', () => {
     expect(saysOf(scan(['l/1', 'l/3']))).toContain('l/2 does not appear');
     expect(saysOf(scan(['l/1', 'l/2', 'l/2', 'l/3']))).toContain('l/2 appears 2 times');
     expect(saysOf(scan(['l/1', 'l/3', 'l/2']))).toContain('l/2 comes after l/3');
@@ -94,14 +94,14 @@ describe('the list oracle', () => {
     expect(saysOf(altered)).toContain('l/2 holds other, not l/2');
   });
 
-  it('does not ask a list that could not be ended for what it did not reach', () => {
+  it('allows a failed scan to omit keys', () => {
     expect(saysOf(scan(['l/1'], { outcome: 'failed' }))).toBe('');
     expect(saysOf(scan(['l/1', 'l/1'], { outcome: 'failed' }))).toContain('l/1 appears 2 times');
   });
 });
 
-describe('the oracle of passing keys', () => {
-  /** A list drawn below the history: it begins at `(`, and ends at `)`. */
+describe('the scan freshness oracle', () => {
+  /** In the diagrams, the scan runs from `(` to `)`. */
   const saysOf = (drawing: string, shown: string | null, outcome: Scan['outcome'] = 'listed'): string => {
     const list = drawing.split('\n').find((line) => line.includes('('))!;
     const items = shown === null ? [] : [{ key: 'k', value: shown }];
@@ -110,7 +110,7 @@ describe('the oracle of passing keys', () => {
     return judgePassing([scan], parseDiagram(drawing)).join('\n');
   };
 
-  it('finds a list that is older than what had been acknowledged when it began', () => {
+  it('finds a scan that misses an acknowledged write', () => {
     const written = `
       a: [put k one → stored 5]  [put k two → stored 6]
       l:                                                (    )`;
@@ -124,7 +124,7 @@ describe('the oracle of passing keys', () => {
     expect(saysOf(removed, 'one')).toContain('k holds one, after #1 a delete k → deleted revision 6');
   });
 
-  it('is quiet about what may have happened while the list was read, or late', () => {
+  it('accepts concurrent writes and unknown outcomes', () => {
     const meanwhile = `
       a: [put k one → stored 5]     [delete k → deleted 6]
       l:                          (    )`;
@@ -137,7 +137,7 @@ describe('the oracle of passing keys', () => {
     expect(saysOf(late, null, 'failed')).toBe('');
   });
 
-  it('goes by revisions where writes were acknowledged in another order', () => {
+  it('orders writes by revision', () => {
     const crossed = `
       a: [put k one → stored 5           ]
       b:  [put k two → stored 6]
@@ -146,7 +146,7 @@ describe('the oracle of passing keys', () => {
     expect(saysOf(crossed, 'one')).toContain('k holds one');
   });
 
-  it('does not take a write for one that came before the list was over', () => {
+  it('finds a value written only after the scan', () => {
     const after = `
       a:         [put k one → stored 5]
       l: (    )`;
@@ -163,12 +163,12 @@ describe('the bank oracle', () => {
   const holding = (balances: readonly number[]): string => JSON.stringify({ transfer: 't', balances });
   const even = new Array<number>(ACCOUNTS).fill(OPENING_BALANCE);
 
-  it('is quiet while the sum stays', () => {
+  it('accepts a constant total', () => {
     expect(read(holding(even))).toEqual([]);
     expect(read(holding([0, 2 * OPENING_BALANCE, ...even.slice(2)]))).toEqual([]);
   });
 
-  it('finds money that appears or vanishes, an overdrawn account, and no bank', () => {
+  it('finds a wrong total, an overdraft and a malformed or missing value', () => {
     expect(read(holding([OPENING_BALANCE + 1, ...even.slice(1)]))[0]).toContain('the accounts hold 801, not 800');
     expect(read(holding([-1, 2 * OPENING_BALANCE + 1, ...even.slice(2)]))[0]).toContain('an account is overdrawn');
     expect(read('{}')[0]).toContain('what is read is no bank');

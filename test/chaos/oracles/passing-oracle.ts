@@ -1,16 +1,15 @@
 /**
- * Keys that come and go while lists are read. A list is no snapshot, but of each key it shows what was there at one instant between the
- * list's call and its return. So a list that was answered by somebody who has been deposed, or has given the slot away, is noticed: keys
- * that are never written again look the same everywhere.
+ * Detects stale scans, such as those served by a deposed leader or a former slot owner. A scan is not a snapshot, but
+ * must show each key as it was at some instant during the scan.
  */
 import { describeOperation, type Operation } from '../../checker/history.js';
 import type { Scan } from './list-oracle.js';
 
 const SHOWN_MAX = 5;
 
-/** `operations`: puts and deletes with their revisions, each put with a value of its own. */
+/** Every put in `operations` must have a unique value. */
 export function judgePassing(scans: readonly Scan[], operations: readonly Operation[]): readonly string[] {
-  // Also those that nobody has written.
+  // Include keys that were never written.
   const keys = new Map(scans.flatMap(({ items }) => items.map(({ key }) => [key, new PassingKey()])));
   for (const operation of operations) {
     if (!MAY_WRITE.has(operation.outcome.kind)) continue;
@@ -39,19 +38,19 @@ const MAY_WRITE: ReadonlySet<string> = new Set(['stored', 'deleted', 'unknown'])
 
 const revisionOf = ({ outcome }: Operation): number => ('revision' in outcome ? (outcome.revision ?? 0) : 0);
 
-/** What the key holds after it; null: nothing. */
+/** The value after the write; null if the key is absent. */
 const left = (write: Operation | null): string | null => write?.value ?? null;
 
 class PassingKey {
-  /** In order of their calls. */
+  /** In call order. */
   readonly writes: Operation[] = [];
   #next = 0;
-  /** Of the writes that had been acknowledged by the last scan, the one with the largest revision. */
+  /** The highest-revision write acknowledged before the latest scan began. */
   #settled: Operation | null = null;
-  /** They may take effect during a scan, or later. */
+  /** Writes that may take effect during the scan or later. */
   #open: Operation[] = [];
 
-  /** To be asked for scans in order of their calls. The write that is denied by the key's having had `value`, or null. */
+  /** Describes the write that contradicts `value`, or returns null. Pass scans in call order. */
   contradicts({ call, return: end }: Scan, value: string | null): string | null {
     for (; this.#next < this.writes.length && this.writes[this.#next]!.call <= end; this.#next++)
       this.#open.push(this.writes[this.#next]!);

@@ -1,4 +1,4 @@
-/** What a run leaves behind in its directory: the timeline, the histories, and where something went wrong the nodes' logs. */
+/** Writes the report directory: timeline, histories, events and node logs. */
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeHistory } from '../../checker/history-file.js';
@@ -10,7 +10,7 @@ import type { RunRecord } from './run-record.js';
 
 const jsonLines = (rows: readonly object[]): string => rows.map((row) => `${JSON.stringify(row)}\n`).join('');
 
-/** Paths, with what they hold. */
+/** Returns labeled paths for the terminal summary. */
 export function writeFiles(out: string, record: RunRecord, runs: readonly NamedRun[]): readonly string[] {
   mkdirSync(out, { recursive: true });
   const timeline = join(out, 'timeline.html');
@@ -33,7 +33,7 @@ const LOG_OF_NODE = /^n\d+\.log$/;
 const logsIn = (directory: string): readonly string[] =>
   existsSync(directory) ? readdirSync(directory).filter((name) => LOG_OF_NODE.test(name)) : [];
 
-/** Of nodes that have left, too. */
+/** Copies the node logs, including those of removed nodes. */
 export function keepLogs(out: string, cluster: LocalCluster): void {
   mkdirSync(out, { recursive: true });
   for (const name of logsIn(cluster.dir)) {
@@ -41,9 +41,9 @@ export function keepLogs(out: string, cluster: LocalCluster): void {
   }
 }
 
-/** Of an earlier run in the same directory: nothing of it may be taken for this one's. */
+/** Deletes the previous report so that its files cannot be mistaken for this run's. */
 export function removeEarlier(out: string): void {
-  // Of all workloads: the earlier run may have had others.
+  // The previous run may have used other workloads.
   const histories = WORKLOADS.flatMap(({ name }) => [`history-${name}.jsonl`, `history-${name}-scans.jsonl`]);
   const names = ['timeline.html', 'events.json', ...histories, ...logsIn(out)];
   for (const name of names) rmSync(join(out, name), { force: true });

@@ -1,7 +1,4 @@
-/**
- * The timeline file: one HTML page that opens from a disk and needs nothing else. Its content security policy forbids scripts and
- * loading anything at all, so that this is not merely meant.
- */
+/** Renders `timeline.html`. Its content security policy forbids scripts and external resources. */
 
 import type { RunRecord } from './run-record.js';
 import type { FaultFigures } from './summary.js';

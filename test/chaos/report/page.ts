@@ -1,4 +1,4 @@
-/** The one page at the end of a run, for a terminal of 100 columns. */
+/** Renders the final summary for a 100-column terminal. */
 import type { ShardAvailability } from '../watch/availability.js';
 import type { RunRecord } from './run-record.js';
 import { summarize } from './summary.js';
@@ -37,9 +37,9 @@ export function renderPage(record: RunRecord, files: readonly string[]): string 
       ]),
     ),
     '',
-    'service by shard (█ served all along, ▄ in part, _ not at all, · no such shard)',
+    'availability by shard (█ full, ▄ partial, _ none, · no such shard)',
     ...table(
-      ['shard', 'of the time', 'longest gap', `${seconds(record.runMs)} from left to right`],
+      ['shard', 'uptime', 'longest gap', `${seconds(record.runMs)} from left to right`],
       shards.map((each) => [each.shard, percent(each.share), seconds(each.longestGapMs), stripOf(each)]),
     ),
     '',
@@ -70,7 +70,7 @@ function section(title: string, lines: readonly string[]): string[] {
   return ['', `${title}:`, ...lines.slice(0, LINES_MAX).map((line) => `  ${line.replaceAll('\n', '\n    ')}`), ...more];
 }
 
-/** Seconds pressed into the width of a terminal. */
+/** Downsamples per-second availability to at most `width` characters. */
 export function stripOf({ seconds: all }: Pick<ShardAvailability, 'seconds'>, width = STRIP): string {
   const cells = Math.min(width, all.length);
   return Array.from({ length: cells }, (_, i) => {

@@ -1,4 +1,4 @@
-/** The page, the timeline and the verdict, from records of runs that never were. */
+/** Tests the summary, timeline and verdict on synthetic runs. */
 import { describe, expect, it } from 'vitest';
 import { parseDiagram } from '../../checker/history-diagram.js';
 import { EXIT } from '../exit-codes.js';
@@ -17,7 +17,7 @@ const sample = (shard: string, sentMs: number, ok: boolean, tookMs = 10): Sample
   doneMs: sentMs + tookMs,
   ok,
 });
-/** s1 is served all along, s2 not from 2 s to 5 s. */
+/** s1 is always available; s2 is down from 2 s to 5 s. */
 const SAMPLES = Array.from({ length: 40 }, (_, i) => i * 250).flatMap((at) => [
   sample('s1', at, true),
   sample('s2', at, at < 2_000 || at >= 5_000),
@@ -80,14 +80,14 @@ const CRASH = { atMs: 1, text: 'n2 ended (exit code 1)' };
 const STALL = { atMs: 2, text: 's2 not served within 10 s' };
 
 describe('availability', () => {
-  it('counts seconds in which a shard was served, and the longest time between two answers', () => {
+  it('computes uptime and the longest gap', () => {
     const [s1, s2] = availabilityOf(SAMPLES, 10_000);
     expect(s1).toMatchObject({ shard: 's1', share: 1, longestGapMs: 250 });
     expect(s2).toMatchObject({ shard: 's2', share: 0.7, longestGapMs: 3_250 });
     expect(s2!.seconds).toEqual([true, true, false, false, false, true, true, true, true, true]);
   });
 
-  it('knows no gap before a shard exists or after it is gone, but one that never ends', () => {
+  it('counts gaps only while a shard exists, including an open-ended one', () => {
     const late = [sample('s3', 5_000, true), sample('s3', 5_200, true)];
     expect(availabilityOf(late, 10_000)[0]).toMatchObject({ share: 1, longestGapMs: 200 });
     expect(availabilityOf(late, 10_000)[0]!.seconds.slice(0, 6)).toEqual([null, null, null, null, null, true]);
@@ -95,7 +95,7 @@ describe('availability', () => {
     expect(gapsOf(dead).at(-1)).toEqual({ shard: 's3', fromMs: 1_010, toMs: 9_900 });
   });
 
-  it('gives a fault the longest gap that touches it', () => {
+  it('attributes the longest overlapping gap to a fault', () => {
     const gaps = gapsOf(SAMPLES);
     expect(longestGapOf(KILL, gaps, 10_000)).toEqual({ shard: 's2', fromMs: 1_760, toMs: 5_010 });
     expect(longestGapOf(GROW, gaps, 10_000)?.toMs).toBeLessThan(2_000);
@@ -103,7 +103,7 @@ describe('availability', () => {
 });
 
 describe('the verdict', () => {
-  it('has an exit code for each end, the worst first', () => {
+  it('uses the exit code of the most severe result', () => {
     const of = (more: Partial<RunRecord>, journal: Partial<RunRecord['journal']> = {}): number =>
       EXIT[verdictOf({ ...RECORD, ...more, journal: { ...RECORD.journal, ...journal } })];
     expect(of({})).toBe(0);
@@ -115,8 +115,8 @@ describe('the verdict', () => {
   });
 });
 
-describe('the page', () => {
-  it('tells verdict, operations, service by shard, faults and recovery', () => {
+describe('the terminal summary', () => {
+  it('shows verdict, operations, availability, faults and recovery', () => {
     const page = renderPage(RECORD, ['timeline: out/timeline.html']);
     expect(page).toContain('OK: no promise broken');
     expect(page).toContain('again: npm run chaos -- --time 10s --nemesis kill --seed 7');
@@ -130,7 +130,7 @@ describe('the page', () => {
     expect(page).toContain('timeline: out/timeline.html');
   });
 
-  it('says what is wrong, shortened', () => {
+  it('lists failures and truncates long lists', () => {
     const page = renderPage({ ...RECORD, findings: new Array(20).fill(FINDING) }, []);
     expect(page).toContain('VIOLATION: the store broke a promise');
     expect(page).toContain('register: key k is not linearizable');
@@ -139,7 +139,7 @@ describe('the page', () => {
     expect(renderPage({ ...RECORD, journal: { ...RECORD.journal, faults: [late] } }, [])).toContain('NOT IN TIME');
   });
 
-  it('presses long runs into a strip', () => {
+  it('downsamples long runs', () => {
     expect(stripOf({ seconds: [true, true, true, false, false, false, null, null] }, 4)).toBe('█▄_·');
     expect(stripOf({ seconds: [true, false] }, 4)).toBe('█_');
   });
@@ -148,7 +148,7 @@ describe('the page', () => {
 describe('the timeline', () => {
   const html = renderHtml(RECORD);
 
-  it('stands alone: no script, nothing loaded, and a policy that forbids both', () => {
+  it('has no scripts or external resources', () => {
     expect(html).toContain(`content="default-src 'none'; style-src 'unsafe-inline'"`);
     expect(html).not.toMatch(/<script|\bsrc=|\bhref=|url\(|@import|https?:/i);
   });
@@ -164,13 +164,13 @@ describe('the timeline', () => {
     expect(html).toContain('something worth a note');
   });
 
-  it('lets no text of a cluster become markup', () => {
+  it('escapes HTML', () => {
     const evil = { workload: 'register', message: '<img src=x onerror=alert(1)>' };
     expect(renderHtml({ ...RECORD, findings: [evil] })).toContain('&lt;img src=x onerror=alert(1)&gt;');
     expect(renderHtml({ ...RECORD, findings: [evil] })).not.toContain('<img');
   });
 
-  it('survives a run of nothing', () => {
+  it('renders an empty run', () => {
     const nothing: RunRecord = {
       ...RECORD,
       samples: [],
@@ -181,7 +181,7 @@ describe('the timeline', () => {
     expect(renderPage(nothing, [])).toContain('operations: 0');
   });
 
-  it('joins equal neighbours, and counts by second', () => {
+  it('merges equal cells and counts by second', () => {
     expect(runsOf([1, 1, 2])).toEqual([
       [0, 2, 1],
       [2, 3, 2],
@@ -192,8 +192,8 @@ describe('the timeline', () => {
   });
 });
 
-describe('a run of a whole day', () => {
-  it('is reported like any other', () => {
+describe('a 24-hour run', () => {
+  it('renders without overflowing the stack', () => {
     const runMs = 24 * 3_600_000;
     const samples = Array.from({ length: runMs / 200 }, (_, i) => sample('s1', i * 200, true));
     const [get] = parseDiagram('a: [get k → 1]');

@@ -1,4 +1,4 @@
-/** All that is known of a run when it is over; what the page, the timeline and the exit code are made from. */
+/** The data of a finished run, from which the reports and exit code are derived. */
 import type { Operation } from '../../checker/history.js';
 import type { Journal } from '../journal.js';
 import type { Sample } from '../watch/service-probe.js';
@@ -7,16 +7,16 @@ import type { Finding } from '../workloads/workload.js';
 export interface WorkloadRecord {
   readonly name: string;
   readonly operations: readonly Operation[];
-  /** Operations that are not on one key. */
+  /** Number of scans. */
   readonly extra: number;
 }
 
 export interface RunRecord {
-  /** The command that does the same again. */
+  /** Command that repeats the run. */
   readonly command: string;
   /** `3 nodes, 2 shards, 3 replicas, links through proxies`. */
   readonly cluster: string;
-  /** How busy it was: on a busy one, times say little about the store. */
+  /** Core count and load, needed to interpret timings. */
   readonly machine: string;
   readonly runMs: number;
   readonly limitMs: number;
@@ -24,7 +24,7 @@ export interface RunRecord {
   readonly samples: readonly Sample[];
   readonly workloads: readonly WorkloadRecord[];
   readonly findings: readonly Finding[];
-  /** Nemeses that were asked for and cannot work here, with the reason. */
+  /** Requested but unsupported nemeses, with reasons. */
   readonly skipped: readonly string[];
   readonly interrupted: boolean;
 }

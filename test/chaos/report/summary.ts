@@ -1,4 +1,4 @@
-/** Figures of a run, by workload, shard and nemesis. Pure. */
+/** Computes statistics by workload, shard and nemesis. */
 import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
 import { availabilityOf, type Gap, gapsOf, longestGapOf, type ShardAvailability } from '../watch/availability.js';
@@ -7,7 +7,7 @@ import type { RunRecord } from './run-record.js';
 export interface OperationCounts {
   readonly name: string;
   readonly answered: number;
-  /** Certainly without effect. */
+  /** Operations known to have had no effect. */
   readonly failed: number;
   readonly unknown: number;
   readonly slowestMs: number;
@@ -23,7 +23,7 @@ export interface NemesisFigures {
   readonly times: number;
   readonly longestGapMs: number;
   readonly longestGapShard: string;
-  /** From heal until every shard served, at worst; null: not within the limit. Undefined: it heals by itself. */
+  /** Null if a recovery timed out; undefined for nemeses that need no healing. */
   readonly slowestRecoveryMs: number | null | undefined;
 }
 

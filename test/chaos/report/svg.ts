@@ -1,4 +1,4 @@
-/** Pieces of SVG as text. All text that comes from outside goes through `escaped`. */
+/** SVG string helpers. Untrusted text must go through `escapeHtml`. */
 
 export const escaped = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;').replaceAll('"', '&quot;');
@@ -12,7 +12,7 @@ export interface Box {
 
 const fixed = (value: number): string => value.toFixed(1);
 
-/** A rectangle that tells `title` when pointed at. */
+/** `title` becomes the tooltip. */
 export function rect({ x, y, width, height }: Box, kind: string, title = ''): string {
   const open = `<rect class="${kind}" x="${fixed(x)}" y="${fixed(y)}" width="${fixed(Math.max(width, 0.5))}" height="${fixed(height)}"`;
   return title === '' ? `${open}/>` : `${open}><title>${escaped(title)}</title></rect>`;

@@ -1,7 +1,4 @@
-/**
- * The picture of a run: faults, service by shard, leaders, epochs and operations on one axis of time, as one SVG. What lies
- * under the pointer explains itself by its title; there is no script.
- */
+/** Draws faults, availability, leaders, epochs and operations on one time axis as an SVG with tooltips. */
 import type { Operation } from '../../checker/history.js';
 import type { FaultSpan } from '../journal.js';
 import { largest } from '../watch/availability.js';
@@ -49,7 +46,7 @@ function axis(runMs: number, x: X, bottom: number): string[] {
   return marks;
 }
 
-/** One row for each family of nemeses: harm, then what it took until all shards served again. */
+/** One row per nemesis, showing each fault and its recovery time. */
 function faultBand({ journal, runMs }: RunRecord, summary: Summary, x: X, top: number): Band {
   const rows = [...new Set(journal.faults.map(({ nemesis }) => nemesis))].sort();
   const gaps = new Map(summary.faults.map(({ fault, gap }) => [fault, gap]));
@@ -94,7 +91,7 @@ function serviceBand(_record: RunRecord, { shards }: Summary, x: X, top: number)
   return { svg, height: (shards.length + 1) * ROW };
 }
 
-/** Equal neighbours as one: `[from, to, value]`. */
+/** Run-length encodes cells as `[from, to, value]`. */
 export function runsOf<T>(cells: readonly T[]): [number, number, T][] {
   const runs: [number, number, T][] = [];
   cells.forEach((value, i) => {
@@ -145,7 +142,7 @@ function epochBand({ journal }: RunRecord, _summary: Summary, x: X, top: number)
   return { svg, height: ROW };
 }
 
-/** By second: answered, failed, unknown, one upon the other; below, the slowest answer of each second. */
+/** Stacked outcome counts per second, with the maximum latency below. */
 function operationBand({ workloads, runMs }: RunRecord, _summary: Summary, x: X, top: number): Band {
   const counts = countBySecond(
     workloads.flatMap(({ operations }) => operations),
@@ -159,7 +156,7 @@ function operationBand({ workloads, runMs }: RunRecord, _summary: Summary, x: X,
   );
   const svg = [label(0, top + 10, 'operations', 'head'), label(0, top + 26, `up to ${most} in a second`)];
   const bottom = top + OPERATIONS_HEIGHT;
-  svg.push(label(0, bottom + 24, 'slowest answer'), label(0, bottom + 38, `up to ${seconds(slowestMs)}`));
+  svg.push(label(0, bottom + 24, 'max latency'), label(0, bottom + 38, `up to ${seconds(slowestMs)}`));
   counts.forEach((each, second) => {
     const [left, width] = [x(second * 1000), x((second + 1) * 1000) - x(second * 1000) - 0.3];
     const title = `second ${second}: ${each.answered} answered, ${each.failed} failed, ${each.unknown} unknown; slowest ${seconds(each.slowestMs)}`;
@@ -183,7 +180,7 @@ interface SecondCounts {
   slowestMs: number;
 }
 
-/** Answered ones in the second of their answer, others in that of their call. */
+/** Buckets operations by return time, or by call time if they never returned. */
 export function countBySecond(operations: readonly Operation[], runMs: number): SecondCounts[] {
   const counts = Array.from({ length: Math.ceil(runMs / 1000) }, () => ({
     answered: 0,

@@ -1,4 +1,4 @@
-/** What a run has shown. The worst comes first: a broken promise counts more than a crash, a crash more than slowness. */
+/** Derives the verdict of a run from its most severe result. */
 import type { Verdict } from '../exit-codes.js';
 import type { RunRecord } from './run-record.js';
 
@@ -16,7 +16,7 @@ export function verdictOf({
 export const VERDICT_WORDS: Readonly<Record<Verdict, string>> = {
   ok: 'OK: no promise broken, every shard served in time',
   violation: 'VIOLATION: the store broke a promise',
-  crash: 'CRASH: a node ended by itself, or the harness failed',
-  noProgress: 'NO PROGRESS: a shard was not served in time, or what was begun did not end',
+  crash: 'CRASH: a node exited unexpectedly, or the harness failed',
+  noProgress: 'NO PROGRESS: a shard did not recover or an operation did not finish in time',
   interrupted: 'INTERRUPTED: nothing wrong until then',
 };

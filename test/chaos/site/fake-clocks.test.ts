@@ -1,4 +1,4 @@
-/** A wrong wall clock is to be all that a node notices of libfaketime. */
+/** Tests that libfaketime shifts the wall clock without breaking timed waits. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +10,7 @@ const LIBRARY = findFaketime();
 const WAIT_MS = 1_000;
 const HOUR_S = 3_600;
 
-/** Waits as the thread of the log does after each write. */
+/** Waits the way the WAL thread does after a write. */
 const WAITER = `
   const before = process.cpuUsage();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${WAIT_MS});
@@ -18,7 +18,7 @@ const WAITER = `
   console.log(JSON.stringify({ cpuMs: (user + system) / 1000, wallMs: Date.now() }));
 `;
 
-it.skipIf(LIBRARY === null).each([-1, 1])('with libfaketime, %i hour off: a thread that waits sleeps', (hours) => {
+it.skipIf(LIBRARY === null).each([-1, 1])('does not busy-wait with a clock offset of %i h', (hours) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-clocks-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const clocks = new FakeClocks(LIBRARY!, directory);

@@ -1,6 +1,6 @@
 /**
- * Wall clocks of nodes that can be wrong: libfaketime, preloaded into them, reads each node's offset from a file whenever
- * it is asked for the time. The monotonic clock stays true, as it does when an administrator or NTP sets the time.
+ * Shifts wall clocks by preloading libfaketime, which reads each node's offset from a file. As with an NTP step, the
+ * monotonic clock is unaffected.
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ const LIBRARY = 'libfaketime.so.1';
 /** Where distributions put it: /usr/lib/x86_64-linux-gnu/faketime, /usr/lib64/faketime, … */
 const ROOTS = ['/usr/lib', '/usr/lib64', '/usr/local/lib'];
 
-/** Path of the library, or null. `QUORATE_CHAOS_FAKETIME` names one that lies elsewhere. */
+/** Returns the library path, or null. `QUORATE_CHAOS_FAKETIME` overrides the search. */
 export function findFaketime(env: NodeJS.ProcessEnv = process.env): string | null {
   const named = env['QUORATE_CHAOS_FAKETIME'];
   if (named !== undefined) return existsSync(named) ? named : null;
@@ -44,7 +44,7 @@ export class FakeClocks {
         FAKETIME_TIMESTAMP_FILE: this.#fileOf(id),
         FAKETIME_NO_CACHE: '1',
         FAKETIME_DONT_FAKE_MONOTONIC: '1',
-        // Else timed waits end at once and are begun again: the thread of each node's log would take a core as long as clients write.
+        // Otherwise timed waits return immediately and the WAL thread spins.
         FAKETIME_FORCE_MONOTONIC_FIX: '0',
       },
     };

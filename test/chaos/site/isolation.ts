@@ -1,11 +1,11 @@
 /**
- * A run as root gets network, mount and process namespaces of its own: bridges, mounts and nodes live in there, and the kernel takes all of
- * it away when the run ends, however it ends. Without root nothing of this is needed, and what needs it is skipped aloud.
+ * Re-executes the harness in private network and mount namespaces (root only), so that the kernel removes bridges and
+ * mounts however the run ends.
  */
 import { spawn } from 'node:child_process';
 import { command, succeeds } from '../links/commands.js';
 
-/** Set in the process that runs inside. */
+/** Set in the re-executed process. */
 const INSIDE = 'QUORATE_CHAOS_INSIDE';
 const FLAGS = ['--net', '--mount', '--propagation', 'private'];
 
@@ -15,14 +15,14 @@ export function canIsolate(): boolean {
   return process.platform === 'linux' && process.getuid?.() === 0 && succeeds('unshare', ...FLAGS, 'ip', 'link');
 }
 
-/** The same command line again, inside; resolves with its exit code. Signals reach it through the terminal, or from here. */
+/** Reruns this command in new namespaces and returns its exit code. */
 export function runInside(): Promise<number> {
   const program = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const child = spawn('unshare', [...FLAGS, '--', ...program], {
     stdio: ['inherit', 'inherit', 'inherit', 'ipc'],
     env: { ...process.env, [INSIDE]: '1' },
   });
-  // Ctrl-C goes to the whole foreground group by itself; other senders mean this process only.
+  // The terminal sends SIGINT to the whole process group; SIGTERM needs forwarding.
   process.on('SIGINT', () => undefined);
   process.on('SIGTERM', () => child.kill('SIGTERM'));
   return new Promise((resolve, reject) => {
@@ -31,7 +31,7 @@ export function runInside(): Promise<number> {
   });
 }
 
-/** Once, first of all, inside. */
+/** Call first in the new namespace. */
 export function furnish(): void {
   command('ip', 'link', 'set', 'lo', 'up');
 }

@@ -1,4 +1,4 @@
-/** The cluster of a run: real processes of this machine, with links, disks and clocks that can be made worse. */
+/** A cluster of local processes with fault injection for links, disks and clocks. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -23,22 +23,22 @@ import { Turns } from './turns.js';
 
 export interface LocalSiteOptions {
   readonly nodes: number;
-  /** Seats beyond those of the first nodes: where there are some, nodes come and go. */
+  /** Extra hosts for node replacement. */
   readonly spareSeats: number;
   readonly shards: number;
   readonly replicas: number;
   readonly network: 'proxy' | 'namespaces';
   readonly smallDisks: boolean;
-  /** Path of libfaketime where clocks are to be wrong, or null. */
+  /** Path of libfaketime, or null for real clocks. */
   readonly faketime: string | null;
   readonly journal: Journal;
   readonly random: SimRandom;
 }
 
-/** What only whoever watches the cluster can tell. */
+/** Cluster state supplied by the monitor. */
 export interface Knowledge {
   readonly leaders: readonly string[];
-  /** Nodes that belong to the cluster, by its newest map. */
+  /** Nodes in the latest shard map. */
   readonly members: readonly string[];
 }
 
@@ -54,9 +54,9 @@ export class LocalSite implements Site {
   /** Being drained, or about to be. */
   readonly #leaving = new Set<string>();
   readonly #tolerated = new Set<string>();
-  /** What runs there was started while the disk was full, perhaps, and may find that out only now that there is space. */
+  /** Nodes that ran on a full disk and may still exit with ENOSPC after space was freed. */
   readonly #shaken = new Set<string>();
-  /** Whose end was ordered. */
+  /** Nodes killed by the harness. */
   readonly #ordered = new Set<string>();
   readonly #paused = new Set<string>();
   #links: Links | null = null;
@@ -64,7 +64,7 @@ export class LocalSite implements Site {
   #cluster: LocalCluster | null = null;
   #closing = false;
   #known: () => Knowledge = () => ({ leaders: [], members: [] });
-  /** Names of nodes are numbered, and none is used twice. */
+  /** Node IDs are never reused. */
   #named: number;
 
   private constructor(options: LocalSiteOptions) {
@@ -136,7 +136,7 @@ export class LocalSite implements Site {
   #ended(node: LocalNode, { code, signal }: ExitStatus): void {
     const { id } = node;
     this.#paused.delete(id);
-    // Before the cluster stands, a process that ends is tried again with other ports.
+    // During startup, LocalCluster retries with other ports.
     if (this.#cluster === null || this.#closing || this.#ordered.delete(id)) return;
     const last = this.cluster.logOf(node).trimEnd().split('\n').at(-1) ?? '';
     const how = `${id} ended (${signal ?? `exit code ${code}`}): ${last.slice(0, 300)}`;
@@ -177,7 +177,6 @@ export class LocalSite implements Site {
     return this.#known().leaders;
   }
 
-  /** Who watches the cluster tells what it sees. */
   learn(known: () => Knowledge): void {
     this.#known = known;
   }
@@ -233,7 +232,7 @@ export class LocalSite implements Site {
     if (this.#node(id)?.process != null) this.#shaken.add(id);
   }
 
-  /** A node with a new name sits down in the vacant seat, and asks those that are there to take it in. */
+  /** Starts a node with a new ID on the vacant host and has it join. */
   seat(): Promise<{ readonly id: string; readonly peer: string }> {
     return this.alone(async () => {
       const number = this.seats.vacant;
@@ -247,12 +246,12 @@ export class LocalSite implements Site {
     });
   }
 
-  /** Told before the cluster is: from now on it does not count among those that stay. */
+  /** Call before requesting the drain, so that `markLost` no longer counts on this node. */
   leaves(id: string): void {
     this.#leaving.add(id);
   }
 
-  /** It has left the cluster: its process ends, its files go, its seat is vacant. */
+  /** Kills a drained node, deletes its files and frees its host. */
   vacate(id: string): Promise<void> {
     return this.alone(async () => {
       const node = this.cluster.node(id);
@@ -265,7 +264,7 @@ export class LocalSite implements Site {
     });
   }
 
-  /** Nothing is left: no process, no mount, no file. */
+  /** Removes all processes, mounts and files. */
   async close(): Promise<void> {
     this.#closing = true;
     if (this.#cluster !== null) await Promise.all(this.#cluster.nodes.map((node) => this.kill(node.id)));
@@ -275,7 +274,7 @@ export class LocalSite implements Site {
     rmSync(this.#clockDir, { recursive: true, force: true });
   }
 
-  /** The same without waiting, for a process that ends now. */
+  /** Synchronous cleanup for a forced exit. */
   abandon(): void {
     this.#closing = true;
     for (const node of this.#cluster?.nodes ?? []) node.process?.kill('SIGKILL');

@@ -1,24 +1,24 @@
 /**
- * Where nodes sit: a seat is a pair of addresses, and they outlive whoever has them. A node that has left makes room for one
- * with another name at the very same addresses; clients and probes know seats, not nodes.
+ * A fixed pool of hosts, each a pair of HTTP and peer addresses. New nodes reuse the hosts of removed ones, so client
+ * endpoints never change.
  */
 import type { NodeAddresses } from '../../e2e/support/local-cluster.js';
 
 export class Seats {
   readonly #places: readonly NodeAddresses[];
-  /** By number of the seat. */
+  /** Node ID by host index. */
   readonly #occupants = new Map<number, string>();
 
   constructor(places: readonly NodeAddresses[]) {
     this.#places = places;
   }
 
-  /** Of all seats, taken or not. */
+  /** Includes vacant hosts. */
   get endpoints(): readonly string[] {
     return this.#places.map(({ http }) => `http://${http}`);
   }
 
-  /** The first that nobody sits in; null: all are taken. */
+  /** Index of the first vacant host, or null. */
   get vacant(): number | null {
     const free = this.#places.findIndex((_, number) => !this.#occupants.has(number));
     return free === -1 ? null : free;
@@ -26,11 +26,11 @@ export class Seats {
 
   placeOf(number: number): NodeAddresses {
     const place = this.#places[number];
-    if (place === undefined) throw new Error(`invariant: there is no seat ${number}`);
+    if (place === undefined) throw new Error(`invariant: there is no host ${number}`);
     return place;
   }
 
-  /** Where other nodes dial those that sit here now. */
+  /** Advertised peer addresses of the current nodes. */
   get peers(): readonly string[] {
     return [...this.#occupants.keys()].map((number) => {
       const { peer, advertisedPeer = peer } = this.placeOf(number);
@@ -40,7 +40,7 @@ export class Seats {
 
   sit(id: string, number: number): void {
     const other = this.#occupants.get(number);
-    if (other !== undefined) throw new Error(`invariant: ${other} sits where ${id} is to sit`);
+    if (other !== undefined) throw new Error(`invariant: cannot attach ${id}: host is used by ${other}`);
     this.#occupants.set(number, id);
   }
 
@@ -48,7 +48,7 @@ export class Seats {
     for (const [number, occupant] of this.#occupants) if (occupant === id) this.#occupants.delete(number);
   }
 
-  /** null: it does not sit here. */
+  /** The node's host index, or null. */
   seatOf(id: string): number | null {
     for (const [number, occupant] of this.#occupants) if (occupant === id) return number;
     return null;

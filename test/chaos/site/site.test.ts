@@ -1,4 +1,4 @@
-/** Who may be lost for good, who sits where, and that nobody is disturbed. */
+/** Tests the limit on lost nodes, the host pool and the mutex. */
 import { describe, expect, it } from 'vitest';
 import { pause } from '../pause.js';
 import { Seats } from './seats.js';
@@ -15,36 +15,36 @@ const standing = (
   roster: members === null ? null : { members, leaving: new Set(leaving) },
 });
 
-describe('a node may be lost', () => {
-  it('where nobody comes or goes: as many as every shard can spare', () => {
+describe('canLose', () => {
+  it('allows a minority of replicas under fixed membership', () => {
     expect(maySpend('n1', standing(null))).toBe(true);
     expect(maySpend('n2', standing(null, { spent: ['n1'] }))).toBe(false);
     expect(maySpend('n1', standing(null, { spent: ['n1'] }))).toBe(true);
     expect(maySpend('n2', standing(null, { spent: ['n1'] }, 5))).toBe(true);
   });
 
-  it('where nodes are replaced: if those that stay have what every shard needs', () => {
+  it('requires enough remaining nodes during replacement', () => {
     const four = ['n1', 'n2', 'n3', 'n4'];
     expect(maySpend('n1', standing(['n1', 'n2', 'n3']))).toBe(false);
     expect(maySpend('n1', standing(four))).toBe(true);
     expect(maySpend('n1', standing(four, { leaving: ['n2'] }))).toBe(false);
-    // The one that leaves is replaced already.
+    // The leaving node already has a replacement.
     expect(maySpend('n2', standing(four, { leaving: ['n2'] }))).toBe(true);
     expect(maySpend('n2', standing([...four, 'n5'], { spent: ['n1'] }))).toBe(false);
   });
 
-  it('but not before it has joined', () => {
+  it('rejects a node that has not joined', () => {
     expect(maySpend('n5', standing(['n1', 'n2', 'n3', 'n4']))).toBe(false);
   });
 });
 
-describe('seats', () => {
+describe('HostPool', () => {
   const seats = new Seats([
     { http: 'h1:1', peer: 'h1:2', advertisedPeer: 'h1:3' },
     { http: 'h2:1', peer: 'h2:2' },
   ]);
 
-  it('keep their addresses whoever sits there', () => {
+  it('keeps addresses when nodes are replaced', () => {
     seats.sit('n1', 0);
     expect([seats.vacant, seats.peers, seats.seatOf('n1')]).toEqual([1, ['h1:3'], 0]);
     seats.sit('n2', 1);
@@ -56,13 +56,13 @@ describe('seats', () => {
     expect(seats.endpoints).toEqual(['http://h1:1', 'http://h2:1']);
   });
 
-  it('hold one node at a time', () => {
-    expect(() => seats.sit('n4', 1)).toThrow('n2 sits where n4 is to sit');
+  it('allows one node per host', () => {
+    expect(() => seats.sit('n4', 1)).toThrow('cannot attach n4: host is used by n2');
   });
 });
 
-describe('turns', () => {
-  it('come one after the other, also after one that failed', async () => {
+describe('Mutex', () => {
+  it('runs tasks in order, even after a failure', async () => {
     const turns = new Turns();
     const seen: string[] = [];
     const work = (name: string) => async (): Promise<string> => {

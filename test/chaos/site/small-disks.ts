@@ -1,7 +1,4 @@
-/**
- * Data directories on small disks (tmpfs) that can be filled. Mounted in the private mount namespace of the run, so that
- * the kernel takes them away with its last process.
- */
+/** Mounts data directories on small tmpfs volumes that can be filled. Needs the run's private mount namespace. */
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { command, succeeds } from '../links/commands.js';
@@ -18,17 +15,15 @@ export class SmallDisks {
     this.#mounted.add(directory);
   }
 
-  /** Nobody uses it any more. */
   unmount(directory: string): void {
     command('umount', directory);
     this.#mounted.delete(directory);
   }
 
-  /** Not a byte is left. */
   fill(directory: string): void {
     const file = openSync(join(directory, BALLAST), 'a');
     try {
-      // The last pieces by halves, so that no small write fits either.
+      // Halve the block size until even small writes fail.
       for (let size = BLOCK.length; size >= 512; ) {
         if (!written(file, size)) size >>= 1;
       }

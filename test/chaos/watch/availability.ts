@@ -1,24 +1,24 @@
-/** Figures from probes: how much of the time each shard was served, and how long it was not. Pure. */
+/** Computes per-shard availability and outages from probe samples. */
 import type { FaultSpan } from '../journal.js';
 import type { Sample } from './service-probe.js';
 
 export interface Gap {
   readonly shard: string;
-  /** From one served probe to the next that was served. */
+  /** A gap runs from one successful probe to the next. */
   readonly fromMs: number;
   readonly toMs: number;
 }
 
 export interface ShardAvailability {
   readonly shard: string;
-  /** Of the seconds in which it was probed, the share in which at least one probe was served. */
+  /** Fraction of probed seconds with at least one success. */
   readonly share: number;
   readonly longestGapMs: number;
-  /** By second of the run: served, not served, or null where it was not probed (it did not exist). */
+  /** Availability per second; null if the shard was not probed. */
   readonly seconds: readonly (boolean | null)[];
 }
 
-/** Not `Math.max(...numbers)`: of a run of seven hours there are more than a call takes arguments. */
+/** `Math.max(...numbers)` exceeds the argument limit on long runs. */
 export const largest = (numbers: readonly number[], least = 0): number =>
   numbers.reduce((most, each) => Math.max(most, each), least);
 
@@ -32,7 +32,7 @@ const byShard = (samples: readonly Sample[]): Map<string, Sample[]> => {
   return new Map([...shards].sort(([a], [b]) => a.localeCompare(b, 'en', { numeric: true })));
 };
 
-/** Between served probes; and after the last one, where failed ones followed. */
+/** Returns the gaps between successful probes, plus any trailing outage. */
 export function gapsOf(samples: readonly Sample[]): Gap[] {
   const gaps: Gap[] = [];
   for (const [shard, all] of byShard(samples)) {
@@ -70,7 +70,7 @@ export function availabilityOf(samples: readonly Sample[], runMs: number): Shard
   });
 }
 
-/** The longest gap of any shard that touches the fault: from its beginning until all shards were served again. */
+/** The longest gap on any shard that overlaps the fault or its recovery. */
 export function longestGapOf(fault: FaultSpan, gaps: readonly Gap[], endMs: number): Gap | null {
   const healedMs = fault.healedMs ?? endMs;
   const untilMs = healedMs + (fault.recoveredMs ?? (fault.lane === 'faults' ? endMs - healedMs : 0));

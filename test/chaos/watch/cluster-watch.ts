@@ -1,17 +1,14 @@
-/**
- * Follows map, leaders and epochs by asking every node in turn. Nodes that are cut off tell of the past: what is older than what is known
- * (by epoch, by term) is not believed.
- */
+/** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
 import type { ClusterView } from '../../../src/kv/client/index.js';
 import type { Journal } from '../journal.js';
 import { pause } from '../pause.js';
 
 const EVERY_MS = 400;
 const ASK_MS = 1_000;
-/** A node asks the others in turn; it must not wait for one that is silent until nobody waits for it. */
+/** Below the request timeout, so that a node waiting on an unreachable peer still responds. */
 const SERVER_TIMEOUT_MS = 700;
 
-/** null: a node that does not answer, or something that is no node, tells nothing. */
+/** Returns null on any failure. */
 export async function viewOf(endpoint: string): Promise<ClusterView | null> {
   try {
     const answer = await fetch(`${endpoint}/v1/cluster?timeout=${SERVER_TIMEOUT_MS}ms`, {
@@ -44,7 +41,7 @@ export class ClusterWatch {
     this.#journal = journal;
   }
 
-  /** Those that own slots, by the newest map that is known. */
+  /** Shards that own slots in the latest map. */
   get shards(): readonly WatchedShard[] {
     return this.#shards;
   }
@@ -53,7 +50,7 @@ export class ClusterWatch {
     return this.#epoch;
   }
 
-  /** As the last node told it that knew the newest map; what it says of others' health is its own opinion. */
+  /** The last view received at the highest epoch. Health fields reflect only the reporting node. */
   get view(): ClusterView | null {
     return this.#view;
   }
@@ -63,11 +60,11 @@ export class ClusterWatch {
     return [...this.#terms.values()].flatMap(({ leader }) => (leader === null ? [] : [leader]));
   }
 
-  /** Resolves when the map is known for the first time. */
+  /** Polls once, then continues in the background. Throws if no node returns a map. */
   async start(): Promise<void> {
     await this.#round();
     this.#running = this.#loop();
-    if (this.#shards.length === 0) throw new Error(`no node of ${this.#endpoints.join(', ')} tells its map`);
+    if (this.#shards.length === 0) throw new Error(`no shard map from ${this.#endpoints.join(', ')}`);
   }
 
   async stop(): Promise<void> {
@@ -106,7 +103,7 @@ export class ClusterWatch {
 
   #led(group: string, leader: string | null, term: number | null): void {
     const known = this.#terms.get(group) ?? { leader: null, term: -1 };
-    // Within a term a leader is known or not; a node that does not know it is no news.
+    // Keep a known leader when another node reports none for the same term.
     if (term === null || term < known.term || (term === known.term && leader === null)) return;
     if (term === known.term && leader === known.leader) return;
     this.#terms.set(group, { leader, term });

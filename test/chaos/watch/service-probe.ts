@@ -1,6 +1,6 @@
 /**
- * Is every shard served? A small write to each, five times a second, sent through all nodes at once: the shard is served if
- * any of them answers. So what is measured is the shard, not the luck of a client in choosing its node.
+ * Measures availability by writing to each shard five times a second. Each write goes through all nodes and any success
+ * counts, so the result does not depend on the choice of node.
  */
 import { parseSlots } from '../../../src/shardctrl/index.js';
 import { codeOf, keyPath, rawRequest } from '../../e2e/support/raw-http.js';
@@ -11,7 +11,7 @@ import { keysOfSlots } from './slot-keys.js';
 
 const EVERY_MS = 200;
 const SERVER_TIMEOUT_MS = 1_500;
-/** A node that is stopped keeps the connection and says nothing. */
+/** A paused node keeps connections open without responding. */
 const SILENCE_MS = 2_000;
 const OPEN_PER_SHARD_MAX = 4;
 
@@ -24,7 +24,7 @@ export interface Sample {
 
 export interface ProbePorts {
   readonly endpoints: readonly string[];
-  /** Of all keys of this run. */
+  /** Key prefix of this run. */
   readonly prefix: string;
   readonly watch: ClusterWatch;
   readonly random: SimRandom;
@@ -54,12 +54,12 @@ export class ServiceProbe {
     await this.#running;
   }
 
-  /** Shards of the map that have not served a probe sent at or after that time. */
+  /** Shards with no successful probe sent at or after `sinceMs`. */
   unservedSince(sinceMs: number): string[] {
     return this.#ports.watch.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < sinceMs);
   }
 
-  /** How long after `sinceMs` every shard had been served; null: not within the limit, or told to stop. */
+  /** Returns the time from `sinceMs` until every shard served; null on timeout or abort. */
   async whenServed(sinceMs: number, limitMs: number, signal?: AbortSignal): Promise<number | null> {
     const { now } = this.#ports;
     while (now() < sinceMs + limitMs) {
@@ -93,7 +93,7 @@ export class ServiceProbe {
     this.#open.set(shard.id, (this.#open.get(shard.id) ?? 1) - 1);
     const { id } = shard;
     const ok = served !== null;
-    // The slot may have moved meanwhile: what counts is that what this shard had was served, by whomever.
+    // A success counts even if the slot has since moved to another shard.
     if (ok) this.#lastServed.set(id, Math.max(sentMs, this.#lastServed.get(id) ?? 0));
     this.samples.push({ shard: id, sentMs, doneMs: now(), ok });
   }
@@ -101,13 +101,13 @@ export class ServiceProbe {
   #keyIn(shard: WatchedShard): string {
     const { random } = this.#ports;
     const parsed = parseSlots(shard.slots);
-    if (!parsed.ok) throw new Error(`the cluster tells slots that cannot be: ${parsed.detail}`);
+    if (!parsed.ok) throw new Error(`cluster returned invalid slots: ${parsed.detail}`);
     const [first, last] = random.pick([...parsed.slots]);
     return this.#keys[random.int(first, last)]!;
   }
 }
 
-/** Rejects unless it was served. */
+/** Rejects unless the write succeeds. */
 async function ask(endpoint: string, key: string): Promise<true> {
   const path = `${keyPath(key)}&timeout=${SERVER_TIMEOUT_MS}ms`;
   const answer = await rawRequest(endpoint, path, { method: 'PUT', body: 'probe', timeoutMs: SILENCE_MS });

@@ -1,7 +1,7 @@
-/** A key for every slot, so that a probe can ask for exactly the shard it means. */
+/** Finds a key for every slot, so that probes can target a shard. */
 import { SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
 
-/** Index: the slot. All are found together: each try finds a key for some slot, and there are only 16,384. */
+/** Returns keys indexed by slot, found by brute force. */
 export function keysOfSlots(prefix: string): readonly string[] {
   const keys: string[] = new Array(SLOT_COUNT).fill('');
   let missing = SLOT_COUNT;

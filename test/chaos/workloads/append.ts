@@ -1,6 +1,6 @@
 /**
- * Lists that are appended to by reading, adding and writing back under If-Match. Every read shows the order of all appends
- * before it, so the checker sees any that is lost, doubled or out of place.
+ * Appends to lists by compare-and-swap. Each read reveals the order of earlier appends, exposing lost, duplicate and
+ * reordered writes.
  */
 import { appendModel, parseList } from '../../checker/append-model.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
@@ -11,7 +11,7 @@ import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const LISTS = 4;
 const CLIENTS = 3;
-/** A list is left for a new one then, so that values stay small. */
+/** Switch to a new key at this length to keep values small. */
 const ELEMENTS_MAX = 150;
 const ROUNDS_MAX = 8;
 
@@ -52,11 +52,11 @@ class AppendRun implements WorkloadRun {
         const attempt = await this.#round(client, list, key, element, random);
         if (attempt !== null) return attempt;
       }
-      return { kind: 'failed', reason: 'others were faster each time' };
+      return { kind: 'failed', reason: 'too many write conflicts' };
     });
   }
 
-  /** null: somebody else wrote in between. */
+  /** Returns null on a write conflict. */
   async #round(
     client: RecordingClient,
     list: number,
@@ -65,14 +65,14 @@ class AppendRun implements WorkloadRun {
     random: SimRandom,
   ): Promise<Attempt | null> {
     const read = await client.read(key);
-    // Nothing has been written yet: whatever became of the read, the append has not happened.
+    // No write was sent, so the append definitely failed.
     if (read.kind !== 'answer') return { kind: 'failed', reason: read.reason };
     const found = read.answer.kind === 'found' ? read.answer : null;
     const before = found === null ? [] : parseList(found.value);
     if (before === null) return client.misread(key, found!.value);
     const elements = [...before, element];
     const guard = found === null ? { ifNoneMatch: '*' as const } : { ifMatch: String(found.revision) };
-    // Under a revision a write may be sent again without an idempotency key, too; both ways are to be tried.
+    // Conditional writes can be retried without an idempotency key; cover both paths.
     const keyed = random.chance(0.5) ? {} : { idempotencyKey: false as const };
     const value = JSON.stringify(elements);
     const written = await client.write(key, value, { ...guard, ...keyed });
@@ -101,6 +101,6 @@ class AppendRun implements WorkloadRun {
 
 export const APPEND: Workload = {
   name: 'append',
-  describe: 'lists, appended to by read-modify-write under If-Match; no append lost, doubled or out of order',
+  describe: 'list appends under If-Match; none may be lost, duplicated or reordered',
   start: (context) => new AppendRun(context),
 };

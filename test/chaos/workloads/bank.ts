@@ -1,7 +1,6 @@
 /**
- * Accounts between which money is moved; nobody may ever see money appear or vanish. Meant for POST /v1/txn, which the product answers
- * with 501 today: until then all accounts are the value of one key and a transfer is a write under If-Match, which asks the
- * same of the store within one slot, but only of a single key.
+ * Transfers money between accounts; the total must stay constant. POST /v1/txn is not implemented, so all accounts
+ * share one key and only single-key atomicity is tested.
  */
 import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
@@ -40,13 +39,13 @@ class BankRun implements WorkloadRun {
     const read = await client.get(this.#key);
     if (read.kind !== 'answer' || read.answer.kind !== 'found') return;
     const balances = balancesIn(read.answer.value);
-    // The read is in the history: what is wrong with it is said there.
+    // The oracle reports this read from the history.
     if (balances === null || balances.some((balance) => balance < 0)) return;
     const [from = 0, to = 1] = random.shuffle(balances.map((_, i) => i));
     const amount = random.int(0, balances[from]!);
     balances[from]! -= amount;
     balances[to]! += amount;
-    // The name makes every value one that only one write can have written.
+    // The transfer ID makes each value unique.
     const value = JSON.stringify({ transfer: `${client.name}:${this.#number++}`, balances });
     await client.put(this.#key, value, { ifMatch: String(read.answer.revision) });
   }
@@ -69,7 +68,6 @@ class BankRun implements WorkloadRun {
 
 export const BANK: Workload = {
   name: 'bank',
-  describe:
-    'transfers between accounts held in one key, under If-Match (POST /v1/txn is not implemented yet); the sum stays',
+  describe: 'transfers between accounts in one key under If-Match; the total must stay constant',
   start: (context) => new BankRun(context),
 };

@@ -1,4 +1,4 @@
-/** All workloads by name. */
+/** Registry of workloads. */
 import { APPEND } from './append.js';
 import { BANK } from './bank.js';
 import { COUNTER } from './counter.js';

@@ -1,11 +1,11 @@
-/** What the clients of all workloads have in common: how many, how busy, how they end. */
+/** The clients of one workload and their shared history. */
 import { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
 import { pause } from '../pause.js';
 import { RecordingClient } from './recording-client.js';
 import type { Finding, WorkloadContext } from './workload.js';
 
-/** So that the machine is busy but not drowned, and the checker has less to search. */
+/** Think time limits machine load and the checker's search space. */
 const THINK_MS = { least: 20, most: 80 } as const;
 const FINAL_ATTEMPTS = 3;
 
@@ -19,7 +19,7 @@ export class Clients {
     this.#workload = workload;
     this.#context = context;
     this.history = new HistoryRecorder(context.now);
-    // Every second one stays with one node; the first goes wherever it is served, since it also reads in the end.
+    // Pin every second client to one node. The first stays unpinned because it does the final reads.
     this.#clients = Array.from({ length: count }, (_, i) => {
       const endpoints = context.random.fork(`endpoints-${i}`).shuffle(context.endpoints);
       return new RecordingClient(`${workload}${i + 1}`, endpoints, i % 2 === 1, this.history);
@@ -30,7 +30,7 @@ export class Clients {
     return this.#clients[0]!;
   }
 
-  /** Each client does `step` again and again, with a random stream of its own. */
+  /** Runs `step` on every client until aborted, each with its own random stream. */
   async loop(step: (client: RecordingClient, random: SimRandom) => Promise<void>): Promise<void> {
     const { signal, random } = this.#context;
     await Promise.all(
@@ -44,13 +44,13 @@ export class Clients {
     );
   }
 
-  /** One recorded read of each key; throws where the calm cluster does not answer. */
+  /** Records a final read of each key. Throws if one keeps failing. */
   async readAll(keys: readonly string[]): Promise<void> {
     for (const key of keys) {
       for (let attempt = 1; ; attempt++) {
         const read = await this.first.get(key);
         if (read.kind === 'answer') break;
-        if (attempt === FINAL_ATTEMPTS) throw new Error(`${key} cannot be read in the end: ${read.reason}`);
+        if (attempt === FINAL_ATTEMPTS) throw new Error(`final read of ${key} failed: ${read.reason}`);
       }
     }
   }
@@ -59,7 +59,7 @@ export class Clients {
     return { workload: this.#workload, message };
   }
 
-  /** Answers that no fault excuses. */
+  /** Responses that violate the API contract. */
   strange(): Finding[] {
     return this.#clients.flatMap((client) => client.strange.map((message) => this.finding(message)));
   }

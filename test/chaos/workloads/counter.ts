@@ -1,8 +1,6 @@
 /**
- * A counter that is raised by reading it and writing back one more under If-Match and an idempotency key. A write with an unknown
- * outcome is sent again under its key until the outcome is known, and some that were answered are sent again too: each must
- * get its first answer. Every write raises the key's version by one, so version and value stay equal exactly if every
- * increment took effect exactly once (F50).
+ * Increments counters by compare-and-swap with idempotency keys. Resends writes with unknown outcomes, and some
+ * acknowledged ones, which must return the original response.
  */
 import { counterModel, parseInteger } from '../../checker/append-model.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
@@ -15,7 +13,7 @@ import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const COUNTERS = 3;
 const CLIENTS = 3;
-/** Idempotency records live ten minutes; long before that the outcome is known, or the run is over. */
+/** Keeps resends within the ten-minute lifetime of idempotency records. */
 const RESENDS_MAX = 30;
 
 class CounterRun implements WorkloadRun {
@@ -58,7 +56,7 @@ class CounterRun implements WorkloadRun {
     const written = await this.#untilKnown(client, key, value, guard);
     if (written.kind !== 'answer') return written;
     if (random.chance(0.15)) await this.#again(client, key, value, guard, written);
-    if (written.answer.kind === 'precondition_failed') return { kind: 'failed', reason: 'somebody else was faster' };
+    if (written.answer.kind === 'precondition_failed') return { kind: 'failed', reason: 'write conflict' };
     return { kind: 'answer', answer: { kind: 'stored', value } };
   }
 
@@ -67,7 +65,7 @@ class CounterRun implements WorkloadRun {
     for (let sent = 1; attempt.kind === 'unknown' && sent < RESENDS_MAX; sent++) {
       await pause(200, this.#context.signal);
       const next = await client.write(key, value, guard);
-      // "Certainly not applied" is said of the last attempt only.
+      // A failed retry says nothing about earlier attempts.
       if (next.kind === 'answer') attempt = next;
     }
     return attempt;
@@ -98,6 +96,6 @@ class CounterRun implements WorkloadRun {
 
 export const COUNTER: Workload = {
   name: 'counter',
-  describe: 'increments under an idempotency key, sent again on purpose; each counts exactly once',
+  describe: 'increments resent with an idempotency key; each must apply exactly once',
   start: (context) => new CounterRun(context),
 };

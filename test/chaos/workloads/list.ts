@@ -1,7 +1,4 @@
-/**
- * Lists with a cursor while other keys between the listed ones come and go: a key that is there throughout appears exactly
- * once, in byte order, with its value, also across reshards and lost nodes (F65); and the others as they were while the list was read.
- */
+/** Runs paginated scans over fixed keys while transient keys between them are written and deleted. */
 import { QuorateError } from '../../../src/kv/client/index.js';
 import { checkHistory } from '../../checker/check-history.js';
 import type { SimRandom } from '../../support/random.js';
@@ -12,7 +9,7 @@ import type { RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const FIXED = 80;
-/** Beside each fixed key: few, so that each is there or has gone at about every second look. */
+/** Transient keys per fixed key. Few, so that each changes often. */
 const PASSING = 3;
 const CLIENTS = 3;
 
@@ -49,7 +46,7 @@ class ListRun implements WorkloadRun {
     });
   }
 
-  /** A key between two fixed ones is written or removed. */
+  /** Writes or deletes a transient key. */
   async #disturb(client: RecordingClient, random: SimRandom): Promise<void> {
     const key = `${random.pick(this.#fixed)}-${random.int(0, PASSING - 1)}`;
     if (random.chance(0.5)) await client.put(key, `${client.name}:${this.#number++}`);
@@ -75,7 +72,7 @@ class ListRun implements WorkloadRun {
 
   async finish(): Promise<void> {
     await this.#scan(this.#clients.first, this.#context.random.fork('last'));
-    if (this.#scans.at(-1)?.outcome !== 'listed') throw new Error('the calm cluster cannot be listed');
+    if (this.#scans.at(-1)?.outcome !== 'listed') throw new Error('final scan failed');
   }
 
   judge() {
@@ -106,6 +103,6 @@ class ListRun implements WorkloadRun {
 
 export const LIST: Workload = {
   name: 'list',
-  describe: 'lists with a cursor while keys come and go; what is there throughout appears exactly once',
+  describe: 'paginated scans during writes; each unchanged key must appear exactly once',
   start: (context) => new ListRun(context),
 };

@@ -1,12 +1,12 @@
-/** The product's own client, every call of it written down with what its caller can know of its end. */
+/** Wraps QuorateClient and records each operation and its outcome in a history. */
 import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../../checker/history.js';
 
 const TIMEOUT_MS = 10_000;
-/** Whoever stays with one node waits in vain while it is down. */
+/** Shorter, since a pinned client cannot fail over. */
 const LOYAL_TIMEOUT_MS = 3_000;
 
-/** What a client may be told when things go wrong: certainly not applied. Anything else is a fault of the store. */
+/** Errors allowed under faults. They guarantee that the request had no effect. */
 const REFUSALS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
 export interface Guard {
@@ -26,12 +26,12 @@ export class RecordingClient {
   readonly name: string;
   readonly #history: HistoryRecorder;
   readonly #client: QuorateClient;
-  /** Answers that the contract does not allow at such times. */
+  /** Responses that violate the API contract. */
   readonly strange: string[] = [];
 
   /**
-   * `loyal`: to the first endpoint, for life, as behind a load balancer; also while that node is cut off and still believes
-   * that it leads. Only such clients see what a deposed leader says.
+   * A `pinned` client uses only the first endpoint, even if it is partitioned. This exposes stale responses from
+   * deposed leaders.
    */
   constructor(name: string, endpoints: readonly string[], loyal: boolean, history: HistoryRecorder) {
     this.name = name;
@@ -69,7 +69,7 @@ export class RecordingClient {
     );
   }
 
-  /** Not written down: a part of a larger operation, which is. */
+  /** Not recorded; for use inside a compound operation. */
   read(key: string): Promise<Attempt> {
     return this.attempt(async () => {
       const found = await this.#client.get(key);
@@ -86,7 +86,7 @@ export class RecordingClient {
     });
   }
 
-  /** `operation` decides how the whole ended. */
+  /** Records `operation` as one history entry. */
   async recorded(invocation: Omit<Invocation, 'client'>, operation: () => Promise<Attempt>): Promise<Attempt> {
     const id = this.#history.invoke({ client: this.name, ...invocation });
     const attempt = await operation();
@@ -96,12 +96,12 @@ export class RecordingClient {
     return attempt;
   }
 
-  /** What was read in order to be changed is none of what this workload writes. Such a read is not in the history, so it is told here. */
+  /** Reports a malformed value from an unrecorded read, which the checker would not see. */
   misread(key: string, value: string): Attempt {
-    const finding = `${this.name} read in ${key} what nobody has written: ${JSON.stringify(value)}`;
-    // It stays there, and is read again and again.
+    const finding = `${this.name} read a value of ${key} that was never written: ${JSON.stringify(value)}`;
+    // The same value is likely to be read repeatedly.
     if (!this.strange.includes(finding)) this.strange.push(finding);
-    return { kind: 'failed', reason: 'what was read cannot be changed' };
+    return { kind: 'failed', reason: 'malformed value' };
   }
 
   async attempt(call: () => Promise<Answer>): Promise<Attempt> {
@@ -115,7 +115,7 @@ export class RecordingClient {
         if (revision === undefined) return answered({ kind: 'precondition_failed' });
         return answered({ kind: 'precondition_failed', revision: revision === null ? null : Number(revision) });
       }
-      if (!REFUSALS.has(error.code)) this.strange.push(`${this.name} was told ${error.code}: ${error.detail}`);
+      if (!REFUSALS.has(error.code)) this.strange.push(`${this.name} received ${error.code}: ${error.detail}`);
       return { kind: 'failed', reason: `${error.code}: ${error.detail}` };
     }
   }

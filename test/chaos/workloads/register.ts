@@ -11,13 +11,13 @@ const CLIENTS = 4;
 class RegisterRun implements WorkloadRun {
   readonly #clients: Clients;
   readonly #keys: readonly string[];
-  /** The revision that a client saw last, by client and key. */
+  /** Last revision seen, by client and key. */
   readonly #seen = new Map<string, string>();
   #number = 0;
 
   constructor(context: WorkloadContext) {
     this.#clients = new Clients('register', CLIENTS, context);
-    // Some share a slot by their tag, most do not.
+    // A hash tag puts three of the keys in one slot.
     this.#keys = Array.from({ length: KEYS }, (_, i) => `${context.prefix}register/${i < 3 ? '{tag}' : ''}${i}`);
   }
 

@@ -1,37 +1,36 @@
 /**
- * A workload is a few clients that do one kind of thing for the whole run, write down all they did and saw, and afterwards say
- * what in it cannot be. The cluster is never asked to judge itself.
+ * A workload runs clients, records their history and checks it afterwards, relying only on what the clients observed.
  */
 import type { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
 
 export interface WorkloadContext {
   readonly endpoints: readonly string[];
-  /** Of all keys of this run: it may share a cluster with others. */
+  /** Key prefix of this run, since the cluster may be shared. */
   readonly prefix: string;
   readonly random: SimRandom;
   readonly now: () => number;
-  /** No new operations after it. */
+  /** Stops new operations. */
   readonly signal: AbortSignal;
 }
 
-/** Something that happened and must not; in words, with the operations that show it. */
+/** A violation, with the operations that demonstrate it. */
 export interface Finding {
   readonly workload: string;
   readonly message: string;
 }
 
 export interface WorkloadRun {
-  /** What is needed before faults begin. */
+  /** Writes initial data before faults begin. */
   prepare(): Promise<void>;
-  /** Resolves when the context's signal says so and the last operation has ended. */
+  /** Resolves after the signal aborts and the last operation ends. */
   run(): Promise<void>;
-  /** Reads what is there in the end, with the cluster calm. */
+  /** Performs the final reads after recovery. */
   finish(): Promise<void>;
   judge(): readonly Finding[];
-  /** Keyed operations, for figures and for its history file. */
+  /** Single-key operations. */
   readonly history: HistoryRecorder;
-  /** Further JSON lines of its history, where it has operations that are not on one key. */
+  /** Rows for `history-<name>-scans.jsonl`. */
   extraLines?(): readonly object[];
   close(): void;
 }

@@ -1,4 +1,4 @@
-/** A store that gives back what nobody wrote breaks a promise: that is a finding, whatever the client wanted to do with the value. */
+/** Tests that workloads report corrupt values instead of throwing. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -7,7 +7,7 @@ import { WORKLOADS } from './catalogue.js';
 
 let writes = 0;
 
-/** Right in all but what it gives back. */
+/** Stub server that returns a corrupt value for every read. */
 const server = createServer((req, res) => {
   req.resume();
   if (req.method === 'PUT') writes++;
@@ -24,9 +24,9 @@ const server = createServer((req, res) => {
 beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve)));
 afterAll(() => void server.close());
 
-describe('a value that nobody wrote', () => {
+describe('a corrupt value', () => {
   it.each(WORKLOADS.filter(({ name }) => name !== 'list'))(
-    'is a finding of $name, and ends no client',
+    'is reported by $name without crashing a client',
     async (workload) => {
       const { port } = server.address() as AddressInfo;
       const run = workload.start({
